@@ -10,11 +10,10 @@ from relay.captures.explanation import reworded
 from relay.captures.listing import defined_captures, list_captures
 from relay.cli import output
 from relay.cli.databases.choice import one_database, work_on_all
-from relay.cli.databases.waking import waking
 from relay.cli.groups import Verbs
 from relay.cli.lists import Found, print_list
 from relay.cli.options import all_of, destination_option, json_option, not_blank
-from relay.cli.runner import async_command, load_settings, stop_on_signal
+from relay.cli.runner import async_command, load_settings, stop_on_signal, waking
 from relay.cli.voice import addressed, remark
 from relay.config import Settings
 from relay.model.captures import EVENTS, SHAPES, Capture

@@ -9,7 +9,7 @@ import click
 
 from relay.cli.names import Names
 from relay.cli.runner import CHOSEN, actor
-from relay.config.databases.list_validation import NAME
+from relay.model.databases import NAME
 from relay.model.delivery import LARGEST_ID
 from relay.model.discard import DiscardReason
 from relay.text.times import parse_duration, parse_time

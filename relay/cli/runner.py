@@ -11,18 +11,19 @@ import signal
 import socket
 import sys
 from collections.abc import AsyncIterator, Callable, Coroutine, Iterable, Iterator, Mapping
+from contextlib import AbstractAsyncContextManager
 from typing import Any, Concatenate, NoReturn, ParamSpec
 
 import click
 
 from relay.cli import event_loop
-from relay.cli.databases.waking import waking
 from relay.cli.voice import about, remark
 from relay.config import Settings, load
 from relay.database.connection.faults import ERRORS, explained
 from relay.database.connection.pool import Database
 from relay.database.connection.unstorable import traced_to
 from relay.database.schema import migrate
+from relay.databases.command_wake import WakeFailures, wake_during
 from relay.errors import ConfigError, DatabaseUnavailableError, OutputError, RelayError, SchemaError, StoppedError
 from relay.rules.grace_period import SAME_SIGNAL_S
 from relay.text.sentences import Sentence
@@ -188,3 +189,10 @@ def actor() -> str:
     except KeyError:  # a container may run under a user id without a name
         name = str(os.getuid())
     return f"{name}@{socket.gethostname()}"
+
+
+def waking(settings: Settings, *, changes: bool) -> AbstractAsyncContextManager[None]:
+    """Returns a context that keeps a sleeping database awake while the command `changes` it; see `wake_during`."""
+    shared = click.get_current_context().meta
+    failures = shared.setdefault("relay.wake_failures", WakeFailures(warn=remark, declined=click.Abort))
+    return wake_during(settings, failures, changes=changes)

@@ -12,9 +12,9 @@ from relay.endpoints.summary import EndpointSummary
 from relay.model.discard import DISCARD_REASONS
 from relay.model.endpoints import ALL_ENDPOINTS
 from relay.model.finding import Finding
+from relay.model.traffic import Traffic
 from relay.operator.destinations.configured import Configured, DestinationView, RequestForm
 from relay.operator.status.snapshot import DestinationStatus, Status, WaitingLane
-from relay.operator.status.traffic import Traffic
 from relay.rules.diagnosis.backlog import Outlook, notable
 from relay.rules.diagnosis.destination_condition import FOR_VISIT
 from relay.text.counts import by_name, counted

@@ -9,9 +9,9 @@ from relay.config.errors import KeyPath, KeyProblem
 from relay.config.secrets import Secret
 from relay.config.url import normalized
 from relay.config.withheld import withheld
-from relay.endpoints.destination import origin_of
 from relay.identity.extras import missing_extra
 from relay.model import destination as model
+from relay.model.endpoints import origin_of
 from relay.rules.requests.headers import header_fault
 from relay.rules.requests.signing import signing_key
 

@@ -7,11 +7,11 @@ from typing import Annotated
 from pydantic import AfterValidator, BeforeValidator, Field, PlainValidator, StringConstraints, WithJsonSchema
 
 from relay.config.body import WrittenBody, read_body
-from relay.config.databases.list_validation import NAME
 from relay.config.dsn import dsn_fault, holds_secret
 from relay.config.secrets import REFERENCE, Secret
 from relay.config.url import proxy_url, webhook
 from relay.config.yaml_scalars import spelled_number
+from relay.model.databases import NAME
 from relay.model.filter import Filter
 from relay.rules.matching.filter_syntax import parse_filter
 from relay.rules.requests.headers import header_fault, topic_header_fault

@@ -9,7 +9,7 @@ from typing import Any, cast
 from yaml import MappingNode, Node, ScalarNode, SequenceNode
 
 from relay.config.errors import KeyPath, KeyProblem, Origin, is_in_body
-from relay.config.yaml_doubts import doubt
+from relay.config.yaml_ambiguities import doubt
 from relay.config.yaml_parser import NotYamlError, line_at, parse
 from relay.config.yaml_scalars import TAG_PREFIX, require_as_written, scalar_value
 from relay.errors import ConfigError

@@ -3,7 +3,11 @@
 from collections.abc import Iterator, Mapping
 from pathlib import Path
 
+from psycopg.types.json import Jsonb
+
 Parameters = Mapping[str, object]
+#: The name of a statement, and its parameters.
+Statement = tuple[str, Parameters]
 
 _PACKAGE = Path(__file__).parents[1]
 _FOLDERS = ("database/sql", "engine", "discards", "endpoints", "databases", "captures", "replay")
@@ -15,3 +19,8 @@ def _files() -> Iterator[Path]:
 
 
 SQL = {file.stem: file.read_bytes() for file in _files()}
+
+
+def as_jsonb(value: object) -> object:
+    """Wraps a value for a parameter of type jsonb."""
+    return Jsonb(value)

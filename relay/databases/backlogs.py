@@ -1,13 +1,13 @@
-"""Decides which database claims next for one destination, and wakes it. The rules are `Rota` and `Waitlist`."""
+"""Decides which database claims next for one destination, and wakes it. The rules are `ClaimOrder` and `Waitlist`."""
 
 import asyncio
 import time
 from collections.abc import Callable, Mapping
 
-from relay.databases.claim_order import Rota
-from relay.databases.server_limits import Places
+from relay.databases.claim_order import ClaimOrder
+from relay.databases.queue import SharedQueue
+from relay.databases.server_limits import Permits
 from relay.databases.waitlist import LAPSE_S, Waitlist
-from relay.engine.dispatch.queue import DestinationQueue
 
 # A database whose last claim took longer than this waits in a second line, so that its turns delay no quick one.
 QUICK_S = 0.1
@@ -20,21 +20,21 @@ class Backlogs:
     """The databases that have more due jobs for one destination.
 
     `wake` makes a database that is awake claim. `call` does that for a database on the waitlist, and wakes it if it
-    sleeps. `places` has the limit on the awake databases at the server of each database that may sleep.
+    sleeps. `permits` has the limit on the awake databases at the server of each database that may sleep.
     """
 
     def __init__(
         self,
-        queue: DestinationQueue,
-        places: Mapping[str, Places],
+        queue: SharedQueue,
+        permits: Mapping[str, Permits],
         *,
         wake: Callable[[str], None],
         call: Callable[[str], None],
     ) -> None:
         self.queue = queue
-        self._places = places
+        self._permits = permits
         self.waitlist = Waitlist(queue.flow)
-        self.quick, self.slow = Rota(QUICK_S), Rota(_SLOW_S)
+        self.quick, self.slow = ClaimOrder(QUICK_S), ClaimOrder(_SLOW_S)
         #: The quiet databases that have more due retries than may start.
         self.retries: dict[str, None] = {}
         self._wake = wake
@@ -43,7 +43,7 @@ class Backlogs:
         self._call = call
         self._call_timer: asyncio.TimerHandle | None = None
 
-    def rota_of(self, database: str) -> Rota | None:
+    def order_of(self, database: str) -> ClaimOrder | None:
         """The line in which a database waits or has its turn; None if it is quiet."""
         return self.quick if database in self.quick else self.slow if database in self.slow else None
 
@@ -63,18 +63,18 @@ class Backlogs:
         A request keeps its database awake, and may hang. So the last place is for other destinations, unless this one
         answers, and has called the database.
         """
-        if not self._needs_last_place(database):
+        if not self._needs_last_permit(database):
             return False
         return not (self.waitlist.is_expected(database, now_s) and self.queue.flow.has_answered_lately(now_s, LAPSE_S))
 
-    def _needs_last_place(self, database: str) -> bool:
-        if (places := self._places.get(database)) is None:
+    def _needs_last_permit(self, database: str) -> bool:
+        if (permits := self._permits.get(database)) is None:
             return False
-        most = max(1, places.size - 1)
+        most = max(1, permits.size - 1)
         if self.queue.flow.in_flight + len(self.queue.waiting) < most:
             return False
         sending = self.queue.databases
-        return database not in sending and sum(self._places.get(each) is places for each in sending) >= most
+        return database not in sending and sum(self._permits.get(each) is permits for each in sending) >= most
 
     def holds_back(self, database: str, now_s: float, *, retry: bool) -> bool:
         """Whether this destination cannot take a database's job soon, so that the database should not stay awake."""
@@ -91,7 +91,7 @@ class Backlogs:
             has_rivals = bool(self.quick.waiting(now_s) or self.slow.waiting(now_s) or self.retries)
             answers = self.queue.flow.has_answered_lately(now_s, LAPSE_S)
             for database in self.waitlist.call(
-                now_s, has_rivals=has_rivals, may_send=lambda each: answers or not self._needs_last_place(each)
+                now_s, has_rivals=has_rivals, may_send=lambda each: answers or not self._needs_last_permit(each)
             ):
                 self._call(database)
         self.call_later()
@@ -117,10 +117,10 @@ class Backlogs:
     def invite(self, asking: str | None = None) -> None:
         """Gives a turn to the first database of each line. One that is `asking` for its turn need not be woken."""
         now_s = time.monotonic()
-        for rota in (self.quick, self.slow):
-            if (database := rota.next_turn(now_s)) is not None and database != asking:
+        for order in (self.quick, self.slow):
+            if (database := order.next_turn(now_s)) is not None and database != asking:
                 self._wake(database)
-        lapses_s = [rota.lapses_s for rota in (self.quick, self.slow) if rota]
+        lapses_s = [order.lapses_s for order in (self.quick, self.slow) if order]
         if lapses_s and (self._timer is None or min(lapses_s) < self._timer_s):
             self._set_timer(min(lapses_s), now_s)
 

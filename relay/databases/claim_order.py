@@ -9,7 +9,7 @@ A turn lapses, so that a database which does not answer holds up the others only
 import math
 
 
-class Rota:
+class ClaimOrder:
     """The line of databases for one destination. A turn lasts at most `lapse_s` seconds.
 
     `now_s` is any monotonic clock in seconds.

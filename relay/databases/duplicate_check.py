@@ -15,12 +15,12 @@ from relay.databases.duplicates import Identities
 _EARLIER_S = 1.0
 
 
-class Twins:
-    """Tracks which database each name leads to. It calls `doubt` with each name that must be checked again."""
+class DuplicateCheck:
+    """Tracks which database each name leads to. It calls `recheck` with each name that must be checked again."""
 
-    def __init__(self, doubt: Callable[[str], None]) -> None:
+    def __init__(self, recheck: Callable[[str], None]) -> None:
         self.identities = Identities(())
-        self._doubt = doubt
+        self._recheck = recheck
         # The names whose identity is being read: since when, and the event that is set when it arrives.
         self._expected: dict[str, tuple[float, asyncio.Event]] = {}
 
@@ -43,14 +43,14 @@ class Twins:
             identities.note(name, identity)
             for each in former | {each for each in identities.aliases(name) if identities.precedes(name, each)}:
                 self.expect(each)
-                self._doubt(each)
+                self._recheck(each)
         self.miss(name)
         if is_new:
             await self._earlier_answers(name)
-        twin = identities.twin_of(name)
-        if twin is not None and identities.precedes(name, twin):
-            self._doubt(twin)
-        return twin
+        duplicate_of = identities.duplicate_of(name)
+        if duplicate_of is not None and identities.precedes(name, duplicate_of):
+            self._recheck(duplicate_of)
+        return duplicate_of
 
     def release(self, name: str, *, forget: bool = False) -> None:
         """Records that a name has disconnected, and has the first other name of that database checked again."""
@@ -61,7 +61,7 @@ class Twins:
             identities.note(name, None)
             self.miss(name)
         if identity is not None and (first := identities.first(identity)) not in {None, name}:
-            self._doubt(str(first))
+            self._recheck(str(first))
 
     async def _earlier_answers(self, name: str) -> None:
         for each, (since_s, answered) in list(self._expected.items()):

@@ -60,7 +60,7 @@ class Identities:
         listed = [each for each in self._names.get(identity, ()) if each in self._positions]
         return min(listed, key=self._positions.__getitem__, default=None)
 
-    def twin_of(self, name: str) -> str | None:
+    def duplicate_of(self, name: str) -> str | None:
         """Returns the other name that serves this name's database; None if this name may serve it."""
         if name not in self._in_use and (working := self.aliases(name) & self._in_use):
             return min(working)

@@ -112,10 +112,10 @@ class FanOut(Generic[T]):
             async with asyncio.timeout(_PRECEDENCE_S):
                 await before.wait()
         self._identities.note(section.name, identity)
-        if (twin := self._identities.twin_of(section.name)) is None:
+        if (duplicate_of := self._identities.duplicate_of(section.name)) is None:
             self._identities.use(section.name)
         named.set()
-        self._end(section.name, await self._turn(section) if twin is None else Duplicate(twin))
+        self._end(section.name, await self._turn(section) if duplicate_of is None else Duplicate(duplicate_of))
 
     async def _identity(self, section: DatabaseSection) -> str:
         async with self._probes:

@@ -15,25 +15,23 @@ import time
 from collections.abc import Callable, Sequence
 
 from relay.databases.backlogs import QUICK_S, Backlogs
-from relay.databases.claim_order import Rota
-from relay.databases.shared_dispatcher import Junction
-from relay.engine.dispatch.dispatcher import Stages
+from relay.databases.claim_order import ClaimOrder
+from relay.databases.scheduler import DatabaseScheduler
 from relay.model.claim import Capacity, Limit
 from relay.model.delivery import Job, Settlement
 
 _NOTHING = Capacity(0, 0)
 
 
-class Inlet:
+class DatabaseIntake:
     """One database's access to the shared dispatcher, while it is awake. `wake` makes the database claim."""
 
-    def __init__(self, junction: Junction, database: str, stages: Stages, *, wake: Callable[[str], None]) -> None:
+    def __init__(self, scheduler: DatabaseScheduler, database: str, *, wake: Callable[[str], None]) -> None:
         #: When the database last claimed a job that no destination holds back, on the monotonic clock.
         self.advanced_s = -math.inf
-        self._junction = junction
-        self._dispatcher = junction.dispatcher
+        self._scheduler = scheduler
+        self._dispatcher = scheduler.dispatcher
         self._database = database
-        self._settle = stages.settle
         # For each destination with a claim under way: how many jobs it may bring, and whether they go ahead of others.
         self._claims: dict[str, tuple[int, bool]] = {}
         # The destinations of which that claim brought too many jobs.
@@ -41,36 +39,36 @@ class Inlet:
         self._began_s = 0.0
         self._slow = False
         self._stopping = False
-        junction.attach(database, stages, wake)
+        scheduler.attach(database, wake)
 
     def capacity(self, name: str) -> Capacity:
         """How many jobs this database may claim for a destination now. If none, it is woken in its turn."""
         if self._stopping:
             return _NOTHING
         now_s, database = time.monotonic(), self._database
-        backlogs = self._junction.backlogs(name)
+        backlogs = self._scheduler.backlogs(name)
         if backlogs.bars(database, now_s):
-            self._junction.leave_turns(database, backlogs)
+            self._scheduler.leave_turns(database, backlogs)
             backlogs.waitlist.join(database)
             backlogs.call_later()
             return _NOTHING
-        rota = backlogs.rota_of(database)
-        if rota is not None and not rota.has_turn(database):
+        order = backlogs.order_of(database)
+        if order is not None and not order.has_turn(database):
             if backlogs.queue.wants_claim(now_s):
                 backlogs.invite(asking=database)
-            if not rota.has_turn(database):
+            if not order.has_turn(database):
                 return _NOTHING
         capacity = self._dispatcher.capacity(name)
-        ahead = rota is None and self._has_company and bool(backlogs.queue.waiting)
+        ahead = order is None and self._has_company and bool(backlogs.queue.waiting)
         if ahead:
             capacity = backlogs.queue.capacity_ahead(now_s, capacity)
         if capacity.jobs:
             self._claims[name], self._began_s = (capacity.jobs, ahead), now_s
             return capacity
-        if rota is None:
-            self._rota(backlogs).join(database)
+        if order is None:
+            self._order(backlogs).join(database)
         else:
-            rota.put_back(database)
+            order.put_back(database)
         backlogs.publish()
         return capacity
 
@@ -91,7 +89,7 @@ class Inlet:
         queues = self._dispatcher.queues
 
         def bars(name: str) -> bool:
-            return self._junction.backlogs(name).bars(self._database, now_s)
+            return self._scheduler.backlogs(name).bars(self._database, now_s)
 
         claimed = {job.destination for job in jobs if not job.chained}
         room = {
@@ -109,21 +107,21 @@ class Inlet:
                 (ahead if self._claims[name][1] else behind).append(job)
             else:
                 self._overbooked.add(name)
-                self._settle(Settlement(job, "pending", charged=False))
+                self._dispatcher.sources[self._database].settle(Settlement(job, "pending", charged=False))
         self._dispatcher.accept(ahead, ahead=True)
         self._dispatcher.accept(behind)
 
     def report_backlog(self, name: str, *, more: bool, retries: bool, limit: Limit | None) -> None:
         """Ends this database's claim, and passes its turn on. See `Dispatcher.report_backlog`."""
         now_s, database = time.monotonic(), self._database
-        backlogs = self._junction.backlogs(name)
+        backlogs = self._scheduler.backlogs(name)
         more = more or name in self._overbooked
         self._overbooked.discard(name)
         self._claims.pop(name, None)
         self._slow = now_s - self._began_s > QUICK_S
         backlogs.leave(database)
         if more and not self._stopping:
-            self._rota(backlogs).join(database)
+            self._order(backlogs).join(database)
         elif retries and not self._stopping:
             backlogs.retries[database] = None
         self._dispatcher.report_backlog(name, more=more, retries=retries, limit=limit)
@@ -145,7 +143,7 @@ class Inlet:
 
         A database on the waitlist has to poll, since a visit may remove it from that list.
         """
-        return self._database not in self._junction.backlogs(name).waitlist.line and self._dispatcher.will_wake(name)
+        return self._database not in self._scheduler.backlogs(name).waitlist.line and self._dispatcher.will_wake(name)
 
     def bytes_held(self, name: str) -> int:
         """The payload bytes of a destination's jobs from all databases."""
@@ -158,12 +156,12 @@ class Inlet:
     def stop(self) -> None:
         """Starts no more jobs of this database and releases its waiting ones; its open requests go on."""
         self._stopping = True
-        self._junction.stop(self._database)
+        self._scheduler.stop(self._database)
 
     @property
     def _has_company(self) -> bool:
         """Whether the claims of another database may overlap with this one's."""
-        return len(self._dispatcher.stages) > 1
+        return len(self._dispatcher.sources) > 1
 
-    def _rota(self, backlogs: Backlogs) -> Rota:
+    def _order(self, backlogs: Backlogs) -> ClaimOrder:
         return backlogs.slow if self._slow else backlogs.quick

@@ -95,7 +95,7 @@ class Serving:
         self._visit_s, self._grace_s, self._tidying_s = visit_s, grace_s, tidying_s
         # The need that no question has begun to serve, and that of the question under way.
         self._need = self._asking = Need.NONE
-        self._in_doubt = False
+        self._needs_recheck = False
         # The answer since the pool was last closed or failed. Without any so far, a need causes a visit.
         self._answer: Work | None = None
         self._has_just_answered = False
@@ -117,9 +117,9 @@ class Serving:
         """Records that a destination which has held back jobs of this database now has room for one."""
         self._need = min(self._need, Need.SPARE)
 
-    def doubt(self, now_s: float) -> None:
+    def recheck(self, now_s: float) -> None:
         """Makes a visit due, since the last answer may no longer hold. An awake database is asked for its identity."""
-        self._in_doubt, self.looked_s = True, min(self.looked_s, now_s)
+        self._needs_recheck, self.looked_s = True, min(self.looked_s, now_s)
 
     def stop(self) -> None:
         """Begins the stop, after which `advance` reaches the state ended."""
@@ -167,7 +167,7 @@ class Serving:
     def is_at_rest(self) -> bool:
         """Whether the database sleeps, and nothing is about to wake it."""
         has_none = self._answer is not None and self._answer.due_in_s > SOON_S
-        return self.state == "asleep" and has_none and self._need is Need.NONE and not self._in_doubt
+        return self.state == "asleep" and has_none and self._need is Need.NONE and not self._needs_recheck
 
     # Without a connection
 
@@ -176,14 +176,14 @@ class Serving:
         if self.stopped:
             self._server.release(self._name, now_s)
             self.state = "ended"
-        is_time = self._in_doubt or now_s >= self._time_s
+        is_time = self._needs_recheck or now_s >= self._time_s
         if self.state == "asleep" and self._need is not Need.NONE and self._answer is not None:
             self.state = "queued"
         elif self.state in {"asleep", "refused"} and is_time:
             self.state = "due"
         if self.state == "due":
-            places = self._server.visits if self._failing_since_s is None else self._server.retries
-            if places.request(self._name, min(self._need, Need.DUE), now_s):
+            permits = self._server.visits if self._failing_since_s is None else self._server.retries
+            if permits.request(self._name, min(self._need, Need.DUE), now_s):
                 self.state = "visiting"
                 self.begin_question(now_s)
         elif self.state == "queued":
@@ -214,7 +214,7 @@ class Serving:
 
     def begin_question(self, now_s: float) -> None:
         """Records that a question for work is about to be sent."""
-        self._asking, self._need, self._in_doubt = min(self._asking, self._need), Need.NONE, False
+        self._asking, self._need, self._needs_recheck = min(self._asking, self._need), Need.NONE, False
         self._identified_s = now_s
         if self.state == "draining":
             self._server.awake.leave_soon(self._name, now_s)
@@ -259,7 +259,7 @@ class Serving:
         if self.state == "opening":
             # The database did not answer in time, so it lines up again only after a visit has succeeded.
             self._need, self._asking = min(self._need, self._asking), Need.NONE
-            self._answer, self._in_doubt = None, True
+            self._answer, self._needs_recheck = None, True
         self._server.release(self._name, now_s)
         has_failed, self._has_failed, self._has_just_answered = self._has_failed, False, False
         if has_failed:
@@ -305,8 +305,8 @@ class Serving:
 
     def needs_identity(self, now_s: float) -> bool:
         """Whether to read the database's identity now. After True, the next time counts from this call."""
-        if needed := self._in_doubt or now_s - self._identified_s >= _IDENTITY_S:
-            self._in_doubt, self._identified_s = False, now_s
+        if needed := self._needs_recheck or now_s - self._identified_s >= _IDENTITY_S:
+            self._needs_recheck, self._identified_s = False, now_s
         return needed
 
     def lacks_identity(self, now_s: float) -> None:

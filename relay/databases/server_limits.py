@@ -26,16 +26,16 @@ class Need(enum.IntEnum):
     NONE = 3
 
 
-class Places:
+class Permits:
     """A semaphore with a line for each need. `now_s` is any monotonic clock in seconds.
 
     The first two lines alternate, so neither can starve the other. With `shuffle`, the second and third are served in
-    rounds: all that wait when a round begins, in a random order. `on_place` gets each database that is given a place.
+    rounds: all that wait when a round begins, in a random order. `on_permit` gets each database that is given a place.
     """
 
-    def __init__(self, size: int, on_place: Callable[[str], None], shuffle: Shuffle | None = None) -> None:
+    def __init__(self, size: int, on_permit: Callable[[str], None], shuffle: Shuffle | None = None) -> None:
         self.size = size
-        self._on_place = on_place
+        self._on_permit = on_permit
         self._shuffle = shuffle
         self._lines: dict[Need, list[str]] = {Need.ASKED: [], Need.DUE: [], Need.SPARE: []}
         self._left_in_round = dict.fromkeys(self._lines, 0)
@@ -70,7 +70,7 @@ class Places:
         if self._needs and len(self._since_s) + len(self._leaving) < self.size:
             following = self._next(self._next_line(now_s))
             self._since_s[following] = self._moved_s = now_s
-            self._on_place(following)
+            self._on_permit(following)
 
     def wanted(self, now_s: float) -> bool:
         """Whether more databases wait for a place than are about to give one up."""
@@ -132,14 +132,14 @@ class Server:
     """The places at one server. Databases whose last visit failed have their own, since each may time out."""
 
     def __init__(
-        self, *, visits: int, retries: int, awake: int, on_place: Callable[[str], None], shuffle: Shuffle
+        self, *, visits: int, retries: int, awake: int, on_permit: Callable[[str], None], shuffle: Shuffle
     ) -> None:
-        self.visits = Places(visits, on_place)
-        self.retries = Places(retries, on_place)
+        self.visits = Permits(visits, on_permit)
+        self.retries = Permits(retries, on_permit)
         # Replicas find work in the same order. If they kept it, each database would wake in all of them at once.
-        self.awake = Places(awake, on_place, shuffle)
+        self.awake = Permits(awake, on_permit, shuffle)
 
     def release(self, name: str, now_s: float) -> None:
         """Takes a database out of every line, and passes its place on."""
-        for places in (self.visits, self.retries, self.awake):
-            places.release(name, now_s)
+        for permits in (self.visits, self.retries, self.awake):
+            permits.release(name, now_s)

@@ -12,7 +12,7 @@ from relay.database.bisect import bisect
 from relay.database.connection.pool import Database
 from relay.discards.verdicts import verdicts
 from relay.engine.lanes import locking as lanes
-from relay.engine.settle import store as rows
+from relay.engine.settle.store import discard_parameters
 from relay.model.delivery import Job
 from relay.model.destination import Destination
 from relay.model.discard import Discard, Discarded, LaneJob
@@ -139,6 +139,6 @@ class Discards:
     async def _discard_some(self, some: Sequence[Discard], *, patient: bool) -> list[int]:
         touched = {(each.destination, each.entity_key) for each in some if each.entity_key is not None}
         async with lanes.locked(self._database, touched, patient=patient) as transaction:
-            found = await transaction.fetch("discard_waiting", rows.discard_parameters(sorted(some)))
+            found = await transaction.fetch("discard_waiting", discard_parameters(sorted(some)))
         self._on_discarded([Discarded(*row) for row in found])
         return [row.id for row in found]

@@ -1,5 +1,5 @@
 """Decides which endpoints a replica serves for now. Claim, dispatch, deliver and settle treat them as destinations.
 
-`scout.EndpointScout` finds those with due jobs, and `cache.EndpointCache` holds them. docs/design/endpoints.md gives
+`poller.EndpointPoller` finds those with due jobs, and `cache.EndpointCache` holds them. docs/design/endpoints.md gives
 the reasons.
 """

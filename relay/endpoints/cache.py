@@ -118,7 +118,7 @@ class EndpointCache:
                 screened.refused.append(Settlement(job, "discarded", charged=False, discard=discard))
             elif tenancy is None or tenancy.version != job.endpoint_version or tenancy.until_epoch_s <= now_epoch_s:
                 outdated.add(job.destination)
-                screened.refused.append(Settlement(job, "pending", charged=False, keeps_place=True))
+                screened.refused.append(Settlement(job, "pending", charged=False, keeps_run_at=True))
             else:
                 self._use(job.destination, now_s)
                 screened.jobs.append(job)

@@ -9,11 +9,6 @@ from relay.model.filter import Filter
 from relay.rules.requests.signing import endpoint_key
 
 
-def origin_of(url: str) -> str:
-    """Returns the scheme, host and port of a stored URL, which are no secret."""
-    return url[: url.index("/", len("https://"))]
-
-
 def as_destination(
     endpoint: StoredEndpoint,
     credentials: Credentials,

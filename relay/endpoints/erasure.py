@@ -17,10 +17,9 @@ from functools import partial
 
 from relay.database.bisect import bisect
 from relay.database.row import Row
-from relay.endpoints.scope import Scope
+from relay.endpoints.scope import Scope, position
 from relay.engine.lanes import locking as lanes
 from relay.model.endpoints import is_endpoint
-from relay.operator.endpoints.history import position
 
 #: How many jobs one call scans, and how many of them one transaction changes.
 WIDTH = 2_000

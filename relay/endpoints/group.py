@@ -1,60 +1,81 @@
-"""The pipeline's branch for endpoints: a second dispatcher and claim policy, of the same classes as the first.
+"""The endpoints as a group of the engine: a second dispatcher and claim policy, of the same classes as the first.
 
 They have slots, connections and payload bytes of their own, so that no number of endpoints delays a configured
 destination. The endpoints of all databases share those. The leases, the settler and all statements of the lane
 protocol are shared with the configured destinations.
 """
 
+import asyncio
 import math
 import time
 from collections.abc import Sequence
+from dataclasses import replace
+from functools import partial
 
 from relay.config.endpoints.keyring import Keyring
+from relay.database.statements import Statement
+from relay.endpoints.budgets import EndpointBudgets
 from relay.endpoints.cache import EndpointCache
-from relay.endpoints.poller import EndpointScout
+from relay.endpoints.outcome import concealed, judged
+from relay.endpoints.poller import EndpointPoller
+from relay.endpoints.queue import EndpointQueue
 from relay.endpoints.sealing import seal
-from relay.endpoints.store import EndpointStore
-from relay.engine.claim.loops import Claimer
+from relay.endpoints.store import EndpointStore, outcome_statements
 from relay.engine.claim.policy import ClaimPolicy
-from relay.engine.dispatch.dispatcher import Dispatcher, Stages
+from relay.engine.deliver.attempt import Send
+from relay.engine.dispatch.dispatcher import Dispatcher, Source
+from relay.engine.engine import Engine
 from relay.engine.loops import Step
-from relay.engine.trunk import Trunk
 from relay.http.endpoints.sender import EndpointSender
-from relay.model.delivery import Job, Settlement
-from relay.model.endpoints import EndpointPolicy
+from relay.http.resources.cpu_wait import Wait
+from relay.model.delivery import Job, Result, Settlement
+from relay.model.destination import Destination, RequestForm
+from relay.model.endpoints import PREFIX, EndpointPolicy, is_endpoint
 from relay.model.loop import LoopName
 from relay.model.served import ServedDestinations
-from relay.runtime.process import Budgets
 
 # How often the loops look whether the proxy is back.
 _WITHOUT_PROXY_S = 0.25
 
 
-class Endpoints:
-    """Claims, dispatches and delivers the jobs of the endpoints that its scout has loaded into `cache`."""
+class EndpointGroup:
+    """The `DestinationGroup` of the endpoints that its scout has loaded into `cache`. `tasks` owns their deliveries."""
 
-    def __init__(self, trunk: Trunk, policy: EndpointPolicy, sender: EndpointSender, budgets: Budgets) -> None:
-        process, loops, replica = trunk.process, trunk.loops, trunk.process.settings.replica
+    # A customer's broken receiver is nothing that the operator has to mend.
+    warns_of_dead = False
+
+    def __init__(
+        self,
+        engine: Engine,
+        policy: EndpointPolicy,
+        sender: EndpointSender,
+        budgets: EndpointBudgets,
+        tasks: asyncio.TaskGroup,
+    ) -> None:
+        context, loops, replica = engine.context, engine.loops, engine.context.replica
+        self.prefixes: Sequence[Destination] = [replace(policy.template, name=PREFIX)]
         self._policy = policy
         self._keyring = Keyring(policy.keys)
-        self._database = trunk.database
-        self._settle = trunk.settle
+        self._database = engine.database
+        self._actor = context.locked_by
+        self._settle = engine.settle
         self._loops = loops
-        self._slots = budgets.slots
+        self._budgets = budgets
         served, budget = ServedDestinations(), sender.pool.size
-        self.dispatcher = Dispatcher(
+        self.dispatcher: Dispatcher[EndpointQueue] = Dispatcher(
             served,
-            group=process.group,
+            group=tasks,
             wake=lambda name: self._claims.wake(name),  # noqa: PLW0108 - the policy needs the dispatcher first
             slots=budgets.slots,
             payloads=budgets.payloads,
-            rng=process.rng,
-            owner=trunk.name,
+            rng=context.rng,
+            new_queue=partial(EndpointQueue, database=engine.source, slots=budgets.slots.rule, kept_flows={}),
+            name=engine.source,
         )
-        self.dispatcher.stages[trunk.name] = Stages(
-            deliver=trunk.deliver_with(sender),
+        self.dispatcher.sources[engine.source] = Source(
+            deliver=engine.deliver_with(_concealing(sender), judged),
             settle=self._on_outcome,
-            remaining_s=trunk.remaining_s,
+            remaining_s=engine.leases.remaining_s,
             look_ahead=lambda job, _: self.dispatcher.on_seen(job, None),
         )
         #: When a job of an endpoint was last claimed, on the monotonic clock.
@@ -63,34 +84,33 @@ class Endpoints:
             served,
             replica,
             dispatcher=self.dispatcher,
-            flag=trunk.flag,
+            flag=engine.flag,
             polls=False,
             wake_claim=lambda: loops.wake(LoopName.ENDPOINT_CLAIM),
             clock=time.monotonic,
-            rng=process.rng,
+            rng=context.rng,
         )
         self.cache = EndpointCache(
-            served, policy, self._keyring, is_busy=self._is_busy, most_busy=budget, epoch_s=trunk.clock.epoch_s
+            served, policy, self._keyring, is_busy=self._is_busy, most_busy=budget, epoch_s=engine.clock.epoch_s
         )
-        claimer = Claimer(trunk.store, self._claims, on_claimed=trunk.on_claimed)
-        self._scout = EndpointScout(
-            EndpointStore(trunk.database, self._keyring.ids, lease_s=replica.lease_s),
+        self._poller = EndpointPoller(
+            EndpointStore(engine.database, self._keyring.ids, lease_s=replica.lease_s),
             self.cache,
             self._claims,
             replica,
             seal=self._seal,
             on_chores=lambda: loops.wake(LoopName.ENDPOINT_CHORES),
             congested=lambda: sender.handshakes.waiting > 0,
-            in_crowd=lambda sifting: budgets.slots.in_crowd(time.monotonic(), sifting),
+            in_crowd=lambda sifting: budgets.in_crowd(time.monotonic(), sifting),
         )
-        claim = trunk.claiming(budgets.payloads.counted(claimer.step))
-        scout: Step = self._scout.step
+        claim = engine.claim_step(self._claims, budgets.payloads)
+        poller: Step = self._poller.step
         if policy.proxy is not None:
-            claim, scout = self._following_proxy(sender, claim, scout)
+            claim, poller = self._following_proxy(sender, claim, poller)
         loops.add(LoopName.ENDPOINT_CLAIM, claim)
-        loops.add(LoopName.ENDPOINT_SCOUT, scout)
+        loops.add(LoopName.ENDPOINT_SCOUT, poller)
 
-    def _following_proxy(self, sender: EndpointSender, claim: Step, scout: Step) -> tuple[Step, Step]:
+    def _following_proxy(self, sender: EndpointSender, claim: Step, poller: Step) -> tuple[Step, Step]:
         """Returns steps that claim nothing while the proxy is certainly down, since each job would only be released.
 
         The scout goes on slowly, because it also seals endpoints.
@@ -101,28 +121,36 @@ class Endpoints:
             nonlocal failed, stopped
             fault = sender.proxy_fault
             if failed and fault is None:
-                self.on_gap()
+                self._hurry()
             failed, stopped = fault is not None, fault is not None and fault.is_certain
             return _WITHOUT_PROXY_S if stopped else await claim()
 
-        async def scout_step() -> float:
-            return max(await scout(), _WITHOUT_PROXY_S if stopped else 0.0)
+        async def poll_step() -> float:
+            return max(await poller(), _WITHOUT_PROXY_S if stopped else 0.0)
 
-        return claim_step, scout_step
+        return claim_step, poll_step
+
+    def serves(self, name: str) -> bool:
+        """Whether the destination of this name is an endpoint."""
+        return is_endpoint(name)
 
     def wake(self, name: str) -> None:
         """Claims for an endpoint at once, since a job may be due."""
-        if self._scout.want(name):
+        if self._poller.want(name):
             self._loops.wake(LoopName.ENDPOINT_SCOUT)
 
     def poll_in(self, wait_s: float) -> None:
         """Polls after `wait_s` seconds at the latest."""
-        if self._scout.poll_in(wait_s):
+        if self._poller.poll_in(wait_s):
             self._loops.wake(LoopName.ENDPOINT_SCOUT)
 
     def on_gap(self) -> None:
         """Looks for the jobs whose NOTIFY may have been missed."""
-        self._scout.hurry()
+        self.poll_in(0.0)
+        self._hurry()
+
+    def _hurry(self) -> None:
+        self._poller.hurry()
         self._loops.wake(LoopName.ENDPOINT_SCOUT)
 
     def accept(self, jobs: Sequence[Job]) -> None:
@@ -136,6 +164,10 @@ class Endpoints:
                 self.wake(settlement.job.destination)
         self.dispatcher.accept(screened.jobs)
 
+    def health(self, settlements: Sequence[Settlement]) -> Sequence[Statement]:
+        """Returns the statement that writes to the endpoints' rows what these attempts have shown."""
+        return outcome_statements(settlements, self._policy, self._actor)
+
     def _on_outcome(self, settlement: Settlement) -> None:
         """Settles a job, and drops its endpoint from the cache if it may get nothing but probes.
 
@@ -145,12 +177,12 @@ class Endpoints:
         name = settlement.job.destination
         if settlement.health is None or (queue := self.dispatcher.queues.get(name)) is None:
             return
-        tenancy, now_s = queue.destination.tenancy, time.monotonic()
-        if tenancy is None or tenancy.version != settlement.health.version:
+        tenancy, now_s = queue.tenancy, time.monotonic()
+        if tenancy.version != settlement.health.version:
             return
         if queue.flow.state(now_s) == "closed":
             self.cache.end_probing(name)
-        elif queue.flow.sifts and (tenancy.sifts or not tenancy.probing) and not self._slots.in_crowd(now_s):
+        elif queue.flow.sifts and (tenancy.sifts or not tenancy.probing) and not self._budgets.in_crowd(now_s):
             self.cache.sifting.add(name)
             self._loops.wake(LoopName.ENDPOINT_SCOUT)
         else:
@@ -163,3 +195,19 @@ class Endpoints:
     async def _seal(self, names: Sequence[str]) -> int:
         async with self._database.transaction() as transaction:
             return await seal(transaction, self._keyring, self._policy, names)
+
+
+def _concealing(sender: EndpointSender) -> Send:
+    """Returns `sender.send`, whose results then show a tenant no address of the relay's network."""
+
+    async def send(
+        destination: Destination,
+        headers: list[tuple[str, str]],
+        body: bytes,
+        expires_s: float,
+        wait: Wait,
+        form: RequestForm,
+    ) -> Result:
+        return concealed(await sender.send(destination, headers, body, expires_s, wait, form))
+
+    return send

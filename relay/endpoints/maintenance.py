@@ -14,11 +14,17 @@ from relay.discards.store import Discards
 from relay.endpoints import backlog
 from relay.endpoints.erasure import ErasedTenant, erase_rest
 from relay.endpoints.scope import Scope
-from relay.engine.lanes.repair import unblock_lanes
+from relay.endpoints.store import FIRST
+from relay.engine.engine import Engine
+from relay.engine.lanes.repair import repair_stranded, unblock_lanes
 from relay.model.discard import Discard
 from relay.model.endpoints import EndpointPolicy
+from relay.model.loop import LoopName
 
 _BATCH = 500
+_LANES_AT_ONCE = 1000
+# The repair of lanes pauses at least so many times as long as its last step took.
+_REPAIR_PAUSE_FACTOR = 20
 # The pause between two looks for what has lapsed is this many times `sweep_s`.
 _IDLE_FACTOR = 12
 # Old jobs that were running, locked or scheduled are passed over until the search starts again at the oldest job.
@@ -150,3 +156,30 @@ class Eraser:
             still_open = [row.id for row in transactions]
             [found] = await self._database.transact(("erasure_due", {"after": self._tenant, "open": still_open}))
         return (found[0].tenant, found[0].erased_at) if found else ("", None)
+
+
+class LaneRepair:
+    """Advances stranded lanes of endpoints. It never hurries, since endpoints in an outage may have millions."""
+
+    def __init__(self, engine: Engine) -> None:
+        self._engine = engine
+        self._up_to = ("", "")
+
+    async def step(self) -> float:
+        """Checks the next lanes; returns the seconds until the next step."""
+        engine, began_s = self._engine, time.monotonic()
+        after = self._up_to if self._up_to[0] else (FIRST, "")
+        stranded, self._up_to = await repair_stranded(engine.database, after, limit=_LANES_AT_ONCE, endpoints=True)
+        engine.sweeper.report_repaired(stranded)
+        pause_s = max(6 * engine.context.retention().sweep_s, _REPAIR_PAUSE_FACTOR * (time.monotonic() - began_s))
+        return pause_s * engine.context.rng.uniform(0.8, 1.2)
+
+
+def add_loops(engine: Engine, discards: Discards, policy: EndpointPolicy) -> None:
+    """Adds the loops of this module to those of `engine`."""
+    context, database, loops = engine.context, engine.database, engine.loops
+    keeper = EndpointKeeper(database, discards, policy, context.retention, actor=context.locked_by, rng=context.rng)
+    loops.add(LoopName.ENDPOINT_HEAL, LaneRepair(engine).step)
+    loops.add(LoopName.ENDPOINT_CHORES, keeper.do_chores)
+    loops.add(LoopName.ENDPOINT_LAPSE, keeper.end_lapsed)
+    loops.add(LoopName.ENDPOINT_ERASURE, Eraser(database, policy, keeper.idle_s, actor=context.locked_by).step)

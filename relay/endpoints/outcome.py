@@ -15,7 +15,7 @@ from dataclasses import replace
 from typing import NamedTuple
 
 from relay.model.delivery import Answer, AttemptResult, ErrorClass, Fault, Health, Result, Settlement
-from relay.model.destination import Destination, Learned, Tenancy
+from relay.model.destination import Destination, Learned
 
 # An abandoned or misconfigured endpoint answers every job with one of these, and a working one may answer some so.
 _UNUSABLE = frozenset({*range(300, 400), 401, 403, 404, 405})
@@ -52,10 +52,10 @@ def concealed(result: Result) -> Result:
     return result
 
 
-def judged(attempt: AttemptResult, result: Result, destination: Destination, tenancy: Tenancy) -> AttemptResult:
+def judged(attempt: AttemptResult, result: Result, destination: Destination) -> AttemptResult:
     """Applies the rules for endpoints, listed in the module's docstring, to an attempt's result and returns it."""
     settlement, signal = attempt.settlement, attempt.signal
-    if signal == "neutral":
+    if signal == "neutral" or (tenancy := destination.tenancy) is None:
         return attempt
     if isinstance(result, Answer) and result.status in _UNUSABLE:
         signal = "error"

@@ -53,7 +53,7 @@ class Claims(Protocol):
     def expect(self, name: str, *, only_usual: bool) -> None: ...
 
 
-class EndpointScout:
+class EndpointPoller:
     """The loop "endpoint_scout": it loads the endpoints that it finds into `cache`, and wakes their `claims`.
 
     `seal` encrypts endpoints that were written in SQL, and `on_chores` is called when a replica has to look after the

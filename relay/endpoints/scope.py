@@ -11,9 +11,10 @@ from relay.database.connection.pool import Database, Transaction
 from relay.database.connection.yielding import yielding_transaction
 from relay.database.row import Row
 from relay.database.schema.endpoints import translated
+from relay.database.statements import as_jsonb
 from relay.endpoints import sealing
-from relay.engine.settle.store import as_jsonb
 from relay.errors import InvalidFieldError, NotFoundError, UnreadableCredentialsError
+from relay.model.delivery import LARGEST_ID
 from relay.model.endpoints import Credentials, EndpointPolicy
 
 LONGEST_TENANT = 255
@@ -104,3 +105,12 @@ class Scope:
         detail = {"tenant": self.tenant, **detail, **({"why": self.why} if self.why else {})}
         entry = {"actor": self.actor, "verb": verb, "job_id": None, "destination": name, "detail": as_jsonb(detail)}
         await transaction.fetch("operation", entry)
+
+
+def position(cursor: str | None, start: int) -> int:
+    """Returns the job's id in a cursor, or `start` without one. Raises InvalidFieldError."""
+    if cursor is None:
+        return start
+    if not (cursor.isascii() and cursor.isdecimal() and len(cursor) < 20 and int(cursor) <= LARGEST_ID):
+        raise InvalidFieldError("cursor", "expected the cursor of the previous response")
+    return int(cursor)

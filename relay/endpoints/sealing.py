@@ -8,10 +8,9 @@ from typing import Any, NamedTuple
 
 from relay.config.endpoints.keyring import Keyring
 from relay.database.connection.pool import Transaction
-from relay.endpoints.destination import origin_of
 from relay.endpoints.input import checked_filter, checked_headers, checked_secret, checked_url
 from relay.errors import InvalidFieldError, UnreadableCredentialsError
-from relay.model.endpoints import Credentials, EndpointPolicy, SigningSecret
+from relay.model.endpoints import Credentials, EndpointPolicy, SigningSecret, origin_of
 
 _FIELDS = ("url", "headers", "secret", "filter")
 

@@ -1,11 +1,15 @@
-"""The statements by which a replica finds and loads the endpoints that have due jobs."""
+"""The statements by which a replica finds and loads the endpoints that have due jobs, and records their health."""
 
 import math
 from collections.abc import Sequence
 from typing import NamedTuple
 
 from relay.database.connection.pool import Database
-from relay.model.endpoints import StoredEndpoint
+from relay.database.statements import Parameters, Statement
+from relay.endpoints.outcome import EndpointOutcome, outcomes
+from relay.engine.flow.flow_control import FAILURES_TO_OPEN
+from relay.model.delivery import Settlement
+from relay.model.endpoints import EndpointPolicy, StoredEndpoint
 
 #: Where the walk begins; see outbox.after_endpoints.
 FIRST = "ep"
@@ -74,3 +78,31 @@ class EndpointStore:
         parameters = {**self._keys, "names": list(names), "probes": probes, "lease_s": self._lease_s}
         [found] = await self._database.transact(("endpoint_load", parameters))
         return [StoredEndpoint(*row) for row in found]
+
+
+def outcome_statements(settlements: Sequence[Settlement], policy: EndpointPolicy, actor: str) -> list[Statement]:
+    """Returns the statement that writes what these attempts say about endpoints; none if they say nothing."""
+    found = outcomes(settlements)
+    return [("endpoint_outcomes", {**_outcome_parameters(found, policy), "actor": actor})] if found else []
+
+
+def _outcome_parameters(found: Sequence[EndpointOutcome], policy: EndpointPolicy) -> Parameters:
+    """Returns what endpoint_outcomes.sql writes, and the limits by which it decides."""
+    return {
+        "names": [each.name for each in found],
+        "versions": [each.version for each in found],
+        "delivered": [each.delivered for each in found],
+        "answered": [each.answered for each in found],
+        "gone": [each.gone for each in found],
+        "failures": [each.failures for each in found],
+        "errors": [each.error and each.error.replace("\0", "\ufffd") for each in found],
+        "waits_s": [each.wait_s for each in found],
+        "retries_s": [each.retry_s for each in found],
+        "erred": [each.erred for each in found],
+        "at_once": [each.learned and each.learned.at_once for each in found],
+        "per_s": [each.learned and each.learned.per_s for each in found],
+        "failures_to_probe": FAILURES_TO_OPEN,
+        "probe_cap_s": policy.probe_cap_s,
+        "failing_after_s": policy.template.failing_after_s,
+        "disable_after_s": policy.disable_after_s,
+    }

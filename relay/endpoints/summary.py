@@ -7,9 +7,8 @@ from relay.database.connection.pool import Database
 from relay.database.statements import Parameters
 from relay.endpoints.counts import Census, outage
 from relay.model.endpoints import ALL_ENDPOINTS
-from relay.operator.status.backlog import Count
-from relay.operator.status.traffic import Traffic
-from relay.rules.diagnosis.backlog import Outlook
+from relay.model.traffic import Traffic
+from relay.rules.diagnosis.backlog import Count, Outlook
 from relay.text.counts import counted
 
 #: How many endpoints are counted at most.

@@ -83,7 +83,7 @@ class TenantSlots(FairSlots):
         most = self._limit
         if self.held > self._three_quarters:
             most = min(most, max(1, self._most // len(self._tenants), self._share_beside_slow(account)))
-        if (tenant := self._tenants.get(account.tenant)) is None:
+        if (tenant := self._tenants.get(account.owner)) is None:
             return most
         return 0 if _place(account) in tenant.in_line else max(0, most - tenant.held - len(tenant.in_line))
 
@@ -91,7 +91,7 @@ class TenantSlots(FairSlots):
         super()._count(account, change)
         tenant = self._tenant(account)
         tenant.held += change
-        self._review(account.tenant, tenant)
+        self._review(account.owner, tenant)
 
     def _leave_line(self, account: Account) -> None:
         tenant = self._tenant(account)
@@ -102,10 +102,10 @@ class TenantSlots(FairSlots):
         else:
             del tenant.in_line[_place(account)]
             super()._leave_line(account)
-        self._review(account.tenant, tenant)
+        self._review(account.owner, tenant)
 
     def _tenant(self, account: Account) -> _Tenant:
-        return self._tenants.get(account.tenant) or self._tenants.setdefault(account.tenant, _Tenant())
+        return self._tenants.get(account.owner) or self._tenants.setdefault(account.owner, _Tenant())
 
     def _review(self, name: str, tenant: _Tenant) -> None:
         if tenant.behind:

@@ -1,89 +1,121 @@
-"""The pipeline's branch for the destinations of the configuration, whose limits the replicas share as a fleet."""
+"""The group of the destinations in the configuration: their claims, polls and heartbeat at one source."""
 
 import time
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Mapping, Sequence
+from typing import Any, Protocol
 
-from relay.databases import waking
-from relay.databases.intake import Inlet
-from relay.discards.store import Discards
-from relay.discards.supersede import Superseder
-from relay.engine.claim.loops import Claimer, Fronts, Glance, Scout
-from relay.engine.claim.policy import ClaimPolicy
-from relay.engine.dispatch.dispatcher import Stages
-from relay.engine.fleet.heartbeat import Beat
+from relay.database.statements import Statement
+from relay.engine.claim.loops import MarkedPoll, Poller, RecentPoller
+from relay.engine.claim.policy import Capacities, ClaimPolicy
+from relay.engine.deliver.attempt import Send
+from relay.engine.dispatch.dispatcher import Dispatcher, Source
+from relay.engine.engine import Engine
+from relay.engine.fleet.heartbeat import Heartbeat
 from relay.engine.fleet.store import Fleet
-from relay.engine.trunk import Trunk
-from relay.model.delivery import Job
+from relay.model.delivery import Job, Settlement
 from relay.model.destination import Destination
+from relay.model.fleet import Reported
 from relay.model.loop import LoopName
 
 
-class Configured:
-    """Claims, dispatches and delivers the jobs of `Process.destinations`.
+class Intake(Capacities, Protocol):
+    """Where a source's claims learn the free capacity, and hand in their jobs.
 
-    `held_rows` returns how many dead rows vacuum cannot remove, and `own_findings` what is wrong with this replica.
+    A `Dispatcher` can be the intake of its only source. Several sources each need one that makes them take turns.
     """
+
+    def accept(self, jobs: Sequence[Job]) -> None:
+        """Takes claimed jobs; see `Dispatcher.accept`."""
+
+
+class ConfiguredGroup:
+    """The `DestinationGroup` of `engine.destinations`. It adds its loops to the engine, and a source to `dispatcher`.
+
+    `look_ahead` becomes part of that source. `held_rows` returns how many dead rows vacuum cannot remove. `reported`,
+    `other_state` and `fingerprint_after_s` are for the heartbeat.
+    """
+
+    warns_of_dead = True
+    prefixes: Sequence[Destination] = ()
 
     def __init__(
         self,
-        trunk: Trunk,
-        discards: Discards,
+        engine: Engine,
+        dispatcher: Dispatcher[Any],
+        intake: Intake,
         *,
+        send: Send,
+        look_ahead: Callable[[Job, Destination], None],
         held_rows: Callable[[], float],
-        own_findings: Callable[[], Sequence[object]],
+        reported: Reported,
+        other_state: Callable[[], Mapping[str, object]] = dict,
+        fingerprint_after_s: float = 0.0,
     ) -> None:
-        process, loops, store = trunk.process, trunk.loops, trunk.store
-        destinations, payloads = trunk.destinations, process.configured_budgets.payloads
+        context, loops, flag, store = engine.context, engine.loops, engine.flag, engine.claim_store
         self._loops = loops
-        self._flag = trunk.flag
-        stages = Stages(
-            deliver=trunk.deliver_with(process.senders.configured),
-            settle=trunk.settle,
-            remaining_s=trunk.remaining_s,
-            look_ahead=self._look_ahead,
+        self._flag = flag
+        self._intake = intake
+        dispatcher.sources[engine.source] = Source(
+            deliver=engine.deliver_with(send),
+            settle=engine.settle,
+            remaining_s=engine.leases.remaining_s,
+            look_ahead=look_ahead,
         )
-        self.dispatcher = process.junction.dispatcher
-        self.inlet = Inlet(process.junction, trunk.name, stages, wake=lambda name: self.claims.wake(name))  # noqa: PLW0108 - the policy needs the inlet first
-        self.claims: ClaimPolicy = ClaimPolicy(
-            destinations,
-            process.settings.replica,
-            dispatcher=self.inlet,
-            flag=trunk.flag,
+        self._policy = policy = ClaimPolicy(
+            engine.destinations,
+            context.replica,
+            dispatcher=intake,
+            flag=flag,
             wake_claim=lambda: loops.wake(LoopName.CLAIM),
             clock=time.monotonic,
-            rng=process.rng,
+            rng=context.rng,
         )
-        self._superseder = Superseder(discards, on_seen=self.dispatcher.on_seen)
-        self._fleet = Fleet(trunk.database, destinations, name=process.locked_by, reported=trunk.reported)
-        self.beat = self._beat(trunk, own_findings)
-        claimer = Claimer(store, self.claims, on_claimed=trunk.on_claimed)
-        scout = Scout(store, self.claims, fronts=Fronts(trunk.database, destinations), held_rows=held_rows)
-        loops.add(LoopName.CLAIM, trunk.claiming(payloads.counted(claimer.step)))
-        loops.add(LoopName.SCOUT, scout.step)
-        loops.add(LoopName.GLANCE, Glance(store, self.claims, crowded=lambda: self.dispatcher.slots.crowded).step)
-        loops.add(LoopName.BEAT, self.beat.step)
-        loops.add(LoopName.SUPERSEDE, self._superseder.step)
+        self._fleet = Fleet(engine.database, engine.destinations, name=context.locked_by, reported=reported)
+        self.heartbeat = Heartbeat(
+            self._fleet,
+            queues=lambda: dispatcher.queues,
+            on_change=dispatcher.reconsider,
+            wake=loops.wake,
+            idle=lambda: flag.raised,
+            clock=engine.clock,
+            source=engine.source,
+            other_state=other_state,
+            fingerprint_after_s=fingerprint_after_s,
+            times_commit=lambda: flag.needs_measurement,
+            on_measured=flag.on_measured,
+        )
+        poller = Poller(
+            store, policy, marked_poll=MarkedPoll(engine.database, engine.destinations), held_rows=held_rows
+        )
+        loops.add(LoopName.CLAIM, engine.claim_step(policy, dispatcher.payloads))
+        loops.add(LoopName.SCOUT, poller.step)
+        loops.add(LoopName.GLANCE, RecentPoller(store, policy, crowded=lambda: dispatcher.slots.crowded).step)
+        loops.add(LoopName.BEAT, self.heartbeat.step)
+
+    def serves(self, name: str) -> bool:  # noqa: ARG002
+        """Always true: it gets every name that no other group has, and ignores those that are not configured."""
+        return True
+
+    def wake(self, name: str) -> None:
+        """Claims for a destination at once, since a job may be due."""
+        self._policy.wake(name)
+
+    def poll_in(self, wait_s: float) -> None:  # noqa: ARG002
+        """Polls as soon as the policy allows it. That poll learns when the next job is due."""
+        self._loops.wake(LoopName.SCOUT)
+
+    def on_gap(self) -> None:
+        """Polls, which finds every due job of these destinations."""
+        self.poll_in(0.0)
+
+    def accept(self, jobs: Sequence[Job]) -> None:
+        """Hands leased jobs to the dispatcher."""
+        self._intake.accept(jobs)
+
+    def health(self, settlements: Sequence[Settlement]) -> Sequence[Statement]:  # noqa: ARG002
+        """Adds nothing to a settle, since the heartbeat reports which of these destinations fail."""
+        return ()
 
     async def leave_fleet(self) -> None:
         """Tells the other replicas that this one starts no more jobs."""
         await self._fleet.leave(idle=self._flag.raised)
-
-    def _beat(self, trunk: Trunk, own_findings: Callable[[], Sequence[object]]) -> Beat:
-        return Beat(
-            self._fleet,
-            queues=lambda: self.dispatcher.queues,
-            on_change=self.dispatcher.reconsider,
-            wake=self._loops.wake,
-            idle=lambda: self._flag.raised,
-            clock=trunk.clock,
-            database=trunk.name,
-            proxy_fault=trunk.process.senders.proxy_fault,
-            own_findings=own_findings,
-            fingerprint_after_s=waking.FINGERPRINT_AFTER_S if trunk.process.settings.database.sleeps else 0.0,
-            times_commit=lambda: self._flag.needs_measurement,
-            on_measured=self._flag.on_measured,
-        )
-
-    def _look_ahead(self, job: Job, destination: Destination) -> None:
-        self._superseder.put(job, destination)
-        self._loops.wake(LoopName.SUPERSEDE)

@@ -1,222 +1,264 @@
-"""Connects the stages that a job passes: claim → dispatch → deliver → settle.
+"""Connects the stages for one source of jobs, and hands each job from one stage to the next.
 
-Stages do not import each other: each gets what it needs of another as a function. The configured destinations and the
-endpoints each have a branch with the first three stages. The leases and the settler serve both.
+The stages do not import each other: each gets what it needs of another as a function.
 """
 
+import random
 import time
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Awaitable, Callable, Sequence
+from dataclasses import dataclass
+from typing import TYPE_CHECKING, Protocol
 
+from relay.config.sections import ReplicaSection, RetentionSection
 from relay.database.clock import Clock
 from relay.database.connection.pool import Database
-from relay.discards.store import Discards
-from relay.endpoints.group import Endpoints
-from relay.engine.claim.idle_flag import IdleFlag
+from relay.database.statements import Statement
+from relay.engine.claim.idle_flag import IdleFlag, NotifyLocks
+from relay.engine.claim.loops import Claimer
 from relay.engine.claim.notify import FlagKeeper
-from relay.engine.claim.store import Store
-from relay.engine.configured import Configured
-from relay.engine.dispatch.dispatcher import Dispatcher
+from relay.engine.claim.policy import ClaimPolicy
+from relay.engine.claim.store import ClaimStore
+from relay.engine.deliver.attempt import Deliverer, Review, Send
+from relay.engine.dispatch.budgets import PayloadBudget
+from relay.engine.dispatch.dispatcher import Deliver
 from relay.engine.leases.keeper import LeaseKeeper
-from relay.engine.loops import Loops
+from relay.engine.leases.store import LeaseStore
+from relay.engine.leases.sweep import Sweeper
+from relay.engine.loops import Loops, Step
+from relay.engine.owner import LeaseOwner
 from relay.engine.settle.settler import Settler
-from relay.engine.trunk import Trunk
+from relay.engine.settle.store import SettleStore
 from relay.model.claim import Settled
 from relay.model.delivery import Job, Settlement
+from relay.model.destination import Destination
 from relay.model.discard import Discarded
-from relay.model.endpoints import is_endpoint
-from relay.model.fleet import Reported
 from relay.model.loop import LoopName
+from relay.model.marks import Listing
 from relay.model.notification import Command
 from relay.model.served import ServedDestinations
-from relay.rules.diagnosis.replica_findings import OwnFindings
-from relay.runtime.process import Process
-from relay.telemetry.log import without_credentials
 from relay.telemetry.tally import Tally
 
-# Jobs wait while one of these loops fails. A passing conflict or a lost connection ends sooner than this.
-_NEEDED = (
-    LoopName.SETTLE,
-    LoopName.CLAIM,
-    LoopName.SCOUT,
-    LoopName.RENEW,
-    LoopName.RECLAIM,
-    LoopName.ENDPOINT_CLAIM,
-    LoopName.ENDPOINT_SCOUT,
-)
-_FAILING_S = 5.0
+if TYPE_CHECKING:
+    # Imported where spans are made; see relay.telemetry.otlp.
+    from relay.telemetry.traces import Traces
 
 
-class Pipeline:
-    """Builds the stages, adds their loops to `loops`, and hands jobs from one stage to the next.
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Context:
+    """What the engines of one process share."""
 
-    `hears` returns whether NOTIFYs arrive, and `held_rows` how many dead rows vacuum is kept from removing.
+    #: Names the replica in leases; unique to this process.
+    locked_by: str
+    replica: ReplicaSection
+    #: Returns the section `retention`, which a reload may change.
+    retention: Callable[[], RetentionSection]
+    rng: random.Random
+    traces: "Traces | None"
+    #: The databases of one server share a lock for NOTIFY, so their producers are counted together.
+    notify_locks: NotifyLocks
+    #: Sees each outcome before it is written.
+    on_outcome: Callable[[Settlement], None]
+
+
+class DestinationGroup(Protocol):
+    """Destinations that have a claim policy and a dispatcher of their own, and so cannot delay those of another group.
+
+    `relay.engine.configured` has the group of the configuration's destinations. A feature may add another.
+    """
+
+    #: Whether a dead letter is a warning for the operator, and not only a line in the log.
+    warns_of_dead: bool
+    #: Each stands for the group's destinations whose name begins with its own, and has their retry policy. The sweep
+    #: needs that for those which are not in `Engine.destinations`.
+    prefixes: Sequence[Destination]
+
+    def serves(self, name: str) -> bool:
+        """Whether the destination of this name belongs to the group. The group that was added last is asked first."""
+
+    def wake(self, name: str) -> None:
+        """Claims for one of its destinations at once, since a job may be due."""
+
+    def poll_in(self, wait_s: float) -> None:
+        """Polls for due jobs after `wait_s` seconds at the latest."""
+
+    def on_gap(self) -> None:
+        """Looks for the jobs whose NOTIFY may have been missed."""
+
+    def accept(self, jobs: Sequence[Job]) -> None:
+        """Takes leased jobs of its destinations, and calls `Engine.settle` for each of them sooner or later."""
+
+    def health(self, settlements: Sequence[Settlement]) -> Sequence[Statement]:
+        """Returns what it adds to the transaction of a settle; see `SettleStore`."""
+
+
+class Engine:
+    """The part of the engine that all destinations of one source share: statements, leases, settles and the sweep.
+
+    Add a `ConfiguredGroup` to `groups`, and then start `loops`.
+
+    `source` is the name of the database, or empty if the replica has only one. `hears` returns whether NOTIFYs arrive.
+    `from_mark` is passed to the `Sweeper`.
     """
 
     def __init__(
         self,
-        process: Process,
+        context: Context,
         database: Database,
-        clock: Clock,
-        loops: Loops,
-        *,
-        name: str,
         destinations: ServedDestinations,
+        *,
+        source: str,
         tally: Tally,
-        reported: Reported,
         hears: Callable[[], bool],
-        held_rows: Callable[[], float],
+        from_mark: Callable[[float], Awaitable[Listing | None]],
     ) -> None:
-        replica, policy, sender = process.settings.replica, process.endpoint_policy, process.senders.endpoints
-        self._name = name
+        self.context = context
+        self.database = database
+        #: The configured destinations.
+        self.destinations = destinations
+        self.source = source
+        self.groups: list[DestinationGroup] = []
+        #: The database's clock, which dates signatures. Compare it before the first claim.
+        self.clock = Clock()
+        self.loops = loops = Loops(context.rng)
         self._tally = tally
-        self._traces = process.traces
-        self._failure_log = process.failure_log
-        self._loops = loops
-        self._of_process, self._of_database = process.findings, OwnFindings()
-        self.store = Store(
-            database,
-            locked_by=process.locked_by,
-            lease_s=replica.lease_s,
-            keep_done=process.retention().done_s > 0,
-            endpoints=policy,
-            on_unread=self._on_unread,
-            name=name,
+        self._traces = context.traces
+
+        owner = LeaseOwner(database, context.locked_by, float(context.replica.lease_s), source, self._on_unread)
+        self.claim_store, lease_store = ClaimStore(owner), LeaseStore(owner)
+        self.settle_store = SettleStore(
+            owner,
+            keep_done=context.retention().done_s > 0,
+            health=lambda batch: [statement for each in self.groups for statement in each.health(batch)],
         )
-        self.discards = Discards(database, on_discarded=self._on_discarded)
-        self.settler = Settler(self.store, on_settled=self._on_settled)
-        self.leases = LeaseKeeper(self.store, replica.lease_s, self.settler.being_settled)
+        self.settler = Settler(
+            self.settle_store,
+            on_settled=self._on_settled,
+            warns_of_dead=lambda name: self._group_of(name).warns_of_dead,
+        )
+        self.leases = LeaseKeeper(lease_store, owner.lease_s, self.settler.being_settled)
+        self.sweeper = Sweeper(
+            lease_store,
+            destinations,
+            context.retention,
+            from_mark=from_mark,
+            wake=self.wake,
+            on_reclaimed=tally.reclaimed,
+            rng=context.rng,
+            prefixes=lambda: [prefix for each in self.groups for prefix in each.prefixes],
+        )
+        self.flag = IdleFlag(
+            notify=context.replica.notify,
+            hears=hears,
+            locks=context.notify_locks,
+            wake=lambda: loops.wake(LoopName.FLAG),
+            wake_heartbeat=lambda: loops.wake(LoopName.BEAT),
+        )
         loops.add(LoopName.SETTLE, self.settler.step)
         loops.add(LoopName.RENEW, self.leases.step)
-        self.flag = IdleFlag(
-            notify=replica.notify,
-            hears=hears,
-            locks=process.notify_locks,
-            wake=lambda: loops.wake(LoopName.FLAG),
-            wake_beat=lambda: loops.wake(LoopName.BEAT),
+        loops.add(LoopName.RECLAIM, self.sweeper.reclaim)
+        loops.add(LoopName.HEAL, self.sweeper.repair_stranded)
+        loops.add(LoopName.FLAG, FlagKeeper(self.claim_store, self.flag, on_lowered=self.on_gap).step)
+
+    # What a group builds its stages from
+
+    def claim_step(self, policy: ClaimPolicy, payloads: PayloadBudget) -> Step:
+        """Returns the step of a loop that claims as `policy` asks.
+
+        The step first waits while too many outcomes are unwritten. If this machine's time has jumped, it also reads the
+        database's clock again, since the claimed jobs will be signed with it.
+        """
+        claim = payloads.counted(Claimer(self.claim_store, policy, on_claimed=self._on_claimed).step)
+
+        async def step() -> float:
+            if self.clock.has_jumped:
+                await self.clock.compare(self.database)
+            return await claim()
+
+        return self.settler.hold_back(step)
+
+    def deliver_with(self, send: Send, review: Review | None = None) -> Deliver:
+        """Returns the function that makes one attempt through `send`."""
+        rng, remaining_s = self.context.rng, self.leases.remaining_s
+        deliverer = Deliverer(
+            send, rng, self._traces, epoch_s=self.clock.epoch_s, remaining_s=remaining_s, review=review
         )
-        loops.add(LoopName.FLAG, FlagKeeper(self.store, self.flag, on_lowered=self.on_gap).step)
-        trunk = Trunk(
-            process=process,
-            name=name,
-            destinations=destinations,
-            database=database,
-            clock=clock,
-            reported=reported,
-            loops=loops,
-            store=self.store,
-            flag=self.flag,
-            hold_back=self.settler.hold_back,
-            on_claimed=self._on_claimed,
-            remaining_s=self.leases.remaining_s,
-            settle=self._on_outcome,
-        )
-        self.configured = Configured(trunk, self.discards, held_rows=held_rows, own_findings=self._own_findings)
-        budgets = process.endpoint_budgets
-        self.endpoints = Endpoints(trunk, policy, sender, budgets) if policy and sender and budgets else None
+        return deliverer.deliver
 
-    @property
-    def dispatchers(self) -> Sequence[Dispatcher]:
-        """The dispatcher of the configured destinations, and that of the endpoints if they are enabled."""
-        return [branch.dispatcher for branch in (self.configured, self.endpoints) if branch is not None]
-
-    @property
-    def advanced_s(self) -> float:
-        """When this database last claimed a job that no destination holds back, on the monotonic clock."""
-        return max(each.advanced_s for each in (self.configured.inlet, self.endpoints) if each is not None)
-
-    def stop(self) -> None:
-        """Starts no more jobs, and releases the waiting ones."""
-        self.configured.inlet.stop()
-        if self.endpoints is not None:
-            self.endpoints.dispatcher.stop(self._name)
-            self.endpoints.dispatcher.withdraw()
-
-    def close(self) -> None:
-        """Removes this database from the dispatchers and slots that it shares with other databases."""
-        self.stop()
-        self.configured.dispatcher.detach(self._name)
-        if self.endpoints is not None:
-            self.endpoints.dispatcher.close()
-
-    def _own_findings(self) -> Sequence[object]:
-        """Updates and returns the findings about itself that this replica publishes in the database."""
-        why = self.endpoints.cache.unusable_why if self.endpoints else None
-        self._of_database.note("endpoints_unusable", why and f"endpoints cannot be used, such as {why}", time.time())
-        self._of_database.note("replica_failing", next(self._failing_loops(), None), time.time())
-        return [*self._of_process.published(), *self._of_database.published()]
-
-    def _failing_loops(self) -> Iterator[str]:
-        for each in self._loops:
-            if each.name in _NEEDED and each.failure and time.monotonic() - each.failure[0] >= _FAILING_S:
-                yield f"the loop {each.name} fails every time ({without_credentials(each.failure[1])})"
-
-    # What makes a branch look for jobs
+    # What makes a group look for jobs
 
     def wake(self, name: str) -> None:
-        """Claims for a destination or an endpoint at once, since a job may be due."""
-        if self.endpoints is not None and is_endpoint(name):
-            self.endpoints.wake(name)
-        else:
-            self.configured.claims.wake(name)
+        """Claims for a destination at once, since a job may be due."""
+        self._group_of(name).wake(name)
 
     def on_notify(self, payload: str) -> None:
-        """Handles a NOTIFY that announces a job."""
-        if payload == Command.SCOUT:
-            self._wake_scouts()
-        else:
-            self.wake(payload)
+        """Passes on a NOTIFY, whose payload is a `Command` or the name of a destination that has a new job."""
+        match payload:
+            case Command.RESUME:
+                self.loops.wake(LoopName.BEAT)
+            case Command.LOWERED:
+                self.flag.on_lowered_elsewhere(time.monotonic())
+            case Command.SCOUT:
+                self._poll()
+            case _:
+                self.wake(payload)
 
     def on_gap(self) -> None:
         """Looks for the jobs whose NOTIFY may have been missed."""
-        self._wake_scouts()
-        if self.endpoints is not None:
-            self.endpoints.on_gap()
+        for each in self.groups:
+            each.on_gap()
 
-    def _wake_scouts(self) -> None:
-        self._loops.wake(LoopName.SCOUT)
-        if self.endpoints is not None:
-            self.endpoints.poll_in(0.0)
+    def _poll(self) -> None:
+        for each in self.groups:
+            each.poll_in(0.0)
 
-    # A job's way, from its claim to its settle
+    def _group_of(self, name: str) -> DestinationGroup:
+        return next(each for each in reversed(self.groups) if each.serves(name))
 
-    def _on_claimed(self, jobs: Sequence[Job], since_s: float) -> None:
-        self._tally.claim(jobs, since_s)
+    # The way of a job, from its claim to its settle
+
+    def _on_claimed(self, jobs: Sequence[Job], sent_s: float) -> None:
+        self._tally.claim(jobs, sent_s)
         if self._traces is not None:
-            self._traces.claimed(len(jobs), since_s)
-        self._dispatch(jobs, since_s)
+            self._traces.claimed(len(jobs), sent_s)
+        self._dispatch(jobs, sent_s)
 
-    def _dispatch(self, jobs: Sequence[Job], since_s: float) -> None:
-        self.leases.add(jobs, since_s)
-        if self.endpoints is not None:
-            self.endpoints.accept([job for job in jobs if is_endpoint(job.destination)])
-            jobs = [job for job in jobs if not is_endpoint(job.destination)]
-        self.configured.inlet.accept(jobs)
+    def _dispatch(self, jobs: Sequence[Job], sent_s: float) -> None:
+        """Records the leases of the jobs that a statement has started, and hands each job to its group."""
+        self.leases.add(jobs, sent_s)
+        configured, *added = self.groups
+        for group in reversed(added):
+            group.accept([job for job in jobs if group.serves(job.destination)])
+            jobs = [job for job in jobs if not group.serves(job.destination)]
+        configured.accept(jobs)
 
-    def _on_outcome(self, settlement: Settlement) -> None:
+    def settle(self, settlement: Settlement) -> None:
+        """Queues the outcome of a claimed job, which the loop "settle" writes with the next batch."""
         self._tally.ended(settlement)
-        self._failure_log.ended(settlement)
+        self.context.on_outcome(settlement)
         if self.settler.put(settlement):
-            self._loops.wake(LoopName.SETTLE)
+            self.loops.wake(LoopName.SETTLE)
 
-    def _on_unread(self, locked_by: str) -> None:
-        self.settler.put_unread(locked_by)
-        self._loops.wake(LoopName.SETTLE)
-
-    def _on_settled(self, batch: Sequence[Settlement], settled: Settled, since_s: float) -> None:
-        self._tally.settle(batch, settled, since_s)
+    def _on_settled(self, batch: Sequence[Settlement], settled: Settled, sent_s: float) -> None:
+        self._tally.settle(batch, settled, sent_s)
         if self._traces is not None:
-            self._traces.settled(len(batch), since_s)
-        self._on_discarded(settled.discarded)
+            self._traces.settled(len(batch), sent_s)
+        self.on_discarded(settled.discarded)
         self.leases.remove(settlement.job for settlement in batch)
-        self._dispatch(settled.started, since_s)
+        self._dispatch(settled.started, sent_s)
         for name in set(settled.due):
             self.wake(name)
         if any(each.status == "pending" and each.charged for each in batch):
-            self._wake_scouts()  # they learn when the retries are due
-        if settled.probe_in_s is not None and self.endpoints is not None:
-            self.endpoints.poll_in(settled.probe_in_s)
+            self._poll()  # a poll learns when the retries are due
+        if settled.probe_in_s is not None:
+            name = next(each.job.destination for each in batch if each.health)
+            self._group_of(name).poll_in(settled.probe_in_s)
 
-    def _on_discarded(self, jobs: Sequence[Discarded]) -> None:
+    def _on_unread(self, locked_by: str) -> None:
+        self.settler.put_unread(locked_by)
+        self.loops.wake(LoopName.SETTLE)
+
+    def on_discarded(self, jobs: Sequence[Discarded]) -> None:
+        """Counts and traces the jobs that a committed transaction has discarded by a rule."""
         self._tally.discarded(jobs)
         if self._traces is not None:
             self._traces.discarded(jobs)

@@ -5,7 +5,7 @@ import time
 from relay.database.connection.faults import TOO_SLOW
 from relay.database.connection.pool import Database
 from relay.operator.status import backlog
-from relay.operator.status.backlog import Count
+from relay.rules.diagnosis.backlog import Count
 
 
 async def current_count(database: Database, *, every_s: float) -> Count | None:

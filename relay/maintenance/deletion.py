@@ -8,7 +8,7 @@ from relay.database.bisect import bisect
 from relay.database.connection.pool import Database
 from relay.database.row import Row
 from relay.engine.lanes import locking as lanes
-from relay.engine.settle import store as rows
+from relay.engine.lanes.repair import DeadJob
 from relay.model.claim import Deleted
 
 
@@ -47,10 +47,10 @@ async def retain_dead(database: Database, age_s: float, *, limit: int) -> Counte
     """
     [old] = await database.transact(("old_dead", {"age_s": float(age_s), "limit": limit}))
 
-    async def delete(some: Sequence[rows.DeadJob], *, patient: bool) -> list[Row]:
+    async def delete(some: Sequence[DeadJob], *, patient: bool) -> list[Row]:
         holding = {job.id: (job.destination, job.entity_key) for job in some if job.entity_key is not None}
         ids = {"ids": [job.id for job in some], "holding_ids": list(holding)}
         async with lanes.locked(database, set(holding.values()), patient=patient) as transaction:
             return await transaction.fetch("retain_dead", {**ids, "age_s": float(age_s)})
 
-    return Counter(destination for (destination,) in await bisect([row.into(rows.DeadJob) for row in old], delete))
+    return Counter(destination for (destination,) in await bisect([row.into(DeadJob) for row in old], delete))

@@ -11,10 +11,10 @@ from relay.database.connection.pool import Database, Transaction
 from relay.database.row import Row
 from relay.database.schema.migration import Comparison, judge, known_migrations
 from relay.database.schema.problems import add_problems
+from relay.database.statements import as_jsonb
 from relay.endpoints.counts import Census
 from relay.endpoints.summary import census_statement, corrected_census
 from relay.engine.fleet.fingerprints import FINGERPRINTS, disagreements
-from relay.engine.settle.store import as_jsonb
 from relay.engine.vacuum import marks
 from relay.engine.vacuum.positions import DEAD_ROWS
 from relay.maintenance.counting import current_count
@@ -22,7 +22,6 @@ from relay.maintenance.marker import Marker
 from relay.maintenance.traffic import TrafficWriter
 from relay.model.endpoints import ALL_ENDPOINTS
 from relay.model.marks import Listing, Mark
-from relay.operator.status.backlog import Count
 from relay.operator.status.snapshot import (
     DestinationStatus,
     WaitingLane,
@@ -35,7 +34,7 @@ from relay.operator.status.snapshot import (
 )
 from relay.operator.status.vacuum import vacuum_holder
 from relay.rules.cooldown import Cooldown
-from relay.rules.diagnosis.backlog import Counted, Held
+from relay.rules.diagnosis.backlog import Count, Counted, Held
 from relay.slices import slices
 from relay.telemetry import event
 from relay.telemetry.instruments import REASONS

@@ -4,7 +4,7 @@ from collections.abc import Mapping
 from itertools import zip_longest
 
 from relay.database.connection.pool import Transaction
-from relay.engine.settle.store import as_jsonb
+from relay.database.statements import as_jsonb
 from relay.model.discard import DISCARD_REASONS
 from relay.model.endpoints import ALL_ENDPOINTS
 from relay.slices import slices

@@ -1,10 +1,14 @@
-"""What a replica knows of a database that it lets sleep, and what the two ends of a wake request agree on."""
+"""The name of a database, what a replica knows of one that sleeps, and what the two ends of a wake request agree on."""
 
+import re
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import NamedTuple
 
 from relay.model.finding import Finding
+
+#: The name of a database. The configuration uses the same pattern for destinations.
+NAME = re.compile(r"[a-z0-9][a-z0-9_-]{0,62}")
 
 
 @dataclass(frozen=True, slots=True)
@@ -18,15 +22,15 @@ class Rest:
     next_visit_s: float
 
 
-class Sighting(NamedTuple):
+class CachedFindings(NamedTuple):
     """What a visit has read for the dashboard: the database's findings, and the result of sampled_jobs.sql.
 
-    A duplicate has only `twin`, the name under which its database is served.
+    A duplicate has only `duplicate_of`, the name under which its database is served.
     """
 
     findings: Sequence[Finding] = ()
     sampled_jobs: frozenset[int] = frozenset()
-    twin: str | None = None
+    duplicate_of: str | None = None
 
 
 class Outage(NamedTuple):

@@ -17,9 +17,9 @@ LARGEST_ID = 2**63 - 1
 JobStatus = Literal["pending", "running", "blocked", "done", "dead", "discarded", "unrouted"]
 # Identifies one claim of one job: (id, claims, locked_by). Unique even if a crash of the database loses a claim.
 Token = tuple[int, int, str]
-# Identifies one job: (id, idempotency_key, database).
+# Identifies one job: (id, idempotency_key, source).
 Key = tuple[int, str, str]
-#: What an attempt says about its destination; see `relay.engine.flow.flow_control.signal`.
+#: What an attempt says about its destination; see `relay.engine.deliver.outcome.signal`.
 Signal = Literal["success", "error", "failure", "outage", "neutral", "shortage"]
 
 
@@ -57,7 +57,7 @@ class Job:
     `due_s` is when it was first due, on this process's monotonic clock. It is the job's age according to the database,
     subtracted from the time when the claim was sent. `expires_s` is its `expires_at` on the same clock. A `revived` job
     was replayed or redriven, so no rule discards it. `endpoint_version` is what outbox.endpoint_version has returned.
-    `database` is the name of its database, and empty if there is a single one. An `extra` attempt is one that sifts;
+    `source` is the name of its database, and empty if there is a single one. An `extra` attempt is one that sifts;
     see `relay.engine.flow.flow_control`.
     """
 
@@ -82,7 +82,7 @@ class Job:
     revived: bool = False
     tenant: str | None = None
     endpoint_version: int | None = None
-    database: str = ""
+    source: str = ""
     extra: bool = field(default=False, compare=False)
     #: The fencing token that every statement about this claim must match.
     token: Token = field(init=False, repr=False, compare=False)
@@ -93,7 +93,7 @@ class Job:
 
     def __post_init__(self: Any) -> None:
         self.token = self.id, self.claims, self.locked_by
-        self.key = self.id, self.idempotency_key, self.database
+        self.key = self.id, self.idempotency_key, self.source
         self.is_retry = self.attempts > 1
 
     def is_same_event(self, other: "Job") -> bool:
@@ -205,7 +205,7 @@ class Settlement:
     lane's next job start at once on this replica. `duration_s` is None if nothing was sent. A `done` job has the HTTP
     status of the `answer`, and a `discarded` one the `discard` that a rule has decided. An attempt at an
     endpoint has its `health`. It may wait `linger_s` seconds for others, with which it then shares a statement.
-    A released job that `keeps_place` stays where it was among the due ones. Only a job of an endpoint may, since a
+    A released job that `keeps_run_at` stays where it was among the due ones. Only a job of an endpoint may, since a
     reader with a mark would miss it.
     """
 
@@ -222,7 +222,7 @@ class Settlement:
     discard: Discard | None = None
     health: Health | None = None
     linger_s: float = field(default=0.0, compare=False)
-    keeps_place: bool = field(default=False, compare=False)
+    keeps_run_at: bool = field(default=False, compare=False)
 
     @property
     def run_at_offset_s(self) -> float | None:
@@ -231,7 +231,7 @@ class Settlement:
         The `run_at` of a pending job is when it is due again. That of a done job is when its attempt began, so its
         offset is negative. A dead job keeps its `run_at`, and so does one with None.
         """
-        if self.keeps_place:
+        if self.keeps_run_at:
             return None
         return -(self.duration_s or 0.0) if self.status == "done" else self.delay_s
 
@@ -253,7 +253,7 @@ class Settlement:
             self.discard,
             self.health,
             self.linger_s,
-            self.keeps_place,
+            self.keeps_run_at,
         )
 
 

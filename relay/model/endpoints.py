@@ -157,3 +157,8 @@ class EndpointWarning:
 
     code: Literal["no_allowed_address", "duplicate_url", "headers_removed", "not_retried"]
     text: str
+
+
+def origin_of(url: str) -> str:
+    """Returns the scheme, host and port of a stored URL, which are no secret."""
+    return url[: url.index("/", len("https://"))]

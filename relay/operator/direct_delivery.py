@@ -65,7 +65,7 @@ def unstored_job(destination: str, topic: str, json_text: str, database: str = "
         headers={},
         attempts=1,
         claims=1,
-        database=database,
+        source=database,
     )
 
 

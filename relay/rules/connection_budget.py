@@ -4,7 +4,6 @@ from collections.abc import Iterable
 from dataclasses import dataclass
 from typing import Literal
 
-from relay.engine.flow.fair_slots import most_for_one
 from relay.model.destination import Destination
 
 LEAST = 8
@@ -92,3 +91,8 @@ def connection_budget(
     if setting:
         return ConnectionBudget(wanted, "setting", wanted, files_wanted, endpoints)
     return ConnectionBudget(wanted, "memory" if by_memory < MOST else "most", wanted, files_wanted, endpoints)
+
+
+def most_for_one(size: int) -> int:
+    """The slots that a destination can hold of a budget of `size`, if no other needs any."""
+    return size - size // 8

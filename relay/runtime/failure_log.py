@@ -47,7 +47,7 @@ class FailureLog:
 
     def ended(self, settlement: Settlement) -> None:
         """Records the outcome of an attempt, which may begin or end an outage of its destination."""
-        name, database = settlement.job.destination, settlement.job.database
+        name, database = settlement.job.destination, settlement.job.source
         if settlement.failure is not None:
             self._failed(settlement.job, settlement.failure)
         elif settlement.status == "done" and not is_endpoint(name):
@@ -58,20 +58,20 @@ class FailureLog:
     def _failed(self, job: Job, failure: Failure) -> None:
         name = job.destination
         if is_endpoint(name):
-            self._endpoints.add((job.database, name))
+            self._endpoints.add((job.source, name))
             self._count(self._of_endpoints, -math.inf, self._log_endpoints)
             return
         outage = self._outages.setdefault(name, _Outage())
-        outage.job, outage.database, outage.why = job.id, job.database, failure.detail
+        outage.job, outage.database, outage.why = job.id, job.source, failure.detail
         outage.trace_id = failure.trace_id
-        first_s = self._delivered_s.get((name, job.database), -math.inf) + self._quiet_s
+        first_s = self._delivered_s.get((name, job.source), -math.inf) + self._quiet_s
         is_quiet = first_s <= time.monotonic()
         if is_quiet and outage.logged_s is None and outage.timer is not None:
             # The timer waits for a database whose other jobs arrive.
             outage.timer.cancel()
             outage.timer, outage.databases = None, set()
         if is_quiet or outage.logged_s is None:
-            outage.databases.add(job.database)
+            outage.databases.add(job.source)
         self._count(outage, first_s, lambda: self._log(name, outage))
 
     def _count(self, outage: _Outage, first_s: float, log: Callable[[], None]) -> None:

@@ -1,32 +1,48 @@
-"""The database's half of a replica: what it consists of, and how it starts and stops."""
+"""The database's half of a replica: an engine with the features and maintenance around it, its start and its stop."""
 
 import asyncio
 import contextlib
 import math
 import time
 from collections import Counter
-from collections.abc import Callable
+from collections.abc import Callable, Iterator, Sequence
 from functools import partial
+from typing import Any
 
 from relay.config.sections import DatabaseSection
-from relay.database.clock import Clock
 from relay.database.connection.faults import ERRORS
 from relay.database.connection.notifications import send_probe
 from relay.database.connection.pool import Database
 from relay.database.schema.migration import Comparison
 from relay.database.schema.problems import refuse_problems
 from relay.databases import waking
+from relay.databases.intake import DatabaseIntake
 from relay.databases.lifecycle import Load
+from relay.discards.expiry import Discarder
+from relay.discards.store import Discards
+from relay.discards.supersede import Superseder
+from relay.endpoints import maintenance as endpoint_maintenance
+from relay.endpoints.group import EndpointGroup
 from relay.engine.claim.notify import Listener
-from relay.engine.engine import Pipeline
-from relay.engine.loops import Loops
+from relay.engine.configured import ConfiguredGroup
+from relay.engine.dispatch.dispatcher import Dispatcher
+from relay.engine.engine import Engine
+from relay.engine.vacuum.marks import unfinished_since
+from relay.maintenance.gauges import Sampler
+from relay.maintenance.retention import Retainer
+from relay.maintenance.routing import Router
+from relay.model.delivery import Job
+from relay.model.destination import Destination
+from relay.model.endpoints import ALL_ENDPOINTS
 from relay.model.fleet import Reported
 from relay.model.loop import LoopName
 from relay.model.notification import Command
 from relay.model.served import ServedDestinations
-from relay.runtime.maintenance import Maintenance
+from relay.replay.replayer import Replayer
+from relay.rules.diagnosis.replica_findings import OWN_KEY, OwnFindings
 from relay.runtime.process import Process
 from relay.runtime.startup import open_pool
+from relay.telemetry.log import without_credentials
 from relay.telemetry.tally import Tally
 
 # A stopping replica leaves the fleet once these loops have ended.
@@ -45,19 +61,22 @@ _WOKEN_BY_RELOAD = (
 )
 # While one of these loops is overdue, jobs wait.
 _DELIVERING = (LoopName.CLAIM, LoopName.SETTLE, LoopName.ENDPOINT_CLAIM, LoopName.ENDPOINT_SCOUT)
+# While one of these loops fails, jobs wait too. A passing conflict or a lost connection ends sooner than `_FAILING_S`.
+_NEEDED = (*_DELIVERING, LoopName.SCOUT, LoopName.RENEW, LoopName.RECLAIM)
+_FAILING_S = 5.0
 # A maintenance loop counts as done if it pauses for this share of `retention.sweep_s`, or for `_DONE_S`.
 _DONE_SHARE, _DONE_S = 0.75, 3.75
 
 
 def outbox_pool(process: Process, section: DatabaseSection) -> Database:
     """Returns the pool that an outbox needs. It connects when its context is entered."""
-    return open_pool(section, process.connection_name, on_warning=process.report_lost_event, frugal=True)
+    return open_pool(section, process.connection_name, on_warning=process.report_lost_event, prefers_one=True)
 
 
 class Outbox:
     """The outbox of one database, as `process` serves it.
 
-    The caller enters `database`, and then calls `prepare`, `start`, `stop`, `drain` and `pipeline.close`.
+    The caller enters `database`, and then calls `prepare`, `start`, `stop`, `drain` and `close`.
     `tally` and `reported` outlast it. `on_gap` is called when the connection string may lead to another server.
     """
 
@@ -71,42 +90,40 @@ class Outbox:
         *,
         on_gap: Callable[[], None],
     ) -> None:
-        name = process.connection_name
         self._name = section.name
         self._report_gap = on_gap
         self._process = process
+        self._findings = OwnFindings()
         # The outbox watches a copy. Otherwise the process would keep its watchers after the database has left.
         self._destinations = ServedDestinations(process.destinations.values())
         self._tally = tally
         tally.add(self._destinations)
         self._destinations.watch(tally.add)
         self.database = database
-        #: The database's clock, which dates signatures; compared before the first claim and with every sample.
-        self.clock = Clock()
-        self.loops = Loops(process.rng)
-        self.pipeline: Pipeline = Pipeline(
-            process,
-            self.database,
-            self.clock,
-            self.loops,
-            name=section.name,
-            destinations=self._destinations,
+        self.engine: Engine = Engine(
+            process.context,
+            database,
+            self._destinations,
+            source=section.name,
             tally=tally,
-            reported=reported,
             hears=lambda: self.listener.hears,
-            held_rows=lambda: self.maintenance.sampler.held_rows,
+            from_mark=lambda age_s: unfinished_since(database, self.sampler.mark, older_than_s=age_s),
         )
-        self.maintenance: Maintenance = Maintenance(
-            process,
-            self.database,
-            self.clock,
-            self.loops,
-            destinations=self._destinations,
-            tally=tally,
-            store=self.pipeline.store,
-            discards=self.pipeline.discards,
-            wake=self.pipeline.wake,
+        engine, self.loops = self.engine, self.engine.loops
+        #: Reads the gauges that need a query, compares the schema, and compares the clocks.
+        self.sampler: Sampler = Sampler(
+            database,
+            tally,
+            locked_by=process.locked_by,
+            clock=engine.clock,
+            every_s=lambda: 2 * process.retention().sweep_s,
+            rng=process.rng,
         )
+        discards = Discards(database, on_discarded=engine.on_discarded)
+        self._intake = DatabaseIntake(process.scheduler, section.name, wake=engine.wake)
+        self.configured = self._add_configured(discards, reported)
+        self.endpoints = self._add_endpoints(discards)
+        self._add_maintenance(discards)
         self.listener: Listener = Listener(
             section.current_listen_dsn,
             # The connections to a server are limited if its databases sleep, so the probe gets none of its own.
@@ -114,16 +131,82 @@ class Outbox:
             if section.sleeps
             else partial(send_probe, section.current_dsn, section.connect_timeout_s),
             on_notify=self._on_notify,
-            on_commit=lambda: self.pipeline.flag.on_commit(time.monotonic()),
+            on_commit=lambda: self.engine.flag.on_commit(time.monotonic()),
             on_gap=self._on_gap,
             on_lost=lambda: self.loops.wake(LoopName.FLAG),
             connect_timeout_s=section.connect_timeout_s,
             connection_max_age_s=section.connection_max_age_s,
-            name=f"{name} listen",
+            name=f"{process.connection_name} listen",
             rng=process.rng,
         )
         self._claiming: asyncio.Task[None] | None = None
         self._listening: asyncio.Task[None] | None = None
+
+    def _add_configured(self, discards: Discards, reported: Reported) -> ConfiguredGroup:
+        process, dispatcher = self._process, self._process.scheduler.dispatcher
+        superseder = Superseder(discards, on_seen=dispatcher.on_seen)
+        self.loops.add(LoopName.SUPERSEDE, superseder.step)
+
+        def look_ahead(job: Job, destination: Destination) -> None:
+            superseder.put(job, destination)
+            self.loops.wake(LoopName.SUPERSEDE)
+
+        group = ConfiguredGroup(
+            self.engine,
+            dispatcher,
+            self._intake,
+            send=process.senders.configured.send,
+            look_ahead=look_ahead,
+            held_rows=lambda: self.sampler.held_rows,
+            reported=reported,
+            other_state=self._own_state,
+            fingerprint_after_s=waking.FINGERPRINT_AFTER_S if process.settings.database.sleeps else 0.0,
+        )
+        self.engine.groups.append(group)
+        return group
+
+    def _add_endpoints(self, discards: Discards) -> EndpointGroup | None:
+        process = self._process
+        policy, sender, budgets = process.endpoint_policy, process.senders.endpoints, process.endpoint_budgets
+        if not (policy and sender and budgets):
+            return None
+        group = EndpointGroup(self.engine, policy, sender, budgets, process.group)
+        self.engine.groups.append(group)
+        endpoint_maintenance.add_loops(self.engine, discards, policy)
+        return group
+
+    def _add_maintenance(self, discards: Discards) -> None:
+        """Adds the loops that clean up the database. Any replica may do their work for all."""
+        process, database, loops = self._process, self.database, self.loops
+        discarder = Discarder(discards, self._destinations, process.retention, rng=process.rng)
+        retainer = Retainer(database, self._destinations, process.retention, wake=self.engine.wake, rng=process.rng)
+        loops.add(LoopName.EXPIRE, discarder.expire)
+        loops.add(LoopName.SCAN, discarder.scan)
+        loops.add(LoopName.ROUTE, Router(database, actor=process.locked_by).step)
+        loops.add(LoopName.RETAIN, retainer.step)
+        loops.add(LoopName.REPLAY, Replayer(database).step)
+        loops.add(LoopName.SAMPLE, self.sampler.step)
+
+    @property
+    def _dispatchers(self) -> Sequence[Dispatcher[Any]]:
+        return [self._process.scheduler.dispatcher, *([self.endpoints.dispatcher] if self.endpoints else [])]
+
+    def _own_state(self) -> dict[str, object]:
+        """Returns what the heartbeat publishes about this replica itself: its findings, and a fault of the proxy."""
+        state: dict[str, object] = {}
+        if fault := self._process.senders.proxy_fault():
+            state[ALL_ENDPOINTS] = {"proxy": f"{fault.why}; {fault.remedy}"}
+        why = self.endpoints.cache.unusable_why if self.endpoints else None
+        self._findings.note("endpoints_unusable", why and f"endpoints cannot be used, such as {why}", time.time())
+        self._findings.note("replica_failing", next(self._failing_loops(), None), time.time())
+        if findings := [*self._process.findings.published(), *self._findings.published()]:
+            state[OWN_KEY] = {"findings": findings}
+        return state
+
+    def _failing_loops(self) -> Iterator[str]:
+        for each in self.loops:
+            if each.name in _NEEDED and each.failure and time.monotonic() - each.failure[0] >= _FAILING_S:
+                yield f"the loop {each.name} fails every time ({without_credentials(each.failure[1])})"
 
     @property
     def looked_s(self) -> float:
@@ -133,19 +216,19 @@ class Outbox:
 
     def load(self) -> Load:
         """Returns the activity that decides whether the database falls asleep, or gives up its place to another."""
-        pipeline, junction = self.pipeline, self._process.junction
-        has_jobs = pipeline.leases.held > 0 or not pipeline.settler.empty
+        engine, scheduler = self.engine, self._process.scheduler
+        has_jobs = engine.leases.held > 0 or not engine.settler.empty
         has_fault = any(each.fault is not None for each in self.loops)
         done_s = min(_DONE_S, _DONE_SHARE * self._process.retention().sweep_s)
         # An outcome that cannot be written now would be lost with the outbox, and its job be sent twice. But a
         # forgotten transaction may hold its lock for hours, which must not keep the other databases waiting.
-        respite_s = pipeline.store.lease_s if pipeline.settler.is_held_up else 0.0
+        respite_s = engine.context.replica.lease_s if engine.settler.is_held_up else 0.0
         return Load(
             has_jobs=has_jobs,
             settled_s=self._tally.settled_s,
-            advanced_s=pipeline.advanced_s,
-            is_held_back=lambda: bool(junction.held(self._name, retry=True)),
-            has_waiting=lambda: junction.has_waiting(self._name),
+            advanced_s=max(each.advanced_s for each in (self._intake, self.endpoints) if each is not None),
+            is_held_back=lambda: bool(scheduler.held(self._name, retry=True)),
+            has_waiting=lambda: scheduler.has_waiting(self._name),
             is_tidy=has_fault or all(each.waits_s >= done_s for each in self.loops if each.name in waking.CHORES),
             respite_s=math.inf if has_fault and has_jobs else respite_s,
         )
@@ -153,33 +236,33 @@ class Outbox:
     def undone(self) -> dict[str, str | None]:
         """After the stop, returns why each loop could not do its work, or None if it could. Leaves out unused loops."""
         found = {each.name: why for each in self.loops if (why := each.undone) or each.succeeded_s > -math.inf}
-        if not self.pipeline.settler.empty:
+        if not self.engine.settler.empty:
             found[LoopName.SETTLE] = found.get(LoopName.SETTLE) or "outcomes were left unwritten"
         return found
 
     def counts(self) -> Counter[str]:
         """Returns the outbox's counters that are not in `tally`."""
         return Counter(
-            leases_lost=self.pipeline.leases.lost,
-            lanes_healed=self.maintenance.sweeper.repaired,
+            leases_lost=self.engine.leases.lost,
+            lanes_healed=self.engine.sweeper.repaired,
             listen_failures=self.listener.failures,
         )
 
     def wake(self) -> None:
         """Looks for the job that an application has just committed, unless its NOTIFY does that."""
         if not self.listener.hears:
-            self.pipeline.on_gap()
+            self.engine.on_gap()
 
     def look_for_work(self) -> None:
         """Makes the scouts and the replay loop run now, because a visit has found work for them."""
-        self.pipeline.on_gap()
+        self.engine.on_gap()
         self.loops.wake(LoopName.REPLAY)
 
     async def prepare(self, schema: Comparison) -> None:
         """Refuses a database that cannot be served, and reads its clock."""
         await refuse_problems(schema, self.database)
         # The pool now has a free connection, so no wait for one counts as a part of the round trip.
-        await self.clock.compare(self.database)
+        await self.engine.clock.compare(self.database)
 
     def start(self, *, woken: bool = False) -> list[asyncio.Task[None]]:
         """Starts the loops and the listener. Returns their tasks, which the caller cancels after `drain`.
@@ -199,7 +282,7 @@ class Outbox:
     def on_configured(self) -> None:
         """Applies the settings that a reload has given the process."""
         self._destinations.replace(self._process.destinations.values())
-        self.pipeline.store.keep_done = self._process.retention().done_s > 0
+        self.engine.settle_store.keep_done = self._process.retention().done_s > 0
         for each in self.loops:
             if each.name in _WOKEN_BY_RELOAD:
                 each.wake()
@@ -209,7 +292,20 @@ class Outbox:
         self.loops.stop(but=_UNTIL_THE_END)
         if self._listening is not None:
             self._listening.cancel()
-        self.pipeline.stop()
+        self._stop_dispatching()
+
+    def _stop_dispatching(self) -> None:
+        self._intake.stop()
+        if self.endpoints is not None:
+            self.endpoints.dispatcher.stop(self._name)
+            self.endpoints.dispatcher.withdraw()
+
+    def close(self) -> None:
+        """Removes this database from the dispatchers and slots that it shares with other databases."""
+        self._stop_dispatching()
+        self._process.scheduler.dispatcher.detach(self._name)
+        if self.endpoints is not None:
+            self.endpoints.dispatcher.close()
 
     async def drain(self, deadline_s: float) -> int:
         """Waits for the open requests until `deadline_s` (monotonic), then cuts off the rest; returns how many."""
@@ -221,16 +317,16 @@ class Outbox:
         if self._claiming is not None:
             await asyncio.wait([self._claiming], timeout=left_s())
             self._claiming.cancel()
-        return sum([await each.drain(self._name, left_s()) for each in self.pipeline.dispatchers])
+        return sum([await each.drain(self._name, left_s()) for each in self._dispatchers])
 
     def cut_off(self) -> None:
         """Cuts off all open requests at once and releases their jobs."""
-        for dispatcher in self.pipeline.dispatchers:
+        for dispatcher in self._dispatchers:
             dispatcher.cut_off(self._name)
 
     def _on_gap(self) -> None:
         self._report_gap()
-        self.pipeline.on_gap()
+        self.engine.on_gap()
         self.loops.wake(LoopName.FLAG)
 
     async def _claim(self) -> None:
@@ -238,16 +334,10 @@ class Outbox:
         await asyncio.gather(*(each.run() for each in self.loops if each.name in _CLAIMING))
         # A failure is harmless here: this replica's row and the idle flag both expire by themselves.
         with contextlib.suppress(*ERRORS):
-            await self.pipeline.configured.leave_fleet()
+            await self.configured.leave_fleet()
 
     def _on_notify(self, payload: str) -> None:
-        """Passes a NOTIFY on to the loop that it is meant for."""
-        match payload:
-            case Command.RESUME:
-                self.loops.wake(LoopName.BEAT)
-            case Command.REPLAY:
-                self.loops.wake(LoopName.REPLAY)
-            case Command.LOWERED:
-                self.pipeline.flag.on_lowered_elsewhere(time.monotonic())
-            case _:
-                self.pipeline.on_notify(payload)
+        if payload == Command.REPLAY:
+            self.loops.wake(LoopName.REPLAY)
+        else:
+            self.engine.on_notify(payload)

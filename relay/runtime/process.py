@@ -5,15 +5,15 @@ import logging
 import random
 import secrets
 from collections.abc import Sequence
-from typing import NamedTuple
 
 from relay.config import Settings
 from relay.config.sections import RetentionSection
 from relay.databases.directory import Directory
-from relay.databases.shared_dispatcher import Junction
-from relay.endpoints.tenant_slots import TenantSlots
+from relay.databases.scheduler import DatabaseScheduler
+from relay.endpoints.budgets import EndpointBudgets
 from relay.engine.claim.idle_flag import NotifyLocks
 from relay.engine.dispatch.budgets import PayloadBudget, SharedSlots
+from relay.engine.engine import Context
 from relay.engine.flow.fair_slots import FairSlots
 from relay.engine.loops import Loops
 from relay.model.destination import Destination
@@ -25,13 +25,6 @@ from relay.telemetry import event, otlp
 
 # PostgreSQL truncates a connection's name to 63 bytes. The end of `locked_by` is kept, since it is unique.
 _NAME_BYTES = 50
-
-
-class Budgets(NamedTuple):
-    """The connections and payload bytes of the configured destinations, or those of the endpoints."""
-
-    slots: SharedSlots
-    payloads: PayloadBudget
 
 
 class Process:
@@ -58,8 +51,6 @@ class Process:
         #: What is wrong with this replica itself. The replica writes these findings to each database.
         self.findings = OwnFindings()
         self.failure_log = FailureLog()
-        #: The databases of one server share a lock, so their producers are counted together.
-        self.notify_locks = NotifyLocks()
         self.senders = senders
         #: How many events about the relay could not be written, in all databases together.
         self.events_lost = 0
@@ -74,17 +65,31 @@ class Process:
         #: The loops that belong to no database.
         self.loops = Loops(self.rng)
         self.destinations.watch(lambda _names: senders.configured.configure(self.destinations.values()))
-        self.configured_budgets = self._budgets(FairSlots(senders.configured.pool.size))
-        self.endpoint_budgets: Budgets | None = None
+        self.context = Context(
+            locked_by=self.locked_by,
+            replica=settings.replica,
+            retention=self.retention,
+            rng=self.rng,
+            traces=self.traces,
+            notify_locks=NotifyLocks(),
+            on_outcome=self.failure_log.ended,
+        )
+        # With endpoints, they and the configured destinations each get half of the bytes.
+        payload_bytes = settings.replica.payload_budget_bytes // (1 if senders.endpoints is None else 2)
+        self.scheduler = DatabaseScheduler(
+            self.destinations,
+            group=self.group,
+            slots=SharedSlots(FairSlots(senders.configured.pool.size)),
+            payloads=PayloadBudget(payload_bytes),
+            rng=self.rng,
+        )
+        self.endpoint_budgets: EndpointBudgets | None = None
         if self.endpoint_policy is not None and senders.endpoints is not None:
-            limit = self.endpoint_policy.max_in_flight_per_tenant
-            self.endpoint_budgets = self._budgets(TenantSlots(senders.endpoints.pool.size, limit))
-        slots, payloads = self.configured_budgets
-        self.junction = Junction(self.destinations, group=self.group, slots=slots, payloads=payloads, rng=self.rng)
-
-    def _budgets(self, rule: FairSlots) -> Budgets:
-        size = self.settings.replica.payload_budget_bytes // (1 if self.senders.endpoints is None else 2)
-        return Budgets(SharedSlots(rule), PayloadBudget(size))
+            self.endpoint_budgets = EndpointBudgets(
+                connections=senders.endpoints.pool.size,
+                per_tenant=self.endpoint_policy.max_in_flight_per_tenant,
+                payload_bytes=payload_bytes,
+            )
 
     @property
     def skipped(self) -> frozenset[str]:

@@ -13,7 +13,7 @@ from relay.database.schema.migration import Comparison
 from relay.database.schema.problems import refuse_problems
 from relay.databases.handover import Handover
 from relay.engine.loops import Loop
-from relay.model.databases import Rest, Sighting
+from relay.model.databases import CachedFindings, Rest
 from relay.model.destination import Destination
 from relay.model.loop import LoopName
 from relay.runtime.databases.served import ServedDatabase, Terms
@@ -100,7 +100,7 @@ class Replica:
             if each.outbox is not None:
                 each.outbox.on_configured()
             if may_make_due:
-                each.doubt()
+                each.recheck()
         self.process.loops.wake(LoopName.DATABASES)
 
     def _what_decides_work(self) -> object:
@@ -151,9 +151,9 @@ class Replica:
         """The latest sample of a database."""
         return served.gauges if (served := self._databases.by_name.get(name)) else ()
 
-    def sighting(self, name: str) -> Sighting:
+    def cached_findings(self, name: str) -> CachedFindings:
         """What the replica last found in a sleeping database."""
-        return served.sighting if (served := self._databases.by_name.get(name)) else Sighting()
+        return served.cached_findings if (served := self._databases.by_name.get(name)) else CachedFindings()
 
     @property
     def stopping(self) -> bool:
@@ -169,7 +169,7 @@ class Replica:
     def schema(self) -> Comparison | None:
         """How a single database's schema compares with this version's; None before the first sample."""
         outbox = self._single and self._single.outbox
-        return outbox.maintenance.sampler.schema if outbox else None
+        return outbox.sampler.schema if outbox else None
 
     @property
     def fault(self) -> str | None:

@@ -29,7 +29,7 @@ async def end_loops(process: Process, outbox: Outbox, tasks: Collection[asyncio.
     if cut_off := await outbox.drain(began_s + drain_s):
         event(logging.WARNING, "drain_cut_off", jobs=cut_off, drain_s=drain_s)
     deadline_s = min(time.monotonic() + _SETTLE_S, began_s + settle_s)
-    await _write_last_outcomes(outbox.pipeline.settler, deadline_s)
+    await _write_last_outcomes(outbox.engine.settler, deadline_s)
     await cancel(tasks)
 
 
@@ -47,9 +47,9 @@ async def write_last_reports(outbox: Outbox, *, until_idle: bool) -> None:
     async def write() -> None:
         with contextlib.suppress(*ERRORS):
             if until_idle:
-                await outbox.pipeline.configured.beat.leave_breakers()
-            await outbox.maintenance.sampler.leave()
-            await outbox.pipeline.configured.beat.report()
+                await outbox.configured.heartbeat.leave_breakers()
+            await outbox.sampler.leave()
+            await outbox.configured.heartbeat.report()
 
     task, _ = await race(write(), asyncio.sleep(_SAMPLE_S))
     if not task.cancelled():

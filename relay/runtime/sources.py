@@ -32,8 +32,8 @@ def sources(process: Process, databases: ServedDatabases, *, several: bool, outd
 
     return Sources(
         outboxes=outboxes,
-        slots=lambda: [queue.slots() for queue in process.junction.dispatcher.queues.values()],
-        connections=lambda: process.senders.connections(waiting=process.configured_budgets.slots.rule.waiting),
+        slots=lambda: [queue.slots() for queue in process.scheduler.dispatcher.queues.values()],
+        connections=lambda: process.senders.connections(waiting=process.scheduler.dispatcher.slots.waiting),
         proxy_down=lambda: process.senders.proxy_fault() is not None,
         behind_s=lambda: _behind_s(process.loops),
         outdated=outdated,
@@ -57,7 +57,7 @@ def _of_database(process: Process, served: ServedDatabase, *, several: bool) -> 
 
     def sample_age_s() -> float:
         """The age of the sample. While the database sleeps, it is 0 until a visit is overdue."""
-        return max(overdue_s(), outbox.maintenance.sampler.age_s if (outbox := served.outbox) else 0.0)
+        return max(overdue_s(), outbox.sampler.age_s if (outbox := served.outbox) else 0.0)
 
     def behind_s() -> list[tuple[str, float]]:
         if outbox := served.outbox:
@@ -76,10 +76,10 @@ def _of_database(process: Process, served: ServedDatabase, *, several: bool) -> 
         sample_age_s=sample_age_s,
         listening=awake(lambda each: each.listener.hears if process.settings.replica.notify else None, None),
         listen_failures=count("listen_failures"),
-        flag_raised=awake(lambda each: each.pipeline.flag.raised if process.settings.replica.notify else None, None),
-        clock_offset_s=awake(lambda each: each.clock.offset_s, None),
-        endpoints_cached=awake(lambda each: len(its.cache) if (its := each.pipeline.endpoints) else 0, 0),
-        endpoints_unusable=awake(lambda each: its.cache.unusable if (its := each.pipeline.endpoints) else 0, 0),
+        flag_raised=awake(lambda each: each.engine.flag.raised if process.settings.replica.notify else None, None),
+        clock_offset_s=awake(lambda each: each.engine.clock.offset_s, None),
+        endpoints_cached=awake(lambda each: len(its.cache) if (its := each.endpoints) else 0, 0),
+        endpoints_unusable=awake(lambda each: its.cache.unusable if (its := each.endpoints) else 0, 0),
     )
 
 

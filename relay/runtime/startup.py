@@ -75,7 +75,7 @@ def open_pool(
     on_warning: Callable[[str], None],
     pool_size: int | None = None,
     stays_connected: bool = True,
-    frugal: bool = False,
+    prefers_one: bool = False,
 ) -> Database:
     """Returns a pool that connects when its context is entered, or, without `stays_connected`, when it is used."""
     return Database(
@@ -83,8 +83,8 @@ def open_pool(
         name=name,
         pool_size=pool_size or database.pool_size,
         stays_connected=stays_connected,
-        frugal=frugal,
-        warm_up_s=_WARM_UP_S if database.sleeps or (frugal and database.name) else 0.0,
+        prefers_one=prefers_one,
+        warm_up_s=_WARM_UP_S if database.sleeps or (prefers_one and database.name) else 0.0,
         prepared_statements=database.prepared_statements,
         connect_timeout_s=database.connect_timeout_s,
         connection_max_age_s=database.connection_max_age_s,

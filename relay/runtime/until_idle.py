@@ -94,7 +94,7 @@ class UntilIdle:
             now_s, served = time.monotonic(), replica.served
             if now_s >= recalled_s or (replica.has_list and all(each.was_visited for each in served)):
                 process.outages_known.set()
-            if replica.has_list and all(each.is_finished for each in served) and not process.junction.expects_call():
+            if replica.has_list and all(each.is_finished for each in served) and not process.scheduler.expects_call():
                 self._end("idle")
             elif now_s - self._began_s >= self._limit_s:
                 self._end("time_limit")
@@ -115,7 +115,7 @@ class UntilIdle:
         paused = {name for each in self._replica.served for name in each.paused}
         missed = {each.database for each in self._missed}
         undone = [(each.name, why) for each in self._replica.served if each.name not in missed and (why := each.undone)]
-        queues = process.junction.dispatcher.queues
+        queues = process.scheduler.dispatcher.queues
         return Summary(
             ended=self._ended,
             duration_s=round(now_s - self._began_s, 3),

@@ -59,7 +59,7 @@ async def _dashboard(replica: Replica) -> AsyncIterator[Sequence[BaseRoute]]:
     )
     sleeper = None
     if settings.database.sleeps:
-        known = replica.rest, replica.gauges, replica.sighting
+        known = replica.rest, replica.gauges, replica.cached_findings
         sleeper = SleepView(*known, replica.wake, process.destinations, cap_of_each)
     async with local.recording(), contextlib.AsyncExitStack() as stack:
         served: AdminService | Services

@@ -224,7 +224,7 @@ def _attributes(job: Job, destination: Destination) -> Attributes:
     address, port, scheme = _server(destination.url)
     return {
         **_operation("send", "deliver"),
-        **_database(job.database),
+        **_database(job.source),
         "messaging.destination.name": destination.name,
         "messaging.message.id": str(job.id),
         "messaging.message.body.size": len(job.body),

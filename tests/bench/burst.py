@@ -6,10 +6,10 @@ from dataclasses import dataclass
 
 from relay.database.connection.pool import Database
 from relay.engine.claim.search import WIDEST
-from relay.engine.claim.store import Store
 from relay.model.delivery import Settlement
 from tests.bench.rig import NAME, Rig
 from tests.integration.database.claimer import SlotClaimer
+from tests.support.store import Store
 
 SLOTS = 64
 # Every so many jobs one of another entity.

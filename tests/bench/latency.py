@@ -8,12 +8,12 @@ from dataclasses import dataclass
 import psycopg
 
 from relay.database.connection.pool import Database
-from relay.engine.claim.store import Store
 from relay.engine.dispatch.dispatcher import CHAIN_LIMIT
 from relay.model.claim import Range
 from relay.model.delivery import Settlement
 from tests.bench.bare import with_sender
 from tests.bench.rig import NAME, Rig
+from tests.support.store import Store
 
 HOT_SLOTS = 8
 HELD_FOLLOWERS = 500

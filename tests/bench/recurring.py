@@ -12,13 +12,13 @@ from dataclasses import dataclass
 import psycopg
 
 from relay.database.connection.pool import Database
-from relay.engine.claim.store import Store
 from relay.engine.dispatch.dispatcher import CHAIN_LIMIT
 from relay.local.sandbox import Sandbox
 from relay.model.claim import START, Range
 from relay.model.delivery import Job, Settlement
 from tests.bench.rig import NAME, PAYLOAD, Rig
 from tests.bench.stage import watched
+from tests.support.store import Store
 
 ENTITIES = 100
 QUARTER = 25

@@ -18,8 +18,7 @@ from contextlib import closing
 import psycopg
 
 from relay.database.connection.pool import Database
-from relay.engine.claim.store import Store
-from relay.engine.settle import store as rows
+from relay.engine.claim.store import claim_parameters
 from relay.local.sandbox import Sandbox
 from relay.maintenance.deletion import retain_jobs
 from relay.model.claim import Range
@@ -31,6 +30,7 @@ from tests.bench.rig import Rig
 from tests.integration.database.backlog import freeze
 from tests.integration.database.plan import Planner, buffers
 from tests.support.postgres import Postgres
+from tests.support.store import Store
 
 # Vacuum's pauses shrink with the table, or a short run would end before the first one. Without images of whole pages
 # the log's bytes are those of the jobs, not those of a checkpoint that happened to be near.
@@ -156,7 +156,7 @@ def _claim_cost(planner: Planner, destination: str = "probe") -> tuple[int, floa
     """Pages and milliseconds of one claim of 64, which is taken back."""
     asked = [Range(destination, priority, _SLOTS, _SLOTS) for priority in range(4)]
     parameters = {
-        **rows.claim_parameters(asked, narrow=False),
+        **claim_parameters(asked, narrow=False),
         "locked_by": "probe",
         "lease_s": 60.0,
         "payload_bytes": 1 << 28,

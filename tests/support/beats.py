@@ -4,7 +4,7 @@ import asyncio
 import contextlib
 from collections.abc import AsyncIterator
 
-from relay.engine.flow.fleet_rate_limit import BEAT_S
+from relay.engine.flow.fleet_rate_limit import HEARTBEAT_S
 from relay.tasks import running
 from tests.support.databases import run
 
@@ -18,7 +18,7 @@ async def beating(*dsns: str) -> AsyncIterator[None]:
 
     async def beat() -> None:
         while True:
-            await asyncio.sleep(BEAT_S)
+            await asyncio.sleep(HEARTBEAT_S)
             for dsn in dsns:
                 await run(dsn, _BEAT)
 

@@ -5,12 +5,12 @@ from collections import Counter
 from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass
 
+from relay.model.databases import NAME
+
 #: A longer list is refused.
 MOST_ROWS = 10_000
 #: One name or address. libpq would read a comma as a second host, and a leading / or @ as a socket.
 HOST = re.compile(r"[A-Za-z0-9_:][A-Za-z0-9_.:-]{0,252}")
-#: The name of a database. The configuration uses the same pattern for destinations.
-NAME = re.compile(r"[a-z0-9][a-z0-9_-]{0,62}")
 
 _ADDRESS = ("host", "port", "dbname")
 # PostgreSQL would cut a longer name, and so open another database.

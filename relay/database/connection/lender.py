@@ -39,7 +39,7 @@ _GRACE_S = 1.0
 class Lender:
     """Keeps returned connections for the next borrower, unless another one is already waiting at the pool.
 
-    Those that were not needed for `idle_s` go back to the pool, which closes them. A `frugal` lender that is not busy
+    Those that were not needed for `idle_s` go back to the pool, which closes them. A `prefers_one` lender that is not busy
     needs one connection: borrowers wait in line for it, unless it stays away for long. During the first `warm_up_s`
     they wait longer, since each statement is slow at its first use, and a second connection would plan it again.
     A lender with a warm-up also waits longer while most loans are slow: the replica or the server then lacks CPU time,
@@ -52,13 +52,13 @@ class Lender:
         *,
         idle_s: float,
         max_age_s: float = math.inf,
-        frugal: bool = False,
+        prefers_one: bool = False,
         warm_up_s: float = 0.0,
     ) -> None:
         self._pool = pool
         self._idle_s = idle_s
         self._max_age_s = max_age_s
-        self._frugal = frugal
+        self._prefers_one = prefers_one
         self._warms_up = warm_up_s > 0
         self._warm_s = time.monotonic() + warm_up_s
         self._kept: list[Connection] = []
@@ -85,7 +85,7 @@ class Lender:
 
     async def borrow(self) -> Connection:
         """Returns an idle connection, which must go to `give_back`. Raises PoolTimeout if none becomes available."""
-        if not self._frugal or ((self._borrowers or self._line) and self._is_busy()):
+        if not self._prefers_one or ((self._borrowers or self._line) and self._is_busy()):
             self._needed_s = time.monotonic()
         elif self._line or (self._borrowers and not self._kept):
             await self._wait_in_line()

@@ -78,7 +78,7 @@ class Database:
     """A pool of connections. Every method raises one of UNAVAILABLE when the database is unreachable.
 
     Connections that were not needed for `idle_s` are closed one by one, except for the last if it `stays_connected`.
-    While a `frugal` pool has little to do, its statements take turns on one connection; see `Lender` for `warm_up_s`.
+    While a `prefers_one` pool has little to do, its statements take turns on one connection; see `Lender` for `warm_up_s`.
     """
 
     def __init__(
@@ -88,7 +88,7 @@ class Database:
         name: str,
         pool_size: int = 4,
         stays_connected: bool = True,
-        frugal: bool = False,
+        prefers_one: bool = False,
         warm_up_s: float = 0.0,
         idle_s: float = 15.0,
         prepared_statements: bool = True,
@@ -130,7 +130,7 @@ class Database:
             },
         )
         self._lender = Lender(
-            self._pool, idle_s=idle_s, max_age_s=connection_max_age_s, frugal=frugal, warm_up_s=warm_up_s
+            self._pool, idle_s=idle_s, max_age_s=connection_max_age_s, prefers_one=prefers_one, warm_up_s=warm_up_s
         )
 
     async def __aenter__(self) -> Self:

@@ -44,12 +44,12 @@ class Tokens(Generic[K]):
         on_fault: Callable[[str], None],
         *,
         unused_s: float = 7_200.0,
-        doubted_after_s: float = token_renewal.REFUSED_S,
+        recheck_after_s: float = token_renewal.REFUSED_S,
     ) -> None:
         self._provider, self._fetcher, self._on_fault = provider, fetcher, on_fault
         self._fetch = fetcher()
         self._abandoned: list[threading.Thread] = []
-        self._unused_s, self._doubted_after_s = unused_s, doubted_after_s
+        self._unused_s, self._recheck_after_s = unused_s, recheck_after_s
         self._changed = threading.Condition()
         self._entries: dict[K, _Entry] = {}
         self._has_thread = False
@@ -100,7 +100,7 @@ class Tokens(Generic[K]):
         """Renews a token that a server has refused, unless it is new. It stays in use, since others may accept it."""
         with self._changed:
             if entry := self._entries.get(key):
-                entry.renew_s = min(entry.renew_s, max(time.monotonic(), entry.fetched_s + self._doubted_after_s))
+                entry.renew_s = min(entry.renew_s, max(time.monotonic(), entry.fetched_s + self._recheck_after_s))
                 self._changed.notify()
 
     def _wanted(self, key: K) -> _Entry:

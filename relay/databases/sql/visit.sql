@@ -1,7 +1,7 @@
 -- Records a visit, and says whether the last answer of visit_work.sql may have changed. On a new connection that
 -- statement costs much more than this one, nearly all of it for planning.
 --
--- `calm` is null while a job is pending or running, or other work exists. Otherwise it is a text that changes with the
+-- `change_token` is null while a job is pending or running, or other work exists. Otherwise it is a text that changes with the
 -- newest job, operation and sample, when the sample becomes `tidy_s` old, and when another database answers.
 --
 -- `findings` are those of this replica about itself, or null. They count for as long as its visit does (last_visit.sql).
@@ -49,5 +49,5 @@ RETURNING CASE WHEN NOT (EXISTS (SELECT FROM outbox.job j WHERE j.status = 'pend
                            FROM outbox.sample m),
                         (SELECT b.oid FROM pg_database b WHERE b.datname = current_database()),
                         pg_postmaster_start_time())::text
-          END AS calm,
+          END AS change_token,
           set_config('synchronous_commit', 'off', true) AS commits

@@ -6,7 +6,7 @@
 --
 -- That leaves out the first attempts of the destinations in `held`, and the retries of those in `held_retries`. Unless
 -- other work is due, the column `held` has these jobs: for each range its destination, whether it has retries, and the
--- seconds until its first job is due. `resumed` is that of beat.sql, and `paused` has the paused destinations.
+-- seconds until its first job is due. `resumed` is that of heartbeat.sql, and `paused` has the paused destinations.
 --
 -- `untidy` asks for a round of maintenance, which ends with a sample. It is true if a job or an operation is newer than
 -- the sample, or if the sample is missing or `tidy_s` old and a row exists that may have reached an age. So a new database

@@ -10,7 +10,7 @@ from collections import deque
 from collections.abc import Callable
 from weakref import WeakSet, WeakValueDictionary
 
-from relay.engine.flow.fleet_rate_limit import BEAT_S
+from relay.engine.flow.fleet_rate_limit import HEARTBEAT_S
 from relay.model.notification import CommitTime, Producers
 
 # At this share of the time, a commit waits for a sixth of its own duration on average.
@@ -90,7 +90,7 @@ NotifyLocks = WeakValueDictionary[float, NotifyLock]
 
 
 # While jobs come, every beat measures a commit.
-_IDLE_S = 2 * BEAT_S
+_IDLE_S = 2 * HEARTBEAT_S
 # After an idle time, so many commits are worth an early beat. A single job would only have to wait for that beat.
 _COMMITS_TO_MEASURE = 5
 
@@ -102,7 +102,7 @@ class IdleFlag:
     `notify`. While the flag is raised, every beat refreshes it (`relay.engine.fleet.heartbeat`).
 
     `hears` returns whether NOTIFYs reach this replica now. `wake` is called when `to_write` may have changed, and
-    `wake_beat` when a commit should be measured at once.
+    `wake_heartbeat` when a commit should be measured at once.
     """
 
     def __init__(
@@ -112,13 +112,13 @@ class IdleFlag:
         hears: Callable[[], bool],
         locks: NotifyLocks,
         wake: Callable[[], None],
-        wake_beat: Callable[[], None] = lambda: None,
+        wake_heartbeat: Callable[[], None] = lambda: None,
     ) -> None:
         self._notify = notify
         self._hears = hears
         self._locks = locks
         self._wake = wake
-        self._wake_beat = wake_beat
+        self._wake_heartbeat = wake_heartbeat
         # When a commit was last measured, and how many have been heard since.
         self._measured_s, self._unmeasured = -math.inf, 0
         # None until a commit has been measured.
@@ -176,7 +176,7 @@ class IdleFlag:
             return
         self._unmeasured += 1
         if self._unmeasured == _COMMITS_TO_MEASURE and now_s - self._measured_s > _IDLE_S:
-            self._wake_beat()
+            self._wake_heartbeat()
         alone = self._own_time.add(now_s, 1, lock.commit_s)
         # The commits that still wait for the lock after the flag has fallen are no reason to lower other flags.
         if alone or (not self._own_time.is_crowded(now_s) and lock.add(now_s, 1)):

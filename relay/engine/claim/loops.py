@@ -7,7 +7,7 @@ from collections.abc import Callable, Collection, Sequence
 from relay.database.connection.pool import Database
 from relay.engine.claim.policy import ClaimPolicy, LongClaim, ShortClaim
 from relay.engine.claim.search import with_newest, without_newest
-from relay.engine.claim.store import Store
+from relay.engine.claim.store import ClaimStore
 from relay.engine.vacuum import marks
 from relay.engine.vacuum.positions import DEAD_ROWS, FullPasses, moved, start
 from relay.model.claim import FirstDue
@@ -19,7 +19,7 @@ class Claimer:
     """The loop "claim". `on_claimed` gets the jobs of each claim, and when the claim was sent (monotonic)."""
 
     def __init__(
-        self, store: Store, policy: ClaimPolicy, *, on_claimed: Callable[[Sequence[Job], float], None]
+        self, store: ClaimStore, policy: ClaimPolicy, *, on_claimed: Callable[[Sequence[Job], float], None]
     ) -> None:
         self._store = store
         self._policy = policy
@@ -58,7 +58,7 @@ _DEAD_ROWS_OF_EACH = 200
 _MARGIN_S = 0.25
 
 
-class Fronts:
+class MarkedPoll:
     """Remembers the first pending row of each range of the `served` destinations, and where new rows can appear."""
 
     def __init__(self, database: Database, served: Collection[str]) -> None:
@@ -74,7 +74,7 @@ class Fronts:
         return dead_rows >= max(DEAD_ROWS, _DEAD_ROWS_OF_EACH * len(self._served))
 
     async def first_due(self) -> tuple[list[FirstDue], float]:
-        """Returns the ranges with due rows, and the seconds until the next job becomes due; see `Store.first_due`."""
+        """Returns the ranges with due rows, and the seconds until the next job becomes due; see `ClaimStore.first_due`."""
         served, began_s = frozenset(self._served), time.monotonic()
         async with self._database.transaction() as transaction:
             look = await marks.look(transaction)
@@ -93,25 +93,27 @@ class Fronts:
         return [each.row for each in sending if each.due_in_s <= 0], next_due_s
 
 
-class Scout:
+class Poller:
     """The loop "scout": it polls the due index when the policy allows it, and tells the policy what it found.
 
-    `held_rows` returns how many dead rows vacuum is kept from removing. With enough of them, it polls through `fronts`.
+    `held_rows` returns how many dead rows vacuum is kept from removing. With enough of them, it polls through `marked_poll`.
     """
 
-    def __init__(self, store: Store, policy: ClaimPolicy, *, fronts: Fronts, held_rows: Callable[[], float]) -> None:
+    def __init__(
+        self, store: ClaimStore, policy: ClaimPolicy, *, marked_poll: MarkedPoll, held_rows: Callable[[], float]
+    ) -> None:
         self._store = store
         self._policy = policy
-        self._fronts = fronts
+        self._marked_poll = marked_poll
         self._held_rows = held_rows
 
     async def step(self) -> float:
         """Polls once, unless it was woken too soon after the last poll; returns the seconds until the next one."""
         if wait_s := self._policy.poll_allowed_in_s():
             return wait_s
-        began_s, marked = time.monotonic(), self._fronts.pays(self._held_rows())
+        began_s, marked = time.monotonic(), self._marked_poll.pays(self._held_rows())
         if marked:
-            first_due, next_due_s = await self._fronts.first_due()
+            first_due, next_due_s = await self._marked_poll.first_due()
         else:
             first_due, next_due_s = await self._store.first_due(self._policy.known_backlogs())
         took_s = time.monotonic() - began_s
@@ -123,13 +125,13 @@ _EVERY_S, _JOBS = 0.025, 500
 _REST_S = 0.5
 
 
-class Glance:
+class RecentPoller:
     """The loop "glance": it reads the newest jobs, while the replica is `crowded` and jobs may arrive without a NOTIFY.
 
     The scout takes a step for each backlog. With thousands of them it polls only about once a second.
     """
 
-    def __init__(self, store: Store, policy: ClaimPolicy, *, crowded: Callable[[], bool]) -> None:
+    def __init__(self, store: ClaimStore, policy: ClaimPolicy, *, crowded: Callable[[], bool]) -> None:
         self._store = store
         self._policy = policy
         self._crowded = crowded
@@ -139,5 +141,5 @@ class Glance:
         if not self._crowded():
             return _REST_S
         if not self._policy.announced:
-            self._policy.on_glanced(await self._store.newest_due(limit=_JOBS))
+            self._policy.on_recent_polled(await self._store.newest_due(limit=_JOBS))
         return _EVERY_S

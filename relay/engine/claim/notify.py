@@ -11,7 +11,7 @@ from relay.database.connection.faults import raise_if_cancelled
 from relay.database.connection.login import Dsn
 from relay.database.connection.notifications import LOST, SendProbe, listen
 from relay.engine.claim.idle_flag import IdleFlag
-from relay.engine.claim.store import Store
+from relay.engine.claim.store import ClaimStore
 from relay.telemetry import event
 
 
@@ -102,7 +102,7 @@ class FlagKeeper:
     called when jobs begin to arrive unannounced.
     """
 
-    def __init__(self, store: Store, flag: IdleFlag, *, on_lowered: Callable[[], None]) -> None:
+    def __init__(self, store: ClaimStore, flag: IdleFlag, *, on_lowered: Callable[[], None]) -> None:
         self._store = store
         self._flag = flag
         self._on_lowered = on_lowered

@@ -159,7 +159,7 @@ class ClaimPolicy:
         """Whether no claim is planned for a destination, because no due job of it is known."""
         return name not in self._active and not self._schedules[name].parked
 
-    def on_glanced(self, names: Sequence[str]) -> None:
+    def on_recent_polled(self, names: Sequence[str]) -> None:
         """Claims for the destinations that have new due jobs, unless they have no free capacity."""
         now_s = self._clock()
         for name in names:
@@ -194,7 +194,7 @@ class ClaimPolicy:
         The scout keeps reporting a few of them, which keeps its pauses short.
         """
         now_s = self._clock()
-        known = [name for name, schedule in self._schedules.items() if schedule.ignores_scout(now_s)]
+        known = [name for name, schedule in self._schedules.items() if schedule.ignores_polls(now_s)]
         return known if len(known) > _MOST_REPORTED else []
 
     def on_polled(
@@ -207,11 +207,11 @@ class ClaimPolicy:
         """
         now_s = self._clock()
         pause_s = self._polls.record(now_s, first_due, next_due_s=next_due_s, took_s=took_s, marked=marked)
-        self._slowness.scouted(now_s, took_s=took_s, pause_s=pause_s, marked=marked)
+        self._slowness.polled(now_s, took_s=took_s, pause_s=pause_s, marked=marked)
         for due in first_due:
             # The scout also finds the jobs of destinations that only other replicas serve.
             schedule = self._schedules.get(due.destination)
-            if schedule is not None and schedule.scouted(due, now_s):
+            if schedule is not None and schedule.polled(due, now_s):
                 self._activate(due.destination, schedule)
         return pause_s
 

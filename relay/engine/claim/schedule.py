@@ -28,7 +28,7 @@ class Schedule:
         "_parked_until_s",
         "_pause_s",
         "_rested",
-        "_scouted",
+        "_found_by_poll",
         "_woken",
         "asked_s",
         "search",
@@ -49,7 +49,7 @@ class Schedule:
         # While it is parked: from when the scout causes a turn.
         self._parked_until_s: float | None = None
         # Whether the scout has found due jobs since it last rested.
-        self._scouted = False
+        self._found_by_poll = False
 
     @property
     def next_claim_s(self) -> float:
@@ -66,7 +66,7 @@ class Schedule:
         """Whether a single wake-up has ended a rest, as on an idle system. Then few jobs are likely to be due."""
         return self._rested
 
-    def ignores_scout(self, now_s: float) -> bool:
+    def ignores_polls(self, now_s: float) -> bool:
         """Whether the destination is still parked, so that the scout's report of due jobs would not cause a turn."""
         return self._parked_until_s is not None and now_s < self._parked_until_s
 
@@ -82,17 +82,17 @@ class Schedule:
         self._pause_s = _SHORTEST_PAUSE_S
         self._woken = True
 
-    def scouted(self, due: FirstDue, now_s: float) -> bool:
+    def polled(self, due: FirstDue, now_s: float) -> bool:
         """Like `has_due`, and the claim searches from this row."""
         self.search.include(due)
         return self.has_due(now_s)
 
     def has_due(self, now_s: float) -> bool:
         """Makes the next claim due at once, unless no capacity is free. Returns whether that moved the claim."""
-        if not self._scouted:
+        if not self._found_by_poll:
             self.asked_s = now_s
-        self._rested, self._scouted = False, True
-        if self._full or self.ignores_scout(now_s) or self._next_claim_s <= now_s:
+        self._rested, self._found_by_poll = False, True
+        if self._full or self.ignores_polls(now_s) or self._next_claim_s <= now_s:
             return False
         self._next_claim_s = 0.0
         return True
@@ -117,7 +117,7 @@ class Schedule:
         The scout's first report still causes a turn. It tells a new job from the backlogs that have waited since the
         replica started, and the latest to ask for a slot may be served first (`relay.engine.flow.fair_slots`).
         """
-        self._parked_until_s = now_s + _PARKED_S if self._scouted else now_s
+        self._parked_until_s = now_s + _PARKED_S if self._found_by_poll else now_s
         self._end_turn(math.inf)
 
     def continue_at(self, next_claim_s: float) -> None:
@@ -144,7 +144,7 @@ class Schedule:
 
     def rest(self) -> None:
         """Ends a turn, and plans no claim until the destination is woken or the scout finds a due job."""
-        self._scouted = False
+        self._found_by_poll = False
         self._end_turn(math.inf)
 
     def _end_turn(self, next_claim_s: float) -> None:
@@ -232,7 +232,7 @@ class Slowness:
         if took_s > _SLOW_S * (1 + jobs / _JOBS):
             self.until_s = max(self.until_s, now_s + _SLOW_FOR_S)
 
-    def scouted(self, now_s: float, *, took_s: float, pause_s: float, marked: bool = False) -> None:
+    def polled(self, now_s: float, *, took_s: float, pause_s: float, marked: bool = False) -> None:
         """Records a query of the scout. A slow or `marked` one counts until the next, after `pause_s`, has returned."""
         if marked or took_s > _SLOW_S:
             self.until_s = now_s + pause_s + took_s + _SLOW_FOR_S

@@ -9,16 +9,13 @@ from dataclasses import replace
 from typing import TYPE_CHECKING
 
 from relay.config.cross_checks import LEASE_MARGIN_S
-from relay.endpoints.outcome import concealed, judged
-from relay.engine.deliver.outcome import decide
-from relay.engine.flow.flow_control import signal
+from relay.engine.deliver.outcome import decide, ended
 from relay.errors import UnsentError
 from relay.http.resources.cpu_wait import Wait
 from relay.http.resources.shortage import shortage
 from relay.model.delivery import AttemptResult, ErrorClass, Fault, Job, Result, Settlement, Signal
 from relay.model.destination import Destination, RequestForm
 from relay.rules.matching.discard import expires_s
-from relay.rules.outcomes.classify import requested_wait_s
 from relay.rules.requests.body import UnusableBodyError, shaped
 from relay.rules.requests.headers import headers
 from relay.rules.requests.method_and_path import PLAIN, filled, form_of
@@ -29,8 +26,6 @@ if TYPE_CHECKING:
     # Imported where spans are made; see relay.telemetry.otlp.
     from relay.telemetry.traces import Attempt, TraceHeaders, Traces
 
-# After a 410 a short hold is enough: the settle pauses the destination, and claims then find none of its jobs.
-_GONE_HOLD_S = 1.0
 # An attempt starts only if its lease outlasts the deadline by a margin. Waiting for the CPU may use one second of that.
 _SETTLE_S = LEASE_MARGIN_S - 1.0
 # Requests that wait in line for handshakes end one by one, and a settle for each would take a quarter of the CPU time.
@@ -38,6 +33,7 @@ _SETTLE_S = LEASE_MARGIN_S - 1.0
 _LINGERS_AFTER_S, _LINGER_SHARE, _LONGEST_LINGER_S = 0.02, 0.25, 0.05
 
 Send = Callable[[Destination, list[tuple[str, str]], bytes, float, Wait, RequestForm], Awaitable[Result]]
+Review = Callable[[AttemptResult, Result, Destination], AttemptResult]
 
 
 class Deliverer:
@@ -45,7 +41,8 @@ class Deliverer:
 
     `epoch_s` returns the time in seconds since the epoch, for signatures and for dates in Retry-After. With `traces`,
     each attempt has a span, and the receiver gets its context instead of the producer's. `remaining_s` returns how
-    long a job's lease still lasts, which limits how long its attempt may wait for the replica's CPU.
+    long a job's lease still lasts, which limits how long its attempt may wait for the replica's CPU. With `review`,
+    destinations that have rules of their own can change each outcome.
     """
 
     def __init__(
@@ -56,7 +53,9 @@ class Deliverer:
         *,
         epoch_s: Callable[[], float] = time.time,
         remaining_s: Callable[[Job], float] = lambda _job: math.inf,
+        review: Review | None = None,
     ) -> None:
+        self._review = review
         self._send = send
         self._epoch_s = epoch_s
         self._remaining_s = remaining_s
@@ -84,7 +83,7 @@ class Deliverer:
         result: Result
         try:
             forms = destination.requests
-            found = filled(form_of(forms, job.topic), job, job.database) if forms else PLAIN
+            found = filled(form_of(forms, job.topic), job, job.source) if forms else PLAIN
             if isinstance(found, Fault):
                 result = found
             else:
@@ -108,15 +107,13 @@ class Deliverer:
             event(
                 logging.ERROR,
                 "attempt_crashed",
-                database=job.database,
+                database=job.source,
                 job=job.id,
                 destination=destination.name,
                 trace_id=trace_id,
                 fault=bug,
             )
             result = Fault(ErrorClass.INTERNAL, f"{type(bug).__name__} in the relay; its log has the traceback")
-        if destination.tenancy is not None:
-            result = concealed(result)
         waited_s = wait.spent_s
         settlement = decide(
             job,
@@ -130,10 +127,10 @@ class Deliverer:
         )
         if waited_s > _LINGERS_AFTER_S:
             settlement = replace(settlement, linger_s=min(_LINGER_SHARE * waited_s, _LONGEST_LINGER_S))
-        ended = _ended(settlement, result, now_epoch_s)
-        if destination.tenancy is not None:
-            ended = judged(ended, result, destination, destination.tenancy)
-        return ended if attempt is None else replace(ended, settlement=_traced(attempt, result, ended.settlement))
+        outcome = ended(settlement, result, now_epoch_s)
+        if self._review is not None:
+            outcome = self._review(outcome, result, destination)
+        return outcome if attempt is None else replace(outcome, settlement=_traced(attempt, result, outcome.settlement))
 
     async def _shaped(self, job: Job, destination: Destination, form: RequestForm) -> tuple[Job, Wait]:
         """Returns the job as it is sent, and how long it may wait from now on.
@@ -146,14 +143,6 @@ class Deliverer:
         if spare_s < 0:
             raise UnsentError("the lease no longer covers the request")
         return outgoing, Wait(destination, spare_s, job.due_s)
-
-
-def _ended(settlement: Settlement, result: Result, now_epoch_s: float) -> AttemptResult:
-    if settlement.status == "done":
-        return AttemptResult(settlement, "success")
-    if settlement.pauses:
-        return AttemptResult(settlement, "failure", _GONE_HOLD_S)
-    return AttemptResult(settlement, signal(result), requested_wait_s(result, now_epoch_s))
 
 
 def _released(job: Job, outcome: Signal, attempt: "Attempt | None") -> AttemptResult:

@@ -1,18 +1,15 @@
 """The two budgets that the destinations of a dispatcher share: connections, and the bytes of payloads in memory."""
 
 import asyncio
-import math
 import time
 from collections.abc import Awaitable, Callable, Iterable
 
 from relay.engine.dispatch.queue import DestinationQueue
-from relay.engine.flow.fair_slots import CROWD_ABOVE, RECENT_S, FairSlots
+from relay.engine.flow.fair_slots import RECENT_S, FairSlots
 from relay.model.claim import Capacity
 from relay.model.delivery import Signal
 
 _LAPSE_S = 1.0
-# Endpoints leave the cache when they are part of a crowd, so it would seem to be gone at once.
-_CROWD_LASTS_S = 10.0
 
 
 class SharedSlots:
@@ -20,25 +17,18 @@ class SharedSlots:
 
     It holds spare ones from when a claim is planned until that claim has returned. Otherwise the destinations of one
     claim would all count on the same free slots, and their jobs would have to be released. Spare slots lapse
-    after a second, since the claim at a silent database returns only after its timeout.
+    after a second, since the claim at a silent source returns only after its timeout.
     """
 
     def __init__(self, rule: FairSlots) -> None:
         #: Decides who gets a slot. Other threads may read its counts.
         self.rule = rule
-        #: For each `Account.database`: the callback for a destination that waited in line and now holds a slot.
+        #: For each `Account.dispatcher`: the callback for a destination that waited in line and now holds a slot.
         self.on_admitted: dict[str, Callable[[str], None]] = {}
         self._timer: asyncio.TimerHandle | None = None
         # The queues that may hold spare slots, and since when; the oldest first.
         self._spare: dict[DestinationQueue, float] = {}
         self._lapse_timer: asyncio.TimerHandle | None = None
-        self._crowd_until_s = -math.inf
-
-    def in_crowd(self, now_s: float, sifting: int = 0) -> bool:
-        """Whether this replica's failing endpoints, or the `sifting` ones of a database, are a crowd or lately were."""
-        if self.rule.crowded or sifting > CROWD_ABOVE:
-            self._crowd_until_s = now_s + _CROWD_LASTS_S
-        return now_s < self._crowd_until_s
 
     def reserve(self, queue: DestinationQueue, now_s: float) -> Capacity:
         """Takes the slots for a claim, as far as the rule grants them; returns how many jobs may be claimed."""
@@ -105,7 +95,7 @@ class SharedSlots:
 
     def _admit(self, now_s: float) -> None:
         for account in self.rule.admit(now_s):
-            self.on_admitted[account.database](account.name)
+            self.on_admitted[account.dispatcher](account.name)
         self._set_timer(now_s)
 
     def _set_timer(self, now_s: float) -> None:
@@ -117,14 +107,14 @@ class SharedSlots:
         self._admit(time.monotonic())
 
 
-# Claims that hang at silent databases must not shrink the claims of the others to nothing.
+# Claims that hang at silent sources must not shrink the claims of the others to nothing.
 _MOST_PARTS = 16
 
 
 class PayloadBudget:
     """Counts the bytes of the jobs that wait or are in flight.
 
-    A claim holds no bytes until it returns, so a silent database takes none. The claims of several databases may
+    A claim holds no bytes until it returns, so a silent source takes none. The claims of several sources may
     therefore bring more than `size`, and the dispatcher releases that.
     """
 
@@ -138,7 +128,7 @@ class PayloadBudget:
         return (self.size - self.held) // min(max(1, self._claims), _MOST_PARTS)
 
     def counted(self, claim: Callable[[], Awaitable[float]]) -> Callable[[], Awaitable[float]]:
-        """Wraps the step of a database's claims, so that it counts as under way."""
+        """Wraps the step of a source's claims, so that it counts as under way."""
 
         async def step() -> float:
             self._claims += 1

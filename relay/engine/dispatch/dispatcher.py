@@ -6,13 +6,12 @@ import random
 import time
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from dataclasses import replace
-from typing import NamedTuple, cast
+from typing import Generic, NamedTuple, TypeVar, cast
 
 from relay.config.cross_checks import LEASE_MARGIN_S
 from relay.engine.dispatch.budgets import PayloadBudget, SharedSlots
 from relay.engine.dispatch.queue import DestinationQueue
 from relay.engine.flow.fair_slots import FairSlots
-from relay.engine.flow.flow_control import FlowControl
 from relay.model.claim import Capacity, Limit
 from relay.model.delivery import AttemptResult, Job, Settlement
 from relay.model.destination import Destination
@@ -23,17 +22,17 @@ from relay.rules.matching.discard import expiry, may_be_superseded, rejection
 # A lane keeps its slot for this many more jobs in a row. Then its next job waits behind the others of the destination.
 CHAIN_LIMIT = 8
 _DRAIN_POLL_S = 0.05
-_MOST_KEPT_FLOWS = 1_024
 
 Deliver = Callable[[Job, Destination], Awaitable[AttemptResult]]
+Queue = TypeVar("Queue", bound=DestinationQueue)
 
 
-class Stages(NamedTuple):
-    """What the dispatcher needs of one database's other stages."""
+class Source(NamedTuple):
+    """Where jobs come from and their outcomes go: one outbox table, as the dispatcher sees it."""
 
     #: Makes one attempt.
     deliver: Deliver
-    #: Queues the outcome of a job, to be written to the database.
+    #: Queues the outcome of a job, to be written to the table.
     settle: Callable[[Settlement], None]
     #: Returns how long a job's lease still lasts.
     remaining_s: Callable[[Job], float]
@@ -41,12 +40,12 @@ class Stages(NamedTuple):
     look_ahead: Callable[[Job, Destination], None]
 
 
-class Dispatcher:
+class Dispatcher(Generic[Queue]):
     """Runs deliveries concurrently, as far as each destination's flow control and the shared `slots` allow.
 
-    `group` owns the tasks, and `wake` asks for a claim for a destination that has free capacity again. The configured
-    destinations have one dispatcher for all databases (`relay.databases.shared_dispatcher`). An endpoint is a row of one
-    database, which is the `owner` of its dispatcher.
+    `group` owns the tasks, and `wake` asks for a claim for a destination that has free capacity again. `new_queue`
+    makes the queue of a destination. Dispatchers that share the same `slots` need different values of `name`, which
+    their queues also have in `Account.dispatcher`.
     """
 
     def __init__(
@@ -58,28 +57,28 @@ class Dispatcher:
         slots: SharedSlots,
         payloads: PayloadBudget,
         rng: random.Random,
-        owner: str = "",
+        new_queue: Callable[[Destination], Queue],
+        name: str = "",
     ) -> None:
-        #: The stages of each database, from before its first claim until `detach`.
-        self.stages: dict[str, Stages] = {}
+        #: Each source by its name, from before its first claim until `detach`.
+        self.sources: dict[str, Source] = {}
         self._destinations = destinations
-        self._owner = owner
-        self._queues = {name: DestinationQueue(each, owner) for name, each in destinations.items()}
+        self._name = name
+        self._new_queue = new_queue
+        self._queues = {each.name: new_queue(each) for each in destinations.values()}
         # The queues of removed destinations that have open requests. If one is added again, these still use up slots.
-        self._removed: dict[str, DestinationQueue] = {}
-        # An endpoint is removed at each Retry-After. What was learned of it has to outlast that.
-        self._flows: dict[str, FlowControl] = {}
+        self._removed: dict[str, Queue] = {}
         self._wake = wake
-        self._payloads = payloads
+        self.payloads = payloads
         self._slots = slots
-        slots.on_admitted[owner] = self._on_admitted
+        slots.on_admitted[name] = self._on_admitted
         self._rng = rng
         self._group = group
-        # A task must not inherit the context of the database whose claim happens to start it.
+        # A task must not inherit the context of the source whose claim happens to start it.
         self._context = contextvars.copy_context()
-        # Each task, with the database of its current job.
+        # Each task, with the source of its current job.
         self._tasks: dict[asyncio.Task[None], str] = {}
-        # The databases that start no more jobs.
+        # The sources that start no more jobs.
         self._stopped: set[str] = set()
         destinations.watch(self._on_replaced)
 
@@ -96,11 +95,9 @@ class Dispatcher:
                 self._removed[name] = queues.pop(name)
                 continue
             known = queues.get(name) or self._removed.pop(name, None)
-            queues[name] = queue = known or DestinationQueue(destination, self._owner, self._flows.pop(name, None))
+            queues[name] = queue = known or self._new_queue(destination)
             if queue.destination is not destination:
                 queue.configure(destination)
-            if destination.tenancy is not None:
-                self._slots.rule.presume(queue.account, destination.tenancy.failures)
         self._queues = queues
         self._slots.forget([self._removed[name] for name in names if name not in queues])
         for name in names:
@@ -112,15 +109,12 @@ class Dispatcher:
                 removed.cancel_timer()
                 for job in removed.pop_all():
                     self._count_bytes(removed, -len(job.body))
-                    self._return(job, keeps_place=removed.destination.tenancy is not None)
+                    self._return(job, keeps_run_at=removed.keeps_run_at)
 
-    def _let_go(self, name: str) -> DestinationQueue:
-        """Forgets and returns the queue of a removed destination. An endpoint that answers keeps its flow control."""
-        queue, now_s = self._removed.pop(name), time.monotonic()
-        if queue.destination.tenancy is not None and queue.flow.has_answered_lately(now_s):
-            self._flows[name] = queue.flow
-            if len(self._flows) > _MOST_KEPT_FLOWS:
-                del self._flows[next(iter(self._flows))]
+    def _let_go(self, name: str) -> Queue:
+        """Forgets and returns the queue of a removed destination, which has no open request."""
+        queue = self._removed.pop(name)
+        queue.on_dropped()
         return queue
 
     def capacity(self, name: str) -> Capacity:
@@ -147,7 +141,7 @@ class Dispatcher:
         return self._slots.rule
 
     @property
-    def queues(self) -> Mapping[str, DestinationQueue]:
+    def queues(self) -> Mapping[str, Queue]:
         """The queue of each destination that this replica serves. Other threads may read it."""
         return self._queues
 
@@ -167,10 +161,10 @@ class Dispatcher:
 
     def bytes_left(self) -> int:
         """The payload bytes that may still be claimed for all destinations together."""
-        return self._payloads.left()
+        return self.payloads.left()
 
     def report_backlog(self, name: str, *, more: bool, retries: bool, limit: Limit | None) -> None:
-        """Records what the last claim left in the database, so that a free slot can ask for another claim.
+        """Records what the last claim left in the table, so that a free slot can ask for another claim.
 
         `more` says that the claim used up its capacity, so more jobs may be due. `retries` says the same of its
         capacity for retries. If the claim could not fill the free slots, `limit` names the limit that stopped it.
@@ -183,7 +177,7 @@ class Dispatcher:
     def accept(self, jobs: Sequence[Job], *, ahead: bool = False) -> None:
         """Takes claimed jobs; each one starts, waits briefly for a slot, is discarded by a rule, or is released.
 
-        A job may be claimed again while its request is open: its lease expired, or a crash of the database lost the
+        A job may be claimed again while its request is open: its lease expired, or a crash of PostgreSQL lost the
         first claim. It is not sent a second time beside that request. It keeps its new lease until the request ends.
 
         With `ahead`, the jobs pass some of those that wait.
@@ -192,15 +186,15 @@ class Dispatcher:
         for job in jobs:
             current = self._queues.get(job.destination)
             queue = current or self._removed.get(job.destination)
-            if job.database in self._stopped:
+            if job.source in self._stopped:
                 self._return(job)
             elif queue is not None and job.key in queue.open_requests:
                 if (older := queue.open_requests[job.key]) is not None:
                     self._count_bytes(queue, -len(older.body))
                 self._count_bytes(queue, len(job.body))
                 queue.open_requests[job.key] = job
-            elif current is None or (self._payloads.held > self._payloads.size and current.bytes_held):
-                # While the claim was under way, the destination was removed, or other databases used up the bytes.
+            elif current is None or (self.payloads.held > self.payloads.size and current.bytes_held):
+                # While the claim was under way, the destination was removed, or other sources used up the bytes.
                 self._return(job)
             else:
                 self._count_bytes(current, len(job.body))
@@ -209,7 +203,7 @@ class Dispatcher:
         for name in changed:
             self._start(self._queues[name])
 
-    def _admit(self, queue: DestinationQueue, job: Job, *, ahead: bool) -> None:
+    def _admit(self, queue: Queue, job: Job, *, ahead: bool) -> None:
         """Queues a claimed job, unless a rule discards it or may do so."""
         destination, put = queue.destination, queue.put_ahead if ahead else queue.put
         if destination.filter is None and not destination.latest_only:
@@ -217,12 +211,12 @@ class Dispatcher:
         elif discard := expiry(job, destination, time.monotonic()) or rejection(job, destination):
             self._discard(queue, job, discard)
         elif may_be_superseded(job, destination) and not self._must_not_wait(queue, job):
-            queue.undecided[job.token, job.database] = job
-            self.stages[job.database].look_ahead(job, destination)
+            queue.undecided[job.token, job.source] = job
+            self.sources[job.source].look_ahead(job, destination)
         else:
             put(job)
 
-    def _must_not_wait(self, queue: DestinationQueue, job: Job) -> bool:
+    def _must_not_wait(self, queue: Queue, job: Job) -> bool:
         """Whether to send a job without checking for newer versions, because otherwise none might ever be sent.
 
         There are two cases. Only superseded jobs chain beyond CHAIN_LIMIT, so the producer is then faster than the
@@ -234,7 +228,7 @@ class Dispatcher:
     def on_seen(self, job: Job, discard: Discard | None) -> None:
         """Takes back a job from `look_ahead`, to discard or to send it. Ignores one that was released meanwhile."""
         queue = self._queues.get(job.destination)
-        if queue is None or queue.undecided.pop((job.token, job.database), None) is None:
+        if queue is None or queue.undecided.pop((job.token, job.source), None) is None:
             return
         if discard is None:
             queue.put(job)
@@ -242,45 +236,45 @@ class Dispatcher:
         else:
             self._discard(queue, job, discard)
 
-    def stop(self, database: str) -> None:
-        """Starts no more jobs of a database, and releases its waiting ones; its open requests go on."""
-        self._stopped.add(database)
+    def stop(self, source: str) -> None:
+        """Starts no more jobs of a source, and releases its waiting ones; its open requests go on."""
+        self._stopped.add(source)
         for queue in self._queues.values():
             if queue.waiting or queue.undecided:
-                self._release_all(queue, queue.pop_of(database))
+                self._release_all(queue, queue.pop_of(source))
 
-    async def drain(self, database: str, timeout_s: float) -> int:
-        """Waits up to `timeout_s` seconds for the open requests of a database; then cuts off the rest.
+    async def drain(self, source: str, timeout_s: float) -> int:
+        """Waits up to `timeout_s` seconds for the open requests of a source; then cuts off the rest.
 
         Their jobs are released uncharged, and are due a whole `deadline_s` later. Returns how many they are.
         """
         until_s = time.monotonic() + timeout_s
-        # A task may continue with another database's job instead of ending, so this polls.
-        while (tasks := self._tasks_of(database)) and (left_s := until_s - time.monotonic()) > 0:
+        # A task may continue with another source's job instead of ending, so this polls.
+        while (tasks := self._tasks_of(source)) and (left_s := until_s - time.monotonic()) > 0:
             await asyncio.wait(tasks, timeout=min(left_s, _DRAIN_POLL_S))
         await asyncio.sleep(0)  # see `cut_off`
-        late = self._cancel_tasks(database)
+        late = self._cancel_tasks(source)
         if late:
             await asyncio.wait(late)
         return len(late)
 
-    def cut_off(self, database: str) -> None:
-        """Cuts off the open requests of a database at once and releases their jobs."""
+    def cut_off(self, source: str) -> None:
+        """Cuts off the open requests of a source at once and releases their jobs."""
         # A task that is cancelled before its first step would not release its job. So the tasks are cancelled in the
         # next turn of the event loop, when all of them have begun.
-        asyncio.get_running_loop().call_soon(self._cancel_tasks, database)
+        asyncio.get_running_loop().call_soon(self._cancel_tasks, source)
 
-    def detach(self, database: str) -> None:
-        """Removes a database's stages from the dispatcher, after `drain`."""
-        del self.stages[database]
-        self._stopped.discard(database)
+    def detach(self, source: str) -> None:
+        """Removes a source from the dispatcher, after `drain`."""
+        del self.sources[source]
+        self._stopped.discard(source)
         for name, queue in self._queues.items():
             # The requests that were cut off have left their slots free.
             if queue.waiting or queue.backlog:
                 self.reconsider(name)
 
     def withdraw(self) -> None:
-        """Gives back all slots but those of open requests, and cancels the timers, after the owner has stopped."""
+        """Gives back all slots but those of open requests, and cancels the timers, after its only source has stopped."""
         self._slots.forget(self._queues.values())
         for queue in self._queues.values():
             queue.cancel_timer()
@@ -288,21 +282,21 @@ class Dispatcher:
     def close(self) -> None:
         """Removes this dispatcher from the slots that all dispatchers share, after `drain`."""
         self.withdraw()
-        del self._slots.on_admitted[self._owner]
+        del self._slots.on_admitted[self._name]
 
-    def _tasks_of(self, database: str) -> list[asyncio.Task[None]]:
-        return [task for task, its in self._tasks.items() if its == database and not task.done()]
+    def _tasks_of(self, source: str) -> list[asyncio.Task[None]]:
+        return [task for task, its in self._tasks.items() if its == source and not task.done()]
 
-    def _cancel_tasks(self, database: str) -> list[asyncio.Task[None]]:
-        return [task for task in self._tasks_of(database) if task.cancel()]
+    def _cancel_tasks(self, source: str) -> list[asyncio.Task[None]]:
+        return [task for task in self._tasks_of(source) if task.cancel()]
 
-    def _start(self, queue: DestinationQueue) -> None:
+    def _start(self, queue: Queue) -> None:
         """Starts as many waiting jobs as there are free slots."""
         now_s = time.monotonic()
         while (job := self._next(queue, now_s)) is not None:
             name = f"deliver {queue.destination.name}"
             task = self._group.create_task(self._work(queue, job), name=name, context=self._context.copy())
-            self._tasks[task] = job.database
+            self._tasks[task] = job.source
             task.add_done_callback(self._tasks.pop)
         # A destination that fails may wait in line for minutes.
         stuck = queue.account.waits and queue.account.fails
@@ -311,13 +305,13 @@ class Dispatcher:
         if self._serves(queue):
             queue.set_timer(now_s, self._on_timer)
 
-    def _next(self, queue: DestinationQueue, now_s: float) -> Job | None:
+    def _next(self, queue: Queue, now_s: float) -> Job | None:
         """Takes a slot for the next waiting job and returns the job, or None if none can start."""
         while queue.waiting and (job := queue.pop_startable(now_s)) is not None:
             if discard := expiry(job, queue.destination, now_s):
                 self._discard(queue, job, discard)
             # The lease has to cover the attempt and its settle. The configuration is checked for the same margin.
-            elif self.stages[job.database].remaining_s(job) < queue.destination.deadline_s + LEASE_MARGIN_S:
+            elif self.sources[job.source].remaining_s(job) < queue.destination.deadline_s + LEASE_MARGIN_S:
                 self._release(queue, job)
             elif self._slots.take_one(queue, now_s):
                 return queue.start(job, now_s)
@@ -326,13 +320,13 @@ class Dispatcher:
                 break
         return None
 
-    async def _work(self, queue: DestinationQueue, job: Job | None) -> None:
+    async def _work(self, queue: Queue, job: Job | None) -> None:
         """Delivers a job, and then others while any can start. A task for each job would cost a tenth more CPU time."""
         task = cast("asyncio.Task[None]", asyncio.current_task())
         while job is not None:
-            self._tasks[task] = job.database
+            self._tasks[task] = job.source
             try:
-                result = await self.stages[job.database].deliver(job, queue.destination)
+                result = await self.sources[job.source].deliver(job, queue.destination)
             except asyncio.CancelledError:
                 if (newest := queue.cut_off(job)) is not None:
                     self._count_bytes(queue, -len(job.body))
@@ -351,7 +345,7 @@ class Dispatcher:
             if queue.ask_for_claim(now_s):
                 self._wake(queue.destination.name)
 
-    def _finish(self, queue: DestinationQueue, job: Job, result: AttemptResult, now_s: float) -> None:
+    def _finish(self, queue: Queue, job: Job, result: AttemptResult, now_s: float) -> None:
         """Frees the slot of an attempt, and settles its job."""
         settlement = queue.finish(job, result, now_s, self._rng.random())
         self._slots.finish(queue, result.signal, now_s, result.settlement.duration_s or 0.0)
@@ -361,63 +355,63 @@ class Dispatcher:
         if not queue.open_requests and self._removed.get(job.destination) is queue:
             self._slots.forget([self._let_go(job.destination)])
         chains = self._may_chain(queue, settlement, now_s)
-        self.stages[job.database].settle(settlement.with_chain() if chains else settlement)
+        self.sources[job.source].settle(settlement.with_chain() if chains else settlement)
 
-    def _settle_newest(self, queue: DestinationQueue, newest: Job, settlement: Settlement) -> Settlement:
+    def _settle_newest(self, queue: Queue, newest: Job, settlement: Settlement) -> Settlement:
         """Returns the settlement of a request whose job was claimed again while it was open."""
-        # If another database has taken the place of this one, the same id and key may belong to another event.
+        # If the source's name now leads to another database, the same id and key may belong to another event.
         if settlement.status == "done" and newest.is_same_event(settlement.job):
             self._count_bytes(queue, -len(newest.body))
             return replace(settlement, job=newest)
         # The outcome belongs to the older claim. The newest one makes an attempt of its own, if it still may.
-        if self._serves(queue) and newest.database not in self._stopped:
+        if self._serves(queue) and newest.source not in self._stopped:
             queue.put(newest)
         else:
             self._release(queue, newest)
         return settlement
 
-    def _serves(self, queue: DestinationQueue) -> bool:
+    def _serves(self, queue: Queue) -> bool:
         return self._queues.get(queue.destination.name) is queue
 
-    def _may_chain(self, queue: DestinationQueue, settlement: Settlement, now_s: float) -> bool:
+    def _may_chain(self, queue: Queue, settlement: Settlement, now_s: float) -> bool:
         """Whether the lane's next job may take over the slot in the settle's transaction."""
         job = settlement.job
         if job.entity_key is None or settlement.status == "pending" or settlement.holds_lane:
             return False
-        if queue.destination.max_in_flight_total is not None and self.stages[job.database].remaining_s(job) <= 0:
+        if queue.destination.max_in_flight_total is not None and self.sources[job.source].remaining_s(job) <= 0:
             return False  # the job may be running elsewhere, so the next one would not replace it
         # A superseded job has not used its lane's turn, and passes it on.
         superseded = settlement.discard is not None and settlement.discard.reason == "superseded"
         free = queue.has_spare_slot(now_s) and self._slots.has_one(queue, now_s)
         turn = superseded or (free and job.chained < CHAIN_LIMIT)
-        return turn and self._serves(queue) and job.database not in self._stopped
+        return turn and self._serves(queue) and job.source not in self._stopped
 
-    def _discard(self, queue: DestinationQueue, job: Job, discard: Discard) -> None:
+    def _discard(self, queue: Queue, job: Job, discard: Discard) -> None:
         """Settles a job that a rule discards. It has taken no slot, so flow control learns nothing of it."""
         now_s = time.monotonic()
         self._count_bytes(queue, -len(job.body))
         settlement = Settlement(job, "discarded", charged=False, discard=discard)
         chains = self._may_chain(queue, settlement, now_s)
-        self.stages[job.database].settle(settlement.with_chain() if chains else settlement)
+        self.sources[job.source].settle(settlement.with_chain() if chains else settlement)
         if discard.reason != "superseded":
             self._wake(queue.destination.name)
 
-    def _release_all(self, queue: DestinationQueue, jobs: Sequence[Job]) -> None:
+    def _release_all(self, queue: Queue, jobs: Sequence[Job]) -> None:
         for job in jobs:
             self._release(queue, job)
 
-    def _release(self, queue: DestinationQueue, job: Job, *, delay_s: float = 0.0) -> None:
+    def _release(self, queue: Queue, job: Job, *, delay_s: float = 0.0) -> None:
         self._count_bytes(queue, -len(job.body))
         self._return(job, delay_s)
 
-    def _return(self, job: Job, delay_s: float = 0.0, *, keeps_place: bool = False) -> None:
-        released = Settlement(job, "pending", delay_s=delay_s, charged=False, keeps_place=keeps_place)
-        self.stages[job.database].settle(released)
+    def _return(self, job: Job, delay_s: float = 0.0, *, keeps_run_at: bool = False) -> None:
+        released = Settlement(job, "pending", delay_s=delay_s, charged=False, keeps_run_at=keeps_run_at)
+        self.sources[job.source].settle(released)
 
-    def _count_bytes(self, queue: DestinationQueue, change: int) -> None:
+    def _count_bytes(self, queue: Queue, change: int) -> None:
         queue.bytes_held += change
-        self._payloads.held += change
+        self.payloads.held += change
 
-    def _on_timer(self, queue: DestinationQueue) -> None:
+    def _on_timer(self, queue: Queue) -> None:
         self._start(queue)
         self._wake(queue.destination.name)

@@ -1,19 +1,21 @@
 """The claimed jobs of one destination that wait for a slot, and how many more to claim ahead."""
 
 import asyncio
+import logging
 import math
 import time
 from collections import deque
 from collections.abc import Callable, Mapping
 from dataclasses import asdict, replace
+from typing import Self
 
-from relay.engine.dispatch.breaker_log import BreakerLog
 from relay.engine.flow.fair_slots import Account
 from relay.engine.flow.fleet_rate_limit import NO_SHARE
 from relay.engine.flow.flow_control import SHORTAGE_S, FlowControl
 from relay.model.claim import Capacity, Limit
 from relay.model.delivery import AttemptResult, Failure, Job, Key, Settlement, Token
-from relay.model.destination import Destination, Tenancy
+from relay.model.destination import Destination
+from relay.telemetry import event
 from relay.telemetry.sources import Slots
 
 # As many jobs are claimed ahead as the slots finish in this time, so that no slot is empty while a claim is under way.
@@ -27,30 +29,66 @@ _MOST_AHEAD = 4
 _STALE_S = 1.0
 # For how long the beat reports the last error of a destination.
 _RECENT_S = 600.0
-# Nothing is known of an endpoint that was just loaded, and it may hang.
-_FIRST_WINDOW = 4
 # Sifting goes from the oldest job on. So often it takes the newest instead, which may be behind thousands of bad ones.
 _NEWEST_EVERY_S = 10.0
 _TIMER_TICK_S = 0.001
+# With bad jobs among good ones, the breaker opens and closes many times a second. So within this time after one
+# opening, another is logged only when its probe has failed.
+_LOG_QUIET_S = 60.0
+
+
+def slots_of(destination: Destination) -> int:
+    """Returns how many requests one replica may have in flight at a destination."""
+    own, total = destination.max_in_flight, destination.max_in_flight_total
+    return own if total is None else min(own, total)
+
+
+class BreakerLog:
+    """Logs when a destination's circuit breaker opens and closes. `now_s` is any monotonic clock in seconds."""
+
+    def __init__(self, destination: str) -> None:
+        self._destination = destination
+        #: Whether a success may have to be logged. Otherwise `record` can be left out for it.
+        self.awaits_success = False
+        self._is_open = False
+        self._opened_s = -math.inf
+
+    def record(self, flow: FlowControl, result: AttemptResult, now_s: float) -> None:
+        """Logs what has changed with an attempt that `flow` has just finished."""
+        failure, state = result.settlement.failure, flow.state(now_s)
+        if state == "open" and not self._is_open and (flow.has_reopened or now_s - self._opened_s >= _LOG_QUIET_S):
+            self._is_open, self._opened_s = True, now_s
+            why, trace_id = (failure.detail, failure.trace_id) if failure else (None, None)
+            event(logging.WARNING, "breaker_opened", destination=self._destination, trace_id=trace_id, why=why)
+        elif state == "closed" and self._is_open:
+            self._is_open = False
+            event(logging.INFO, "breaker_closed", destination=self._destination)
+        self.awaits_success = self._is_open
 
 
 class DestinationQueue:
-    """One destination: its flow control, its waiting jobs, and how fast its slots become free.
+    """One destination: its flow control, its waiting jobs from all sources, and how fast its slots become free.
 
-    An endpoint belongs to one `database`. The queue of a configured destination has the jobs of all. `flow` is that
-    of an earlier queue of the endpoint.
+    A subclass may bring its own `flow`, `account` and `log`.
     """
 
-    def __init__(self, destination: Destination, database: str = "", flow: FlowControl | None = None) -> None:
+    #: Whether the jobs that wait when the destination is removed keep their `run_at`; see `Settlement.keeps_run_at`.
+    keeps_run_at = False
+
+    def __init__(
+        self,
+        destination: Destination,
+        *,
+        flow: FlowControl | None = None,
+        account: Account | None = None,
+        log: BreakerLog | None = None,
+    ) -> None:
         self.destination = destination
-        self.flow = flow or FlowControl(self._slots, plans_probes=destination.tenancy is None)
+        self.flow = flow or FlowControl(slots_of(destination))
         self._limit_share()
         self._configure_flow()
-        if destination.tenancy is not None and flow is None:
-            self.flow.narrow(_FIRST_WINDOW)
         #: Its slots of the connection budget, and whether it last got fewer for a claim than flow control allowed.
-        tenant = f"{database} {destination.tenancy.tenant}" if destination.tenancy else ""
-        self.account = Account(destination.name, tenant, database)
+        self.account = account or Account(destination.name)
         self.short_of_slots = False
         #: The jobs whose request is open, by `Job.key`. The value is None, unless the job was claimed again while its
         #: request was open. Then it is the newest claim.
@@ -62,7 +100,7 @@ class DestinationQueue:
         self._put_s = 0.0
         # Where `put_ahead` puts the next job.
         self._ahead = 0
-        #: Whether the last claim used up its capacity, so that more jobs may be due in the database. `retry_backlog`
+        #: Whether the last claim used up its capacity, so that more jobs may be due in the table. `retry_backlog`
         #: says the same of its capacity for retries.
         self.backlog = self.retry_backlog = False
         # Whether this queue has asked for a claim, and the claim policy has not called `capacity` since.
@@ -73,10 +111,10 @@ class DestinationQueue:
         self.bytes_held = 0
         self._timer: asyncio.TimerHandle | None = None
         self._timer_s = math.inf
-        self._log = BreakerLog(destination.name)
+        self._log = log
         self._newest_s = -math.inf
-        # The last failed attempt and when it ended, and the last delivery. They are kept by database, because a
-        # receiver's answer is about its job, and must not be written to another database.
+        # The last failed attempt and when it ended, and the last delivery. They are kept by source, because a
+        # receiver's answer is about its job, and must not be written to another source.
         self._last_failure: dict[str, tuple[float, Failure]] = {}
         self._delivered_s: dict[str, float] = {}
         self._finished = 0
@@ -91,30 +129,19 @@ class DestinationQueue:
         self._configure_flow()
 
     def _configure_flow(self) -> None:
-        """Applies the limits. An endpoint's row plans its probes, so the row's state replaces any wait in memory."""
-        each, now_s = self.destination, time.monotonic()
+        each = self.destination
         self.flow.configure(
-            self._slots, each.rate_per_s, each.retry.retry_after_cap_s, now_s, deadline_s=each.deadline_s
+            slots_of(each), each.rate_per_s, each.retry.retry_after_cap_s, time.monotonic(), deadline_s=each.deadline_s
         )
-        if each.tenancy is None:
-            return
-        if each.tenancy.probing:
-            self.flow.sift(sifts=each.tenancy.sifts)
-        else:
-            self.flow.end_wait(now_s)
-        if each.tenancy.has_probe:
-            self.flow.probe()
 
-    @property
-    def _slots(self) -> int:
-        own, total = self.destination.max_in_flight, self.destination.max_in_flight_total
-        return own if total is None else min(own, total)
+    def on_dropped(self) -> None:
+        """Is called when the dispatcher forgets this queue, because its destination was removed."""
 
     def _limit_share(self) -> None:
         """If the whole fleet has a rate limit, lets no job start until a beat has given this replica its share."""
         self.flow.share(NO_SHARE if self.destination.rate_per_s_total is not None else None, time.monotonic())
 
-    def set_timer(self, now_s: float, on_time: Callable[["DestinationQueue"], None]) -> None:
+    def set_timer(self, now_s: float, on_time: Callable[[Self], None]) -> None:
         """Calls `on_time` when time alone frees capacity: a rate token, or the next probe after an outage."""
         change_s = self.flow.next_change_s(now_s)
         if change_s and (self._timer is None or now_s + change_s < self._timer_s - _TIMER_TICK_S):
@@ -122,7 +149,7 @@ class DestinationQueue:
             self._timer = asyncio.get_running_loop().call_later(change_s, self._on_timer, on_time)
             self._timer_s = now_s + change_s
 
-    def _on_timer(self, on_time: Callable[["DestinationQueue"], None]) -> None:
+    def _on_timer(self, on_time: Callable[[Self], None]) -> None:
         self._timer = None
         on_time(self)
 
@@ -184,34 +211,14 @@ class DestinationQueue:
         self.waiting, self.waiting_retries = deque(job for job in self.waiting if not job.is_retry), 0
         return retries
 
-    def pop_of(self, database: str) -> list[Job]:
-        """Removes and returns the waiting and undecided jobs of one database."""
-        jobs = [job for job in (*self.waiting, *self.undecided.values()) if job.database == database]
+    def pop_of(self, source: str) -> list[Job]:
+        """Removes and returns the waiting and undecided jobs of one source."""
+        jobs = [job for job in (*self.waiting, *self.undecided.values()) if job.source == source]
         if jobs:
-            self.waiting = deque(job for job in self.waiting if job.database != database)
+            self.waiting = deque(job for job in self.waiting if job.source != source)
             self.waiting_retries = sum(job.is_retry for job in self.waiting)
-            self.undecided = {key: job for key, job in self.undecided.items() if job.database != database}
+            self.undecided = {key: job for key, job in self.undecided.items() if job.source != source}
         return jobs
-
-    def has_waiting(self, database: str) -> bool:
-        """Whether a claimed job of a database has not started yet."""
-        return any(job.database == database for job in (*self.waiting, *self.undecided.values()))
-
-    @property
-    def databases(self) -> set[str]:
-        """The databases that have an open request, or a job that waits for one."""
-        return {database for _, _, database in self.open_requests} | {job.database for job in self.waiting}
-
-    def forget(self, database: str) -> None:
-        """Forgets the attempts of a database that has left the list."""
-        self._last_failure.pop(database, None)
-        self._delivered_s.pop(database, None)
-        self._log.forget(database)
-
-    def holds_back(self, now_s: float, *, retry: bool) -> bool:
-        """Whether a further job would have to wait for long, for flow control or for the connection budget."""
-        backlog = self.backlog or (retry and self.retry_backlog)
-        return self.account.waits or self.flow.holds_back(now_s, retry=retry, backlog=backlog)
 
     def pop_surplus(self, now_s: float) -> Job | None:
         """Removes and returns the newest job if it has waited too long and more jobs wait than there are slots."""
@@ -257,10 +264,7 @@ class DestinationQueue:
         return Capacity(max(0, jobs), retries, self._look_for_newest(now_s, probe=retries > 0) if jobs > 0 else 0.0)
 
     def _look_for_newest(self, now_s: float, *, probe: bool) -> float:
-        """Returns `Capacity.newest_s`. Every second probe of an endpoint, or while sifting, is the newest job."""
-        tenancy = self.destination.tenancy
-        if probe and tenancy is not None and tenancy.probing:
-            return math.inf if tenancy.failures % 2 else 0.0
+        """Returns `Capacity.newest_s`. While sifting, every second probe is the newest job."""
         if not self.flow.sifts:
             self._newest_s = -math.inf
         elif probe:
@@ -270,31 +274,9 @@ class DestinationQueue:
             return since_s
         return 0.0
 
-    def capacity_ahead(self, now_s: float, usual: Capacity) -> Capacity:
-        """How many jobs may be claimed for `put_ahead`: up to a second prefetch, and at least `usual`."""
-        prefetch = self._prefetch(now_s)
-        jobs = max(usual.jobs, min(prefetch, prefetch + self.room(now_s)))
-        return Capacity(jobs, max(usual.retries, min(jobs, self._retry_room(now_s, prefetch))))
-
-    def room(self, now_s: float) -> int:
-        """How many more jobs may wait or start; negative if too many were claimed."""
-        return self.flow.free(now_s) + self._prefetch(now_s) - self._queued(now_s)
-
-    def has_room_for_retries(self, now_s: float) -> bool:
-        """Whether a retry may be claimed."""
-        return self.room(now_s) > 0 and self._retry_room(now_s, self._prefetch(now_s)) > 0
-
     def _retry_room(self, now_s: float, prefetch: int) -> int:
         """How many more retries may wait or start, if `prefetch` jobs are claimed beyond the free slots."""
         return self.flow.free_for_retries(now_s) + prefetch - self.waiting_retries
-
-    def wants_claim(self, now_s: float) -> bool:
-        """Whether a claim is worth its statement: it may bring jobs, and half of those claimed ahead have started."""
-        return self.room(now_s) > self._prefetch(now_s) // 2
-
-    def expect(self, *, backlog: bool, retry_backlog: bool) -> None:
-        """Records whether any database has more due jobs, and lets `ask_for_claim` ask again."""
-        self.backlog, self.retry_backlog, self._claim_asked = backlog, retry_backlog, False
 
     def has_spare_slot(self, now_s: float) -> bool:
         """Whether a slot is free that no waiting job can take."""
@@ -346,43 +328,29 @@ class DestinationQueue:
             self._finished_per_s = self._rate_per_s(now_s)
             self._finished, self._counted_since_s = 0, now_s
         if settlement.failure is not None:
-            self._last_failure[job.database] = now_s, settlement.failure
+            self._last_failure[job.source] = now_s, settlement.failure
         elif settlement.status == "done":
-            self._delivered_s[job.database] = now_s
-        if (tenancy := self.destination.tenancy) is not None:
-            return self._for_endpoint(settlement, tenancy, now_s)  # its outage is nothing for the operator's log
-        if result.signal != "success" or self._log.awaits_success:
-            self._log.record(self.flow, job.database, result, now_s)
-        return settlement
-
-    def _for_endpoint(self, settlement: Settlement, tenancy: Tenancy, now_s: float) -> Settlement:
-        """Adds what flow control knows to the `health` that an attempt writes to its endpoint's row."""
-        if (health := settlement.health) is None:
-            return settlement
-        if health.version != tenancy.version and not tenancy.sifts:
-            # The row ignores an answer of an earlier version, so nothing would end a wait that the answer has caused.
-            self.flow.end_wait(now_s)
-        sifts, learned = self.flow.sifts, self.flow.learned(now_s)
-        if sifts and settlement.job.extra:
-            return replace(settlement, health=None)  # it would postpone the next probe
-        if sifts or learned:
-            return replace(settlement, health=replace(health, erred=health.erred or sifts, learned=learned))
+            self._delivered_s[job.source] = now_s
+        if self._log is not None and (result.signal != "success" or self._log.awaits_success):
+            self._log.record(self.flow, result, now_s)
         return settlement
 
     def slots(self) -> Slots:
         """The used slots, the limit and the flow control's state."""
         flow, now_s = self.flow, time.monotonic()
-        return Slots(self.destination.name, flow.in_flight, self._slots, flow.state(now_s), flow.learned(now_s))
+        return Slots(
+            self.destination.name, flow.in_flight, slots_of(self.destination), flow.state(now_s), flow.learned(now_s)
+        )
 
-    def outcome(self, since_s: float, database: str = "") -> tuple[Destination, str | None] | None:
-        """The outcome of a database's attempts since then, as `Fleet.report` expects it; None if none has ended."""
-        if self._delivered_s.get(database, -math.inf) > since_s:
+    def outcome(self, since_s: float, source: str = "") -> tuple[Destination, str | None] | None:
+        """The outcome of a source's attempts since then, as `Fleet.report` expects it; None if none has ended."""
+        if self._delivered_s.get(source, -math.inf) > since_s:
             return self.destination, None
-        if (last := self._last_failure.get(database)) is not None and last[0] > since_s:
+        if (last := self._last_failure.get(source)) is not None and last[0] > since_s:
             return self.destination, last[1].detail
         return None
 
-    def abnormal(self, now_s: float, now_epoch_s: float, database: str = "") -> dict[str, object]:
+    def abnormal(self, now_s: float, now_epoch_s: float, source: str = "") -> dict[str, object]:
         """Returns what is not normal at this destination, in the form in which the beat writes it to outbox.replica.
 
         Empty if the breaker is closed, only `max_in_flight` limits the claims, and no attempt failed lately.
@@ -397,7 +365,7 @@ class DestinationQueue:
             found["short_of"] = short_of
             if self.account.fails:
                 found["limited"] = True  # more replicas would not deliver its jobs either
-        if (last := self._last_failure.get(database)) is not None and now_s - last[0] < _RECENT_S:
+        if (last := self._last_failure.get(source)) is not None and now_s - last[0] < _RECENT_S:
             failed_s, failure = last
             found["error"] = {
                 "at": now_epoch_s - (now_s - failed_s),

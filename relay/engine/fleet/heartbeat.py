@@ -8,12 +8,10 @@ from collections.abc import Callable, Mapping, Sequence
 from relay.database.clock import Clock
 from relay.engine.dispatch.queue import DestinationQueue, apply_resumes
 from relay.engine.fleet.store import Fleet
-from relay.engine.flow.fleet_rate_limit import BEAT_S, Share, Shares
-from relay.model.endpoints import ALL_ENDPOINTS, ProxyFault
+from relay.engine.flow.fleet_rate_limit import HEARTBEAT_S, Share, Shares
 from relay.model.fleet import Peer
 from relay.model.loop import LoopName
 from relay.model.notification import CommitTime
-from relay.rules.diagnosis.replica_findings import OWN_KEY
 from relay.slices import slices
 from relay.telemetry import event
 
@@ -26,14 +24,14 @@ _BRIEF = {"short_of", "limited"}
 _TOLERANCE_S = 1.0
 
 
-class Beat:
+class Heartbeat:
     """The loop "beat": it updates this replica's row every 5 s, and refreshes the idle flag while `idle`.
 
     `queues` returns the queue of each destination, `on_change` is called for those whose flow control a beat has
-    changed, and `wake` for each maintenance loop that has work. `clock` has the database's time, and `database` is its
-    name, if there are several. `proxy_fault` returns why the proxy of the endpoints does not work, and `own_findings`
-    what else is wrong with this replica. No fingerprint is computed before `fingerprint_after_s`. While
-    `times_commit`, `on_measured` gets the monotonic time and how long the beat's commit took.
+    changed, and `wake` for each maintenance loop that has work. `clock` has the database's time, and `source` is the
+    name of that database. `other_state` returns further entries for the row's column `state`, under keys that no
+    destination can have. No fingerprint is computed before `fingerprint_after_s`. While `times_commit`, `on_measured`
+    gets the monotonic time and how long the beat's commit took.
     """
 
     def __init__(
@@ -45,9 +43,8 @@ class Beat:
         wake: Callable[[LoopName], None],
         idle: Callable[[], bool],
         clock: Clock,
-        database: str = "",
-        proxy_fault: Callable[[], ProxyFault | None] = lambda: None,
-        own_findings: Callable[[], Sequence[object]] = tuple,
+        source: str = "",
+        other_state: Callable[[], Mapping[str, object]] = dict,
         fingerprint_after_s: float = 0.0,
         times_commit: Callable[[], bool] = bool,
         on_measured: Callable[[float, CommitTime], None] = lambda _now_s, _commit: None,
@@ -59,9 +56,8 @@ class Beat:
         self._wake = wake
         self._idle = idle
         self._clock = clock
-        self._database = database
-        self._proxy_fault = proxy_fault
-        self._own_findings = own_findings
+        self._source = source
+        self._other_state = other_state
         self._times_commit = times_commit
         self._on_measured = on_measured
         self._fingerprints_failed = False
@@ -69,17 +65,13 @@ class Beat:
 
     async def step(self) -> float:
         """Sends one beat; returns the seconds until the next one."""
-        state = await self._state()
-        if fault := self._proxy_fault():
-            state[ALL_ENDPOINTS] = {"proxy": f"{fault.why}; {fault.remedy}"}
-        if findings := self._own_findings():
-            state[OWN_KEY] = {"findings": findings}
+        state = {**await self._state(), **self._other_state()}
         sent_s = time.monotonic()
-        self._share(self._shares.before_beat(sent_s))
-        peers = await self._fleet.beat(state, idle=self._idle(), timed=self._times_commit())
+        self._share(self._shares.before_heartbeat(sent_s))
+        peers = await self._fleet.heartbeat(state, idle=self._idle(), timed=self._times_commit())
         if self._fleet.commit is not None:
             self._on_measured(time.monotonic(), self._fleet.commit)
-        changed = self._share(self._shares.after_beat(sent_s, peers))
+        changed = self._share(self._shares.after_heartbeat(sent_s, peers))
         changed |= apply_resumes(self._queues(), self._fleet.resumed, sent_s) | self._hold(peers)
         for name in changed:
             self._on_change(name)
@@ -88,7 +80,7 @@ class Beat:
         await self.report()
         if sent_s >= self._fingerprint_from_s:
             await self._fingerprint()
-        return BEAT_S
+        return HEARTBEAT_S
 
     async def report(self) -> None:
         """Records which destinations have failed or delivered since the last report."""
@@ -97,7 +89,7 @@ class Beat:
             found
             async for some in slices(self._queues().values())
             for each in some
-            if (found := each.outcome(reported.until_s, self._database))
+            if (found := each.outcome(reported.until_s, self._source))
         ]
         for name, why in await self._fleet.report(outcomes):
             event(logging.WARNING, "destination_paused", destination=name, why=why)
@@ -129,7 +121,7 @@ class Beat:
             abnormal += [
                 (each.destination.name, found)
                 for each in some
-                if (found := each.abnormal(now_s, now_epoch_s, self._database))
+                if (found := each.abnormal(now_s, now_epoch_s, self._source))
             ]
         abnormal.sort(key=lambda each: ("held", "open", "half_open", None).index(each[1].get("breaker")))
         brief = [

@@ -6,10 +6,9 @@ from typing import NamedTuple
 
 from relay import __version__
 from relay.database.connection.pool import Database
-from relay.database.statements import Parameters
+from relay.database.statements import Parameters, as_jsonb
 from relay.database.wake import wake
 from relay.engine.fleet.fingerprints import Fingerprints
-from relay.engine.settle.store import as_jsonb
 from relay.model.destination import Destination
 from relay.model.fleet import Peer, Reported
 from relay.model.loop import LoopName
@@ -19,8 +18,8 @@ from relay.model.served import ServedDestinations
 _TIMED_COMMIT: Sequence[tuple[str, Parameters]] = (("commit_clock", {}), ("commit_and_chain", {}), ("commit_clock", {}))
 
 
-class _BeatRow(NamedTuple):
-    """One live replica, as a heartbeat reads it; beat.sql explains the fields."""
+class _HeartbeatRow(NamedTuple):
+    """One live replica, as a heartbeat reads it; heartbeat.sql explains the fields."""
 
     name: str
     knows: bool
@@ -78,16 +77,16 @@ class Fleet:
         self._fingerprints.configure(destinations)
         self._joined = False
 
-    async def beat(self, state: Mapping[str, object], *, idle: bool, timed: bool = False) -> list[Peer]:
+    async def heartbeat(self, state: Mapping[str, object], *, idle: bool, timed: bool = False) -> list[Peer]:
         """Says that this replica is alive, and returns all live replicas, itself included.
 
         `state` has what is not normal at each destination. With `idle` the idle flag is refreshed too. If it is
         `timed`, it sets `commit`.
         """
-        found = await self._beat(state, idle=idle, timed=timed) if self._joined else []
+        found = await self._heartbeat(state, idle=idle, timed=timed) if self._joined else []
         if not found:
             await self._join()
-            found = await self._beat(state, idle=idle, timed=timed)
+            found = await self._heartbeat(state, idle=idle, timed=timed)
         own = next((row for row in found if row.name == self.name), None)
         self._to_compare = own.to_compare if own else ()
         self.resumed = (own.resumed or {}) if own else {}
@@ -138,7 +137,7 @@ class Fleet:
         parameters = {"name": self.name, "version": __version__, "state": as_jsonb(state)}
         await self._database.transact(("leave_state", parameters))
 
-    async def _beat(self, state: Mapping[str, object], *, idle: bool, timed: bool) -> list[_BeatRow]:
+    async def _heartbeat(self, state: Mapping[str, object], *, idle: bool, timed: bool) -> list[_HeartbeatRow]:
         of_each = self._fingerprints.of_each
         parameters = {
             "name": self.name,
@@ -148,13 +147,13 @@ class Fleet:
             # The fingerprints of thousands of destinations are too large to be written with every beat.
             "fingerprints": None if of_each and of_each is self._stored else as_jsonb(of_each),
         }
-        found, *clocks = await self._database.transact(("beat", parameters), *(_TIMED_COMMIT if timed else ()))
+        found, *clocks = await self._database.transact(("heartbeat", parameters), *(_TIMED_COMMIT if timed else ()))
         self.commit = None
         if found and clocks:
             [before], _, [after] = clocks
             self.commit = CommitTime(after.server, after.clock_s - before.clock_s)
         self._stored = of_each
-        return [row.into(_BeatRow) for row in found]
+        return [row.into(_HeartbeatRow) for row in found]
 
     async def _join(self) -> None:
         published = self._published

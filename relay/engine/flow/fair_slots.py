@@ -6,7 +6,7 @@ standing:
 
 | standing  | its last attempt                                                |
 |-----------|-----------------------------------------------------------------|
-| answering | succeeded (`relay.engine.flow.flow_control.signal`)                   |
+| answering | succeeded (`relay.engine.deliver.outcome.signal`)               |
 | slow      | succeeded, but its answers take more than a second on average   |
 | untried   | there was none                                                  |
 | faltering | failed, but one of the two before it succeeded                  |
@@ -49,6 +49,7 @@ from collections import OrderedDict
 from typing import Literal
 
 from relay.model.delivery import Signal
+from relay.rules.connection_budget import most_for_one
 
 Standing = Literal["answering", "slow", "untried", "faltering", "failing"]
 
@@ -64,33 +65,30 @@ ROUND_S = 0.2
 SLOTS_A_ROUND = 10
 
 
-def most_for_one(size: int) -> int:
-    """The slots that a destination can hold of a budget of `size`, if no other needs any."""
-    return size - size // 8
-
-
 class Account:
     """One destination's slots and standing. Only `FairSlots` changes it."""
 
     __slots__ = (
         "answered_s",
-        "database",
+        "dispatcher",
         "fails",
         "falters_left",
         "held",
         "held_of_quarter",
         "name",
+        "owner",
         "slow",
         "standing",
         "takes_s",
-        "tenant",
         "waits",
     )
 
-    def __init__(self, name: str, tenant: str = "", database: str = "") -> None:
+    def __init__(self, name: str, owner: str = "", dispatcher: str = "") -> None:
         self.name = name
-        self.database = database
-        self.tenant = tenant
+        #: The name of the dispatcher that has its queue.
+        self.dispatcher = dispatcher
+        #: Who owns the destination, for a subclass of `FairSlots` that also shares the slots among owners.
+        self.owner = owner
         self.held = 0
         #: How many of these it got since it began to fail.
         self.held_of_quarter = 0

@@ -22,9 +22,9 @@ from dataclasses import dataclass, replace
 from relay.model.fleet import Peer
 
 #: The pause between two beats, in seconds.
-BEAT_S = 5.0
+HEARTBEAT_S = 5.0
 #: For how long a replica counts after its last beat, in seconds. The statements on outbox.replica have the same number.
-ALIVE_S = 3 * BEAT_S
+ALIVE_S = 3 * HEARTBEAT_S
 #: How long a share lasts after the next beat was sent, in seconds.
 REPLY_S = 1.0
 
@@ -42,7 +42,7 @@ NO_SHARE = Share(0.0, -math.inf)
 
 def first_request_s(rate_per_s_total: float) -> float:
     """The least time until a new replica sends: its share begins with its second beat, and without a token."""
-    return BEAT_S + 1 / rate_per_s_total
+    return HEARTBEAT_S + 1 / rate_per_s_total
 
 
 class Shares:
@@ -54,14 +54,14 @@ class Shares:
         # When the first beat was sent whose reply is missing.
         self._unanswered_s: float | None = None
 
-    def before_beat(self, now_s: float) -> dict[str, Share]:
+    def before_heartbeat(self, now_s: float) -> dict[str, Share]:
         """Returns the shares to use during a beat. They expire within REPLY_S of the first unanswered beat."""
         if self._unanswered_s is None:
             self._unanswered_s = now_s
         until_s = self._unanswered_s + REPLY_S
         return {name: replace(each, until_s=min(each.until_s, until_s)) for name, each in self._shares.items()}
 
-    def after_beat(self, sent_s: float, peers: Sequence[Peer]) -> dict[str, Share]:
+    def after_heartbeat(self, sent_s: float, peers: Sequence[Peer]) -> dict[str, Share]:
         """Returns the shares after a beat, sent at `sent_s`, that found these live replicas, this one included."""
         self._unanswered_s = None
         known = all(peer.knows for peer in peers)

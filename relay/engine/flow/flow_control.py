@@ -49,7 +49,7 @@ from typing import Literal
 
 from relay.engine.flow.fleet_rate_limit import Share
 from relay.engine.flow.learned_limit import LearnedLimit
-from relay.model.delivery import Answer, ErrorClass, Result, Signal
+from relay.model.delivery import Signal
 from relay.model.destination import DEFAULT_DEADLINE_S, Learned
 from relay.rules.backoff import doubled_s
 from relay.rules.token_bucket import TokenBucket
@@ -72,25 +72,6 @@ _EXTRAS_BURST = 1.25
 _FAILURES_TO_END_SIFTING = 3
 # A learned rate may be made up for after timers or claims that were this late.
 _CATCH_UP_S = 0.02
-# Proxies and overloaded servers answer with these, whatever the job is.
-_UNAVAILABLE = frozenset({429, 502, 503, 504})
-
-
-def signal(result: Result) -> Signal:
-    """Returns what an attempt's result says about the health of its destination.
-
-    Failure: no usable answer, 429, or 502 to 504. Error: any other 5xx, or a status that answers no request. Success:
-    any other answer, 4xx included, since the receiver works and refuses only this job. Outage: there is no access
-    token, and no other job can be sent either. Neutral: the fault is the relay's own, or the job has no usable path.
-    """
-    if isinstance(result, Answer):
-        if result.status in _UNAVAILABLE:
-            return "failure"
-        return "success" if 200 <= result.status <= 499 else "error"
-    if result.error_class is ErrorClass.TOKEN:
-        return "outage"
-    ours = result.error_class in {ErrorClass.INTERNAL, ErrorClass.LEASE_EXPIRED, ErrorClass.PATH, ErrorClass.BODY}
-    return "neutral" if ours else "failure"
 
 
 class FlowControl:

@@ -180,7 +180,7 @@ class LearnedLimit:
         # Refusals come sooner than answers, so the attempts in flight count as usual ones.
         sent = in_flight if self.value else min(in_flight + this.count, self._max_in_flight)
         enough = max(sent, _ENOUGH if lasted_s < self._deadline_s / 2 else _FEW)
-        is_calm = lost <= _STRAINED * this.count
+        lost_few = lost <= _STRAINED * this.count
         if lost > _FULL * max(this.count, enough):
             self._end_round(now_s)
             self._usual_share = 1.0
@@ -188,7 +188,7 @@ class LearnedLimit:
                 self._usual_s = 0.0
             self._cut(now_s, this, this.per_s(now_s))
             self._earlier = in_flight
-        elif is_calm or this.count >= enough:
+        elif lost_few or this.count >= enough:
             self._end_round(now_s)
             higher = max(0.0, this.answers / this.count - self._usual_share)
             self._usual_share += higher * min(0.1, this.count / _RECOVERS_IN)
@@ -197,7 +197,7 @@ class LearnedLimit:
                 if _SAME_LATENCY * this.latency_s < self._latency_s:
                     self._latency_s = this.latency_s  # the burst before the cut had to open connections
                 # If requests wait in a queue, their latency grows with the limit, and must not reach the deadline.
-                most = min(2.0, self.patience_s / this.latency_s / (1 - _FULL)) if is_calm else 1 + _STRAINED
+                most = min(2.0, self.patience_s / this.latency_s / (1 - _FULL)) if lost_few else 1 + _STRAINED
                 self._set(now_s, min(most * self.value.per_s, self._grown(self.value.per_s, lasted_s)))
 
     def _end_round(self, now_s: float) -> _Attempts:

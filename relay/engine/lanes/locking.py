@@ -1,12 +1,12 @@
 """Locks and unblocks lanes for every transaction that changes a job in a lane, other than claims and settles."""
 
 import contextlib
-from collections.abc import AsyncIterator, Collection
+from collections.abc import AsyncIterator, Collection, Mapping
 
 from relay.database.connection.faults import CONFLICTS, UNAVAILABLE
 from relay.database.connection.pool import Database, Transaction
+from relay.database.statements import Parameters
 from relay.database.wake import wake
-from relay.engine.settle import store as rows
 from relay.errors import LaneContentionError
 
 #: (destination, entity key)
@@ -55,7 +55,7 @@ async def _lock(transaction: Transaction, lanes: Collection[Lane]) -> None:
     """
     if not lanes:
         return
-    parameters = rows.lane_parameters(dict.fromkeys(lanes, False))
+    parameters = lane_parameters(dict.fromkeys(lanes, False))
     held: dict[Lane, int] = {}
     for _ in range(_TRIES):
         found = await transaction.fetch("lock_lanes", parameters)
@@ -74,6 +74,20 @@ async def unblock(transaction: Transaction, lanes: Collection[Lane]) -> set[Lane
     """
     if not lanes:
         return set()
-    parameters = rows.lane_parameters(dict.fromkeys(lanes, False))
+    parameters = lane_parameters(dict.fromkeys(lanes, False))
     due = await transaction.fetch("settle_lanes", {**parameters, "locked_by": "", "lease_s": 0.0})
     return {(row.destination, row.entity_key) for row in due}
+
+
+def lane_parameters(lanes: Mapping[tuple[str, str], bool], *, settled: bool = False) -> Parameters:
+    """Returns lanes for settle_lanes.sql, sorted, each with whether its next job may start here.
+
+    `settled` says that the statement follows a settle of their running jobs.
+    """
+    ordered = sorted(lanes.items())
+    return {
+        "destinations": [destination for (destination, _), _ in ordered],
+        "entity_keys": [entity_key for (_, entity_key), _ in ordered],
+        "chains": [chain for _, chain in ordered],
+        "settled": settled,
+    }

@@ -1,14 +1,22 @@
 """Advances the lanes that no claim or settle will, and reports those that wait behind a dead job. The sweep calls this."""
 
 from collections.abc import Sequence
+from typing import NamedTuple
 
 from relay.database.bisect import bisect
 from relay.database.connection.pool import Database
 from relay.database.row import Row
 from relay.database.wake import wake
 from relay.engine.lanes import locking as lanes
-from relay.engine.settle import store as rows
 from relay.model.destination import Destination
+
+
+class DeadJob(NamedTuple):
+    """A row of blocking_dead.sql or old_dead.sql. `entity_key` is None if the job does not block its lane."""
+
+    id: int
+    destination: str
+    entity_key: str | None
 
 
 async def repair_stranded(
@@ -46,13 +54,13 @@ async def unblock_lanes(database: Database, destinations: Sequence[str], *, limi
     parameters = {"destinations": list(destinations), "limit": limit}
     [blocking] = await database.transact(("blocking_dead", parameters))
 
-    async def unblock(some: Sequence[rows.DeadJob], *, patient: bool) -> list[Row]:
+    async def unblock(some: Sequence[DeadJob], *, patient: bool) -> list[Row]:
         # A dead job that blocks its lane need not be the holder: a lower id may have been committed late.
         touched = {(job.destination, job.entity_key) for job in some if job.entity_key is not None}
         async with lanes.locked(database, touched, patient=patient) as transaction:
             return await transaction.fetch("unblock_lanes", {"ids": [job.id for job in some]})
 
-    return len(await bisect([row.into(rows.DeadJob) for row in blocking], unblock))
+    return len(await bisect([row.into(DeadJob) for row in blocking], unblock))
 
 
 async def report_blocked(

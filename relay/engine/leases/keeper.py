@@ -4,7 +4,7 @@ import logging
 import time
 from collections.abc import Callable, Container, Iterable
 
-from relay.engine.claim.store import Store
+from relay.engine.leases.store import LeaseStore
 from relay.model.delivery import Job, Token
 from relay.telemetry import event
 
@@ -18,7 +18,7 @@ class LeaseKeeper:
     `being_settled` returns the claims of the settle that is under way.
     """
 
-    def __init__(self, store: Store, lease_s: float, being_settled: Callable[[], Container[Token]]) -> None:
+    def __init__(self, store: LeaseStore, lease_s: float, being_settled: Callable[[], Container[Token]]) -> None:
         self._store = store
         self._being_settled = being_settled
         self._lease_s = lease_s

@@ -4,18 +4,14 @@ import logging
 import random
 import time
 from collections.abc import Awaitable, Callable, Mapping, Sequence
-from dataclasses import replace
 
 from relay.config.sections import RetentionSection
-from relay.endpoints.store import FIRST
-from relay.engine.claim.store import Store
 from relay.engine.lanes import repair
-from relay.engine.lanes import repair as events
+from relay.engine.leases.store import LeaseStore
 from relay.engine.vacuum import unfinished_jobs
 from relay.model.claim import Reclaimed
 from relay.model.delivery import Token
 from relay.model.destination import Destination
-from relay.model.endpoints import PREFIX
 from relay.model.marks import Listing
 from relay.rules.cooldown import Cooldown
 from relay.telemetry import event
@@ -40,12 +36,13 @@ class Sweeper:
     `from_mark` returns the unfinished jobs, so that steps need not read dead index entries. Otherwise it returns None.
     It may leave out those that are younger than the given seconds.
 
-    `endpoints` has the settings of all endpoints, if there are any.
+    `prefixes` returns further destinations, each of which stands for all whose name begins with its own. Only their
+    leases are swept here.
     """
 
     def __init__(
         self,
-        store: Store,
+        store: LeaseStore,
         destinations: Mapping[str, Destination],
         retention: Callable[[], RetentionSection],
         *,
@@ -53,9 +50,9 @@ class Sweeper:
         wake: Callable[[str], None],
         on_reclaimed: Callable[[Sequence[Reclaimed]], None],
         rng: random.Random,
-        endpoints: Destination | None = None,
+        prefixes: Callable[[], Sequence[Destination]] = tuple,
     ) -> None:
-        self._endpoints = [] if endpoints is None else [replace(endpoints, name=PREFIX)]
+        self._prefixes = prefixes
         self._store = store
         self._database = store.database
         self._destinations = destinations
@@ -67,7 +64,6 @@ class Sweeper:
         #: Stranded lanes found and repaired, since the start.
         self.repaired = 0
         self._repaired_up_to = ("", "")
-        self._endpoints_up_to = ("", "")
         self._reported_up_to = ("", 0)
         # Expired leases as of the last step, and when each was first found.
         self._expired_s: dict[Token, float] = {}
@@ -108,28 +104,20 @@ class Sweeper:
         Also reports dead jobs that hold back others.
         """
         stranded, self._repaired_up_to = await self._repair()
-        self._report_repaired(stranded)
+        self.report_repaired(stranded)
         skipping = [each.name for each in self._served() if each.on_dead == "skip"]
         batch = self._retention().batch
         unblocked = await repair.unblock_lanes(self._database, skipping, limit=batch) if skipping else 0
         if unblocked:
             event(logging.INFO, "standing_lanes_released", lanes=unblocked)
-        self._reported_up_to = await events.report_blocked(
+        self._reported_up_to = await repair.report_blocked(
             self._database, self._served(), self._reported_up_to, limit=_LANES_AT_ONCE
         )
         more = unblocked or self._repaired_up_to != ("", "") or self._reported_up_to != ("", 0)
         return self._jittered(1.0 if more else 6 * self._retention().sweep_s)
 
-    async def repair_endpoints(self) -> float:
-        """Advances stranded lanes of endpoints. It never hurries, since endpoints in an outage may have millions."""
-        after, began_s = (self._endpoints_up_to if self._endpoints_up_to[0] else (FIRST, "")), time.monotonic()
-        stranded, self._endpoints_up_to = await repair.repair_stranded(
-            self._database, after, limit=_LANES_AT_ONCE, endpoints=True
-        )
-        self._report_repaired(stranded)
-        return self._jittered(max(6 * self._retention().sweep_s, _FULL_PASS_FACTOR * (time.monotonic() - began_s)))
-
-    def _report_repaired(self, stranded: Sequence[tuple[str, str]]) -> None:
+    def report_repaired(self, stranded: Sequence[tuple[str, str]]) -> None:
+        """Counts and logs lanes that were stranded, and claims for their destinations."""
         self.repaired += len(stranded)
         for destination, entity_key in stranded:
             # An error, since claims and settles strand no lane: each event shows a bug.
@@ -140,8 +128,8 @@ class Sweeper:
         # A job that is younger than a lease cannot have an expired one.
         if (listing := await self._from_mark(self._store.lease_s)) is None:
             return await self._store.expired_leases(self._all(), limit=_FOUND_AT_ONCE)
-        # No listing has the jobs of endpoints.
-        if (self._endpoints or not listing.complete) and time.monotonic() >= self._next_pass_s:
+        # No listing has the jobs of the destinations that a prefix stands for.
+        if (self._prefixes() or not listing.complete) and time.monotonic() >= self._next_pass_s:
             return await self._full_pass()
         # A full pass may have found leases that the listing does not have. They need their second look too.
         ids = {id_ for id_, _, _ in self._expired_s}
@@ -165,7 +153,7 @@ class Sweeper:
         return list(self._destinations.values())
 
     def _all(self) -> list[Destination]:
-        return [*self._served(), *self._endpoints]
+        return [*self._served(), *self._prefixes()]
 
     def _report(self, reclaimed: Sequence[Reclaimed]) -> None:
         self._on_reclaimed(reclaimed)

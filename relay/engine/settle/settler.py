@@ -11,10 +11,9 @@ from dataclasses import replace
 from typing import Any
 
 from relay.database.connection.faults import CONFLICTS
-from relay.engine.claim.store import Store
+from relay.engine.settle.store import SettleStore
 from relay.model.claim import Settled
 from relay.model.delivery import Settlement, Token
-from relay.model.endpoints import is_endpoint
 from relay.telemetry import event
 
 _BATCH = 500
@@ -30,10 +29,18 @@ _KEPT_BYTES = 4_096
 class Settler:
     """A queue of settlements. While one batch is being written, new settlements collect for the next one.
 
-    `on_settled` gets each committed batch, its result, and when it was sent (monotonic).
+    `on_settled` gets each committed batch, its result, and when it was sent (monotonic). `warns_of_dead` returns for the
+    name of a destination whether its dead letters concern the operator.
     """
 
-    def __init__(self, store: Store, *, on_settled: Callable[[Sequence[Settlement], Settled, float], None]) -> None:
+    def __init__(
+        self,
+        store: SettleStore,
+        *,
+        on_settled: Callable[[Sequence[Settlement], Settled, float], None],
+        warns_of_dead: Callable[[str], bool] = lambda _name: True,
+    ) -> None:
+        self._warns_of_dead = warns_of_dead
         self._store = store
         self._on_settled = on_settled
         self._queue: deque[Settlement] = deque()
@@ -127,7 +134,7 @@ class Settler:
                     pieces += self._divide(pieces.pop(), conflict)
                 else:
                     written = pieces.pop()
-                    _log(written, settled)
+                    _log(written, settled, self._warns_of_dead)
                     self._on_settled(written, settled, sent_s)
                     if self._tried_postponed and len(written) == self._together:
                         self._together *= 2
@@ -175,7 +182,7 @@ class Settler:
         return [batch[middle:], batch[:middle]]
 
 
-def _log(batch: Sequence[Settlement], settled: Settled) -> None:
+def _log(batch: Sequence[Settlement], settled: Settled, warns_of_dead: Callable[[str], bool]) -> None:
     """Logs lost leases, dead letters and paused destinations."""
     for settlement in batch:
         job = settlement.job
@@ -188,7 +195,7 @@ def _log(batch: Sequence[Settlement], settled: Settled) -> None:
             event(logging.WARNING, "lease_lost", **about, claims=job.claims, noticed_by="settle")
         elif settlement.pauses:
             event(logging.WARNING, "destination_paused", **about, why=why)
-        elif settlement.status == "dead" and is_endpoint(job.destination):
+        elif settlement.status == "dead" and not warns_of_dead(job.destination):
             event(logging.INFO, "job_dead", **about, attempts=job.attempts, why=why)
         elif settlement.status == "dead":
             event(logging.WARNING, "job_dead", **about, attempts=job.attempts, why=why)

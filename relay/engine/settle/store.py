@@ -1,117 +1,94 @@
-"""Converts between rows and parameters of the SQL statements and values of the model. Pure."""
+"""The transaction that writes a batch of outcomes, and starts or unblocks the next job of each lane."""
 
-import math
-from collections.abc import Mapping, Sequence
-from typing import NamedTuple
-
-from psycopg.types.json import Jsonb
+import operator
+import time
+from collections.abc import Callable, Sequence
+from dataclasses import replace
 
 from relay.database.row import Row
-from relay.database.statements import Parameters
-from relay.endpoints.outcome import EndpointOutcome
-from relay.engine.flow.flow_control import FAILURES_TO_OPEN
-from relay.model.claim import Claimed, Cursor, FirstDue, Range, Scanned, Settled
-from relay.model.delivery import Failure, Job, Settlement, Token
-from relay.model.destination import Destination
+from relay.database.statements import Parameters, Statement
+from relay.database.wake import wake
+from relay.engine.lanes.locking import lane_parameters
+from relay.engine.owner import LeaseOwner, leased_job, token_parameters
+from relay.model.claim import Settled
+from relay.model.delivery import Failure, Job, Settlement
 from relay.model.discard import Discard, Discarded
-from relay.model.endpoints import EndpointPolicy
 
 
-class DeadJob(NamedTuple):
-    """A row of blocking_dead.sql or old_dead.sql. `entity_key` is None if the job does not block its lane."""
+class SettleStore:
+    """Ends the leases of `owner`.
 
-    id: int
-    destination: str
-    entity_key: str | None
-
-
-def claim_parameters(ranges: Sequence[Range], *, narrow: bool) -> Parameters:
-    """Returns the ranges as parameters of claim.sql. With `narrow`, the claim reads only one row of each range."""
-    return {
-        "destinations": [r.destination for r in ranges],
-        "priorities": [r.priority for r in ranges],
-        "retries": [r.retries for r in ranges],
-        "free": [r.free for r in ranges],
-        "retries_free": [r.retries_free for r in ranges],
-        "widths": [1 if narrow else r.width for r in ranges],
-        "after_run_at": [r.after.run_at for r in ranges],
-        "after_id": [r.after.id for r in ranges],
-        "max_bytes": [r.payload_bytes for r in ranges],
-    }
-
-
-def claimed(rows: Sequence[Row], locked_by: str, sent_s: float, database: str) -> Claimed:
-    """Converts the rows of claim.sql, which was sent as `locked_by` at `sent_s` (monotonic).
-
-    Rows with an id are started jobs, the others are scanned ranges.
+    Destinations that are rows themselves keep their health there. For them, `health` returns one further statement of
+    the transaction, whose result has the column `probe_in_s`.
     """
-    jobs, scanned = list[Job](), list[Scanned]()
-    for row in rows:
-        if row.id is None:
-            last = Cursor(row.last_run_at, row.last_id)
-            scanned.append(Scanned(row.destination, row.priority, row.scanned, last, row.retries))
-        else:
-            jobs.append(_job(row, locked_by, sent_s, database))
-    return Claimed(jobs, scanned)
+
+    def __init__(
+        self,
+        owner: LeaseOwner,
+        *,
+        keep_done: bool = True,
+        health: Callable[[Sequence[Settlement]], Sequence[Statement]] = lambda _settlements: (),
+    ) -> None:
+        self._owner = owner
+        self._database = owner.database
+        self._health = health
+        #: Whether delivered jobs stay in the table. Otherwise the settle deletes them.
+        self.keep_done = keep_done
+
+    async def settle(self, settlements: Sequence[Settlement], *, patient: bool = True) -> Settled:
+        """Writes outcomes and advances their lanes, in one transaction and one round trip.
+
+        The outcome of a claim that is no longer this replica's changes nothing and is missing from the result.
+
+        A `patient` settle waits 500 ms for a row that another session has locked, any other 20 ms. After that it raises
+        one of CONFLICTS and writes nothing. A `patient` settle also does so if an event cannot be written.
+
+        Either all or none of the jobs are `discarded`: one statement writes them, so that it locks in the order of ids.
+        """
+        with self._owner.new_lease() as locked_by:
+            return await self._settle(settlements, locked_by, patient=patient)
+
+    async def _settle(self, settlements: Sequence[Settlement], locked_by: str, *, patient: bool) -> Settled:
+        batch = sorted(settlements, key=operator.attrgetter("job.id"))
+        touched = lanes_of(batch)
+        lease = {"locked_by": locked_by, "lease_s": self._owner.lease_s}
+        lanes_touched = {**lane_parameters(touched, settled=True), **lease}
+        advance = [("settle_lanes", lanes_touched)] if touched else []
+        if any(s.discard for s in batch):
+            sent_s, discards = time.monotonic(), discarded_parameters(batch, patient=patient)
+            ours, *found = await self._database.transact(("settle_discarded", discards), *advance)
+            settled = _settled(ours, found[0] if touched else [], batch, locked_by, sent_s, self._owner.source)
+            return _with_discarded(settled, ours)
+        written = outcome_parameters(batch, keep_done=self.keep_done, patient=patient)
+        outcomes = {**written, **failure_parameters(batch), "replica": self._owner.replica}
+        gone = {s.job.destination: s.failure.detail for s in batch if s.pauses and s.failure}
+        pauses = [
+            ("pause", {"name": name, "why": why, "actor": self._owner.replica}) for name, why in sorted(gone.items())
+        ]
+        dead = [s.job.id for s in batch if s.status == "dead"]
+        # Before the pauses, whose events are required too.
+        events = [("dead_events", {"ids": dead, "required": patient})] if dead or gone else []
+        # Before the lanes advance, so that a job which starts there gets its destination's new version.
+        health = self._health(settlements)
+        sent_s = time.monotonic()
+        ours, *found = await self._database.transact(("settle", outcomes), *health, *advance, *events, *pauses)
+        # Other replicas may be able to send released jobs sooner, and those of a destination that has recovered. Only
+        # such jobs cost this second round trip.
+        sendable = [s for s in batch if (s.health.reopens if s.health else not (s.charged or s.pauses))]
+        await wake(self._database, [s.job.destination for s in sendable])
+        probe_in_s = found.pop(0)[0].probe_in_s if health else None
+        settled = _settled(ours, found[0] if touched else [], batch, locked_by, sent_s, self._owner.source)
+        return settled if probe_in_s is None else replace(settled, probe_in_s=probe_in_s)
+
+    async def unread(self, locked_by: Sequence[str]) -> list[Job]:
+        """Returns the jobs that these statements have started, without their content: they can only be released."""
+        [found] = await self._database.transact(("unread", {"locked_by": list(locked_by)}))
+        return [_without_content(row) for row in found]
 
 
-def claimed_few(
-    rows: Sequence[Row], locked_by: str, sent_s: float, database: str, *, width: int
-) -> tuple[list[Job], bool]:
-    """Converts the rows of claim_few.sql to the started jobs, and whether others may be due."""
-    jobs = [_job(row, locked_by, sent_s, database) for row in rows if row.id is not None]
-    due = rows[0].due
-    return jobs, due >= width or due > len(jobs)
-
-
-def first_due(rows: Sequence[Row]) -> tuple[list[FirstDue], float]:
-    """Converts the rows of first_due.sql. Its last row has the seconds until the next job becomes due."""
-    *due, last = rows
-    found = [FirstDue(row.destination, row.priority, row.retries, Cursor(row.run_at, row.id - 1)) for row in due]
-    return found, math.inf if last.next_due_s is None else last.next_due_s
-
-
-def _job(row: Row, locked_by: str, sent_s: float, database: str, chained: int = 0) -> Job:
-    """Returns a started job from a row of claim.sql, claim_few.sql or settle_lanes.sql."""
-    # This runs for every job, and `Row.into` or keyword arguments would take several times as long.
-    return Job(
-        row.id,
-        row.destination,
-        row.topic,
-        row.entity_key,
-        row.idempotency_key,
-        row.content_type,
-        row.body,
-        row.headers or {},
-        row.attempts,
-        row.claims,
-        row.max_attempts,
-        row.traceparent,
-        row.tracestate,
-        row.redrive,
-        chained,
-        locked_by,
-        sent_s - row.waited_s,
-        math.inf if row.expires_in_s is None else sent_s + row.expires_in_s,
-        row.revived,
-        row.tenant,
-        row.endpoint_version,
-        database,
-    )
-
-
-def without_content(row: Row) -> Job:
+def _without_content(row: Row) -> Job:
     """Returns the job in a row of unread.sql."""
     return row.into(Job, topic="", idempotency_key="", content_type="", body=b"", headers={})
-
-
-def token_parameters(tokens: Sequence[Token]) -> Parameters:
-    """Returns the fencing tokens of the claims that a statement is about."""
-    return {
-        "ids": [id_ for id_, _, _ in tokens],
-        "claims": [claims for _, claims, _ in tokens],
-        "locked_by": [locked_by for _, _, locked_by in tokens],
-    }
 
 
 def outcome_parameters(batch: Sequence[Settlement], *, keep_done: bool = True, patient: bool = True) -> Parameters:
@@ -173,77 +150,27 @@ def failure_parameters(batch: Sequence[Settlement]) -> Parameters:
     }
 
 
-def lane_parameters(lanes: Mapping[tuple[str, str], bool], *, settled: bool = False) -> Parameters:
-    """Returns lanes for settle_lanes.sql, sorted, each with whether its next job may start here.
-
-    `settled` says that the statement follows a settle of their running jobs.
-    """
-    ordered = sorted(lanes.items())
-    return {
-        "destinations": [destination for (destination, _), _ in ordered],
-        "entity_keys": [entity_key for (_, entity_key), _ in ordered],
-        "chains": [chain for _, chain in ordered],
-        "settled": settled,
-    }
-
-
 def lanes_of(batch: Sequence[Settlement]) -> dict[tuple[str, str], bool]:
     """Returns the lanes of a batch, each with whether its next job may start here."""
     return {(s.job.destination, s.job.entity_key): s.chain for s in batch if s.job.entity_key is not None}
 
 
-def settled(
-    rows: Sequence[Row], lanes: Sequence[Row], batch: Sequence[Settlement], locked_by: str, sent_s: float, database: str
+def _settled(
+    rows: Sequence[Row], lanes: Sequence[Row], batch: Sequence[Settlement], locked_by: str, sent_s: float, source: str
 ) -> Settled:
     """Converts the rows of settle.sql and settle_lanes.sql, sent as `locked_by` at `sent_s` (monotonic)."""
     chained = {(s.job.destination, s.job.entity_key): s.job.chained + 1 for s in batch if s.chain}
     started, due = list[Job](), list[str]()
     for row in lanes:
         if row.started:
-            started.append(_job(row, locked_by, sent_s, database, chained[row.destination, row.entity_key]))
+            started.append(leased_job(row, locked_by, sent_s, source, chained[row.destination, row.entity_key]))
         else:
             due.append(row.destination)
     return Settled(frozenset({batch[row.ordinal - 1].job.token for row in rows}), started, due)
 
 
-def with_discarded(written: Settled, rows: Sequence[Row]) -> Settled:
+def _with_discarded(written: Settled, rows: Sequence[Row]) -> Settled:
     """Adds the rows of settle_discarded.sql to their result. Those without a reason were released, and are due."""
     discarded = [row.into(Discarded) for row in rows if row.discard_reason is not None]
     released = [row.destination for row in rows if row.discard_reason is None]
     return Settled(written.tokens, written.started, [*written.due, *released], discarded)
-
-
-def policy_parameters(destinations: Sequence[Destination]) -> Parameters:
-    """Returns the policy of each destination for reclaim.sql."""
-    return {
-        "destinations": [d.name for d in destinations],
-        "max_attempts": [d.retry.max_attempts for d in destinations],
-        "blocks": [d.on_dead == "block" for d in destinations],
-    }
-
-
-def endpoint_parameters(outcomes: Sequence[EndpointOutcome], policy: EndpointPolicy) -> Parameters:
-    """Returns what endpoint_outcomes.sql writes, and the limits by which it decides."""
-    return {
-        "names": [each.name for each in outcomes],
-        "versions": [each.version for each in outcomes],
-        "delivered": [each.delivered for each in outcomes],
-        "answered": [each.answered for each in outcomes],
-        "gone": [each.gone for each in outcomes],
-        "failures": [each.failures for each in outcomes],
-        "errors": [each.error and each.error.replace("\0", "\ufffd") for each in outcomes],
-        "waits_s": [each.wait_s for each in outcomes],
-        "retries_s": [each.retry_s for each in outcomes],
-        "erred": [each.erred for each in outcomes],
-        "at_once": [each.learned and each.learned.at_once for each in outcomes],
-        "per_s": [each.learned and each.learned.per_s for each in outcomes],
-        "failures_to_probe": FAILURES_TO_OPEN,
-        "probe_cap_s": policy.probe_cap_s,
-        "failing_after_s": policy.template.failing_after_s,
-        "disable_after_s": policy.disable_after_s,
-    }
-
-
-def as_jsonb(value: object) -> object:
-    """Wraps a value for a parameter of type jsonb."""
-    return Jsonb(value)

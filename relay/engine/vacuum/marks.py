@@ -5,7 +5,7 @@ from dataclasses import fields
 from typing import Any
 
 from relay.database.connection.pool import Database, Transaction
-from relay.engine.settle.store import as_jsonb
+from relay.database.statements import as_jsonb
 from relay.engine.vacuum.positions import start
 from relay.model.claim import Cursor, FirstDue
 from relay.model.delivery import LARGEST_ID

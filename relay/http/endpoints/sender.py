@@ -2,10 +2,9 @@
 
 import httpx
 
-from relay.endpoints.destination import origin_of
 from relay.http.senders.sender import Prepared, Sender, route_of
 from relay.model.destination import Destination
-from relay.model.endpoints import ProxyFault
+from relay.model.endpoints import ProxyFault, origin_of
 
 # Hosts beyond those that can have a connection. Such a host costs a look at its URL when it is used again.
 _MORE_HOSTS = 1_024

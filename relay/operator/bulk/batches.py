@@ -9,10 +9,9 @@ from typing import NamedTuple, TypedDict, cast
 
 from relay.database.bisect import Apply, bisect
 from relay.database.connection.pool import Database
-from relay.database.statements import Parameters
+from relay.database.statements import Parameters, as_jsonb
 from relay.database.wake import wake
 from relay.engine.lanes import locking as lanes
-from relay.engine.settle.store import as_jsonb
 from relay.errors import StoppedError
 from relay.operator.bulk.counting import Alike, Rule, count_selected, foreseen
 from relay.operator.jobs.selection import IndexPosition, Selection, Walk

@@ -10,9 +10,9 @@ from typing import Literal
 from relay.database.bisect import bisect
 from relay.database.connection.pool import Database
 from relay.database.row import Row
+from relay.database.statements import as_jsonb
 from relay.database.wake import wake
 from relay.databases.sleep_status import asleep, is_visited, visited_every_s
-from relay.engine.settle.store import as_jsonb
 from relay.errors import RelayError, UnknownDestinationError
 from relay.model.destination import Destination
 from relay.model.endpoints import EndpointPolicy, is_endpoint

@@ -1,7 +1,7 @@
 """Reads the catalogue of topics, and writes it for `relay sync`, which also enables endpoints."""
 
 from relay.database.connection.pool import Database
-from relay.engine.settle.store import as_jsonb
+from relay.database.statements import as_jsonb
 from relay.errors import RelayError
 from relay.model.endpoints import CatalogueTopic, EndpointPolicy
 from relay.rules.matching.topics import patterns_of

@@ -8,14 +8,13 @@ so they never reach PostgreSQL in clear.
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field, replace
 
+from relay.database.statements import as_jsonb
 from relay.database.wake import wake
 from relay.endpoints import sealing
-from relay.endpoints.destination import origin_of
 from relay.endpoints.input import checked_filter, checked_headers, checked_secret, checked_url
 from relay.endpoints.scope import Scope, check_text, is_name, no_such_endpoint
-from relay.engine.settle.store import as_jsonb
 from relay.errors import InvalidFieldError
-from relay.model.endpoints import Credentials, EndpointState, EndpointWarning, SigningSecret
+from relay.model.endpoints import Credentials, EndpointState, EndpointWarning, SigningSecret, origin_of
 from relay.operator.endpoints import allowance, retrying, viewing
 from relay.operator.endpoints.viewing import Endpoint
 

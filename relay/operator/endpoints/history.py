@@ -9,7 +9,7 @@ from typing import Literal, NamedTuple, cast, get_args
 
 from relay.database.row import Row
 from relay.database.statements import Parameters
-from relay.endpoints.scope import Scope, check_text
+from relay.endpoints.scope import Scope, check_text, position
 from relay.errors import InvalidFieldError, NotFoundError
 from relay.model.delivery import LARGEST_ID
 from relay.model.job_state import EarlierDelivery
@@ -192,15 +192,6 @@ async def as_time(scope: Scope, at: datetime | timedelta | None) -> datetime | N
         return at
     [[(now,)]] = await scope.database.transact(("now", {}))
     return cast("datetime", now) - at
-
-
-def position(cursor: str | None, start: int) -> int:
-    """Returns the job's id in a cursor, or `start` without one. Raises InvalidFieldError."""
-    if cursor is None:
-        return start
-    if not (cursor.isascii() and cursor.isdecimal() and len(cursor) < 20 and int(cursor) <= LARGEST_ID):
-        raise InvalidFieldError("cursor", "expected the cursor of the previous response")
-    return int(cursor)
 
 
 async def _start(scope: Scope, until: datetime | None) -> _Unread:

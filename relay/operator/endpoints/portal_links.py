@@ -8,9 +8,8 @@ from typing import NamedTuple
 from relay.config.portal import checked_return_url
 from relay.config.portal_keys import PortalKeys
 from relay.database.connection.pool import Database
-from relay.database.statements import Parameters
+from relay.database.statements import Parameters, as_jsonb
 from relay.endpoints.scope import check_tenant, check_text
-from relay.engine.settle.store import as_jsonb
 from relay.errors import InvalidFieldError
 from relay.model.portal import THEMES, Look, PortalPolicy
 

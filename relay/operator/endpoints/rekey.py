@@ -4,7 +4,7 @@ from dataclasses import dataclass, replace
 
 from relay.config.endpoints.keyring import Keyring, Sealed
 from relay.database.connection.pool import Database
-from relay.engine.settle.store import as_jsonb
+from relay.database.statements import as_jsonb
 from relay.errors import UnreadableCredentialsError
 from relay.model.endpoints import EndpointPolicy
 from relay.operator.progress import Progress, unobserved

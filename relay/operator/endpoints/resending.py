@@ -11,11 +11,11 @@ from typing import cast
 from relay.database.connection.pool import Transaction
 from relay.database.schema.endpoints import translated
 from relay.database.wake import wake
-from relay.endpoints.scope import Scope
+from relay.endpoints.scope import Scope, position
 from relay.engine.lanes import locking as lanes
 from relay.errors import NotFoundError, RelayError
 from relay.operator.endpoints import allowance
-from relay.operator.endpoints.history import EndpointJob, as_time, find_job, position
+from relay.operator.endpoints.history import EndpointJob, as_time, find_job
 
 #: How many jobs one bulk resend makes due, and how many dead jobs it scans for them.
 MOST = 500

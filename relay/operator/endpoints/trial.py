@@ -4,13 +4,13 @@ import json
 from dataclasses import dataclass
 
 from relay.database.connection.pool import Transaction
-from relay.endpoints.destination import as_destination, origin_of
+from relay.endpoints.destination import as_destination
 from relay.endpoints.scope import Scope
 from relay.errors import InvalidFieldError, RelayError
 from relay.http.endpoints.proxied_sender import sender_for
 from relay.model.delivery import Job
 from relay.model.destination import Destination
-from relay.model.endpoints import StoredEndpoint
+from relay.model.endpoints import StoredEndpoint, origin_of
 from relay.operator import direct_delivery
 from relay.operator.endpoints import allowance
 from relay.rules.matching.topics import patterns_of

@@ -10,17 +10,15 @@ from relay.database.connection.faults import PRIVILEGE_MISSING
 from relay.database.connection.pool import Database
 from relay.database.row import Row
 from relay.database.schema.problems import sequence_problems, stopping_problems
-from relay.database.statements import Parameters
+from relay.database.statements import Parameters, as_jsonb
 from relay.databases.sleep_status import visited_every_s
-from relay.engine.settle.store import as_jsonb
 from relay.model.endpoints import ALL_ENDPOINTS
 from relay.model.finding import Finding, worst_first
 from relay.operator.destinations.registry import Destinations
 from relay.operator.findings import of_destination, of_outbox, of_table
 from relay.operator.findings.facts import Expected, Facts, FailingTopics, NamedJobs, Registration
-from relay.operator.status.backlog import Count
 from relay.operator.status.snapshot import Status, status_and_count
-from relay.rules.diagnosis.backlog import Counted
+from relay.rules.diagnosis.backlog import Count, Counted
 from relay.rules.diagnosis.destination_condition import LastError
 from relay.rules.diagnosis.replica_findings import received
 from relay.text.sentences import Advice

@@ -66,5 +66,5 @@ def _claimed(job: JobState, content: Content, database: str) -> Job:
         attempts=job.attempts,
         claims=job.claims,
         tenant=job.tenant,
-        database=database,
+        source=database,
     )

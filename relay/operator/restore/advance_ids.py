@@ -4,7 +4,7 @@ from dataclasses import dataclass
 
 from relay.database import clock
 from relay.database.connection.pool import Database
-from relay.engine.settle.store import as_jsonb
+from relay.database.statements import as_jsonb
 from relay.errors import RelayError
 
 #: The highest id that an operator can name. It leaves half of the ids that JavaScript represents exactly.

@@ -11,7 +11,7 @@ from dataclasses import dataclass
 
 from relay.database.connection.pool import Database
 from relay.database.row import Row
-from relay.engine.settle.store import as_jsonb
+from relay.database.statements import as_jsonb
 from relay.errors import RelayError
 
 #: Where each count ends.

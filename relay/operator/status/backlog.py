@@ -2,16 +2,14 @@
 
 import time
 from collections import defaultdict
-from collections.abc import Mapping, Sequence
-from dataclasses import asdict, dataclass, fields, replace
-from datetime import datetime
+from collections.abc import Sequence
+from dataclasses import asdict, fields, replace
 
 from relay.database.connection.faults import TOO_SLOW
 from relay.database.connection.pool import Database, Transaction
 from relay.database.row import Row
-from relay.database.statements import Parameters
-from relay.engine.settle.store import as_jsonb
-from relay.rules.diagnosis.backlog import BUSY_FROM, Counted, Held, Point, baseline, few, remembered
+from relay.database.statements import Parameters, as_jsonb
+from relay.rules.diagnosis.backlog import BUSY_FROM, Count, Counted, Held, Point, baseline, few, remembered
 
 #: Where a count stops: twice the largest backlog that it is meant for, which leaves room for dead letters.
 MOST = 10_000_000
@@ -19,38 +17,8 @@ MOST = 10_000_000
 IN_LANES = 500_000
 #: The name under which a count has the unrouted jobs.
 UNROUTED = ""
-# From one count to the next, this many times its duration passes. So counting takes 2 % of the time.
-_PERIOD_FACTOR = 50
-# An idle replica samples about once a minute.
-_RECENT_S = 90.0
 _SUMMED = ("due", "retrying", "scheduled", "running", "blocked", "dead", "standing_lanes")
 _FIELDS = frozenset(each.name for each in fields(Counted))
-
-
-@dataclass(frozen=True, slots=True)
-class Count:
-    """The jobs of each destination at a time. Unless it is `complete`, its numbers are lower bounds."""
-
-    counted_at: datetime
-    age_s: float
-    took_s: float
-    complete: bool
-    counts: Mapping[str, Counted]
-    earlier: Sequence[Point] = ()
-
-    @property
-    def period_s(self) -> float:
-        """The least age at which a replica may replace it."""
-        return _PERIOD_FACTOR * self.took_s
-
-    @property
-    def is_recent(self) -> bool:
-        """Whether replicas that count as often as they may would not have replaced it long ago."""
-        return 0 <= self.age_s <= _RECENT_S + self.period_s
-
-    def of(self, name: str) -> Counted:
-        """Returns the jobs of a destination."""
-        return self.counts.get(name) or Counted()
 
 
 def loaded(rows: Sequence[Row]) -> Count | None:

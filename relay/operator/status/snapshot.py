@@ -17,11 +17,12 @@ from relay.model.endpoints import ALL_ENDPOINTS
 from relay.model.finding import Finding
 from relay.model.fleet import Disagreement
 from relay.model.marks import Listing
+from relay.model.traffic import Traffic
 from relay.operator.status import backlog
-from relay.operator.status.backlog import UNROUTED, Count
-from relay.operator.status.traffic import Traffic, discarded, recent
+from relay.operator.status.backlog import UNROUTED
+from relay.operator.status.traffic import discarded, recent
 from relay.operator.status.vacuum import VacuumHolder, vacuum_holder
-from relay.rules.diagnosis.backlog import Counted, Outlook, outlook
+from relay.rules.diagnosis.backlog import Count, Counted, Outlook, outlook
 from relay.rules.diagnosis.destination_condition import Condition, LastError, obstacle, summarise
 from relay.text.counts import counted
 

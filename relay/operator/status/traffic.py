@@ -7,20 +7,11 @@ from datetime import datetime
 from relay.database.connection.pool import Database
 from relay.database.row import Row
 from relay.model.discard import DISCARD_REASONS
+from relay.model.traffic import Traffic
 from relay.telemetry.tally import ATTEMPT_S
 
 # The periods of a chart, each with its steps.
 PERIODS = {"1h": ("minute", 60), "24h": ("hour", 24), "7d": ("hour", 168)}
-
-
-@dataclass(frozen=True, slots=True)
-class Traffic:
-    """The attempts of a period. Percentiles of their durations are estimated from histogram buckets."""
-
-    attempts: int
-    success_ratio: float
-    p50_s: float | None
-    p99_s: float | None
 
 
 @dataclass(frozen=True, slots=True)

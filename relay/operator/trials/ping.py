@@ -6,7 +6,7 @@ from collections.abc import Iterable, Mapping
 from dataclasses import dataclass
 
 from relay.database.connection.pool import Database
-from relay.engine.settle.store import as_jsonb
+from relay.database.statements import as_jsonb
 from relay.errors import ConfigError
 from relay.model.delivery import Fault, Job
 from relay.model.destination import Auth, AwsIdentity, Destination, FixedAuth, RequestForm

@@ -2,11 +2,16 @@
 
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
+from datetime import datetime
 from typing import NamedTuple, TypeVar
 
 from relay.text.counts import counted
 from relay.text.times import duration
 
+# From one count to the next, this many times its duration passes. So counting takes 2 % of the time.
+_PERIOD_FACTOR = 50
+# An idle replica samples about once a minute.
+_RECENT_S = 90.0
 T = TypeVar("T")
 
 #: An entity with fewer waiting jobs does not count as busy.
@@ -180,3 +185,29 @@ def _longest_gone_in_s(count: Counted, attempt_s: float | None) -> float | None:
 
 def _gone_in_s(jobs: int, change_per_s: float | None) -> float | None:
     return jobs / -change_per_s if change_per_s is not None and change_per_s < 0 else None
+
+
+@dataclass(frozen=True, slots=True)
+class Count:
+    """The jobs of each destination at a time. Unless it is `complete`, its numbers are lower bounds."""
+
+    counted_at: datetime
+    age_s: float
+    took_s: float
+    complete: bool
+    counts: Mapping[str, Counted]
+    earlier: Sequence[Point] = ()
+
+    @property
+    def period_s(self) -> float:
+        """The least age at which a replica may replace it."""
+        return _PERIOD_FACTOR * self.took_s
+
+    @property
+    def is_recent(self) -> bool:
+        """Whether replicas that count as often as they may would not have replaced it long ago."""
+        return 0 <= self.age_s <= _RECENT_S + self.period_s
+
+    def of(self, name: str) -> Counted:
+        """Returns the jobs of a destination."""
+        return self.counts.get(name) or Counted()

@@ -83,7 +83,7 @@ class _Values:
         self._payload = job.body
         self._text: str | None = None
         self._named = {
-            **path_values(job, job.database),
+            **path_values(job, job.source),
             "topic": job.topic,
             "sequence": str(job.id),
             "idempotency_key": suffixed_key(job, key_suffix) if key_suffix else job.idempotency_key,

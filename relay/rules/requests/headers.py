@@ -117,8 +117,8 @@ def headers(
     sent.append(("Relay-Attempt", str(job.attempts)))
     if job.entity_key is not None:
         sent.append(("Relay-Entity-Key", _percent_encoded(job.entity_key)))
-    if job.database and destination.tenancy is None:
-        sent.append(("Relay-Database", job.database))
+    if job.source and destination.tenancy is None:
+        sent.append(("Relay-Database", job.source))
     if job.tenant is not None and destination.tenancy is None:
         sent.append(("Relay-Tenant", _percent_encoded(job.tenant)))
     if job.redrive:
@@ -170,7 +170,7 @@ def valid_tracestate(text: str) -> bool:
 
 def suffixed_key(job: Job, suffix: str) -> str:
     """Return the idempotency key that a destination with this `key_suffix` gets."""
-    return f"{job.idempotency_key}-{suffix.replace(DATABASE_FIELD, job.database)}"
+    return f"{job.idempotency_key}-{suffix.replace(DATABASE_FIELD, job.source)}"
 
 
 def _trace_context(job: Job, traceparent: str | None, tracestate: str | None) -> list[tuple[str, str]]:

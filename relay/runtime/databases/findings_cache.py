@@ -13,7 +13,7 @@ from relay.database.connection.pool import Database
 from relay.database.connection.session import Session
 from relay.databases.findings import unavailable
 from relay.errors import RelayError
-from relay.model.databases import Sighting
+from relay.model.databases import CachedFindings
 from relay.model.loop import LoopName
 from relay.operator.findings.facts import Expected
 from relay.operator.findings.reading import examine, may_have_findings
@@ -25,7 +25,7 @@ from relay.telemetry import event
 _READS_PER_S = 2.0
 
 
-class Lookout:
+class FindingsCache:
     """Reads a database's findings while the replica is connected anyway: at a visit, and before it sleeps.
 
     No method raises, since nothing that only the dashboard needs may keep a database from being served.
@@ -33,7 +33,7 @@ class Lookout:
 
     def __init__(self, process: Process, section: DatabaseSection) -> None:
         self._process, self._section = process, section
-        self.sighting = Sighting()
+        self.cached_findings = CachedFindings()
         self._read_s = -math.inf
 
     @property
@@ -45,13 +45,15 @@ class Lookout:
         """Makes the next visit read the findings."""
         self._read_s = -math.inf
 
-    async def glance(self, source: Database | Session) -> bool:
+    async def sample(self, source: Database | Session) -> bool:
         """Checks cheaply whether the database can have findings, and samples its jobs. If True, call `read`."""
         self._read_s = time.monotonic()
         async with self._guarded():
             expected = Expected.by(self._process.settings)
             [(may,)], jobs = await source.transact(may_have_findings(expected), ("sampled_jobs", {}))
-            self.sighting = Sighting(self.sighting.findings if may else (), frozenset(each for (each,) in jobs))
+            self.cached_findings = CachedFindings(
+                self.cached_findings.findings if may else (), frozenset(each for (each,) in jobs)
+            )
             return bool(may)
         return False
 
@@ -64,7 +66,7 @@ class Lookout:
                 pool = open_pool(self._section, name, on_warning=lost, pool_size=1, stays_connected=False)
                 database = await stack.enter_async_context(pool)
             status = await examine(database, Expected.by(process.settings))
-            self.sighting = self.sighting._replace(findings=status.findings)
+            self.cached_findings = self.cached_findings._replace(findings=status.findings)
 
     @contextlib.asynccontextmanager
     async def _guarded(self) -> AsyncIterator[None]:
@@ -81,4 +83,4 @@ class Lookout:
 
     def _fail(self, why: str) -> None:
         finding = unavailable(self._section.name, f"its findings could not be read ({why})")
-        self.sighting = self.sighting._replace(findings=[finding])
+        self.cached_findings = self.cached_findings._replace(findings=[finding])

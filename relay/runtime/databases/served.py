@@ -19,14 +19,14 @@ from relay.database.connection.faults import ERRORS, LOGIN_REFUSED, UNAVAILABLE,
 from relay.database.connection.pool import Database
 from relay.database.schema.migration import Comparison, judge, known_migrations
 from relay.databases.directory import identity
-from relay.databases.duplicate_check import Twins
+from relay.databases.duplicate_check import DuplicateCheck
 from relay.databases.duplicates import oid_of
 from relay.databases.lifecycle import ANSWER_S, SOON_S, Refusal, Serving, Work
 from relay.databases.server_limits import Server
 from relay.databases.spare_connections import Room, is_exempt, lack_of, remedy
 from relay.databases.visit_schedule import lacks_sync
 from relay.errors import RelayError, SchemaError
-from relay.model.databases import Rest, Sighting
+from relay.model.databases import CachedFindings, Rest
 from relay.model.fleet import Reported
 from relay.model.loop import LoopName
 from relay.runtime.databases.visitor import Answer, Visitor, refuse_unusable
@@ -64,7 +64,9 @@ class ServedDatabase:
     Any thread may read its properties.
     """
 
-    def __init__(self, process: Process, section: DatabaseSection, terms: Terms, server: Server, twins: Twins) -> None:
+    def __init__(
+        self, process: Process, section: DatabaseSection, terms: Terms, server: Server, duplicates: DuplicateCheck
+    ) -> None:
         self.name, self.section, self.tally = section.name, section, terms.tally
         self.outbox: Outbox | None = None
         #: The counters of the outboxes that have ended; see `Outbox.counts`.
@@ -80,7 +82,7 @@ class ServedDatabase:
             grace_s=max(STARTUP_S, 2 * section.connect_timeout_s) if section.sleeps else 0.0,
             tidying_s=_TIDYING_S if process.until_idle else math.inf,
         )
-        self._process, self._terms, self._server, self._twins = process, terms, server, twins
+        self._process, self._terms, self._server, self._duplicates = process, terms, server, duplicates
         self._visitor = Visitor(process, section)
         self._reported = Reported()
         self._compared = terms.compared
@@ -104,7 +106,7 @@ class ServedDatabase:
         if outbox is None:
             return machine.refusal or ("asleep" if self._visitor.seen_s > -math.inf else "connecting")
         faults = {each.fault for each in outbox.loops if each.fault is not None}
-        schema = outbox.maintenance.sampler.schema
+        schema = outbox.sampler.schema
         if faults & {"database_away", "login_refused"}:
             return "unreachable"
         return "unusable" if faults or (schema is not None and not schema.usable) else "served"
@@ -131,15 +133,15 @@ class ServedDatabase:
     def gauges(self) -> Sequence[Gauge]:
         """The latest sample that this replica has read."""
         outbox = self.outbox
-        return (outbox.maintenance.sampler.gauges if outbox else ()) or self._visitor.gauges
+        return (outbox.sampler.gauges if outbox else ()) or self._visitor.gauges
 
     @property
-    def sighting(self) -> Sighting:
+    def cached_findings(self) -> CachedFindings:
         """The findings and sampled jobs of the last visit, which the dashboard shows while the database sleeps."""
-        identities, lookout = self._twins.identities, self._visitor.lookout
+        identities, findings_cache = self._duplicates.identities, self._visitor.findings_cache
         if self.condition == "duplicate" and self.name in identities.of:
-            return Sighting(twin=identities.twin_of(self.name))
-        return lookout.sighting if lookout else Sighting()
+            return CachedFindings(duplicate_of=identities.duplicate_of(self.name))
+        return findings_cache.cached_findings if findings_cache else CachedFindings()
 
     # What a run reads
 
@@ -174,9 +176,9 @@ class ServedDatabase:
         self.machine.ask(time.monotonic())
         self.go_on()
 
-    def doubt(self) -> None:
-        """Has the database checked again, because its last answer may be outdated; see `Serving.doubt`."""
-        self.machine.doubt(time.monotonic())
+    def recheck(self) -> None:
+        """Has the database checked again, because its last answer may be outdated; see `Serving.recheck`."""
+        self.machine.recheck(time.monotonic())
         self.go_on()
 
     def report(self) -> None:
@@ -184,7 +186,7 @@ class ServedDatabase:
         if self.outbox is not None:
             self.outbox.loops.wake(LoopName.BEAT)
         if self.machine.sleeps:
-            self.doubt()
+            self.recheck()
 
     def go_on(self) -> None:
         """Wakes `run`, so that it advances the state machine, for example after the database was given a place."""
@@ -209,9 +211,9 @@ class ServedDatabase:
     async def run(self) -> None:
         """Runs until `stop`."""
         DATABASE.set(self.name)
-        self._process.junction.on_call[self.name] = self._on_call
+        self._process.scheduler.on_call[self.name] = self._on_call
         if self.machine.sleeps:
-            self._process.junction.places[self.name] = self._server.awake
+            self._process.scheduler.permits[self.name] = self._server.awake
         try:
             while (state := self.machine.advance(time.monotonic())) != "ended":
                 if state == "visiting":
@@ -225,7 +227,7 @@ class ServedDatabase:
                 if self.machine.state in {"asleep", "refused"}:
                     self._report_state()
         finally:
-            self._process.junction.forget(self.name)
+            self._process.scheduler.forget(self.name)
             self.tried.set()
 
     async def _wait(self) -> None:
@@ -237,7 +239,7 @@ class ServedDatabase:
 
     async def _visit(self) -> None:
         if not self.tried.is_set():
-            self._twins.expect(self.name)
+            self._duplicates.expect(self.name)
         answer = await self._visitor.visit()
         if await self._has_right_name(answer.identity):
             self.machine.visited(time.monotonic(), self._work(answer))
@@ -259,18 +261,18 @@ class ServedDatabase:
         if not await self._has_right_name(answer.identity):
             return
         if self.machine.should_wake(time.monotonic(), self._work(answer)):
-            stack.callback(self._twins.release, self.name)
-            if await self._has_room(database, self._twins.identities.use(self.name)):
+            stack.callback(self._duplicates.release, self.name)
+            if await self._has_room(database, self._duplicates.identities.use(self.name)):
                 self.outbox = await self._build(stack, database, schema, answer)
                 self.machine.opened(time.monotonic())
         else:
-            await self._look_out(database, answer)
+            await self._cache_findings(database, answer)
 
     async def _build(
         self, stack: contextlib.AsyncExitStack, database: Database, schema: Comparison, answer: Answer
     ) -> Outbox:
         process, built_with = self._process, self._process.settings
-        outbox = Outbox(process, self.section, database, self.tally, self._reported, on_gap=self.doubt)
+        outbox = Outbox(process, self.section, database, self.tally, self._reported, on_gap=self.recheck)
         stack.callback(self._forget, outbox)
         await outbox.prepare(schema)
         lacks = self._lacks_sync(answer)
@@ -329,7 +331,7 @@ class ServedDatabase:
             raise_if_cancelled()
             self.machine.lacks_identity(time.monotonic())
             return
-        before = self._twins.identities.of[self.name]
+        before = self._duplicates.identities.of[self.name]
         if await self._has_right_name(found) and oid_of(found) != oid_of(before):
             event(logging.WARNING, "database_replaced", advice="if it is a restored copy, see relay advance-ids")
             self._fail(None)
@@ -339,28 +341,28 @@ class ServedDatabase:
 
         The reports are written first, since one may insert an event.
         """
-        await outbox.pipeline.configured.beat.report()
+        await outbox.configured.heartbeat.report()
         if self._process.until_idle:
-            await outbox.pipeline.configured.beat.leave_breakers()
-        await outbox.maintenance.sampler.renew()
+            await outbox.configured.heartbeat.leave_breakers()
+        await outbox.sampler.renew()
         self.machine.begin_question(time.monotonic())
         answer = await self._visitor.look(outbox.database)
         self.machine.drained(time.monotonic(), answer.work)
-        await self._look_out(outbox.database, answer)
+        await self._cache_findings(outbox.database, answer)
         self._report_asleep()
 
-    async def _look_out(self, database: Database, answer: Answer) -> None:
+    async def _cache_findings(self, database: Database, answer: Answer) -> None:
         """Reads the findings before the database sleeps, unless it wakes again soon or another one needs its place."""
-        if (lookout := self._visitor.lookout) is None:
+        if (findings_cache := self._visitor.findings_cache) is None:
             return
         if answer.work.due_in_s <= SOON_S or self._server.awake.wanted(time.monotonic()):
-            lookout.postpone()
-        elif await lookout.glance(database):
-            await lookout.read(database)
+            findings_cache.postpone()
+        elif await findings_cache.sample(database):
+            await findings_cache.read(database)
 
     def _forget(self, outbox: Outbox) -> None:
         self.outbox, self.counts = None, self.counts + outbox.counts()
-        outbox.pipeline.close()
+        outbox.close()
 
     # Reasons to wake it, or not to
 
@@ -381,10 +383,12 @@ class ServedDatabase:
         )
 
     async def _has_right_name(self, found: str | None) -> bool:
-        if found is None or (twin := await self._twins.judge(self.name, found)) is None:
+        if found is None or (duplicate_of := await self._duplicates.judge(self.name, found)) is None:
             return True
-        if self._twins.identities.precedes(twin, self.name):
-            self._fail("duplicate", f"it is the same database as {twin}, which is served; remove one of the two names")
+        if self._duplicates.identities.precedes(duplicate_of, self.name):
+            self._fail(
+                "duplicate", f"it is the same database as {duplicate_of}, which is served; remove one of the two names"
+            )
         else:
             self._fail(None)  # the other name is letting go
         return False
@@ -440,8 +444,8 @@ class ServedDatabase:
 
     def _fail(self, refusal: Refusal | None, why: str = "", *, may_be_starting: bool = False) -> None:
         self.machine.fail(time.monotonic(), refusal, self._process.rng.random(), may_be_starting=may_be_starting)
-        self._twins.miss(self.name)
-        self._process.junction.line_up(self.name, {})
+        self._duplicates.miss(self.name)
+        self._process.scheduler.line_up(self.name, {})
         self.failure = (refusal, why) if refusal else self.failure
         if refusal is None or refusal != self.machine.refusal:
             return

@@ -9,7 +9,7 @@ from collections.abc import Callable, Mapping
 from relay.config.sections import RETRIES_AT_ONCE, VISITS_AT_ONCE, DatabaseSection
 from relay.database.connection.faults import ERRORS
 from relay.database.connection.pool import server_name
-from relay.databases.duplicate_check import Twins
+from relay.databases.duplicate_check import DuplicateCheck
 from relay.databases.findings import of_list
 from relay.databases.list_faults import ListFaults
 from relay.databases.server_limits import Server
@@ -45,7 +45,7 @@ class ServedDatabases:
         self._followed: Mapping[str, DatabaseSection] = {}
         self._faults = ListFaults()
         self._servers: dict[str, Server] = {}
-        self._twins = Twins(lambda name: self.by_name[name].doubt())
+        self._duplicates = DuplicateCheck(lambda name: self.by_name[name].recheck())
         self._counts = asyncio.Semaphore(RETRIES_AT_ONCE)
         self._follow()
         process.loops.add(LoopName.DATABASES, self._step)
@@ -94,7 +94,7 @@ class ServedDatabases:
         # Comparing a thousand sections takes so long that deliveries would notice it.
         if wanted is not self._followed:
             self._followed = wanted
-            self._twins.identities.order(wanted)
+            self._duplicates.identities.order(wanted)
             for name, each in self.by_name.items():
                 if name not in wanted or wanted[name].place != each.section.place:
                     each.stop()
@@ -113,16 +113,16 @@ class ServedDatabases:
                 visits=VISITS_AT_ONCE,
                 retries=RETRIES_AT_ONCE,
                 awake=section.max_awake if section.sleeps else VISITS_AT_ONCE,
-                on_place=lambda database: self.by_name[database].go_on(),
+                on_permit=lambda database: self.by_name[database].go_on(),
                 shuffle=self._process.rng.shuffle,
             )
-        return ServedDatabase(self._process, section, self._terms(), self._servers[name], self._twins)
+        return ServedDatabase(self._process, section, self._terms(), self._servers[name], self._duplicates)
 
     async def _run(self, served: ServedDatabase) -> None:
         name = served.name
         await served.run()
-        departure = Departure(served.section, self._twins.identities.of.get(name))
-        self._twins.release(name, forget=True)
+        departure = Departure(served.section, self._duplicates.identities.of.get(name))
+        self._duplicates.release(name, forget=True)
         if name not in self._process.directory.members:
             # The task inherits the name of the database for its log.
             self._departures.add(task := self._process.group.create_task(self._report(departure), name=f"left {name}"))
@@ -137,7 +137,7 @@ class ServedDatabases:
 
     async def _report(self, departure: Departure) -> None:
         def successor() -> str | None:
-            return departure.identity and self._twins.identities.first(departure.identity)
+            return departure.identity and self._duplicates.identities.first(departure.identity)
 
         try:
             await departure.count(self._process, self._counts)

@@ -14,15 +14,14 @@ from relay.database.connection.session import Session, open_session
 from relay.database.row import Row
 from relay.database.schema.migrate import compare
 from relay.database.schema.migration import Comparison, known_migrations
-from relay.database.statements import Parameters
+from relay.database.statements import Parameters, as_jsonb
 from relay.databases import visit_schedule
 from relay.databases.directory import identity
 from relay.databases.lifecycle import SOON_S, Work
 from relay.engine.flow.fleet_rate_limit import ALIVE_S
-from relay.engine.settle.store import as_jsonb
 from relay.errors import SchemaError
 from relay.model.databases import Outage, Visited
-from relay.runtime.databases.findings_cache import Lookout
+from relay.runtime.databases.findings_cache import FindingsCache
 from relay.runtime.process import Process
 from relay.telemetry.tally import Gauge
 from relay.text.commands import on_database
@@ -40,9 +39,9 @@ _ALWAYS = Work(due_in_s=0.0, visit_in_s=math.inf)
 
 
 class _Known(NamedTuple):
-    """A cached answer that found no work. It is valid until `until_s`, while visit.sql returns the same `calm`."""
+    """A cached answer that found no work. It is valid until `until_s`, while visit.sql returns the same `change_token`."""
 
-    calm: str
+    change_token: str
     found: Visited
     until_s: float
     #: The parameter of that name with which it was asked.
@@ -77,7 +76,7 @@ class Visitor:
         has_dashboard = not process.until_idle and bool(settings.web.admin_token or settings.web.viewer_token)
         has_list = settings.databases.is_present and has_dashboard
         #: Only the dashboard's list of several databases needs it.
-        self.lookout = Lookout(process, section) if has_list and section.sleeps else None
+        self.findings_cache = FindingsCache(process, section) if has_list and section.sleeps else None
 
     async def visit(self) -> Answer:
         """Asks the database for work on a new connection, whose errors say more than a pool's. Raises SchemaError."""
@@ -87,16 +86,20 @@ class Visitor:
         async with self._session() as session:
             if self._process.until_idle and self.seen_s == -math.inf:
                 [outages] = await session.transact(("outages", {}))
-                self._process.junction.recall(row.into(Outage) for row in outages)
+                self._process.scheduler.recall(row.into(Outage) for row in outages)
             answer = await self._ask(session)
             answered_s = time.monotonic()
             # A database with work is about to wake, and must not wait for this.
-            lookout = self.lookout if self.lookout and self.lookout.is_due and answer.work.due_in_s > SOON_S else None
-            may_have_findings = lookout is not None and await lookout.glance(session)
-        if lookout is None:
+            findings_cache = (
+                self.findings_cache
+                if self.findings_cache and self.findings_cache.is_due and answer.work.due_in_s > SOON_S
+                else None
+            )
+            may_have_findings = findings_cache is not None and await findings_cache.sample(session)
+        if findings_cache is None:
             return answer
         if may_have_findings:
-            await lookout.read()
+            await findings_cache.read()
         work, took_s = answer.work, time.monotonic() - answered_s
         return answer._replace(work=work._replace(due_in_s=work.due_in_s - took_s, visit_in_s=work.visit_in_s - took_s))
 
@@ -106,7 +109,7 @@ class Visitor:
             visit, work = await self._ask_whole(session, parameters)
         else:
             [[visit]], self._recorded = await session.transact(("visit", parameters)), set()
-            if visit.calm == known.calm:
+            if visit.change_token == known.change_token:
                 return self._answer(known.found, began_s)
             [[work]] = await session.transact(("visit_work", parameters))
         if (work.schema or 0) < known_migrations()[-1].version:
@@ -114,7 +117,7 @@ class Visitor:
         return await self._remember(session, visit, work, began_s, parameters)
 
     async def look(self, database: Database, *, waking: bool = False) -> Answer:
-        """Asks the database for its identity and its work through the pool. `waking` is passed to `Junction.held`."""
+        """Asks the database for its identity and its work through the pool. `waking` is passed to `DatabaseScheduler.held`."""
         if not self._section.sleeps:
             return Answer(_ALWAYS, await identity(database))
         began_s, parameters = time.monotonic(), self._parameters(waking=waking)
@@ -124,7 +127,7 @@ class Visitor:
     async def _ask_whole(self, source: Database | Session, parameters: Parameters) -> tuple[Row, Row]:
         """visit.sql removes the recorded breakers, so those that still hold are written in the same transaction."""
         statements = [("visit", parameters), ("visit_work", parameters)]
-        if breakers := self._process.junction.breakers(self._section.name):
+        if breakers := self._process.scheduler.breakers(self._section.name):
             statements.append(("visit_breakers", {"breakers": as_jsonb(breakers)}))
         [visit], [work], *_ = await source.transact(*statements)
         self._recorded = set(breakers)
@@ -153,16 +156,16 @@ class Visitor:
         self, source: Database | Session, visit: Row, work: Row, began_s: float, asked: Parameters
     ) -> Answer:
         self.gauges = [Gauge(*each) for each in work.gauges]
-        found, junction = work.into(Visited), self._process.junction
+        found, scheduler = work.into(Visited), self._process.scheduler
         self.paused = found.paused or ()
-        lasts = visit.calm is not None and found.due_in_s is None and not found.untidy
-        self._known = _Known(visit.calm, found, began_s + self._tidy_s(), asked["skipping"]) if lasts else None
-        junction.resume(found.resumed or {}, began_s)
+        lasts = visit.change_token is not None and found.due_in_s is None and not found.untidy
+        self._known = _Known(visit.change_token, found, began_s + self._tidy_s(), asked["skipping"]) if lasts else None
+        scheduler.resume(found.resumed or {}, began_s)
         if found.held is not None:
             due = [(name, retries) for name, retries, in_s in found.held if in_s <= SOON_S]
             # Sorted, so that first attempts replace the retries of the same destination.
-            junction.line_up(self._section.name, dict(sorted(due, reverse=True)))
-            if (breakers := junction.breakers(self._section.name)).keys() != self._recorded:
+            scheduler.line_up(self._section.name, dict(sorted(due, reverse=True)))
+            if (breakers := scheduler.breakers(self._section.name)).keys() != self._recorded:
                 await source.transact(("visit_breakers", {"breakers": as_jsonb(breakers)}))
         return self._answer(found, began_s)
 
@@ -196,10 +199,10 @@ class Visitor:
             "every_s": self._section.visit_s,
             "destinations": sorted(process.destinations),
             "skipping": process.skipping,
-            "held": process.junction.held(name, retry=False, waking=waking),
-            "held_retries": process.junction.held(name, retry=True, waking=waking),
+            "held": process.scheduler.held(name, retry=False, waking=waking),
+            "held_retries": process.scheduler.held(name, retry=True, waking=waking),
             "endpoints": process.endpoint_policy is not None,
-            "sifts": (budgets := process.endpoint_budgets) is not None and not budgets.slots.in_crowd(time.monotonic()),
+            "sifts": (budgets := process.endpoint_budgets) is not None and not budgets.in_crowd(time.monotonic()),
             "tidy_s": self._tidy_s(),
             "findings": as_jsonb(findings) if findings else None,
         }

@@ -139,7 +139,7 @@ def of_sleeping(name: str, asleep: Resting, sleeper: SleepView, *, overdue_s: fl
     destinations = [_sampled(each, values, cap) for each, values in sorted(sample.items())]
     backlog = _total([each.backlog for each in destinations]) if gauges else None
     found = DatabaseSummary(name, "asleep", backlog=backlog, destinations=destinations, asleep=asleep)
-    return _with(found, [each.in_database(name) for each in sleeper.sighting(name).findings])
+    return _with(found, [each.in_database(name) for each in sleeper.cached_findings(name).findings])
 
 
 def _sampled(name: str, values: Counter[str], cap: int) -> DestinationSummary:

@@ -4,7 +4,7 @@ import math
 from collections.abc import Callable, Collection, Sequence
 from dataclasses import dataclass
 
-from relay.model.databases import Rest, Sighting
+from relay.model.databases import CachedFindings, Rest
 from relay.telemetry.tally import Gauge
 from relay.text.times import duration
 
@@ -13,13 +13,13 @@ from relay.text.times import duration
 class SleepView:
     """The dashboard's access to a replica whose databases sleep.
 
-    `rest`, `gauges`, `sighting` and `wake` take the name of a database, which is "" for a single one.
+    `rest`, `gauges`, `cached_findings` and `wake` take the name of a database, which is "" for a single one.
     """
 
     rest: Callable[[str], Rest | None]
     #: Returns the last sample. It leaves out those of the `configured` destinations that have no jobs.
     gauges: Callable[[str], Sequence[Gauge]]
-    sighting: Callable[[str], Sighting]
+    cached_findings: Callable[[str], CachedFindings]
     wake: Callable[[str], object]
     configured: Collection[str]
     #: Returns the cap of a sample's counts, given the number of destinations.

@@ -4,10 +4,9 @@ import secrets
 from dataclasses import dataclass, field, replace
 from typing import Self
 
-from relay.endpoints.destination import origin_of
 from relay.endpoints.input import checked_filter, checked_url
 from relay.errors import InvalidFieldError
-from relay.model.endpoints import EndpointPolicy
+from relay.model.endpoints import EndpointPolicy, origin_of
 from relay.operator.endpoints.changes import NO_FILTER, Fields
 from relay.operator.endpoints.viewing import Endpoint
 from relay.web.portal.visit import Visit

@@ -11,13 +11,13 @@ from psycopg.conninfo import make_conninfo
 from psycopg.rows import TupleRow
 
 from relay.database.connection.pool import Database
-from relay.engine.claim.store import Store
 from relay.local.sandbox import Sandbox
 from tests.conftest import MAJOR, OPTIONS
 from tests.integration.cli.conftest import SECRETS, Relay, Result
 from tests.integration.database.jobs import claim, dead, done, settled_ids
 from tests.support.majors import binaries
 from tests.support.postgres import Postgres
+from tests.support.store import Store
 
 # Settings whose values are names, lists or formats.
 TEXTS = {

@@ -8,11 +8,11 @@ from relay.config.sections import ReplicaSection
 from relay.engine.claim.idle_flag import IdleFlag, NotifyLocks
 from relay.engine.claim.loops import Claimer
 from relay.engine.claim.policy import ClaimPolicy
-from relay.engine.claim.store import Store
 from relay.model.claim import Capacity, Limit, Range
 from relay.model.delivery import Job
 from relay.model.destination import Destination
 from relay.model.served import ServedDestinations
+from tests.support.store import Store
 
 
 class SlotClaimer:

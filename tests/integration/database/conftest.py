@@ -10,9 +10,9 @@ from psycopg import sql
 from psycopg.conninfo import make_conninfo
 
 from relay.database.connection.pool import Database
-from relay.engine.claim.store import Store
 from tests.conftest import POOLER, Connection
 from tests.integration.database.jobs import LEASE_S, Jobs
+from tests.support.store import Store
 from tests.support.wakes import wakes  # noqa: F401 - a fixture
 
 # Defaults that an administrator may have set for a role.

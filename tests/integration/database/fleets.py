@@ -16,7 +16,7 @@ async def compare(*fleets, ago_s=ROLLOUT_S + 60):
     """Beats until the fleets have published all fingerprints of one destination, as if that was `ago_s` ago."""
     for _ in range(5):
         for each in fleets:
-            await each.beat({}, idle=False)
+            await each.heartbeat({}, idle=False)
             await each.fingerprint(time.time() - ago_s)
 
 

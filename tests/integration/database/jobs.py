@@ -8,11 +8,11 @@ from psycopg import sql
 from psycopg.rows import dict_row
 
 from relay.database.statements import SQL
-from relay.engine.claim.store import Store
 from relay.model.claim import START, Cursor, Range, Reclaimed, Settled
 from relay.model.delivery import ErrorClass, Failure, Job, Settlement
 from relay.model.destination import Destination, RetryPolicy
 from tests.conftest import Connection
+from tests.support.store import Store
 
 LEASE_S = 60.0
 BUDGET = 1 << 30

@@ -11,7 +11,6 @@ import pytest
 from psycopg import IsolationLevel
 
 from relay.database.connection.pool import Database
-from relay.engine.claim.store import Store
 from relay.errors import RelayError
 from relay.maintenance.deletion import retain_dead, retain_jobs
 from relay.model.destination import Destination
@@ -25,6 +24,7 @@ from relay.operator.replay.backfill import Backfiller
 from relay.operator.replay.replays import Plan, Replays
 from tests.conftest import Connection
 from tests.integration.database.jobs import Jobs, claim, dead, done
+from tests.support.store import Store
 
 ENQUEUE = b"SELECT outbox.enqueue_ordered('t', %s, to_json(%s::text))"
 # What a destination has of each entity, in the order in which it is delivered.

@@ -7,9 +7,9 @@ import pytest
 from hypothesis import HealthCheck, given, settings
 from hypothesis import strategies as st
 
-from relay.engine.claim.store import Store
 from relay.model.claim import Range
 from tests.integration.database.jobs import Jobs, claim_ids, ranges
+from tests.support.store import Store
 
 DESTINATIONS = ("a", "b", "c")
 

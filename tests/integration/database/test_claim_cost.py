@@ -10,14 +10,14 @@ import pytest
 
 from relay.database.connection.pool import Database
 from relay.engine.claim.search import WIDEST
-from relay.engine.claim.store import Store
-from relay.engine.settle import store as rows
+from relay.engine.claim.store import claim_parameters
 from relay.model.claim import Range
 from tests.integration.database.backlog import freeze
 from tests.integration.database.claimer import SlotClaimer
 from tests.integration.database.jobs import LEASE_S, ranges
 from tests.integration.database.plan import Mode, Planner, Statistics, buffers
 from tests.support.postgres import Postgres
+from tests.support.store import Store
 
 FREE = 64
 MOST_RATIO = 1.5
@@ -80,7 +80,7 @@ Costs = dict[tuple[str, Mode, Statistics], int]
 def measure(planner: Planner, situation: str, scanned: Sequence[Range]) -> Costs:
     """Returns the pages that the second of two equal claims touches, for each kind of plan and statistics."""
     parameters = {
-        **rows.claim_parameters(scanned, narrow=False),
+        **claim_parameters(scanned, narrow=False),
         "locked_by": "first",
         "lease_s": LEASE_S,
         "payload_bytes": 1 << 28,

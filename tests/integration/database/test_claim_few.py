@@ -4,8 +4,8 @@ from dataclasses import replace
 
 import pytest
 
-from relay.engine.claim.store import Store
 from tests.integration.database.jobs import Jobs, claim, dead, release, retry
+from tests.support.store import Store
 
 WIDTH = 4
 

@@ -4,10 +4,10 @@ import psycopg
 import pytest
 from psycopg import sql
 
-from relay.engine.claim.store import Store
 from relay.model.claim import Range
 from tests.integration.database.conftest import ROLES
 from tests.integration.database.jobs import BUDGET, Jobs, claim, claim_ids, done, ranges
+from tests.support.store import Store
 
 pytestmark = pytest.mark.parametrize("role", list(ROLES), indirect=True)
 

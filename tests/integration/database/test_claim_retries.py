@@ -6,10 +6,10 @@ from collections.abc import Sequence
 import pytest
 
 from relay.engine.claim.search import PRIORITIES
-from relay.engine.claim.store import Store
 from relay.model.claim import Range
 from relay.model.delivery import Job, Settlement
 from tests.integration.database.jobs import BUDGET, Jobs
+from tests.support.store import Store
 
 JOBS = 40
 ROUNDS = 1_000

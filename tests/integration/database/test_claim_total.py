@@ -6,10 +6,10 @@ from collections.abc import Awaitable, Callable
 from psycopg.conninfo import make_conninfo
 
 from relay.database.connection.pool import Database
-from relay.engine.claim.store import Store
 from relay.model.claim import Claimed
 from tests.integration.database.jobs import BUDGET, Jobs, done, ranges
 from tests.integration.schema.rows import connected
+from tests.support.store import Store
 
 LOCK = "SELECT pg_advisory_xact_lock(hashtextextended('a', 7236828794))"
 

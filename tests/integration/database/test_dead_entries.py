@@ -8,7 +8,8 @@ import psycopg
 import pytest
 
 from relay.database.statements import Parameters
-from relay.engine.settle import store as rows
+from relay.engine.claim.store import claim_parameters
+from relay.engine.lanes.locking import lane_parameters
 from relay.model.claim import Cursor, Range
 from tests.integration.database.backlog import freeze
 from tests.integration.database.plan import Mode, Planner, buffers
@@ -115,7 +116,7 @@ def test_a_lanes_dead_entries_are_passed_only_where_no_live_row_ends_the_search(
 
     def claim_the_next_job() -> int:
         [(run_at,)] = held_back.fetch(_NEXT)
-        ranges = rows.claim_parameters([Range("lanes", 1, 8, 8, Cursor(run_at))], narrow=False)
+        ranges = claim_parameters([Range("lanes", 1, 8, 8, Cursor(run_at))], narrow=False)
         return passes("claim", {**ranges, "payload_bytes": 1 << 20})
 
     with held_back.knowing("analysed"):
@@ -126,4 +127,4 @@ def test_a_lanes_dead_entries_are_passed_only_where_no_live_row_ends_the_search(
             "UPDATE outbox.job SET status = 'dead', holds_lane = false, locked_by = NULL, locked_until = NULL,"
             " finished_at = now() WHERE destination = 'lanes' AND status = 'running' RETURNING id"
         )
-        assert passes("settle_lanes", rows.lane_parameters({("lanes", "e"): True}, settled=True)) == 2
+        assert passes("settle_lanes", lane_parameters({("lanes", "e"): True}, settled=True)) == 2

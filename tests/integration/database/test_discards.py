@@ -13,7 +13,6 @@ from relay.database.connection.pool import Database
 from relay.discards.store import Discards, Look
 from relay.discards.supersede import Superseder
 from relay.discards.verdicts import verdicts
-from relay.engine.claim.store import Store
 from relay.engine.settle.settler import Settler
 from relay.model.delivery import Job, Settlement
 from relay.model.destination import Destination
@@ -29,6 +28,7 @@ from relay.replay.replayer import Replayer
 from relay.rules.matching.discard import expiry, may_be_superseded, rejection
 from relay.rules.matching.filter_syntax import parse_filter
 from tests.integration.database.jobs import Jobs, claim, claim_ids, dead, done, retry
+from tests.support.store import Store
 
 PAST, LATER = sql.SQL("now() - interval '1 s'"), sql.SQL("now() + interval '1 d'")
 OLD = sql.SQL("now() - interval '2 h'")

@@ -7,7 +7,7 @@ import psycopg
 import pytest
 
 from relay.database.schema.migrate import migrate
-from relay.engine.settle import store as rows
+from relay.engine.claim.store import claim_parameters
 from relay.model.claim import Range
 from relay.operator.status.snapshot import what_to_count
 from tests.integration.database.plan import Planner, Statistics, buffers, scanned
@@ -35,7 +35,7 @@ CASES = {
     "first_due": {"known": []},
     "status": what_to_count(None, cap=100, running=True),
     "stranded": {"after_destination": "", "after_entity_key": "", "limit": 1_000, "endpoints": False},
-    "claim": {**rows.claim_parameters([Range(BROKEN, 1, 1, 1)], narrow=False), **LEASE, "payload_bytes": 1 << 28},
+    "claim": {**claim_parameters([Range(BROKEN, 1, 1, 1)], narrow=False), **LEASE, "payload_bytes": 1 << 28},
 }
 
 # Every fifth endpoint waits for a probe, and has ten jobs.

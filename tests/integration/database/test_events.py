@@ -8,13 +8,13 @@ import pytest
 
 from relay.database.connection.faults import CONFLICTS
 from relay.database.connection.pool import Database
-from relay.engine.claim.store import Store
 from relay.engine.fleet.store import Fleet
 from relay.engine.lanes.repair import report_blocked
 from relay.model.delivery import Settlement
 from relay.model.served import ServedDestinations
 from relay.operator.destinations.registry import Destinations
 from tests.integration.database.jobs import FAILURE, Jobs, claim, dead, done, reclaim, settled_ids, webhook
+from tests.support.store import Store
 
 REFUSE = "ALTER TABLE outbox.job ADD CONSTRAINT no_events CHECK (NOT starts_with(topic, 'relay.')) NOT VALID"
 ACCEPT = "ALTER TABLE outbox.job DROP CONSTRAINT IF EXISTS no_events"

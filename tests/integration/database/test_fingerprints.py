@@ -48,7 +48,7 @@ async def test_different_urls_are_found_until_a_reload_ends_them(connections, fl
     await compare(a, b)
     assert await found(connections) == {"shop": (["url"], [["a"], ["b"]])}
     b.served.replace([SHOP, MAIL])
-    await b.beat({}, idle=False)
+    await b.heartbeat({}, idle=False)
     assert await found(connections) == {}
 
 
@@ -81,7 +81,7 @@ async def test_other_reloads_and_lost_rows_do_not_hide_a_disagreement(connection
     await compare(a, b, ago_s=0)
     assert list(await found(connections)) == ["shop"]
     await connection.execute("DELETE FROM outbox.replica WHERE name = 'b'")
-    await b.beat({}, idle=False)
+    await b.heartbeat({}, idle=False)
     assert list(await found(connections)) == ["shop"]
 
 

@@ -60,7 +60,7 @@ async def test_only_the_lowering_of_a_raised_flag_is_told_to_the_other_replicas(
 
 async def test_a_beat_lowers_a_flag_that_would_never_expire(store, connection):
     await connection.execute("SELECT setval('outbox.idle', 1)")
-    await Fleet(store.database, ServedDestinations(), name="one").beat({}, idle=False)
+    await Fleet(store.database, ServedDestinations(), name="one").heartbeat({}, idle=False)
     assert await value(connection, FLAG) == 0
 
 
@@ -69,5 +69,5 @@ async def test_the_databases_of_a_server_name_the_same_server(store, new_databas
     async with Database(new_database, name="other") as other:
         fleets = [Fleet(each, ServedDestinations(), name="one") for each in (store.database, other)]
         for fleet in fleets:
-            await fleet.beat({}, idle=False, timed=True)
+            await fleet.heartbeat({}, idle=False, timed=True)
     assert len({fleet.commit.server for fleet in fleets}) == 1

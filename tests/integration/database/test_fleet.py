@@ -37,7 +37,7 @@ async def join(open_database: Callable[..., Awaitable[Database]], served: Served
 
 async def known(fleet: Fleet) -> dict[str, bool]:
     """Every live replica after a beat, and whether it knows this one."""
-    return {each.name: each.knows for each in await fleet.beat({}, idle=False)}
+    return {each.name: each.knows for each in await fleet.heartbeat({}, idle=False)}
 
 
 async def test_a_replica_publishes_its_version_and_destinations(
@@ -124,8 +124,8 @@ async def test_a_resume_from_before_the_clock_was_set_back_hides_no_retry_after(
     await connection.execute(
         "INSERT INTO outbox.destination (name, resumed_at) VALUES ('shop', now() + interval '1 h')"
     )
-    await two.beat({"shop": {"breaker": "held", "until": 1}}, idle=False)
-    assert [each.name for each in await one.beat({}, idle=False) if each.held] == ["two"]
+    await two.heartbeat({"shop": {"breaker": "held", "until": 1}}, idle=False)
+    assert [each.name for each in await one.heartbeat({}, idle=False) if each.held] == ["two"]
 
 
 async def test_a_joining_replica_deletes_the_rows_of_killed_ones(join: Join, connection: Connection) -> None:
@@ -137,9 +137,9 @@ async def test_a_joining_replica_deletes_the_rows_of_killed_ones(join: Join, con
 
 async def test_the_last_replica_lowers_the_idle_flag(join: Join, connection: Connection) -> None:
     one, two = await join("one"), await join("two")
-    await one.beat({}, idle=False)
+    await one.heartbeat({}, idle=False)
     assert not await value(connection, IDLE)
-    await two.beat({}, idle=True)
+    await two.heartbeat({}, idle=True)
     assert await value(connection, IDLE)
     await one.leave(idle=True)
     assert await value(connection, IDLE)
@@ -150,7 +150,7 @@ async def test_the_last_replica_lowers_the_idle_flag(join: Join, connection: Con
 async def test_replicas_that_leave_together_lower_the_idle_flag(join: Join, connection: Connection) -> None:
     fleets = [await join("one"), await join("two")]
     for fleet in fleets:
-        await fleet.beat({}, idle=True)
+        await fleet.heartbeat({}, idle=True)
     async with connection.transaction():
         # Both statements have their snapshot before either deletes its row.
         await connection.execute("SELECT FROM outbox.replica FOR UPDATE")
@@ -166,8 +166,11 @@ async def test_the_waits_of_other_replicas_are_returned(join: Join) -> None:
         "shop": {"breaker": "held", "until": 1.7e9, "error": {"detail": "503"}},
         "mail": {"breaker": "open", "until": 1.7e9},
     }
-    await one.beat(state, idle=False)
-    assert {each.name: each.held for each in await two.beat(state, idle=False)} == {"one": {"shop": 1.7e9}, "two": {}}
+    await one.heartbeat(state, idle=False)
+    assert {each.name: each.held for each in await two.heartbeat(state, idle=False)} == {
+        "one": {"shop": 1.7e9},
+        "two": {},
+    }
 
 
 async def test_a_beat_ends_the_pauses_whose_time_is_over(join: Join, connection: Connection) -> None:

@@ -6,12 +6,12 @@ import pytest
 
 from relay.database.connection.pool import Database
 from relay.database.schema.migrate import migrate
-from relay.engine.claim.store import Store
 from relay.engine.vacuum.marks import look
 from tests.conftest import POOLER, Connection
 from tests.integration.database.crash import CrashingDatabase, crashable
 from tests.integration.database.jobs import LEASE_S, Jobs, claim, done
 from tests.support.postgres import Postgres
+from tests.support.store import Store
 
 pytestmark = pytest.mark.skipif(bool(POOLER), reason="the pooler leads to the tests' shared server")
 

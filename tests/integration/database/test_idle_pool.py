@@ -17,7 +17,10 @@ async def meet(pool: Database) -> set[int]:
 
 
 async def test_a_quiet_pool_returns_to_one_connection_although_its_borrowers_meet(database: str, jobs: Jobs) -> None:
-    async with Database(database, name="lent", pool_size=SIZE, frugal=True, idle_s=0.2) as pool, asyncio.timeout(60):
+    async with (
+        Database(database, name="lent", pool_size=SIZE, prefers_one=True, idle_s=0.2) as pool,
+        asyncio.timeout(60),
+    ):
         assert len(await all_sessions(pool)) == SIZE
         # A slow machine may make the pool grow again, so the count starts anew until five rounds in a row needed one.
         rounds = 0
@@ -45,19 +48,19 @@ async def test_a_busy_pool_uses_all_its_connections(database: str) -> None:
         while len(used) < SIZE:
             used.add(await one_session(pool))
 
-    async with Database(database, name="lent", pool_size=SIZE, frugal=True) as pool, asyncio.timeout(60):
+    async with Database(database, name="lent", pool_size=SIZE, prefers_one=True) as pool, asyncio.timeout(60):
         await asyncio.gather(*(work() for _ in range(LOOPS)))
     assert len(used) == SIZE
 
 
 async def test_a_long_transaction_does_not_hold_back_the_other_borrowers_of_a_quiet_pool(database: str) -> None:
-    async with Database(database, name="lent", pool_size=SIZE, frugal=True) as pool, pool.transaction() as long:
+    async with Database(database, name="lent", pool_size=SIZE, prefers_one=True) as pool, pool.transaction() as long:
         [(own, _)] = await long.fetch("session", {})
         assert own not in await meet(pool)
 
 
 async def test_a_pool_that_warms_up_opens_no_connection_for_a_statement_behind_a_slow_one(database: str) -> None:
-    async with Database(database, name="lent", pool_size=SIZE, frugal=True, warm_up_s=60) as pool:
+    async with Database(database, name="lent", pool_size=SIZE, prefers_one=True, warm_up_s=60) as pool:
         own = await one_session(pool)
         async with pool.transaction():
             waiter = asyncio.create_task(one_session(pool))
@@ -66,7 +69,7 @@ async def test_a_pool_that_warms_up_opens_no_connection_for_a_statement_behind_a
 
 
 async def test_borrowers_that_are_cancelled_in_line_take_no_connection_with_them(database: str) -> None:
-    async with Database(database, name="lent", pool_size=1, frugal=True) as pool:
+    async with Database(database, name="lent", pool_size=1, prefers_one=True) as pool:
         async with pool.transaction():
             waiters = [asyncio.create_task(one_session(pool)) for _ in range(3)]
             while pool.pool()["requests_waiting"] < len(waiters):
@@ -90,7 +93,7 @@ async def test_a_pool_that_does_not_stay_connected_closes_all_connections_after_
 
 @pytest.mark.parametrize(("warm_up_s", "sessions"), [(0.001, 1), (0.0, 2)], ids=["sleeps", "never sleeps"])
 async def test_a_warm_pool_of_a_sleeping_database_does_not_grow_because_all_is_slow(database, warm_up_s, sessions):
-    async with Database(database, name="lent", pool_size=SIZE, frugal=True, warm_up_s=warm_up_s) as pool:
+    async with Database(database, name="lent", pool_size=SIZE, prefers_one=True, warm_up_s=warm_up_s) as pool:
         for _ in range(5):
             async with pool.transaction():
                 await asyncio.sleep(0.1)  # as on a machine without free CPU time
@@ -102,7 +105,7 @@ async def test_a_warm_pool_of_a_sleeping_database_does_not_grow_because_all_is_s
 
 
 async def test_a_pool_of_a_sleeping_database_grows_beside_a_transaction_that_does_not_end(database):
-    pool = Database(database, name="lent", pool_size=SIZE, frugal=True, warm_up_s=0.001)
+    pool = Database(database, name="lent", pool_size=SIZE, prefers_one=True, warm_up_s=0.001)
     async with pool, pool.transaction() as long:
         [(own, _)] = await long.fetch("session", {})
         assert own != await one_session(pool)

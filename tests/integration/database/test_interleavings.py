@@ -11,14 +11,16 @@ from psycopg.types.numeric import Int8Dumper
 
 from relay.database.connection.faults import CONFLICTS
 from relay.database.connection.pool import Database
-from relay.engine.claim.store import Store
+from relay.database.statements import Parameters
+from relay.engine.lanes.locking import lane_parameters
 from relay.engine.lanes.repair import repair_stranded, unblock_lanes
-from relay.engine.settle import store as rows
+from relay.engine.settle.store import failure_parameters, lanes_of, outcome_parameters
 from relay.model.delivery import Job, Settlement
 from tests.conftest import Connection
 from tests.integration.database.conftest import ROLES
 from tests.integration.database.gate import Gate
 from tests.integration.database.jobs import LEASE_S, Jobs, claim, claim_ids, dead, done, retry, statement, webhook
+from tests.support.store import Store
 
 every_role = pytest.mark.parametrize("role", list(ROLES), indirect=True)
 
@@ -31,14 +33,14 @@ async def gate(connection: Connection) -> AsyncIterator[Gate]:
     await gate.remove()
 
 
-def outcomes(*settlements: Settlement, replica: str = "first") -> rows.Parameters:
+def outcomes(*settlements: Settlement, replica: str = "first") -> Parameters:
     """Returns the parameters of settle.sql."""
-    return {**rows.outcome_parameters(settlements), **rows.failure_parameters(settlements), "replica": replica}
+    return {**outcome_parameters(settlements), **failure_parameters(settlements), "replica": replica}
 
 
-def lanes(*settlements: Settlement, locked_by: str = "first") -> rows.Parameters:
+def lanes(*settlements: Settlement, locked_by: str = "first") -> Parameters:
     """Returns the parameters of settle_lanes.sql."""
-    return {**rows.lane_parameters(rows.lanes_of(settlements)), "locked_by": locked_by, "lease_s": LEASE_S}
+    return {**lane_parameters(lanes_of(settlements)), "locked_by": locked_by, "lease_s": LEASE_S}
 
 
 async def a_claim_blocks_a_follower(

@@ -12,7 +12,6 @@ import psycopg
 import pytest
 
 from relay.database.connection.pool import Database
-from relay.engine.claim.store import Store
 from relay.local.sandbox import Sandbox
 from relay.maintenance.deletion import retain_jobs
 from relay.model.claim import Range
@@ -22,6 +21,7 @@ from tests.bench.rig import NAME, PAYLOAD
 from tests.bench.sides import ONE_A_LANE, RELAY, SLOTS, Side
 from tests.bench.stage import OPTIONS, Stage, watched
 from tests.integration.database.jobs import BUDGET, LEASE_S, done
+from tests.support.store import Store
 
 JOBS = 16 * SLOTS
 SIDES = {"unordered": RELAY, "ordered": ONE_A_LANE}

@@ -86,7 +86,7 @@ async def test_a_job_is_routed_once_if_both_triggers_are_enabled(connection, cha
 async def test_a_replica_routes_jobs_that_fired_no_trigger_in_their_order(connection, pool):
     await without_triggers(connection, by_topic(450))
     fleet = Fleet(pool, ServedDestinations([]), name="pod-1")
-    await fleet.beat({}, idle=False)
+    await fleet.heartbeat({}, idle=False)
     assert LoopName.ROUTE in fleet.due
     router = Router(pool, actor="pod-1")
     while await router.step() == 0:

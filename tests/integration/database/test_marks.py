@@ -14,8 +14,7 @@ from relay.database.clock import Clock
 from relay.database.connection.pool import Database
 from relay.database.statements import SQL
 from relay.engine.claim import loops as fronts_module
-from relay.engine.claim.loops import Fronts
-from relay.engine.claim.store import Store
+from relay.engine.claim.loops import MarkedPoll
 from relay.engine.leases import sweep
 from relay.engine.leases.sweep import Sweeper
 from relay.engine.vacuum import marks
@@ -28,6 +27,7 @@ from relay.operator.status.snapshot import Status, status
 from relay.telemetry.tally import Tally
 from tests.conftest import Connection
 from tests.integration.database.jobs import LEASE_S, Jobs, claim, dead, done, retry, webhook
+from tests.support.store import Store
 
 AN_HOUR_AGO = sql.SQL("now() - interval '1 h'")
 OPERATION = "INSERT INTO outbox.operation (actor, verb) VALUES ('test', 'redrive')"
@@ -94,53 +94,53 @@ def sweeper_of(store: Store, pool: Database, sampler: Sampler) -> Sweeper:
     )
 
 
-async def first_ids(fronts: Fronts) -> list[int]:
+async def first_ids(marked_poll: MarkedPoll) -> list[int]:
     """Polls, and returns the id of each range's first due job."""
-    found, _ = await fronts.first_due()
+    found, _ = await marked_poll.first_due()
     return [each.before.id + 1 for each in found]
 
 
 async def test_the_scout_finds_a_job_that_commits_behind_its_mark(
     pool: Database, producer: Connection, store: Store, jobs: Jobs
 ) -> None:
-    fronts = Fronts(pool, ["a"])
-    await first_ids(fronts)
+    marked_poll = MarkedPoll(pool, ["a"])
+    await first_ids(marked_poll)
     await producer.execute("SELECT 1")
     for _ in range(3):
         await jobs.add()
         await store.settle([done(job) for job in await claim(store)])
-        assert await first_ids(fronts) == []
+        assert await first_ids(marked_poll) == []
     # Its `run_at` is the start of the transaction, which had not written anything at any poll.
     late = await Jobs(producer).add()
     await producer.commit()
-    assert await first_ids(fronts) == [late]
+    assert await first_ids(marked_poll) == [late]
 
 
 async def test_the_scout_finds_a_retry_when_it_is_due(pool: Database, store: Store, jobs: Jobs) -> None:
-    fronts, id_ = Fronts(pool, ["a"]), await jobs.add()
+    marked_poll, id_ = MarkedPoll(pool, ["a"]), await jobs.add()
     await store.settle([retry(job, 3600) for job in await claim(store)])
-    found, next_due_s = await fronts.first_due()
+    found, next_due_s = await marked_poll.first_due()
     assert (found, 3000 < next_due_s <= 3600) == ([], True)
     await jobs.change(id_, "run_at = now()")
-    assert await first_ids(fronts) == [id_]
+    assert await first_ids(marked_poll) == [id_]
 
 
 async def test_the_scout_keeps_the_old_jobs_of_a_paused_destination(pool: Database, jobs: Jobs) -> None:
-    fronts, id_ = Fronts(pool, ["a"]), await jobs.add(created_at=AN_HOUR_AGO, run_at=AN_HOUR_AGO)
+    marked_poll, id_ = MarkedPoll(pool, ["a"]), await jobs.add(created_at=AN_HOUR_AGO, run_at=AN_HOUR_AGO)
     await jobs.connection.execute(
         "INSERT INTO outbox.destination (name, paused_at, paused_why) VALUES ('a', now(), 'x')"
     )
-    assert [await first_ids(fronts) for _ in range(3)] == [[], [], []]
+    assert [await first_ids(marked_poll) for _ in range(3)] == [[], [], []]
     await jobs.connection.execute("UPDATE outbox.destination SET paused_at = NULL, paused_why = NULL")
-    assert await first_ids(fronts) == [id_]
+    assert await first_ids(marked_poll) == [id_]
 
 
 async def test_the_scout_finds_the_old_jobs_of_a_new_destination(pool: Database, jobs: Jobs) -> None:
     served = ["a"]
-    fronts, id_ = Fronts(pool, served), await jobs.add(None, "b", created_at=AN_HOUR_AGO, run_at=AN_HOUR_AGO)
-    assert [await first_ids(fronts) for _ in range(2)] == [[], []]
+    marked_poll, id_ = MarkedPoll(pool, served), await jobs.add(None, "b", created_at=AN_HOUR_AGO, run_at=AN_HOUR_AGO)
+    assert [await first_ids(marked_poll) for _ in range(2)] == [[], []]
     served.append("b")
-    assert await first_ids(fronts) == [id_]
+    assert await first_ids(marked_poll) == [id_]
 
 
 async def test_a_full_pass_finds_a_job_that_was_changed_by_hand(
@@ -148,11 +148,11 @@ async def test_a_full_pass_finds_a_job_that_was_changed_by_hand(
 ) -> None:
     monkeypatch.setattr(rules, "_FULL_PASS_AT_LEAST_S", 0.0)
     monkeypatch.setattr(rules, "_FULL_PASS_FACTOR", 0)
-    fronts, id_ = Fronts(pool, ["a"]), await jobs.add()
+    marked_poll, id_ = MarkedPoll(pool, ["a"]), await jobs.add()
     await store.settle([done(job) for job in await claim(store)])
-    assert (await first_ids(fronts), await move()) == ([], [])
+    assert (await first_ids(marked_poll), await move()) == ([], [])
     await jobs.change(id_, f"{REDRIVE}, run_at = now() - interval '1 h'")
-    assert (await first_ids(fronts), await move()) == ([id_], [id_])
+    assert (await first_ids(marked_poll), await move()) == ([id_], [id_])
 
 
 async def test_the_mark_finds_a_lower_id_that_commits_late(producer: Connection, jobs: Jobs, move: Move) -> None:
@@ -164,12 +164,12 @@ async def test_the_mark_finds_a_lower_id_that_commits_late(producer: Connection,
 
 
 async def test_an_operation_ends_every_mark(pool: Database, store: Store, jobs: Jobs, move: Move) -> None:
-    fronts, id_ = Fronts(pool, ["a"]), await jobs.add()
+    marked_poll, id_ = MarkedPoll(pool, ["a"]), await jobs.add()
     await store.settle([done(job) for job in await claim(store)])
-    assert (await first_ids(fronts), await move()) == ([], [])
+    assert (await first_ids(marked_poll), await move()) == ([], [])
     await jobs.change(id_, f"{REDRIVE}, run_at = now() - interval '1 h'")
     await jobs.connection.execute(OPERATION)
-    assert (await first_ids(fronts), await move()) == ([id_], [id_])
+    assert (await first_ids(marked_poll), await move()) == ([id_], [id_])
 
 
 async def test_a_full_mark_has_the_oldest_jobs_and_catches_up_without_a_full_pass(

@@ -12,7 +12,6 @@ import pytest
 from psycopg import IsolationLevel
 
 from relay.database.connection.pool import Database
-from relay.engine.claim.store import Store
 from relay.errors import RelayError
 from relay.model.destination import Destination
 from relay.operator.destinations.registry import Destinations
@@ -22,6 +21,7 @@ from relay.operator.replay.replays import Replays
 from relay.replay.backfills import Backfill, all_backfills
 from tests.integration.database.jobs import Jobs, claim, dead, done, retry
 from tests.integration.database.test_backfill import CONTENT, ENQUEUE, Begin, DeadError, begin  # noqa: F401 - a fixture
+from tests.support.store import Store
 
 ROWS = "SELECT jsonb_agg(j ORDER BY id) FROM outbox.job j"
 PAUSE = "SELECT paused_why FROM outbox.destination WHERE name = %s"

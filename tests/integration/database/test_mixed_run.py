@@ -9,11 +9,11 @@ import psycopg
 import pytest
 
 from relay.database.connection.faults import CONFLICTS
-from relay.engine.claim.store import Store
 from relay.model.delivery import Job, Settlement
 from tests.conftest import Connection
 from tests.integration.database.jobs import Jobs, claim, dead, done, reclaim, release, retry, settled_ids, webhook
 from tests.support.cases import long_except
+from tests.support.store import Store
 
 LANES = 7
 COUNT = 500

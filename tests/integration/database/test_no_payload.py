@@ -2,9 +2,9 @@
 
 import pytest
 
-from relay.engine.claim.store import Store
 from relay.model.delivery import Settlement
 from tests.integration.database.jobs import Jobs, claim, claim_ids
+from tests.support.store import Store
 
 NO_PAYLOAD = "payload = NULL, claims = 1"
 

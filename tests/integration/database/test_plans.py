@@ -12,7 +12,11 @@ import psycopg
 import pytest
 
 from relay.database.statements import Parameters
-from relay.engine.settle import store as rows
+from relay.engine.claim.store import claim_parameters
+from relay.engine.lanes.locking import lane_parameters
+from relay.engine.leases.store import policy_parameters
+from relay.engine.owner import token_parameters
+from relay.engine.settle.store import discard_parameters, discarded_parameters, failure_parameters, outcome_parameters
 from relay.model.claim import Range
 from relay.model.delivery import Job, Settlement
 from relay.model.discard import Discard
@@ -73,7 +77,7 @@ WRITES = 640
 
 def claim(*asked: Range) -> Case:
     """Returns a claim of 64 jobs."""
-    parameters = {**rows.claim_parameters(asked, narrow=False), **LEASE, "payload_bytes": 1 << 28}
+    parameters = {**claim_parameters(asked, narrow=False), **LEASE, "payload_bytes": 1 << 28}
     return Case("claim", lambda _: parameters, WRITES)
 
 
@@ -95,8 +99,8 @@ def settle(destination: str, outcomes: Sequence[Callable[[Job], Settlement]], *,
 
     def parameters(planner: Planner) -> Parameters:
         batch = [outcomes[job.id % len(outcomes)](job) for job in in_flight(planner, destination)]
-        written = rows.outcome_parameters(batch, keep_done=keep_done)
-        return {**written, **rows.failure_parameters(batch), "replica": "first"}
+        written = outcome_parameters(batch, keep_done=keep_done)
+        return {**written, **failure_parameters(batch), "replica": "first"}
 
     return Case("settle", parameters, WRITES)
 
@@ -106,7 +110,7 @@ def settle_lanes(*, chain: bool) -> Case:
 
     def parameters(planner: Planner) -> Parameters:
         touched = {(job.destination, str(job.entity_key)): chain for job in in_flight(planner, "flight")}
-        return {**rows.lane_parameters(touched), **LEASE}
+        return {**lane_parameters(touched), **LEASE}
 
     return Case("settle_lanes", parameters, WRITES)
 
@@ -114,15 +118,15 @@ def settle_lanes(*, chain: bool) -> Case:
 def leases(planner: Planner) -> Parameters:
     """Returns the parameters for 64 leases."""
     jobs = in_flight(planner, "plain")
-    return {**rows.token_parameters([job.token for job in jobs]), "lease_s": LEASE_S}
+    return {**token_parameters([job.token for job in jobs]), "lease_s": LEASE_S}
 
 
 def expired(planner: Planner) -> Parameters:
     """Returns the parameters for the 16 expired leases."""
     found = planner.fetch("SELECT id, claims, locked_by FROM outbox.job WHERE destination = 'expired' ORDER BY id")
-    policy = rows.policy_parameters([webhook(name) for name in DESTINATIONS])
+    policy = policy_parameters([webhook(name) for name in DESTINATIONS])
     tokens = [(id_, claims, locked_by) for id_, claims, locked_by in found]
-    return {**rows.token_parameters(tokens), **policy, "lease_s": LEASE_S}
+    return {**token_parameters(tokens), **policy, "lease_s": LEASE_S}
 
 
 def dead_letters(planner: Planner) -> Parameters:
@@ -160,9 +164,7 @@ def superseded(planner: Planner) -> list[Settlement]:
 
 def behind_superseded(planner: Planner) -> Parameters:
     """Returns the parameters for discarding the blocked jobs behind those."""
-    return rows.discard_parameters(
-        [Discard(s.job.id + 64, "flight", None, "superseded", 1) for s in superseded(planner)]
-    )
+    return discard_parameters([Discard(s.job.id + 64, "flight", None, "superseded", 1) for s in superseded(planner)])
 
 
 def look_ahead(planner: Planner) -> Parameters:
@@ -197,7 +199,7 @@ CASES = {
     "settle, lanes": settle("flight", (done, lambda job: dead(job, blocks=True))),
     "settle_lanes, chained": settle_lanes(chain=True),
     "settle_lanes, queued": settle_lanes(chain=False),
-    "settle_lanes, one hot lane": given("settle_lanes", {**rows.lane_parameters({("hot", "hot"): True}), **LEASE}),
+    "settle_lanes, one hot lane": given("settle_lanes", {**lane_parameters({("hot", "hot"): True}), **LEASE}),
     "renew": Case("renew", leases, WRITES),
     # In a small table the 64 rows are on few pages of the primary key.
     "lost_leases": Case("lost_leases", leases, extra=256),
@@ -252,7 +254,9 @@ CASES = {
     "newest_keys": given("newest_keys", {"most": 64, "destinations": ["shop"]}),
     "newest_jobs": given("newest_jobs", {"jobs": 64}),
     "impossible_jobs": given("impossible_jobs", {"first": 1, "last": 64}),
-    "beat": given("beat", {"name": "r", "state": "{}", "fingerprint": None, "fingerprints": None, "idle": False}),
+    "heartbeat": given(
+        "heartbeat", {"name": "r", "state": "{}", "fingerprint": None, "fingerprints": None, "idle": False}
+    ),
     "visit": given("visit", {**VISIT, "destinations": list(DESTINATIONS)}),
     "visit_work": given("visit_work", {**NONE_HELD, "destinations": list(DESTINATIONS)}),
     "visit_work, all held": given("visit_work", {**ALL_HELD, "destinations": list(DESTINATIONS)}),
@@ -276,7 +280,7 @@ CASES = {
     "operations": given("operations", {"destination": None, "job_id": None, "limit": 10}),
     "operations, of a job": given("operations", {"destination": None, "job_id": 7, "limit": 10}),
     "operations, of a destination": given("operations", {"destination": "dead", "job_id": None, "limit": 10}),
-    "settle_discarded": Case("settle_discarded", lambda p: rows.discarded_parameters(superseded(p)), WRITES),
+    "settle_discarded": Case("settle_discarded", lambda p: discarded_parameters(superseded(p)), WRITES),
     "discard_waiting": Case("discard_waiting", behind_superseded, WRITES),
     "look_ahead": Case("look_ahead", look_ahead),
     "scan_lanes": given(

@@ -2,10 +2,10 @@
 
 import pytest
 
-from relay.engine.claim.store import Store
 from relay.engine.lanes.repair import repair_stranded, unblock_lanes
 from tests.integration.database.conftest import ROLES
 from tests.integration.database.jobs import Jobs, claim, claim_ids, dead, retry
+from tests.support.store import Store
 
 START = ("", "")
 

@@ -9,7 +9,6 @@ import psycopg
 import pytest
 
 from relay.database.connection.pool import Database
-from relay.engine.claim.store import Store
 from relay.errors import RelayError
 from relay.maintenance.deletion import retain_jobs
 from relay.model.delivery import Job
@@ -21,6 +20,7 @@ from relay.text.times import instant
 from tests.conftest import Connection
 from tests.integration.database.gate import Gate
 from tests.integration.database.jobs import Jobs, claim, claim_ids, done, reclaim, retry, webhook
+from tests.support.store import Store
 
 
 class Replaying:

@@ -11,11 +11,11 @@ import pytest
 from relay.database.connection.faults import CONFLICTS
 from relay.database.connection.pool import Database
 from relay.database.statements import SQL
-from relay.engine.claim.store import Store
 from relay.maintenance.deletion import retain_attempts, retain_dead, retain_jobs
 from relay.operator.bulk.dead_letters import DeadLetters
 from relay.operator.jobs.selection import Selection
 from tests.integration.database.jobs import LEASE_S, TRACE, Jobs, claim, claim_ids, dead, done, retry, settled_ids
+from tests.support.store import Store
 
 HOUR_S = 3600.0
 

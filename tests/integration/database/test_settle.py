@@ -7,7 +7,6 @@ import psycopg
 import pytest
 
 from relay.database.connection.faults import CONFLICTS
-from relay.engine.claim.store import Store
 from relay.model.delivery import ErrorClass, Failure, Job, Settlement
 from tests.conftest import Connection
 from tests.integration.database.jobs import (
@@ -24,6 +23,7 @@ from tests.integration.database.jobs import (
     retry,
     settled_ids,
 )
+from tests.support.store import Store
 
 
 async def test_a_delivered_job_is_done_and_has_no_lease(store: Store, jobs: Jobs) -> None:

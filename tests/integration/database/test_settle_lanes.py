@@ -7,10 +7,10 @@ from psycopg import sql
 
 from relay.database.connection.faults import CONFLICTS
 from relay.database.connection.pool import Database
-from relay.engine.claim.store import Store
 from relay.operator.destinations.registry import Destinations
 from tests.integration.database.conftest import ROLES
 from tests.integration.database.jobs import Jobs, claim, claim_ids, dead, done, release, retry, settled_ids
+from tests.support.store import Store
 
 pytestmark = pytest.mark.parametrize("role", list(ROLES), indirect=True)
 

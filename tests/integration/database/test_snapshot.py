@@ -6,11 +6,12 @@ from collections.abc import AsyncIterator, Awaitable, Callable
 import pytest
 
 from relay.database.connection.pool import Database
-from relay.engine.claim.store import Store
-from relay.engine.settle import store as rows
+from relay.engine.lanes.locking import lane_parameters
+from relay.engine.settle.store import failure_parameters, lanes_of, outcome_parameters
 from tests.conftest import Connection
 from tests.integration.database.gate import Gate
 from tests.integration.database.jobs import Jobs, claim, claim_ids, dead, retry
+from tests.support.store import Store
 
 # A claim first reads whether a destination is paused. This view pauses it at that point.
 CLOSE = """
@@ -59,9 +60,9 @@ async def test_a_job_that_failed_since_the_snapshot_does_not_overtake(
     async with (await open_database("settling")).transaction() as settling:
         claiming = asyncio.create_task(claim_ids(other))
         await gate.stopped("second")
-        outcomes = {**rows.outcome_parameters([failed]), **rows.failure_parameters([failed]), "replica": "first"}
+        outcomes = {**outcome_parameters([failed]), **failure_parameters([failed]), "replica": "first"}
         assert await settling.fetch("settle", outcomes) == [(1,)]
-        lanes = rows.lane_parameters(rows.lanes_of([failed]))
+        lanes = lane_parameters(lanes_of([failed]))
         assert await settling.fetch("settle_lanes", {**lanes, "locked_by": "first", "lease_s": 60.0}) == []
     await gate.open()
     assert await claiming == []

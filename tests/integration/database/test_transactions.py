@@ -6,11 +6,11 @@ from collections.abc import AsyncIterator
 import pytest
 
 from relay.database.connection.faults import UNAVAILABLE
-from relay.engine.claim.store import Store
 from relay.model.delivery import Job
 from tests.conftest import Connection
 from tests.integration.database.conftest import ROLES
 from tests.integration.database.jobs import Jobs, claim, done
+from tests.support.store import Store
 
 pytestmark = pytest.mark.parametrize("role", list(ROLES), indirect=True)
 

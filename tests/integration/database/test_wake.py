@@ -5,7 +5,6 @@ from collections.abc import Awaitable, Callable
 import pytest
 
 from relay.database.connection.pool import Database
-from relay.engine.claim.store import Store
 from relay.engine.fleet.store import Fleet
 from relay.engine.lanes.repair import unblock_stranded
 from relay.maintenance.routing import Router
@@ -21,6 +20,7 @@ from relay.operator.replay.replays import Replays
 from relay.replay.replayer import Replayer
 from tests.conftest import POOLER, Connection
 from tests.integration.database.jobs import Jobs, claim, dead, done, release, settled_ids
+from tests.support.store import Store
 from tests.support.wakes import Wakes
 
 pytestmark = pytest.mark.skipif(bool(POOLER), reason="a pooler in transaction mode swallows NOTIFY")
@@ -82,8 +82,8 @@ async def test_the_end_of_a_limited_pause_wakes_them(wakes: Wakes, operator: Dat
     await connection.execute(
         "INSERT INTO outbox.destination (name, paused_at, paused_until, paused_why) VALUES ('a', now(), now(), 'x')"
     )
-    assert await wakes(fleet.beat({}, idle=False))
-    assert not await wakes(fleet.beat({}, idle=False))
+    assert await wakes(fleet.heartbeat({}, idle=False))
+    assert not await wakes(fleet.heartbeat({}, idle=False))
 
 
 async def test_a_route_wakes_them(wakes: Wakes, jobs: Jobs, operator: Database) -> None:

@@ -12,7 +12,6 @@ import psycopg
 import pytest
 
 from relay.config.sections import RetentionSection
-from relay.engine.claim.store import Store
 from relay.engine.leases import sweep as sweep_module
 from relay.engine.leases.sweep import Sweeper
 from relay.engine.loops import Loop
@@ -22,6 +21,7 @@ from relay.model.delivery import Job
 from tests.conftest import Connection
 from tests.integration.database.jobs import Jobs, claim, dead, done, settled_ids, webhook
 from tests.support.logged import records
+from tests.support.store import Store
 from tests.system.order.lane import EXPIRED
 
 ROW_LOCK = b"SELECT FROM outbox.job WHERE id = %s FOR UPDATE"

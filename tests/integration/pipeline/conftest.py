@@ -5,8 +5,8 @@ from collections.abc import AsyncIterator
 import pytest
 
 from relay.database.connection.pool import Database
-from relay.engine.claim.store import Store
 from tests.integration.pipeline.stage import LEASE_S
+from tests.support.store import Store
 
 
 @pytest.fixture

@@ -1,9 +1,9 @@
 """Jobs and rows for the tests of several stages."""
 
-from relay.engine.claim.store import Store
 from relay.model.claim import Range
 from relay.model.delivery import Job
 from tests.conftest import Connection
+from tests.support.store import Store
 
 LEASE_S = 60.0
 MIB = 1 << 20

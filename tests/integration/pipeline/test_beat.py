@@ -8,9 +8,9 @@ import pytest
 from relay.database.clock import Clock
 from relay.database.connection.pool import Database
 from relay.engine.dispatch.queue import DestinationQueue
-from relay.engine.fleet.heartbeat import Beat
+from relay.engine.fleet.heartbeat import Heartbeat
 from relay.engine.fleet.store import Fleet
-from relay.engine.flow.fleet_rate_limit import BEAT_S
+from relay.engine.flow.fleet_rate_limit import HEARTBEAT_S
 from relay.model.delivery import AttemptResult, ErrorClass, Failure, Settlement
 from relay.model.destination import Destination
 from relay.model.served import ServedDestinations
@@ -37,7 +37,7 @@ class Replica:
     def __post_init__(self) -> None:
         destinations = [Destination(name, "", rate_per_s_total=self.rate_per_s_total) for name in NAMES]
         self.queues |= {each.name: DestinationQueue(each) for each in destinations}
-        self.beat = Beat(
+        self.heartbeat = Heartbeat(
             Fleet(self.connections, ServedDestinations(destinations), name=self.name),
             queues=lambda: self.queues,
             on_change=self.changed.append,
@@ -71,13 +71,13 @@ class Replica:
 
 async def test_only_what_is_not_normal_is_published(connections: Database, connection: Connection) -> None:
     one = Replica(connections, "one")
-    assert await one.beat.step() == BEAT_S
+    assert await one.heartbeat.step() == HEARTBEAT_S
     state = "SELECT state FROM outbox.replica"
     assert await value(connection, state) == {}
     now_epoch_s = time.time()
     one.fail("mail")
     one.fail("shop", retry_after_s=60)
-    await one.beat.step()
+    await one.heartbeat.step()
     published = await value(connection, state)
     error = published["mail"].pop("error")
     assert published["mail"] == {"failures": 1}
@@ -90,7 +90,7 @@ async def test_only_what_is_not_normal_is_published(connections: Database, conne
 async def test_a_reached_limit_of_the_fleet_is_published(connections: Database, connection: Connection) -> None:
     one = Replica(connections, "one", rate_per_s_total=10)
     one.queues["shop"].backlog = True
-    await one.beat.step()
+    await one.heartbeat.step()
     assert await value(connection, "SELECT state FROM outbox.replica") == {"shop": {"limited": True, "limit": "rate"}}
 
 
@@ -99,7 +99,7 @@ async def test_every_replica_respects_a_retry_after_within_a_beat(connections: D
     one.fail("shop", retry_after_s=600)
     for _ in range(2):
         for each in (one, two, three):
-            await each.beat.step()
+            await each.heartbeat.step()
     # The wait has been running during the beats, however long they took.
     left_s = one.waits_s()["shop"]
     assert left_s > 400
@@ -111,13 +111,13 @@ async def test_every_replica_respects_a_retry_after_within_a_beat(connections: D
 async def test_replicas_do_not_prolong_a_wait_in_turn(connections: Database) -> None:
     one, two = Replica(connections, "one"), Replica(connections, "two")
     one.fail("shop", retry_after_s=60)
-    await one.beat.step()
-    await two.beat.step()
+    await one.heartbeat.step()
+    await two.heartbeat.step()
     flow, now_s = one.queues["shop"].flow, time.monotonic()
     wait_s = flow.wait_s(now_s)
     for _ in range(5):
-        await one.beat.step()
-        await two.beat.step()
+        await one.heartbeat.step()
+        await two.heartbeat.step()
     assert flow.wait_s(now_s) == pytest.approx(wait_s, abs=1e-3)
 
 
@@ -125,15 +125,15 @@ async def test_resume_now_ends_the_waits_of_every_replica_once(connections: Data
     one, two = Replica(connections, "one"), Replica(connections, "two")
     one.fail("shop", retry_after_s=60)
     for each in (one, two, one, two):
-        await each.beat.step()
+        await each.heartbeat.step()
     assert two.waits_s()["shop"] > 0
     await Destinations(connections, actor="ada").resume("shop", now=True)
     for each in (one, two, one, two):
-        await each.beat.step()
+        await each.heartbeat.step()
     assert [each.waits_s()["shop"] for each in (one, two)] == [0, 0]
     assert (one.changed, two.changed) == (["shop"], ["shop", "shop"])
     one.fail("shop", retry_after_s=60)
-    await one.beat.step()
+    await one.heartbeat.step()
     assert one.waits_s()["shop"] > 0
 
 
@@ -142,8 +142,8 @@ async def test_an_open_breaker_does_not_stop_other_replicas(connections: Databas
     for _ in range(10):
         one.fail("shop")
     assert one.waits_s()["shop"] > 0
-    await one.beat.step()
-    await two.beat.step()
+    await one.heartbeat.step()
+    await two.heartbeat.step()
     assert two.waits_s()["shop"] == 0
 
 
@@ -151,13 +151,13 @@ async def test_replicas_share_the_lowest_configured_rate(connections: Database) 
     one, two = Replica(connections, "one", rate_per_s_total=10), Replica(connections, "two", rate_per_s_total=20)
     assert one.share_per_s() == 0
     for _ in range(2):
-        await one.beat.step()
+        await one.heartbeat.step()
     # It begins to send, so jobs are claimed at once.
     assert (one.share_per_s(), sorted(one.changed)) == (10, ["mail", "shop"])
-    await two.beat.step()
+    await two.heartbeat.step()
     assert two.share_per_s() == 0
-    await one.beat.step()
-    await two.beat.step()
+    await one.heartbeat.step()
+    await two.heartbeat.step()
     assert (one.share_per_s(), two.share_per_s()) == (5, 5)
     assert len(one.changed) == 2
 
@@ -167,10 +167,10 @@ async def test_a_replica_without_a_reply_gives_up_its_share(
 ) -> None:
     one = Replica(connections, "one", rate_per_s_total=10)
     for _ in range(2):
-        await one.beat.step()
-    monkeypatch.setattr(one.beat, "_fleet", None)
+        await one.heartbeat.step()
+    monkeypatch.setattr(one.heartbeat, "_fleet", None)
     with pytest.raises(AttributeError):
-        await one.beat.step()
+        await one.heartbeat.step()
     assert one.share_per_s() == 0
 
 
@@ -182,7 +182,7 @@ async def test_beats_go_on_where_openssl_refuses_scrypt(
 
     monkeypatch.setattr("hashlib.scrypt", refuse)
     one, two = Replica(connections, "one"), Replica(connections, "two")
-    assert [await each.beat.step() for each in (one, two, two)] == [BEAT_S] * 3
+    assert [await each.heartbeat.step() for each in (one, two, two)] == [HEARTBEAT_S] * 3
     assert [each.msg for each in records(caplog)] == ["fingerprints_failed"]
 
 
@@ -194,7 +194,7 @@ async def test_every_destination_that_waits_for_the_budget_is_published(
         one.queues[f"other-{number}"] = queue = DestinationQueue(Destination(f"other-{number}", ""))
         queue.short_of_slots = queue.backlog = True
         one.fail(f"other-{number}")
-    await one.beat.step()
+    await one.heartbeat.step()
     states = (await value(connection, "SELECT state FROM outbox.replica")).values()
     assert [each["short_of"] for each in states] == ["connections"] * 600
     assert sum("error" in each for each in states) == 500
@@ -204,11 +204,11 @@ async def test_a_beat_tells_of_a_replay_that_no_notify_has_announced(
     connections: Database, connection: Connection
 ) -> None:
     one = Replica(connections, "one")
-    await one.beat.step()
+    await one.heartbeat.step()
     assert one.woken == []
     await connection.execute(
         "INSERT INTO outbox.replay (destination, since, until, rate_per_s, actor, collected_up_to) "
         "VALUES ('shop', now(), now(), 1, 'test', now())"
     )
-    await one.beat.step()
+    await one.heartbeat.step()
     assert one.woken == ["replay"]

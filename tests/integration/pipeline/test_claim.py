@@ -9,10 +9,10 @@ import pytest
 
 from relay.engine.claim.loops import Claimer
 from relay.engine.claim.search import WIDEST
-from relay.engine.claim.store import Store
 from relay.model.delivery import Job, Settlement
 from tests.conftest import Connection
 from tests.integration.pipeline.stage import MIB, insert, insert_retries, statuses
+from tests.support.store import Store
 from tests.unit.pipeline.policy import MAIL, SHOP, Surroundings
 
 LIMITED = replace(SHOP, max_in_flight_total=2)

@@ -12,7 +12,7 @@ import pytest
 
 from relay.config.cross_checks import LEASE_MARGIN_S
 from relay.engine.dispatch.budgets import PayloadBudget, SharedSlots
-from relay.engine.dispatch.dispatcher import Dispatcher, Stages
+from relay.engine.dispatch.dispatcher import Dispatcher, Source
 from relay.engine.dispatch.queue import DestinationQueue
 from relay.engine.flow.fair_slots import FairSlots
 from relay.engine.flow.fleet_rate_limit import Share
@@ -58,8 +58,9 @@ class Harness:
             slots=SharedSlots(FairSlots(self.connection_budget)),
             payloads=PayloadBudget(1 << 30),
             rng=random.Random(1),
+            new_queue=DestinationQueue,
         )
-        dispatcher.stages[""] = Stages(
+        dispatcher.sources[""] = Source(
             deliver=self.deliver,
             settle=self.settled.append,
             remaining_s=lambda _job: self.remaining_s,

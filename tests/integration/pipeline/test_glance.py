@@ -4,10 +4,10 @@ import math
 
 import pytest
 
-from relay.engine.claim.loops import Claimer, Glance
-from relay.engine.claim.store import Store
+from relay.engine.claim.loops import Claimer, RecentPoller
 from tests.conftest import Connection
 from tests.integration.pipeline.stage import insert
+from tests.support.store import Store
 from tests.unit.pipeline.policy import Surroundings
 
 
@@ -36,7 +36,7 @@ async def test_it_causes_a_claim_only_beside_a_crowd_and_without_a_notify(
     assert await Claimer(store, replica.policy, on_claimed=lambda _jobs, _since_s: None).step() == math.inf
     replica.hears = hears
     await insert(connection, 1)
-    await Glance(store, replica.policy, crowded=lambda: crowded).step()
+    await RecentPoller(store, replica.policy, crowded=lambda: crowded).step()
     assert replica.policy.next_claim_in_s() == next_claim_s
 
 
@@ -48,5 +48,5 @@ async def test_it_ignores_the_jobs_of_a_destination_that_the_replica_does_not_ha
     await Claimer(store, replica.policy, on_claimed=lambda _jobs, _since_s: None).step()
     replica.hears = False
     await connection.execute("INSERT INTO outbox.job (topic, destination, payload) VALUES ('t', 'other', '{}')")
-    await Glance(store, replica.policy, crowded=lambda: True).step()
+    await RecentPoller(store, replica.policy, crowded=lambda: True).step()
     assert replica.policy.next_claim_in_s() == math.inf

@@ -5,10 +5,10 @@ import contextlib
 import random
 from dataclasses import replace
 
-from relay.databases.intake import Inlet
-from relay.databases.shared_dispatcher import Junction
+from relay.databases.intake import DatabaseIntake
+from relay.databases.scheduler import DatabaseScheduler
 from relay.engine.dispatch.budgets import PayloadBudget, SharedSlots
-from relay.engine.dispatch.dispatcher import Stages
+from relay.engine.dispatch.dispatcher import Source
 from relay.engine.dispatch.queue import DestinationQueue
 from relay.engine.flow.fair_slots import FairSlots
 from relay.model.databases import Outage
@@ -27,14 +27,17 @@ class Harness:
         self.running, self.settled, self.woken = {}, [], asyncio.Queue()
         self.slots = SharedSlots(FairSlots(1_000))
         payloads, served = PayloadBudget(payload_bytes), ServedDestinations([SHOP])
-        self.junction = Junction(served, group=group, slots=self.slots, payloads=payloads, rng=random.Random(1))
-        self.a, self.b, self.c = map(self.inlet, "abc")
+        self.scheduler = DatabaseScheduler(
+            served, group=group, slots=self.slots, payloads=payloads, rng=random.Random(1)
+        )
+        self.a, self.b, self.c = map(self.intake, "abc")
 
-    def inlet(self, name):
-        return Inlet(self.junction, name, self.stages(name), wake=lambda _destination: self.woken.put_nowait(name))
+    def intake(self, name):
+        self.scheduler.dispatcher.sources[name] = self.source(name)
+        return DatabaseIntake(self.scheduler, name, wake=lambda _destination: self.woken.put_nowait(name))
 
-    def stages(self, name):
-        return Stages(
+    def source(self, name):
+        return Source(
             deliver=self.deliver,
             settle=lambda settlement: self.settled.append((name, settlement.job.id, settlement.status)),
             remaining_s=lambda _job: LEASE_S,
@@ -42,11 +45,11 @@ class Harness:
         )
 
     async def deliver(self, each, _destination):
-        self.running[each.database, each.id] = ending = asyncio.Event()
+        self.running[each.source, each.id] = ending = asyncio.Event()
         try:
             await ending.wait()
         finally:
-            del self.running[each.database, each.id]
+            del self.running[each.source, each.id]
         return AttemptResult(Settlement(each, "done"), "success")
 
 
@@ -56,9 +59,9 @@ async def harness(payload_bytes=1 << 30):
         made = Harness(group, payload_bytes)
         yield made
         for name in "abc":
-            made.junction.stop(name)
+            made.scheduler.stop(name)
         for name in "abc":
-            await made.junction.dispatcher.drain(name, 0)
+            await made.scheduler.dispatcher.drain(name, 0)
 
 
 async def until(condition):
@@ -67,7 +70,7 @@ async def until(condition):
 
 
 def jobs(database, *ids, **fields):
-    return [replace(job(each), database=database, **fields) for each in ids]
+    return [replace(job(each), source=database, **fields) for each in ids]
 
 
 async def test_the_same_id_in_two_databases_is_two_jobs_and_each_outcome_goes_to_its_own():
@@ -82,7 +85,7 @@ async def test_the_same_id_in_two_databases_is_two_jobs_and_each_outcome_goes_to
 
 async def test_a_claim_that_does_not_return_keeps_no_capacity_from_another():
     async with harness() as it:
-        assert [inlet.capacity("shop").jobs for inlet in (it.a, it.b)] == [2, 2]
+        assert [intake.capacity("shop").jobs for intake in (it.a, it.b)] == [2, 2]
 
 
 async def test_the_connection_slots_of_a_claim_that_does_not_return_lapse():
@@ -95,10 +98,10 @@ async def test_the_connection_slots_of_a_claim_that_does_not_return_lapse():
 async def test_of_claims_at_the_same_time_one_too_many_is_kept_and_the_rest_is_released():
     async with harness() as it:
         inlets = {"a": it.a, "b": it.b, "c": it.c}
-        for inlet in inlets.values():
-            inlet.capacity("shop")
-        for name, inlet in inlets.items():
-            inlet.accept(jobs(name, 1, 2))
+        for intake in inlets.values():
+            intake.capacity("shop")
+        for name, intake in inlets.items():
+            intake.accept(jobs(name, 1, 2))
         assert it.settled == [("c", 1, "pending"), ("c", 2, "pending")]
 
 
@@ -112,7 +115,7 @@ async def test_jobs_beyond_the_payload_budget_are_released():
 async def test_the_turn_of_a_database_that_does_not_claim_goes_to_the_next():
     async with harness() as it:
         it.c.accept(jobs("c", 1, 2))
-        assert [inlet.capacity("shop").jobs for inlet in (it.a, it.b)] == [0, 0]
+        assert [intake.capacity("shop").jobs for intake in (it.a, it.b)] == [0, 0]
         await until(lambda: it.running)
         it.running["c", 1].set()
         assert [await it.woken.get(), await it.woken.get()] == ["a", "b"]
@@ -124,8 +127,8 @@ async def test_a_database_that_leaves_takes_only_its_own_jobs_along():
         it.b.accept(jobs("b", 1, 2))
         it.a.accept(jobs("a", 2))
         it.a.stop()
-        assert await it.junction.dispatcher.drain("a", 0) == 1
-        it.junction.dispatcher.detach("a")
+        assert await it.scheduler.dispatcher.drain("a", 0) == 1
+        it.scheduler.dispatcher.detach("a")
         await until(lambda: set(it.running) == {("b", 1), ("b", 2)})
         assert it.settled == [("a", 2, "pending"), ("a", 1, "pending")]
 
@@ -133,13 +136,13 @@ async def test_a_database_that_leaves_takes_only_its_own_jobs_along():
 async def test_a_database_that_stops_may_claim_nothing():
     async with harness() as it:
         it.a.stop()
-        assert [inlet.capacity("shop").jobs for inlet in (it.a, it.b)] == [0, 2]
+        assert [intake.capacity("shop").jobs for intake in (it.a, it.b)] == [0, 2]
 
 
 async def test_the_recorded_outage_of_a_removed_destination_hides_no_other():
     async with harness() as it:
-        it.junction.recall([Outage(name, failures=None, wait_s=3_600.0, age_s=0.0) for name in ("removed", "shop")])
-        assert it.junction.held("a", retry=False) == ["shop"]
+        it.scheduler.recall([Outage(name, failures=None, wait_s=3_600.0, age_s=0.0) for name in ("removed", "shop")])
+        assert it.scheduler.held("a", retry=False) == ["shop"]
 
 
 def test_jobs_that_go_ahead_get_every_second_place():
@@ -148,4 +151,4 @@ def test_jobs_that_go_ahead_get_every_second_place():
         queue.put(each)
     for each in jobs("quiet", 1, 2):
         queue.put_ahead(each)
-    assert [queue.pop().database for _ in range(6)] == ["quiet", "busy", "quiet", "busy", "busy", "busy"]
+    assert [queue.pop().source for _ in range(6)] == ["quiet", "busy", "quiet", "busy", "busy", "busy"]

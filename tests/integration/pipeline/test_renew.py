@@ -7,12 +7,12 @@ import time
 import psycopg
 import pytest
 
-from relay.engine.claim.store import Store
 from relay.engine.leases.keeper import LeaseKeeper
 from tests.conftest import Connection
 from tests.integration.database.jobs import Jobs
 from tests.integration.pipeline.stage import LEASE_S, claim, insert
 from tests.support.logged import records
+from tests.support.store import Store
 
 REMAINING = "SELECT extract(epoch FROM locked_until - now())::float8 FROM outbox.job ORDER BY id"
 

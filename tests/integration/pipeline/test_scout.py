@@ -6,16 +6,16 @@ import math
 import psycopg
 
 from relay.database.connection.pool import Database
-from relay.engine.claim.loops import Claimer, Fronts, Scout
-from relay.engine.claim.store import Store
+from relay.engine.claim.loops import Claimer, MarkedPoll, Poller
 from tests.conftest import Connection
 from tests.integration.pipeline.stage import insert, insert_retries
+from tests.support.store import Store
 from tests.unit.pipeline.policy import Surroundings
 
 
-def scout_of(store: Store, connections: Database, replica: Surroundings, *, held_rows: int = 0) -> Scout:
+def scout_of(store: Store, connections: Database, replica: Surroundings, *, held_rows: int = 0) -> Poller:
     """The scout of a replica that serves `shop`, while vacuum is kept from removing so many dead rows."""
-    return Scout(store, replica.policy, fronts=Fronts(connections, ["shop"]), held_rows=lambda: held_rows)
+    return Poller(store, replica.policy, marked_poll=MarkedPoll(connections, ["shop"]), held_rows=lambda: held_rows)
 
 
 async def first_due(store: Store) -> list[tuple[str, int, bool, int]]:

@@ -9,7 +9,6 @@ import psycopg
 import pytest
 
 from relay.database.connection.faults import UNAVAILABLE
-from relay.engine.claim.store import Store
 from relay.engine.loops import Loop
 from relay.engine.settle.settler import Settler
 from relay.model.claim import Settled
@@ -19,6 +18,7 @@ from tests.integration.database.gate import Gate
 from tests.integration.database.jobs import settled_ids
 from tests.integration.pipeline.stage import claim, insert, job, statuses
 from tests.support.postgres import Postgres
+from tests.support.store import Store
 
 
 @dataclass

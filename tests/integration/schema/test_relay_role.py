@@ -7,7 +7,6 @@ from psycopg.conninfo import make_conninfo
 
 from relay.database.connection.pool import Database
 from relay.database.statements import SQL
-from relay.engine.claim.store import Store
 from relay.engine.fleet.store import Fleet
 from relay.engine.lanes.repair import repair_stranded, unblock_lanes
 from relay.errors import RelayError
@@ -20,6 +19,7 @@ from relay.operator.check.database import missing_privileges
 from relay.operator.destinations.registry import Destinations
 from tests.integration.database.jobs import settled_ids
 from tests.integration.schema.rows import Connection, insert
+from tests.support.store import Store
 
 # EXPLAIN cannot take these: LOCK, and the DO blocks and index builds that only an owner runs.
 UNEXPLAINED = {"registry_lock", "grants", "lock_tables", "endpoint_role", "index_job_tenant", "index_job_endpoint_due"}
@@ -51,7 +51,7 @@ async def test_a_relay_can_do_all_of_its_work(database: str, producer: Connectio
         await insert(producer, entity_key="order-1")
         await insert(producer, entity_key="order-1")
         fleet = Fleet(connections, ServedDestinations(), name="one")
-        assert [each.name for each in await fleet.beat({}, idle=True)] == ["one"]
+        assert [each.name for each in await fleet.heartbeat({}, idle=True)] == ["one"]
         await fleet.leave(idle=True)
         await work(Store(connections, locked_by="here", lease_s=60), Store(connections, locked_by="lost", lease_s=0))
 

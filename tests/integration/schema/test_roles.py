@@ -154,7 +154,7 @@ async def test_a_reader_sees_the_status_and_all_replicas(database: str) -> None:
         Database(make_conninfo(database, user="schema_relay"), name="relay") as replica,
         Database(make_conninfo(database, user="schema_reader"), name="relay admin") as viewer,
     ):
-        await Fleet(replica, ServedDestinations(), name="pod-1-01234567").beat({}, idle=False)
+        await Fleet(replica, ServedDestinations(), name="pod-1-01234567").heartbeat({}, idle=False)
         status = await Destinations(viewer).status()
     assert status.destinations == []
     assert [each.name for each in status.replicas] == ["pod-1-01234567"]

@@ -27,7 +27,7 @@ from aiohttp import web
 from psycopg import AsyncConnection
 
 from relay.database.schema.migrate import migrate
-from relay.engine.flow.fleet_rate_limit import ALIVE_S, BEAT_S
+from relay.engine.flow.fleet_rate_limit import ALIVE_S, HEARTBEAT_S
 from relay.local.sandbox import Sandbox
 from tests.stress.fleet.figures import in_flight, inversions, overlaps, ratio, worst_window
 from tests.support.postgres import Postgres
@@ -87,7 +87,7 @@ async def scale(installation: Installation, *, quick: bool) -> tuple[Replica, Ph
     stable = []
 
     async def settle_down(beats: int) -> None:
-        await asyncio.sleep(beats * BEAT_S + 1)
+        await asyncio.sleep(beats * HEARTBEAT_S + 1)
         began_s = time.monotonic()
         await asyncio.sleep(seconds)
         stable.append((began_s, time.monotonic()))
@@ -102,10 +102,10 @@ async def scale(installation: Installation, *, quick: bool) -> tuple[Replica, Ph
     await asyncio.sleep(LEASE_S + 2 if quick else 2 * ALIVE_S)
     frozen.signal(signal.SIGCONT)
     continued_s = time.monotonic()
-    await asyncio.sleep(2 if quick else 2 * BEAT_S)
+    await asyncio.sleep(2 if quick else 2 * HEARTBEAT_S)
     assert set(await asyncio.gather(*(replica.stop() for replica in (frozen, *others)))) == {0}
     if quick:
-        await asyncio.sleep(BEAT_S)
+        await asyncio.sleep(HEARTBEAT_S)
     else:
         await settle_down(beats=2)
     return first, Phases(time.monotonic(), stable, continued_s)

@@ -6,7 +6,6 @@ from functools import partial
 
 from psycopg import AsyncConnection
 
-from relay.engine.claim.store import Store
 from relay.model.delivery import Settlement
 from relay.model.destination import Destination, RetryPolicy
 from tests.integration.database.jobs import reclaim
@@ -15,6 +14,7 @@ from tests.stress.histories.harness import REPLICAS, Actor, Harness
 from tests.stress.histories.operator import Operator
 from tests.stress.histories.replica import LOST_RACES, Record, Replica
 from tests.stress.histories.stop_points import STOP_POINTS, stop_points
+from tests.support.store import Store
 
 _INSERT = b"INSERT INTO outbox.job (destination, topic, entity_key, payload, priority) VALUES (%s, 't', %s, '{}', %s)"
 _EXPIRE = b"""

@@ -7,7 +7,6 @@ from dataclasses import replace
 from jsonschema import Draft202012Validator  # type: ignore[import-untyped]
 
 from relay.database.connection.pool import Database
-from relay.engine.claim.store import Store
 from relay.engine.fleet.store import Fleet
 from relay.engine.lanes.repair import report_blocked
 from relay.model.served import ServedDestinations
@@ -15,6 +14,7 @@ from relay.operator.destinations.registry import Destinations
 from tests.conftest import Connection
 from tests.integration.database.jobs import Jobs, claim, dead, webhook
 from tests.support.pages import blocks, text
+from tests.support.store import Store
 
 PAGE = "docs/operate/events.md"
 ENDPOINT = "ep." + "0" * 20

@@ -10,12 +10,12 @@ from standardwebhooks import Webhook
 
 from relay.config import load
 from relay.database.connection.pool import Database
-from relay.engine.claim.store import Store
 from relay.model.claim import Range
 from relay.model.destination import Destination
 from relay.operator.destinations.registry import Destinations
 from tests.conftest import Connection
 from tests.support.pages import ROOT, blocks, text
+from tests.support.store import Store
 from tests.system.docs.wire import deliver
 
 INSTALLING = "docs/deploy/installing.md"

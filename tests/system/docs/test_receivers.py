@@ -125,7 +125,7 @@ async def test_the_table_of_headers_has_those_that_arrive_in_order() -> None:
         headers={"X-Row": "1"},
         redrive=True,
         tenant="acme",
-        database="north",
+        source="north",
         traceparent="00-0af7651916cd43dd8448eb211c80319c-b7ad6b7169203331-01",
         tracestate="vendor=1",
     )

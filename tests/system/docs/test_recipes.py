@@ -63,7 +63,7 @@ def bodies(configured, send):
                 data = {"why": ERROR, "count": 2**31, "job_ids": [2**62] * 100}
             about = None if topic == "relay.operation" else LONGEST_NAME
             payload = json.dumps({"type": topic, "destination": about, "data": data}).encode()
-            job = replace(JOB, topic=topic, entity_key=about, body=payload, database=database)
+            job = replace(JOB, topic=topic, entity_key=about, body=payload, source=database)
             found[topic] = json.loads((await send(destination, job)).body)
         assert "relay.job.dead" in found
         return found

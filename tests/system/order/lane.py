@@ -1,12 +1,12 @@
 """Helpers: deliver due jobs, expire a lease, redrive a job."""
 
 from relay.database.connection.pool import Database
-from relay.engine.claim.store import Store
 from relay.model.delivery import Job
 from relay.operator.bulk.dead_letters import DeadLetters
 from relay.operator.jobs.selection import Selection
 from relay.operator.operations.report import Report
 from tests.integration.database.jobs import claim, done
+from tests.support.store import Store
 
 EXPIRED = "locked_until = now() - interval '1 s'"
 

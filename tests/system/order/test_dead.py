@@ -7,9 +7,8 @@ from collections.abc import Awaitable, Callable
 import pytest
 
 from relay.database.connection.pool import Database
-from relay.engine.claim.store import Store
+from relay.engine.lanes.locking import lane_parameters
 from relay.engine.lanes.repair import unblock_lanes
-from relay.engine.settle import store as rows
 from relay.errors import RelayError
 from relay.operator.bulk.dead_letters import DeadLetters
 from relay.operator.destinations.registry import Destinations
@@ -18,6 +17,7 @@ from relay.operator.jobs.single import Jobs as Operator
 from relay.rules.requests.headers import headers
 from tests.integration.database.gate import Gate
 from tests.integration.database.jobs import Jobs, claim, dead, done, webhook
+from tests.support.store import Store
 from tests.system.order.lane import deliver, redrive
 
 Open = Callable[..., Awaitable[Database]]
@@ -90,7 +90,7 @@ async def test_a_redrive_checks_the_job_again_under_the_lock(store: Store, jobs:
         await transaction.fetch("unblock_lanes", {"ids": [head]})
         redriving = asyncio.create_task(redrive(await open_database("redriving"), head))
         await Gate(jobs.connection).waits("redriving")
-        lane = rows.lane_parameters({("a", "e"): False})
+        lane = lane_parameters({("a", "e"): False})
         await transaction.fetch("settle_lanes", {**lane, "locked_by": "", "lease_s": 0.0})
     assert ((await redriving).changed, (await redriving).left) == (0, 1)
     assert await jobs.statuses(head, *followers) == ["dead", "pending", "blocked"]

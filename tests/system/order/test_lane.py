@@ -6,11 +6,11 @@ from collections.abc import AsyncIterator, Callable
 import pytest
 from psycopg import AsyncConnection, sql
 
-from relay.engine.claim.store import Store
 from relay.model.delivery import Job, Settlement
 from tests.conftest import Connection
 from tests.integration.database.gate import Gate
 from tests.integration.database.jobs import BUDGET, Jobs, claim, claim_ids, dead, done, ranges, release, retry
+from tests.support.store import Store
 from tests.system.order.lane import deliver
 
 

@@ -5,9 +5,9 @@ import asyncio
 import pytest
 from psycopg import AsyncConnection
 
-from relay.engine.claim.store import Store
 from tests.integration.database.gate import Gate
 from tests.integration.database.jobs import Jobs, claim, done
+from tests.support.store import Store
 from tests.system.order.lane import deliver
 
 INSERT = "INSERT INTO outbox.job (destination, topic, entity_key, payload) VALUES ('a', 't', 'e', '{}') RETURNING id"

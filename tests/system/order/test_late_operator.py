@@ -14,7 +14,6 @@ from typing import Any
 import pytest
 
 from relay.database.connection.pool import Database
-from relay.engine.claim.store import Store
 from relay.engine.lanes.repair import unblock_lanes
 from relay.maintenance.deletion import retain_dead
 from relay.operator.bulk.cancellation import WaitingJobs
@@ -22,6 +21,7 @@ from relay.operator.bulk.dead_letters import DeadLetters
 from relay.operator.jobs.selection import Selection
 from relay.operator.jobs.single import Jobs as Operator
 from tests.integration.database.jobs import Jobs, claim, dead, done, retry
+from tests.support.store import Store
 from tests.system.order.lane import deliver
 from tests.system.order.pauses import stops
 

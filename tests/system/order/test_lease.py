@@ -6,12 +6,12 @@ from collections.abc import Awaitable, Callable
 import pytest
 
 from relay.database.connection.pool import Database
-from relay.engine.claim.store import Store
 from relay.engine.deliver.attempt import Deliverer
 from relay.http.senders.sender import Sender
 from relay.model.destination import Destination
 from tests.integration.database.jobs import Jobs, claim, dead, done, reclaim, retry, settled_ids
 from tests.support.receiver import Receiver
+from tests.support.store import Store
 from tests.system.order.lane import EXPIRED, deliver, redrive
 
 

@@ -8,11 +8,11 @@ from psycopg.conninfo import conninfo_to_dict, make_conninfo
 
 from relay.database.connection.faults import UNAVAILABLE
 from relay.database.connection.pool import Database
-from relay.engine.claim.store import Store
 from relay.engine.settle.settler import Settler
 from relay.model.claim import Settled
 from relay.model.delivery import Settlement
 from tests.integration.database.jobs import LEASE_S, Jobs, claim, dead, done, reclaim, retry, settled_ids, webhook
+from tests.support.store import Store
 from tests.system.order.lane import EXPIRED, deliver, redrive
 from tests.system.order.proxy import Loss, Proxy
 

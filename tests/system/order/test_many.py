@@ -6,16 +6,17 @@ from contextlib import closing
 import pytest
 
 from relay.database.statements import Parameters
-from relay.engine.claim.store import Store
-from relay.engine.settle import store as rows
+from relay.engine.claim.store import claim_parameters
+from relay.engine.lanes.locking import lane_parameters
 from tests.integration.database.jobs import LEASE_S, Jobs, claim, claim_ids, done, ranges, retry
 from tests.integration.database.plan import Planner, buffers
+from tests.support.store import Store
 from tests.system.order.lane import deliver
 
 FEW, MANY = 100, 100_000
 LEASE: Parameters = {"locked_by": "first", "lease_s": LEASE_S}
-CLAIM: Parameters = {**rows.claim_parameters(ranges(), narrow=False), **LEASE, "payload_bytes": 1 << 28}
-GO_ON: Parameters = {**rows.lane_parameters({("a", "hot"): True}), **LEASE}
+CLAIM: Parameters = {**claim_parameters(ranges(), narrow=False), **LEASE, "payload_bytes": 1 << 28}
+GO_ON: Parameters = {**lane_parameters({("a", "hot"): True}), **LEASE}
 # The indexes of the larger table have one or two more levels, for each of the few lookups.
 DEEPER = 20
 # With `claims` above zero the constraints on input do not apply.

@@ -2,9 +2,9 @@
 
 import pytest
 
-from relay.engine.claim.store import Store
 from relay.maintenance.deletion import retain_jobs
 from tests.integration.database.jobs import Jobs, claim, dead, retry
+from tests.support.store import Store
 from tests.system.order.lane import deliver
 
 AGE = """

@@ -7,7 +7,6 @@ import psycopg
 import pytest
 
 from relay.database.connection.pool import Database
-from relay.engine.claim.store import Store
 from relay.engine.lanes.repair import repair_stranded, unblock_lanes
 from relay.errors import RelayError
 from relay.maintenance.deletion import retain_jobs
@@ -16,6 +15,7 @@ from tests.integration.database.jobs import BUDGET, Jobs, claim, ranges, reclaim
 from tests.support.postgres import Postgres
 from tests.support.receiver import Receiver
 from tests.support.replica import Installation
+from tests.support.store import Store
 from tests.support.table import until
 from tests.system.order.lane import EXPIRED
 

@@ -14,4 +14,4 @@ def test_only_the_beat_counts_a_replica_without_the_usual_condition() -> None:
         for line in source.splitlines()
         if "seen_at" in line and "'15 s'" in line and ALIVE not in line
     ]
-    assert set(unusual) == {"beat"}
+    assert set(unusual) == {"heartbeat"}

@@ -54,7 +54,7 @@ async def test_a_token_is_renewed_unasked():
 
 
 async def test_a_token_stays_in_use_while_its_renewal_hangs_or_fails():
-    provider = Provider(Token("one", HOUR_S), doubted_after_s=0)
+    provider = Provider(Token("one", HOUR_S), recheck_after_s=0)
     await provider.get()
     provider.tokens.doubt("a")
     await provider.called(), await provider.called()

@@ -21,7 +21,7 @@ class Outbox:
             hears=lambda: self.hears,
             locks=NotifyLocks() if locks is None else locks,
             wake=lambda: setattr(self, "is_woken", True),
-            wake_beat=lambda: self.early_beats_s.append(self.now_s),
+            wake_heartbeat=lambda: self.early_beats_s.append(self.now_s),
         )
         self.flag.on_measured(self.now_s, CommitTime(server, commit_s))
         self.look(commits)

@@ -34,7 +34,7 @@ def logged(caplog: pytest.LogCaptureFixture, *attempts: tuple[str, str]) -> list
     caplog.set_level(logging.INFO)
     queue = DestinationQueue(SHOP)
     for database, signal in attempts:
-        sent = queue.start(replace(job(1), database=database), time.monotonic())
+        sent = queue.start(replace(job(1), source=database), time.monotonic())
         ended = Settlement(sent, "done") if signal == "success" else Settlement(sent, "pending", failure=FAILURE)
         queue.finish(sent, AttemptResult(ended, signal), time.monotonic(), 0.5)
     return [each.getMessage() for each in records(caplog)]

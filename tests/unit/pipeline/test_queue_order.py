@@ -14,5 +14,5 @@ def test_a_job_that_was_passed_and_then_released_as_surplus_is_not_passed_again(
         queue.put_ahead(unstored_job("mail", "t", "{}", "quiet"))
         # The receiver is slow, so only one of them may go on waiting.
         assert queue.pop_surplus(math.inf) is not None
-        started.append(queue.pop().database)
+        started.append(queue.pop().source)
     assert started == ["quiet", "busy"]

@@ -9,7 +9,8 @@ from collections import deque
 from dataclasses import dataclass, field
 from functools import partial
 
-from relay.engine.flow.flow_control import FlowControl, signal
+from relay.engine.deliver.outcome import signal
+from relay.engine.flow.flow_control import FlowControl
 from relay.model.delivery import Answer
 
 DEADLINE_S = 15.0

@@ -78,7 +78,7 @@ def test_every_other_field_is_text():
         "payload_text": "not\0json",
     }
     written = {name: f"{{{name}}}" for name in expected}
-    sent = made(written, "not\0json", "{database}", entity_key='a:"é/:', tenant="acme", database="north")
+    sent = made(written, "not\0json", "{database}", entity_key='a:"é/:', tenant="acme", source="north")
     assert json.loads(sent) == expected
 
 

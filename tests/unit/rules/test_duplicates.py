@@ -13,25 +13,25 @@ def noted(**identities):
 def test_the_first_name_in_the_list_stands_for_a_database_whichever_answers_first():
     identities = noted(third="1 7", second="1 8", first="1 7")
 
-    assert [identities.twin_of(name) for name in ("first", "second", "third")] == [None, None, "first"]
+    assert [identities.duplicate_of(name) for name in ("first", "second", "third")] == [None, None, "first"]
 
 
 def test_a_later_name_that_is_working_keeps_the_database_until_it_lets_go():
     identities = noted(second="1 7")
     identities.use("second")
     identities.note("first", "1 7")
-    assert (identities.twin_of("first"), identities.twin_of("second")) == ("second", "first")
+    assert (identities.duplicate_of("first"), identities.duplicate_of("second")) == ("second", "first")
 
     identities.release("second")
 
-    assert identities.twin_of("first") is None
+    assert identities.duplicate_of("first") is None
 
 
 def test_a_name_that_has_moved_is_no_duplicate():
     identities = noted(first="1 7", second="1 7")
     identities.note("second", "2 7")
 
-    assert identities.twin_of("second") is None
+    assert identities.duplicate_of("second") is None
 
 
 def test_the_databases_in_use_are_counted_for_each_server_through_its_restart():

@@ -15,7 +15,7 @@ from hypothesis.stateful import (
     run_state_machine_as_test,
 )
 
-from relay.engine.flow.fleet_rate_limit import ALIVE_S, BEAT_S, NO_SHARE, Share, Shares
+from relay.engine.flow.fleet_rate_limit import ALIVE_S, HEARTBEAT_S, NO_SHARE, Share, Shares
 from relay.model.fleet import Peer
 from tests.support.cases import long_except
 
@@ -33,11 +33,11 @@ class Row:
 
 @dataclass
 class Table:
-    """The statements join.sql, beat.sql and leave.sql, by the database's clock."""
+    """The statements join.sql, heartbeat.sql and leave.sql, by the database's clock."""
 
     rows: dict[str, Row] = field(default_factory=dict)
 
-    def beat(self, name: str, now_s: float) -> list[Peer]:
+    def heartbeat(self, name: str, now_s: float) -> list[Peer]:
         """Returns the live replicas as they were before this beat; nothing if the row is missing or expired."""
         own = self.rows.get(name)
         if own is None or own.seen_s <= now_s - ALIVE_S:
@@ -69,20 +69,20 @@ class Replica:
         """How many requests a second it may send now."""
         return self.current.rate_per_s if now_s + self.ahead_s < self.current.until_s else 0.0
 
-    def beat(self, table: Table, now_s: float, *, lost: bool) -> None:
+    def heartbeat(self, table: Table, now_s: float, *, lost: bool) -> None:
         """Send a beat. If it is `lost`, the database has executed it, but the reply never arrives."""
         clock_s = now_s + self.ahead_s
-        self.current = self.shares.before_beat(clock_s).get(SHOP, NO_SHARE)
-        found = table.beat(self.name, now_s) if self.joined else []
+        self.current = self.shares.before_heartbeat(clock_s).get(SHOP, NO_SHARE)
+        found = table.heartbeat(self.name, now_s) if self.joined else []
         if not found:
             table.rows[self.name] = Row(self.limit, now_s)
             self.joined = True
-            found = table.beat(self.name, now_s + 1e-6)
+            found = table.heartbeat(self.name, now_s + 1e-6)
         if lost:
             self.next_beat_s = now_s + 0.1
             return
-        self.current = self.shares.after_beat(clock_s, found).get(SHOP, NO_SHARE)
-        self.next_beat_s = now_s + BEAT_S
+        self.current = self.shares.after_heartbeat(clock_s, found).get(SHOP, NO_SHARE)
+        self.next_beat_s = now_s + HEARTBEAT_S
 
 
 class Fleet:
@@ -107,7 +107,7 @@ class Fleet:
         while due := [each for each in self.replicas if not each.frozen and each.next_beat_s <= until_s]:
             first = min(due, key=lambda each: each.next_beat_s)
             self.now_s = max(self.now_s, first.next_beat_s)
-            first.beat(self.table, self.now_s, lost=False)
+            first.heartbeat(self.table, self.now_s, lost=False)
         self.now_s = until_s
 
     def rates(self) -> list[float]:
@@ -121,7 +121,7 @@ def fleet(replicas: int, limit: float) -> Fleet:
     for _ in range(replicas):
         found.start(limit)
         found.wait(0.7)
-    found.wait(2 * BEAT_S)
+    found.wait(2 * HEARTBEAT_S)
     return found
 
 
@@ -137,7 +137,7 @@ def test_equal_shares_for_at_most_one_replica_a_request_a_second(
 def test_a_new_replica_waits_one_beat_for_its_share() -> None:
     found = fleet(1, 10)
     found.start(10)
-    found.wait(BEAT_S - 0.1)
+    found.wait(HEARTBEAT_S - 0.1)
     assert found.rates()[0] == 0
     found.wait(1)
     assert found.rates() == [5, 5]
@@ -147,16 +147,16 @@ def test_replicas_that_start_together_share_within_two_beats() -> None:
     found = Fleet()
     for _ in range(8):
         found.start(16)
-    found.wait(2 * BEAT_S + 0.1)
+    found.wait(2 * HEARTBEAT_S + 0.1)
     assert found.rates() == [2] * 8
 
 
 def test_a_killed_replicas_share_is_free_after_three_beats() -> None:
     found = fleet(2, 10)
     found.replicas.pop()
-    found.wait(ALIVE_S - BEAT_S - 0.1)
+    found.wait(ALIVE_S - HEARTBEAT_S - 0.1)
     assert found.rates() == [5]
-    found.wait(2 * BEAT_S + 0.1)
+    found.wait(2 * HEARTBEAT_S + 0.1)
     assert found.rates() == [10]
 
 
@@ -166,19 +166,19 @@ def test_a_replica_without_beats_for_15_s_sends_nothing() -> None:
     frozen.frozen = True
     found.wait(ALIVE_S)
     assert frozen.rate(found.now_s) == 0
-    found.wait(2 * BEAT_S)
+    found.wait(2 * HEARTBEAT_S)
     frozen.frozen = False
     frozen.next_beat_s = found.now_s
     found.wait(0)
     assert found.rates() == [0, 10]
-    found.wait(2 * BEAT_S)
+    found.wait(2 * HEARTBEAT_S)
     assert found.rates() == [5, 5]
 
 
 def test_without_a_reply_a_share_ends_after_1_s() -> None:
     found = fleet(2, 10)
     for _ in range(10):
-        found.replicas[0].beat(found.table, found.now_s, lost=True)
+        found.replicas[0].heartbeat(found.table, found.now_s, lost=True)
         found.now_s += 0.099
     assert found.rates() == [5, 5]
     found.now_s += 0.1
@@ -196,7 +196,7 @@ def test_a_deleted_table_interrupts_nothing() -> None:
 def test_the_lowest_configured_limit_counts() -> None:
     found = fleet(2, 10)
     found.start(6)
-    found.wait(3 * BEAT_S)
+    found.wait(3 * HEARTBEAT_S)
     assert found.rates() == [2, 2, 2]
 
 
@@ -204,7 +204,7 @@ def test_few_other_replicas_are_chosen_when_one_joins() -> None:
     found = fleet(20, 10)
     before = {each.name for each in found.replicas if each.rate(found.now_s)}
     found.start(10)
-    found.wait(3 * BEAT_S)
+    found.wait(3 * HEARTBEAT_S)
     after = {each.name for each in found.replicas if each.rate(found.now_s)}
     assert len(before) == len(after) == 10
     assert len(before - after) <= 1
@@ -250,7 +250,7 @@ class AnyFleet(RuleBasedStateMachine):
     def lose_a_reply(self, index: int) -> None:
         replica = self.fleet.replicas[index % len(self.fleet.replicas)]
         if not replica.frozen:
-            replica.beat(self.fleet.table, self.fleet.now_s, lost=True)
+            replica.heartbeat(self.fleet.table, self.fleet.now_s, lost=True)
 
     @invariant()
     def the_limit_holds(self) -> None:
@@ -272,4 +272,4 @@ def test_any_fleet_keeps_its_limit(histories: int) -> None:
 def test_a_replica_takes_no_share_of_a_limit_that_only_another_has() -> None:
     limits = {"one": {SHOP: 10.0}, "two": {SHOP: 10.0, "mail": 10.0}}
     peers = [Peer(name, knows=True, rate_totals=totals, held={}) for name, totals in limits.items()]
-    assert Shares("one").after_beat(0.0, peers) == {SHOP: Share(5.0, ALIVE_S)}
+    assert Shares("one").after_heartbeat(0.0, peers) == {SHOP: Share(5.0, ALIVE_S)}

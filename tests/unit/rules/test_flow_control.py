@@ -5,8 +5,9 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 from hypothesis.stateful import RuleBasedStateMachine, initialize, invariant, precondition, rule
 
+from relay.engine.deliver.outcome import signal
 from relay.engine.flow.fleet_rate_limit import NO_SHARE, Share
-from relay.engine.flow.flow_control import FAILURES_TO_OPEN, FIRST_OPEN_S, LONGEST_OPEN_S, FlowControl, signal
+from relay.engine.flow.flow_control import FAILURES_TO_OPEN, FIRST_OPEN_S, LONGEST_OPEN_S, FlowControl
 from relay.model.delivery import Answer, ErrorClass, Fault, Signal
 
 

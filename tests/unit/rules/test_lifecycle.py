@@ -149,7 +149,7 @@ class World:
     def __init__(self, seed, trouble, *, count=12, max_awake=3, sleep_after_s=1.0):
         self.rng, self.now_s, self.failures, self.max_awake = random.Random(seed), 0.0, 0.0, max_awake
         self.server = Server(
-            visits=VISITS, retries=RETRIES, awake=max_awake, on_place=lambda _name: None, shuffle=self.rng.shuffle
+            visits=VISITS, retries=RETRIES, awake=max_awake, on_permit=lambda _name: None, shuffle=self.rng.shuffle
         )
         self.healthy, self.troubled = self.receivers = Receiver(FINE), Receiver(TROUBLES[trouble])
         self.databases = {f"db{number}": Database(self, f"db{number}", sleep_after_s) for number in range(count)}
@@ -201,7 +201,7 @@ def test_no_request_is_forgotten_whatever_fails_meanwhile(seed, trouble, sleep_a
     for _ in range(40):
         database = world.rng.choice(list(world.databases.values()))
         if world.rng.random() < 0.1:
-            database.machine.doubt(world.now_s)
+            database.machine.recheck(world.now_s)
         else:
             world.insert(database, world.rng.choice(world.receivers))
         world.run(world.rng.choice([0, STEP_S, STEP_S, 1.0]))
@@ -272,7 +272,7 @@ def test_the_design_page_has_a_row_for_each_state():
 
 
 def test_maintenance_keeps_a_database_awake_for_a_limited_time() -> None:
-    server = Server(visits=1, retries=1, awake=1, on_place=lambda _name: None, shuffle=lambda _names: None)
+    server = Server(visits=1, retries=1, awake=1, on_permit=lambda _name: None, shuffle=lambda _names: None)
     machine = Serving("", server, sleep_after_s=0.5, visit_s=NEVER_S, grace_s=0, tidying_s=10)
     untidy, busy = Work(math.inf, NEVER_S, untidy=True), Load(is_tidy=False)
     machine.advance(0)

@@ -61,7 +61,7 @@ def test_a_minimal_job_has_exactly_these_headers() -> None:
 
 
 def test_all_headers_of_the_relay_are_reserved() -> None:
-    job = replace(JOB, entity_key="e", traceparent=TRACEPARENT, tracestate="a=b", redrive=True, database="d")
+    job = replace(JOB, entity_key="e", traceparent=TRACEPARENT, tracestate="a=b", redrive=True, source="d")
     assert set(sent(job, SIGNED)) <= RESERVED_HEADERS
 
 
@@ -78,16 +78,16 @@ def test_a_key_suffix_is_part_of_idempotency_key_and_webhook_id() -> None:
 
 
 def test_a_job_of_one_of_several_databases_names_it_and_keeps_its_key() -> None:
-    assert sent(replace(JOB, database="north"), SIGNED) == {**sent(JOB, SIGNED), "relay-database": "north"}
+    assert sent(replace(JOB, source="north"), SIGNED) == {**sent(JOB, SIGNED), "relay-database": "north"}
 
 
 def test_an_endpoint_does_not_learn_the_database() -> None:
     endpoint = replace(SIGNED, tenancy=Tenancy("acme", 1, reveal=frozenset(get_args(Revealed))))
-    assert sent(replace(JOB, database="north"), endpoint) == sent(JOB, endpoint)
+    assert sent(replace(JOB, source="north"), endpoint) == sent(JOB, endpoint)
 
 
 def test_a_key_suffix_can_contain_the_database_which_is_then_signed() -> None:
-    job = replace(JOB, idempotency_key="a{database}", database="north")
+    job = replace(JOB, idempotency_key="a{database}", source="north")
     named = sent(job, replace(SIGNED, key_suffix="eu-{database}"))
     assert named["idempotency-key"] == named["webhook-id"] == "a{database}-eu-north"
     assert named["webhook-signature"] == signature(SIGNED.secrets, "a{database}-eu-north", 1_700_000_000, b"{}")

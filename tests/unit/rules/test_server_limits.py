@@ -4,7 +4,7 @@ import random
 
 import pytest
 
-from relay.databases.server_limits import PASSED_S, Need, Places
+from relay.databases.server_limits import PASSED_S, Need, Permits
 
 
 class Line:
@@ -12,16 +12,16 @@ class Line:
 
     def __init__(self, rng=None, holders=("test",)):
         self.admitted = list(holders)
-        self.places = Places(len(holders), self.admitted.append, rng and rng.shuffle)
-        assert all(self.places.request(name, Need.DUE, 0) for name in holders)
+        self.permits = Permits(len(holders), self.admitted.append, rng and rng.shuffle)
+        assert all(self.permits.request(name, Need.DUE, 0) for name in holders)
 
     def join(self, names, need=Need.DUE, now_s=0):
-        assert not any(self.places.request(name, need, now_s) for name in names)
+        assert not any(self.permits.request(name, need, now_s) for name in names)
 
     def serve(self, count, now_s=0):
         """Lets so many leave in turn, and returns those who got the place."""
         for _ in range(count):
-            self.places.release(self.admitted[-1], now_s)
+            self.permits.release(self.admitted[-1], now_s)
         return "".join(self.admitted[-count:])
 
 
@@ -45,7 +45,7 @@ def test_the_third_line_wants_a_place_but_does_not_press():
     line = Line()
     line.join("s", Need.SPARE)
 
-    assert (line.places.wanted(0), line.places.pressed(0)) == (True, False)
+    assert (line.permits.wanted(0), line.permits.pressed(0)) == (True, False)
 
 
 def test_replicas_take_the_same_line_in_different_orders():
@@ -80,28 +80,28 @@ def test_one_that_waits_changes_lines_only_for_a_more_urgent_need():
 def test_one_that_leaves_the_line_gets_no_place_and_frees_none():
     line = Line()
     line.join("ab")
-    line.places.release("a", 0)
+    line.permits.release("a", 0)
 
     assert (line.admitted[1:], line.serve(1)) == ([], "b")
 
 
 def test_only_one_holder_has_to_leave_for_each_that_waits():
     line = Line()
-    assert not line.places.wanted(0)
+    assert not line.permits.wanted(0)
     line.join("a")
-    assert line.places.wanted(0)
-    line.places.leave_soon("test", 0)
+    assert line.permits.wanted(0)
+    line.permits.leave_soon("test", 0)
 
-    assert not line.places.wanted(0)
+    assert not line.permits.wanted(0)
     assert line.serve(1) == "a"
 
 
 def test_the_line_does_not_count_on_a_holder_that_is_slow_to_leave():
     line = Line()
     line.join("a")
-    line.places.leave_soon("test", 0)
+    line.permits.leave_soon("test", 0)
 
-    assert line.places.wanted(5)
+    assert line.permits.wanted(5)
 
 
 @pytest.mark.parametrize(
@@ -113,4 +113,4 @@ def test_turns_end_one_after_another_while_the_line_stands_still(stalled_s, resp
     line = Line(holders=names)
     line.join("a", now_s=10)
 
-    assert [name for name in names if line.places.is_over(name, 10 + stalled_s, respite_s=respite_s)] == over
+    assert [name for name in names if line.permits.is_over(name, 10 + stalled_s, respite_s=respite_s)] == over

@@ -1,5 +1,5 @@
 -- An operator pauses a destination for every replica. This replaces the reason and the end of any earlier pause, and is
--- recorded unless both stay the same. The pause ends after `for_s` seconds (beat.sql); if that is null, resume.sql ends
+-- recorded unless both stay the same. The pause ends after `for_s` seconds (heartbeat.sql); if that is null, resume.sql ends
 -- it.
 --
 -- A backfill needs its own pause to last until it ends. So the backfill's row keeps the operator's pause until then.

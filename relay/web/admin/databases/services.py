@@ -84,7 +84,7 @@ class Services:
 
     def _jobs_of(self, database: DatabaseSummary) -> frozenset[int]:
         if self.sleeper and database.asleep:
-            return self.sleeper.sighting(database.name).sampled_jobs
+            return self.sleeper.cached_findings(database.name).sampled_jobs
         return self._sampled_jobs.get(database.name, frozenset())
 
     async def change_all(self, act: Callable[[AdminService], Awaitable[object]]) -> dict[str, str | None]:
@@ -119,9 +119,9 @@ class Services:
         for name, each in self._directory.members.items():
             if found := asleep(self.sleeper, name):
                 known[name] = of_sleeping(name, found, self.sleeper, overdue_s=2 * each.visit_s + 30)
-            elif twin := self.sleeper.sighting(name).twin:
+            elif duplicate_of := self.sleeper.cached_findings(name).duplicate_of:
                 # The survey could not tell, since it does not ask the twin while that sleeps.
-                known[name] = of_outcome(name, Duplicate(twin))
+                known[name] = of_outcome(name, Duplicate(duplicate_of))
         return known
 
     async def _summary(self, section: DatabaseSection) -> DatabaseSummary:

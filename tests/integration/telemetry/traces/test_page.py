@@ -19,7 +19,7 @@ from tests.support.pages import snippet, table
 PAGE = "docs/operate/tracing.md"
 TRACEPARENT = "00-4bf92f3577b34da6a3ce929d0e0e4736-00f067aa0ba902b7-01"
 JOB = Job(7, "shop", "t", "customer@secret.example", "key", "application/json", b"payload", {"X": "y"}, 1, 1,
-          traceparent=TRACEPARENT, tracestate="congo=t61rcWkgMzE", tenant="acme", database="north")  # fmt: skip
+          traceparent=TRACEPARENT, tracestate="congo=t61rcWkgMzE", tenant="acme", source="north")  # fmt: skip
 SHOP = Destination("shop", "https://user:password@shop.example/path-token?query-token")
 FAILED = Failure(ErrorClass.STATUS, "500 Internal Server Error", 0.1, 500)
 

@@ -3,7 +3,7 @@
 from dataclasses import dataclass, field
 
 from relay.maintenance.gauges import cap_of_each
-from relay.model.databases import Rest, Sighting
+from relay.model.databases import CachedFindings, Rest
 from relay.telemetry.tally import Gauge
 from relay.web.admin.sleep import SleepView
 
@@ -14,7 +14,7 @@ class Known:
 
     rests: dict[str, Rest]
     samples: dict[str, list[Gauge]] = field(default_factory=dict)
-    sightings: dict[str, Sighting] = field(default_factory=dict)
+    sightings: dict[str, CachedFindings] = field(default_factory=dict)
     woken: list[str] = field(default_factory=list)
 
     def sleeper(self) -> SleepView:
@@ -22,7 +22,7 @@ class Known:
         return SleepView(
             self.rests.get,
             lambda name: self.samples.get(name, []),
-            lambda name: self.sightings.get(name, Sighting()),
+            lambda name: self.sightings.get(name, CachedFindings()),
             self.woken.append,
             ["billing", "search"],
             cap_of_each,

@@ -8,7 +8,7 @@ import pytest
 from jsonschema import Draft202012Validator  # type: ignore[import-untyped]
 
 from relay.databases.pools import Pools
-from relay.model.databases import Rest, Sighting
+from relay.model.databases import CachedFindings, Rest
 from relay.model.finding import finding
 from relay.runtime.startup import open_pool
 from relay.telemetry.tally import Gauge
@@ -63,7 +63,7 @@ async def test_a_sleeping_database_is_troubled_only_by_its_findings_or_by_missin
         "lost": Rest(asleep=True, seen_age_s=631, next_visit_s=0),
         "new": Rest(asleep=True, seen_age_s=math.inf, next_visit_s=0),
     }
-    known = Known(dict.fromkeys(samples, ASLEEP) | unseen, samples, {"dead": Sighting([dead])})
+    known = Known(dict.fromkeys(samples, ASLEEP) | unseen, samples, {"dead": CachedFindings([dead])})
     async with (
         silent_server() as silent,
         site_of(dict.fromkeys(known.rests, silent.dsn), sleeper=known.sleeper()) as site,

@@ -9,17 +9,18 @@ import time
 from collections.abc import Callable, Iterable, Mapping, Sequence
 
 from relay.databases.backlogs import Backlogs
-from relay.databases.server_limits import Places
+from relay.databases.queue import SharedQueue
+from relay.databases.server_limits import Permits
 from relay.engine.dispatch.budgets import PayloadBudget, SharedSlots
-from relay.engine.dispatch.dispatcher import Dispatcher, Stages
+from relay.engine.dispatch.dispatcher import Dispatcher
 from relay.engine.dispatch.queue import apply_resumes
 from relay.engine.flow.flow_control import State
 from relay.model.databases import Outage
 from relay.model.served import ServedDestinations
 
 
-class Junction:
-    """The dispatcher of the configured destinations. Each database that is awake has an `Inlet` to it."""
+class DatabaseScheduler:
+    """The dispatcher of the configured destinations. Each database that is awake has an `DatabaseIntake` to it."""
 
     def __init__(
         self,
@@ -31,13 +32,19 @@ class Junction:
         rng: random.Random,
     ) -> None:
         self.dispatcher = Dispatcher(
-            destinations, group=group, wake=self._on_capacity, slots=slots, payloads=payloads, rng=rng
+            destinations,
+            group=group,
+            wake=self._on_capacity,
+            slots=slots,
+            payloads=payloads,
+            rng=rng,
+            new_queue=SharedQueue,
         )
         #: For each database in the list, until `forget`: the callback that wakes it when a destination has room for its
         #: jobs.
         self.on_call: dict[str, Callable[[], None]] = {}
         #: For each of them that may sleep: the limit on the awake databases at its server.
-        self.places: dict[str, Places] = {}
+        self.permits: dict[str, Permits] = {}
         # For each database that is awake: the callback that makes it claim for a destination.
         self._wakes: dict[str, Callable[[str], None]] = {}
         self._backlogs: dict[str, Backlogs] = {}
@@ -48,7 +55,7 @@ class Junction:
         if (found := self._backlogs.get(name)) is None:
             found = self._backlogs[name] = Backlogs(
                 self.dispatcher.queues[name],
-                self.places,
+                self.permits,
                 wake=lambda database: self._wake(database, name),
                 call=lambda database: self._call(database, name),
             )
@@ -56,9 +63,9 @@ class Junction:
 
     # A database that is awake
 
-    def attach(self, database: str, stages: Stages, wake: Callable[[str], None]) -> None:
-        """Lets the dispatcher accept the jobs of a database, until `stop`."""
-        self.dispatcher.stages[database], self._wakes[database] = stages, wake
+    def attach(self, database: str, wake: Callable[[str], None]) -> None:
+        """Lets a database take turns at the destinations, until `stop`. `wake` makes it claim for one of them."""
+        self._wakes[database] = wake
 
     def leave_turns(self, database: str, backlogs: Backlogs) -> None:
         """Removes a database from a destination's lines. If it had the turn, the next database gets it."""
@@ -152,7 +159,7 @@ class Junction:
         """Forgets a database that has left the list."""
         self.line_up(database, {})
         del self.on_call[database]
-        self.places.pop(database, None)
+        self.permits.pop(database, None)
         for queue in self.dispatcher.queues.values():
             queue.forget(database)
 

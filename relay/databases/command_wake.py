@@ -2,13 +2,10 @@
 
 import asyncio
 import contextlib
-from collections.abc import AsyncIterator
+from collections.abc import AsyncIterator, Callable
 from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
-import click
-
-from relay.cli.voice import remark
 from relay.config import Settings
 from relay.errors import ConfigError
 from relay.tasks import cancel
@@ -16,22 +13,23 @@ from relay.tasks import cancel
 if TYPE_CHECKING:
     from relay.databases.wake_client import Unwoken
 
-_FAILURES = "relay.wake_failures"
 # A long command makes jobs due step by step, and a snapshot even waits for their delivery.
 _EVERY_S = 1.0
 
 
 @dataclass(slots=True)
-class _Failures:
-    """What the databases of one command share."""
+class WakeFailures:
+    """What the databases of one command share. `warn` prints a sentence, and `declined` is the user's "no"."""
 
+    warn: Callable[[str], None]
+    declined: type[Exception]
     is_told: bool = False
     # Otherwise an address that is silent would cost its timeout for each of a thousand databases.
     has_given_up: bool = False
 
 
 @contextlib.asynccontextmanager
-async def waking(settings: Settings, *, changes: bool = True) -> AsyncIterator[None]:
+async def wake_during(settings: Settings, failures: WakeFailures, *, changes: bool) -> AsyncIterator[None]:
     """Sends a wake request to `web.wake_url`, if that is set, each second and at the end; none unless it `changes`.
 
     The first failure of a command causes a remark, and none changes its exit code.
@@ -39,7 +37,6 @@ async def waking(settings: Settings, *, changes: bool = True) -> AsyncIterator[N
     if not (changes and settings.web.wake_url):
         yield
         return
-    failures = click.get_current_context().meta.setdefault(_FAILURES, _Failures())
     repeating = asyncio.create_task(_repeat(settings, failures))
     may_have_changed = False
     try:
@@ -47,7 +44,7 @@ async def waking(settings: Settings, *, changes: bool = True) -> AsyncIterator[N
         may_have_changed = True
     except Exception as error:
         # A change that fails may have committed a part.
-        may_have_changed = not isinstance(error, click.Abort)
+        may_have_changed = not isinstance(error, failures.declined)
         raise
     finally:
         await cancel([repeating])
@@ -55,16 +52,16 @@ async def waking(settings: Settings, *, changes: bool = True) -> AsyncIterator[N
             failures.has_given_up |= not unwoken.is_unknown
 
 
-async def _repeat(settings: Settings, failures: _Failures) -> None:
+async def _repeat(settings: Settings, failures: WakeFailures) -> None:
     while True:
         await asyncio.sleep(_EVERY_S)
         await _wake(settings, failures)
 
 
-async def _wake(settings: Settings, failures: _Failures) -> "Unwoken | None":
+async def _wake(settings: Settings, failures: WakeFailures) -> "Unwoken | None":
     if (unwoken := await _send(settings)) and not failures.is_told:
         failures.is_told = True
-        remark(f"warning: the wake request failed, so the change may wait for the next visit: {unwoken.why}")
+        failures.warn(f"warning: the wake request failed, so the change may wait for the next visit: {unwoken.why}")
     return unwoken
 
 

@@ -1,0 +1,107 @@
+"""The queue of a configured destination, whose slots the jobs of all databases share."""
+
+import logging
+
+from relay.engine.dispatch.queue import BreakerLog, DestinationQueue
+from relay.engine.flow.flow_control import FAILURES_TO_OPEN, FlowControl
+from relay.model.claim import Capacity
+from relay.model.delivery import AttemptResult, Failure
+from relay.model.destination import Destination
+from relay.telemetry import event
+
+
+class _DatabaseLog(BreakerLog):
+    """Also logs when the jobs of one database keep failing, while those of another are delivered."""
+
+    def __init__(self, destination: str) -> None:
+        super().__init__(destination)
+        # The errors in a row of each database, and the databases beside whose errors another has had a success.
+        self._errors: dict[str, int] = {}
+        self._passed: set[str] = set()
+        self._logged: set[str] = set()
+
+    def record(self, flow: FlowControl, result: AttemptResult, now_s: float) -> None:
+        """Logs what has changed with an attempt that `flow` has just finished."""
+        super().record(flow, result, now_s)
+        database = result.settlement.job.source
+        if result.signal == "success":
+            self._on_success(database)
+        elif result.signal == "error":
+            self._on_error(database, result.settlement.failure)
+        self.awaits_success |= bool(self._errors)
+
+    def forget(self, database: str) -> None:
+        """Forgets the errors of a database."""
+        self._errors.pop(database, None)
+        self._passed.discard(database)
+        self._logged.discard(database)
+
+    def _on_success(self, database: str) -> None:
+        if database in self._logged:
+            event(logging.INFO, "database_breaker_closed", database=database, destination=self._destination)
+        self.forget(database)
+        self._passed.update(self._errors)
+
+    def _on_error(self, database: str, failure: Failure | None) -> None:
+        errors = self._errors[database] = self._errors.get(database, 0) + 1
+        if errors >= FAILURES_TO_OPEN and database in self._passed and database not in self._logged:
+            self._logged.add(database)
+            why, trace_id = (failure.detail, failure.trace_id) if failure else (None, None)
+            event(
+                logging.WARNING,
+                "database_breaker_opened",
+                database=database,
+                destination=self._destination,
+                trace_id=trace_id,
+                why=why,
+            )
+
+
+class SharedQueue(DestinationQueue):
+    """Answers what the databases ask in order to take turns, and to decide whether they may sleep."""
+
+    def __init__(self, destination: Destination) -> None:
+        self._database_log = _DatabaseLog(destination.name)
+        super().__init__(destination, log=self._database_log)
+
+    def has_waiting(self, database: str) -> bool:
+        """Whether a claimed job of a database has not started yet."""
+        return any(job.source == database for job in (*self.waiting, *self.undecided.values()))
+
+    @property
+    def databases(self) -> set[str]:
+        """The databases that have an open request, or a job that waits for one."""
+        return {database for _, _, database in self.open_requests} | {job.source for job in self.waiting}
+
+    def forget(self, database: str) -> None:
+        """Forgets the attempts of a database that has left the list."""
+        self._last_failure.pop(database, None)
+        self._delivered_s.pop(database, None)
+        self._database_log.forget(database)
+
+    def holds_back(self, now_s: float, *, retry: bool) -> bool:
+        """Whether a further job would have to wait for long, for flow control or for the connection budget."""
+        backlog = self.backlog or (retry and self.retry_backlog)
+        return self.account.waits or self.flow.holds_back(now_s, retry=retry, backlog=backlog)
+
+    def capacity_ahead(self, now_s: float, usual: Capacity) -> Capacity:
+        """How many jobs may be claimed for `put_ahead`: up to a second prefetch, and at least `usual`."""
+        prefetch = self._prefetch(now_s)
+        jobs = max(usual.jobs, min(prefetch, prefetch + self.room(now_s)))
+        return Capacity(jobs, max(usual.retries, min(jobs, self._retry_room(now_s, prefetch))))
+
+    def room(self, now_s: float) -> int:
+        """How many more jobs may wait or start; negative if too many were claimed."""
+        return self.flow.free(now_s) + self._prefetch(now_s) - self._queued(now_s)
+
+    def has_room_for_retries(self, now_s: float) -> bool:
+        """Whether a retry may be claimed."""
+        return self.room(now_s) > 0 and self._retry_room(now_s, self._prefetch(now_s)) > 0
+
+    def wants_claim(self, now_s: float) -> bool:
+        """Whether a claim is worth its statement: it may bring jobs, and half of those claimed ahead have started."""
+        return self.room(now_s) > self._prefetch(now_s) // 2
+
+    def expect(self, *, backlog: bool, retry_backlog: bool) -> None:
+        """Records whether any database has more due jobs, and lets `ask_for_claim` ask again."""
+        self.backlog, self.retry_backlog, self._claim_asked = backlog, retry_backlog, False

@@ -1,0 +1,87 @@
+"""The queue of an endpoint. Its row in outbox.endpoint plans its probes, and records what its attempts have shown."""
+
+import math
+import time
+from dataclasses import replace
+from typing import cast
+
+from relay.engine.dispatch.queue import DestinationQueue, slots_of
+from relay.engine.flow.fair_slots import Account, FairSlots
+from relay.engine.flow.flow_control import FlowControl
+from relay.model.delivery import AttemptResult, Job, Settlement
+from relay.model.destination import Destination, Tenancy
+
+# Nothing is known of an endpoint that was just loaded, and it may hang.
+_FIRST_WINDOW = 4
+_MOST_KEPT_FLOWS = 1_024
+
+
+class EndpointQueue(DestinationQueue):
+    """An endpoint of `database`, which takes its connections from `slots`. Its outages are not logged.
+
+    An endpoint is removed from the dispatcher at each Retry-After, and what was learned of it has to outlast that. So
+    its queue leaves its flow control in `kept_flows`, where the next queue of that endpoint finds it.
+    """
+
+    keeps_run_at = True
+
+    def __init__(
+        self, destination: Destination, *, database: str, slots: FairSlots, kept_flows: dict[str, FlowControl]
+    ) -> None:
+        #: What the endpoint's row said when it was last loaded.
+        self.tenancy = cast("Tenancy", destination.tenancy)
+        self._fair_slots = slots
+        self._kept_flows = kept_flows
+        kept = kept_flows.pop(destination.name, None)
+        super().__init__(
+            destination,
+            flow=kept or FlowControl(slots_of(destination), plans_probes=False),
+            account=Account(destination.name, f"{database} {self.tenancy.tenant}", database),
+        )
+        self._follow_row()
+        if kept is None:
+            self.flow.narrow(_FIRST_WINDOW)
+
+    def configure(self, destination: Destination) -> None:
+        """Applies the endpoint's row as it was loaded again."""
+        super().configure(destination)
+        self.tenancy = cast("Tenancy", destination.tenancy)
+        self._follow_row()
+
+    def _follow_row(self) -> None:
+        """The row plans the probes for all replicas, so its state replaces any wait in memory."""
+        if self.tenancy.probing:
+            self.flow.sift(sifts=self.tenancy.sifts)
+        else:
+            self.flow.end_wait(time.monotonic())
+        if self.tenancy.has_probe:
+            self.flow.probe()
+        self._fair_slots.presume(self.account, self.tenancy.failures)
+
+    def on_dropped(self) -> None:
+        """Keeps the flow control of an endpoint that answers."""
+        if self.flow.has_answered_lately(time.monotonic()):
+            self._kept_flows[self.destination.name] = self.flow
+            if len(self._kept_flows) > _MOST_KEPT_FLOWS:
+                del self._kept_flows[next(iter(self._kept_flows))]
+
+    def _look_for_newest(self, now_s: float, *, probe: bool) -> float:
+        """Every second probe is the newest job. The row counts the probes, since any replica may send the next."""
+        if probe and self.tenancy.probing:
+            return math.inf if self.tenancy.failures % 2 else 0.0
+        return super()._look_for_newest(now_s, probe=probe)
+
+    def finish(self, job: Job, result: AttemptResult, now_s: float, rng: float) -> Settlement:
+        """Also adds what flow control knows to the `health` that the attempt writes to the endpoint's row."""
+        settlement = super().finish(job, result, now_s, rng)
+        if (health := settlement.health) is None:
+            return settlement
+        if health.version != self.tenancy.version and not self.tenancy.sifts:
+            # The row ignores an answer of an earlier version, so nothing would end a wait that the answer has caused.
+            self.flow.end_wait(now_s)
+        sifts, learned = self.flow.sifts, self.flow.learned(now_s)
+        if sifts and settlement.job.extra:
+            return replace(settlement, health=None)  # it would postpone the next probe
+        if sifts or learned:
+            return replace(settlement, health=replace(health, erred=health.erred or sifts, learned=learned))
+        return settlement

@@ -1,0 +1,84 @@
+"""A replica as the owner of leases. The claim, the settle and the renewal all act in its name."""
+
+import contextlib
+import itertools
+import math
+from collections.abc import Callable, Iterator, Sequence
+from dataclasses import dataclass
+
+from relay.database.connection.faults import lacks_memory
+from relay.database.connection.pool import Database
+from relay.database.row import Row
+from relay.database.statements import Parameters
+from relay.model.delivery import Job, Token
+
+# One series for the process, since a source that is removed and added again gets a new owner.
+_SERIALS = itertools.count(1)
+
+
+@dataclass(frozen=True, slots=True)
+class LeaseOwner:
+    """This replica at one source of jobs."""
+
+    database: Database
+    #: The name of this replica, which no other process may ever use.
+    replica: str
+    #: How long a claim is valid.
+    lease_s: float
+    #: The name of the source; empty if the replica has only one.
+    source: str = ""
+    #: Gets the `locked_by` of a statement that may have started jobs, if there was no memory to read its result.
+    on_unread: Callable[[str], None] = lambda _locked_by: None
+
+    @contextlib.contextmanager
+    def new_lease(self) -> Iterator[str]:
+        """Yields the value of the column `locked_by` for one statement that starts jobs.
+
+        It is the replica's name, a space, and a serial number that is new each time a statement is sent. So no two
+        leases are equal, even if a crash of the database loses one.
+        """
+        locked_by = f"{self.replica} {next(_SERIALS):x}"
+        try:
+            yield locked_by
+        except Exception as error:
+            if lacks_memory(error):
+                self.on_unread(locked_by)
+            raise
+
+
+def leased_job(row: Row, locked_by: str, sent_s: float, source: str, chained: int = 0) -> Job:
+    """Returns the job in a row of claim.sql, claim_few.sql or settle_lanes.sql, which was sent at `sent_s`."""
+    # This runs for every job, and `Row.into` or keyword arguments would take several times as long.
+    return Job(
+        row.id,
+        row.destination,
+        row.topic,
+        row.entity_key,
+        row.idempotency_key,
+        row.content_type,
+        row.body,
+        row.headers or {},
+        row.attempts,
+        row.claims,
+        row.max_attempts,
+        row.traceparent,
+        row.tracestate,
+        row.redrive,
+        chained,
+        locked_by,
+        sent_s - row.waited_s,
+        math.inf if row.expires_in_s is None else sent_s + row.expires_in_s,
+        row.revived,
+        row.tenant,
+        row.endpoint_version,
+        source,
+    )
+
+
+def token_parameters(tokens: Sequence[Token]) -> Parameters:
+    """Returns the fencing tokens of the claims that a statement is about."""
+    return {
+        "ids": [id_ for id_, _, _ in tokens],
+        "claims": [claims for _, claims, _ in tokens],
+        "locked_by": [locked_by for _, _, locked_by in tokens],
+    }
