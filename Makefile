@@ -17,8 +17,9 @@ GATE := -m 'not long and not timed'
 SHORT := $(if $(QUICK),-m 'not long')
 # `make test` runs the unit tests, and the way of a job from its INSERT to its receiver, without the files that need large
 # tables, thousands of handshakes or a minute of waiting. `make test-rest` ignores exactly that, so each file is in one.
-CORE_FOLDERS := tests/integration/schema tests/integration/database tests/integration/pipeline \
-	tests/integration/maintenance tests/system/runtime tests/system/order
+# The tests of the statements that a replica sends.
+STATEMENTS := $(addprefix tests/integration/,database engine discards replay databases maintenance)
+CORE_FOLDERS := $(STATEMENTS) tests/integration/engine/loops tests/integration/schema tests/system/runtime tests/system/order
 LARGE := %_plans.py %_cost.py %/test_handshakes.py %/test_volume.py %/test_sleep_pages.py
 CORE := tests/unit $(filter-out $(LARGE),$(wildcard $(CORE_FOLDERS:%=%/test_*.py)))
 
@@ -249,7 +250,7 @@ soak: $(READY) ## run a day in production in MINUTES=90, and check promises, fin
 # The tests of the database hear no NOTIFY through a pooler, so `poll` would only repeat them.
 pooled: $(READY) ## run the core suite through PgBouncer in transaction mode, with LISTEN bypassing it and with polling; POOLERS=pgpool ARGS=
 	@for how in $(POOLERS); do RELAY_TEST_POOLER=$$how $(BIN)/pytest -n $(WORKERS) -m 'not timed' \
-		$(if $(ARGS),$(ARGS),tests/system/runtime $$(test $$how = poll || echo tests/integration/database)) || exit 1; done
+		$(if $(ARGS),$(ARGS),tests/system/runtime $$(test $$how = poll || echo $(wildcard $(STATEMENTS:%=%/test_*.py)))) || exit 1; done
 
 ### Measurements (tests/bench)
 

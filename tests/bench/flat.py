@@ -1,6 +1,6 @@
 """Whether a claim costs more where a table is large or in trouble: pages touched, by EXPLAIN (ANALYZE, BUFFERS).
 
-The situations are those of `tests/integration/database/test_claim_cost.py`, at the sizes given here; and a plain
+The situations are those of `tests/integration/engine/test_claim_cost.py`, at the sizes given here; and a plain
 backlog.
 `python -m tests.bench.flat --jobs 10000000` (`make backlog`) has a backlog of so many, beside the rest.
 """
@@ -14,9 +14,9 @@ import psycopg
 
 from relay.database.schema.migrate import migrate
 from relay.local.sandbox import Sandbox
-from tests.integration.database import test_claim_cost as claims
 from tests.integration.database.jobs import ranges
 from tests.integration.database.plan import Planner
+from tests.integration.engine import test_claim_cost as claims
 from tests.support.postgres import Postgres
 
 SMALL = {**claims.SMALL, "broken": 1_000}

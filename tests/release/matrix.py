@@ -21,7 +21,10 @@ OPTIONS = ("-n", "3", "-q", "-m", "not long and not timed")
 SUITE = (
     "tests/integration/schema",
     "tests/integration/database",
-    "tests/integration/pipeline",
+    "tests/integration/engine",
+    "tests/integration/discards",
+    "tests/integration/replay",
+    "tests/integration/databases",
     "tests/integration/maintenance",
     "tests/system/runtime/test_delivery.py",
     "tests/unit/http/test_authorities.py",

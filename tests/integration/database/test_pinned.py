@@ -5,7 +5,7 @@ import re
 from relay.database.statements import SQL
 from tests.integration.cli import test_dead_plans, test_job_cancel_plans, test_job_list
 from tests.integration.database import test_endpoint_plans, test_plans
-from tests.integration.tenants import test_tenant_plans
+from tests.integration.endpoints import test_tenant_plans
 
 READS = re.compile(r"\b(?:FROM|JOIN|UPDATE|USING)\s+outbox\.(?:job|attempt|operation)\b")
 COMMENT = re.compile("--.*")

@@ -8,7 +8,7 @@ import pytest
 from relay.database.connection.faults import UNAVAILABLE
 from relay.model.delivery import Job
 from tests.conftest import Connection
-from tests.integration.database.conftest import ROLES
+from tests.integration.conftest import ROLES
 from tests.integration.database.jobs import Jobs, claim, done
 from tests.support.store import Store
 

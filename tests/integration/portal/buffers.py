@@ -9,9 +9,9 @@ from relay.database.connection.pool import Database
 from relay.database.schema.migrate import migrate
 from relay.endpoints.scope import Scope
 from relay.operator.endpoints.catalogue import sync_catalogue
+from tests.integration.endpoints.conftest import added
+from tests.integration.endpoints.policy import POLICY
 from tests.integration.portal.customers import Site, event, site
-from tests.integration.tenants.conftest import added
-from tests.integration.tenants.policy import POLICY
 
 MOST = 20_000
 _SEARCHES = (

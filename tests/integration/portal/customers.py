@@ -19,7 +19,7 @@ from relay.web.portal.app import Portal
 from relay.web.portal.guard import COOKIE, form_token_of
 from relay.web.portal.visit import FORM_TOKEN
 from relay.web.server import serve_portal
-from tests.integration.tenants.policy import POLICY
+from tests.integration.endpoints.policy import POLICY
 from tests.support.web import client, served
 
 ORIGIN, BASE = "https://app.example", "/webhooks"

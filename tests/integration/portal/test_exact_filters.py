@@ -11,9 +11,9 @@ from relay.endpoints.input import checked_filter
 from relay.errors import InvalidFieldError
 from relay.rules.matching.filters import evaluate
 from tests.conftest import Connection
+from tests.integration.endpoints.conftest import URL, added, installation, rows  # noqa: F401 - a fixture
+from tests.integration.endpoints.policy import POLICY
 from tests.integration.portal.customers import Customer, text
-from tests.integration.tenants.conftest import URL, added, installation, rows  # noqa: F401 - a fixture
-from tests.integration.tenants.policy import POLICY
 from tests.integration.web.dashboard import TOKENS, log_in, site
 from tests.support.replica import Installation
 

@@ -14,8 +14,8 @@ from relay.endpoints.scope import Scope
 from relay.operator.endpoints.catalogue import sync_catalogue
 from relay.web.admin.guard import COOKIE
 from tests.conftest import Connection
+from tests.integration.endpoints.policy import policy
 from tests.integration.portal import customers as portal
-from tests.integration.tenants.policy import policy
 from tests.integration.web import dashboard
 from tests.integration.web.seed import seed
 from tests.support.beats import beating

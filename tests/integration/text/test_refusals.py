@@ -11,8 +11,8 @@ import pytest
 from relay.database.statements import SQL
 from relay.local.sandbox import Sandbox
 from relay.web.admin.guard import FORM_TOKEN
+from tests.integration.endpoints.conftest import added, rows
 from tests.integration.portal.customers import text
-from tests.integration.tenants.conftest import added, rows
 from tests.integration.text.conftest import World
 from tests.integration.web.dashboard import TOKENS, form_token, log_in
 from tests.support.endpoints import KEY, SECTION

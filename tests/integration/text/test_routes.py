@@ -18,8 +18,8 @@ from relay.web.admin.params import FILTERS, JOB_FILTERS
 from relay.web.admin.service import AdminService
 from relay.web.portal.app import Portal
 from relay.web.portal.guard import COOKIE
+from tests.integration.endpoints.conftest import BLOCKING, added, job
 from tests.integration.portal import customers as portal
-from tests.integration.tenants.conftest import BLOCKING, added, job
 from tests.integration.text.conftest import POLICY, World
 from tests.integration.web.dashboard import TOKENS
 from tests.integration.web.test_authorisation import all_routes

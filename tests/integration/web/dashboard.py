@@ -25,7 +25,7 @@ from relay.web.admin.local import LocalState
 from relay.web.admin.service import AdminService
 from relay.web.admin.sleep import SleepView
 from relay.web.server import serve
-from tests.integration.tenants.policy import POLICY
+from tests.integration.endpoints.policy import POLICY
 from tests.support.configuration import SINGLE, referred, serving, write
 from tests.support.web import client, served
 

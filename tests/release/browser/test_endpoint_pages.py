@@ -6,10 +6,10 @@ import pytest
 from playwright.async_api import Browser, expect
 
 from tests.conftest import Connection
+from tests.integration.endpoints.conftest import BLOCKING, acme, added, database, job
+from tests.integration.endpoints.outage import outage
+from tests.integration.endpoints.policy import POLICY
 from tests.integration.portal.customers import site as portal_site
-from tests.integration.tenants.conftest import BLOCKING, acme, added, database, job
-from tests.integration.tenants.outage import outage
-from tests.integration.tenants.policy import POLICY
 from tests.integration.web.dashboard import TOKENS, Site, site
 from tests.release.browser.axe import in_each_window, violations
 from tests.release.browser.conftest import Open, log_in

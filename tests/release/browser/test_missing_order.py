@@ -8,8 +8,19 @@ from playwright.async_api import Page, expect
 
 from relay.endpoints.scope import Scope
 from tests.conftest import Connection
-from tests.integration.tenants.conftest import BACKING_OFF, DEAD, DONE, acme, added, database, failed, globex, job, rows
-from tests.integration.tenants.policy import POLICY
+from tests.integration.endpoints.conftest import (
+    BACKING_OFF,
+    DEAD,
+    DONE,
+    acme,
+    added,
+    database,
+    failed,
+    globex,
+    job,
+    rows,
+)
+from tests.integration.endpoints.policy import POLICY
 from tests.integration.web.dashboard import Site, site
 from tests.release.browser.axe import violations
 from tests.release.browser.conftest import Open

@@ -18,8 +18,8 @@ from relay.endpoints.scope import Scope
 from relay.local.sandbox import Sandbox
 from relay.operator.endpoints.catalogue import sync_catalogue
 from relay.web.admin.openapi import document
-from tests.integration.tenants.conftest import URL, added
-from tests.integration.tenants.policy import policy
+from tests.integration.endpoints.conftest import URL, added
+from tests.integration.endpoints.policy import policy
 from tests.integration.web.dashboard import TOKENS, Site, form_token, log_in, site
 from tests.integration.web.seed import seed
 from tests.stress.fuzz.case import Check, came_to, texts

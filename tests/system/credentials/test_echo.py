@@ -16,7 +16,7 @@ from tests.support.receiver import Arrival, Connection, receiving
 from tests.system.credentials.conftest import Setting
 from tests.unit.config.conftest import SECRET as SIGNING_SECRET
 from tests.unit.config.conftest import Load
-from tests.unit.rules.test_settlement import JOB
+from tests.unit.engine.test_settlement import JOB
 
 BEARER = "auth: {bearer: {env: K}}"
 CLIENT = "auth: {oauth2: {token_url: 'https://login.example', client_id: relay, client_secret: {env: K}}}"

@@ -5,7 +5,7 @@ from pathlib import Path
 import psycopg
 import pytest
 
-from tests.integration.database.conftest import jobs, open_database, other, replica, store
+from tests.integration.conftest import jobs, open_database, other, replica, store
 from tests.support.replica import Installation
 from tests.system.runtime.conftest import installation
 

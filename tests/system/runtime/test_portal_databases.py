@@ -16,8 +16,8 @@ from relay.config.portal_keys import PortalKeys
 from relay.database.connection.pool import Database
 from relay.operator.endpoints.portal_links import PortalSessions
 from relay.web.portal.app import CONNECTIONS
+from tests.integration.endpoints.conftest import job, rows
 from tests.integration.portal.customers import BASE, ORIGIN, Customer, Site, customer_of, event, text
-from tests.integration.tenants.conftest import job, rows
 from tests.support.configuration import named
 from tests.support.endpoints import SECTION, enable
 from tests.support.ports import free_port

@@ -27,7 +27,7 @@ from tests.integration.telemetry.metrics.scrape import Scrape, Web
 from tests.support.pages import ROOT, inline_code, table
 from tests.support.receiver import Arrival, Receiver, status
 from tests.support.replica import Installation
-from tests.unit.rules.test_endpoint_counts import NOTHING
+from tests.unit.endpoints.test_counts import NOTHING
 
 RULES = ROOT / "charts/relay/rules/relay.yaml"
 DASHBOARD = ROOT / "charts/relay/dashboards/relay.json"

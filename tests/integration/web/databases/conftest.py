@@ -9,7 +9,7 @@ from relay.database.connection.pool import Database
 from relay.database.schema.migrate import migrate
 from relay.operator.endpoints.catalogue import sync_catalogue
 from tests.conftest import EMPTY
-from tests.integration.tenants.policy import POLICY
+from tests.integration.endpoints.policy import POLICY
 from tests.integration.web.dashboard import Site, site_of
 from tests.integration.web.seed import seed
 from tests.support.beats import beating

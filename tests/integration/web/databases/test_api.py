@@ -8,7 +8,7 @@ from psycopg import sql
 
 from relay.config.portal_keys import PortalKeys
 from relay.web.admin.openapi import document
-from tests.integration.tenants.policy import POLICY
+from tests.integration.endpoints.policy import POLICY
 from tests.integration.web.dashboard import ENDPOINTS_TOKEN, TOKENS, Site, site_of
 from tests.integration.web.test_authorisation import API
 from tests.support.databases import PASSWORD, connected, silent_server

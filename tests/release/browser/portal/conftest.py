@@ -13,8 +13,7 @@ from relay.endpoints.scope import Scope
 from relay.model.endpoints import CatalogueTopic
 from relay.operator.endpoints.catalogue import sync_catalogue
 from tests.conftest import Connection
-from tests.integration.portal.customers import Site, site
-from tests.integration.tenants.conftest import (  # noqa: F401 - fixtures
+from tests.integration.endpoints.conftest import (  # noqa: F401 - fixtures
     BLOCKING,
     DONE,
     acme,
@@ -23,6 +22,7 @@ from tests.integration.tenants.conftest import (  # noqa: F401 - fixtures
     installation,
     job,
 )
+from tests.integration.portal.customers import Site, site
 from tests.support.ports import free_port
 
 BRAND = {"name": "Parcelry", "logo_file": str(Path(__file__).with_name("logo.svg")), "accent": "#0f766e"}

@@ -3,8 +3,8 @@
 import pytest
 from playwright.async_api import expect
 
+from tests.integration.endpoints.conftest import URL
 from tests.integration.portal.customers import event
-from tests.integration.tenants.conftest import URL
 from tests.release.browser.axe import violations
 from tests.release.browser.portal.conftest import enter, tab
 

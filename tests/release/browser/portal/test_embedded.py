@@ -5,8 +5,8 @@ import contextlib
 from aiohttp import web
 from playwright.async_api import expect
 
+from tests.integration.endpoints.conftest import URL, added
 from tests.integration.portal.customers import site
-from tests.integration.tenants.conftest import URL, added
 from tests.release.browser.portal.conftest import BRAND, enter, tab
 from tests.support.nginx import nginx
 from tests.support.pages import snippet

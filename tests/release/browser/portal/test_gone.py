@@ -3,8 +3,8 @@
 from playwright.async_api import expect
 
 from relay.operator.endpoints.portal_links import PortalSessions
+from tests.integration.endpoints.conftest import added, rows
 from tests.integration.portal.customers import KEYS, policy
-from tests.integration.tenants.conftest import added, rows
 from tests.release.browser.portal.conftest import enter, tab
 from tests.release.browser.portal.test_help_yourself import follow, insert, press, settled
 from tests.support.endpoints import enable

@@ -6,8 +6,8 @@ import pytest
 from playwright.async_api import expect
 
 from relay.operator.endpoints import rotation, viewing
+from tests.integration.endpoints.conftest import DEAD, URL, added, job, rows
 from tests.integration.portal.customers import site
-from tests.integration.tenants.conftest import DEAD, URL, added, job, rows
 from tests.release.browser.conftest import launched
 from tests.release.browser.portal.conftest import enter, tab
 from tests.support.ports import free_port

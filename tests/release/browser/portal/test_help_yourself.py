@@ -11,8 +11,8 @@ from playwright.async_api import expect
 from standardwebhooks import Webhook
 
 from relay.operator.endpoints.portal_links import PortalSessions
+from tests.integration.endpoints.conftest import added, rows
 from tests.integration.portal.customers import KEYS, policy
-from tests.integration.tenants.conftest import added, rows
 from tests.release.browser.portal.conftest import enter, tab
 from tests.support.endpoints import SECTION
 from tests.support.ports import free_port

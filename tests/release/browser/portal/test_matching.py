@@ -5,8 +5,8 @@ from urllib.parse import parse_qs, urlsplit
 import pytest
 from playwright.async_api import expect
 
+from tests.integration.endpoints.conftest import job
 from tests.integration.portal.customers import event
-from tests.integration.tenants.conftest import job
 from tests.release.browser.portal.conftest import enter, tab
 
 GROUND = "getComputedStyle(document.body).backgroundColor"

@@ -6,8 +6,8 @@ import pytest
 from playwright.async_api import expect
 
 from relay.operator.endpoints.portal_links import PortalSessions
+from tests.integration.endpoints.conftest import added
 from tests.integration.portal.customers import KEYS, policy
-from tests.integration.tenants.conftest import added
 from tests.release.browser.portal.conftest import enter, tab
 from tests.release.browser.portal.test_help_yourself import follow, insert, press, refuse, settled
 from tests.support.endpoints import SECTION

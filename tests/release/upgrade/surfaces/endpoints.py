@@ -8,8 +8,8 @@ import psycopg
 
 from relay.local.sandbox import Sandbox
 from tests.conftest import Connection
-from tests.integration.tenants.conftest import BACKING_OFF, BLOCKING, failed, job, rows
-from tests.integration.tenants.policy import POLICY
+from tests.integration.endpoints.conftest import BACKING_OFF, BLOCKING, failed, job, rows
+from tests.integration.endpoints.policy import POLICY
 from tests.integration.web.dashboard import TOKENS, site
 from tests.release.upgrade.surfaces import commands, shapes
 from tests.release.upgrade.surfaces.server import API

@@ -1,0 +1,154 @@
+"""How the claims of several databases share one dispatcher."""
+
+import asyncio
+import contextlib
+import random
+from dataclasses import replace
+
+from relay.databases.intake import DatabaseIntake
+from relay.databases.scheduler import DatabaseScheduler
+from relay.engine.dispatch.budgets import PayloadBudget, SharedSlots
+from relay.engine.dispatch.dispatcher import Source
+from relay.engine.dispatch.queue import DestinationQueue
+from relay.engine.flow.fair_slots import FairSlots
+from relay.model.databases import Outage
+from relay.model.delivery import AttemptResult, Settlement
+from relay.model.destination import Destination
+from relay.model.served import ServedDestinations
+from tests.integration.engine.loops.stage import LEASE_S, job
+
+SHOP = Destination("shop", "http://127.0.0.1/", max_in_flight=2)
+
+
+class Harness:
+    """A junction whose attempts end when the test says so."""
+
+    def __init__(self, group, payload_bytes):
+        self.running, self.settled, self.woken = {}, [], asyncio.Queue()
+        self.slots = SharedSlots(FairSlots(1_000))
+        payloads, served = PayloadBudget(payload_bytes), ServedDestinations([SHOP])
+        self.scheduler = DatabaseScheduler(
+            served, group=group, slots=self.slots, payloads=payloads, rng=random.Random(1)
+        )
+        self.a, self.b, self.c = map(self.intake, "abc")
+
+    def intake(self, name):
+        self.scheduler.dispatcher.sources[name] = self.source(name)
+        return DatabaseIntake(self.scheduler, name, wake=lambda _destination: self.woken.put_nowait(name))
+
+    def source(self, name):
+        return Source(
+            deliver=self.deliver,
+            settle=lambda settlement: self.settled.append((name, settlement.job.id, settlement.status)),
+            remaining_s=lambda _job: LEASE_S,
+            look_ahead=lambda *_: None,
+        )
+
+    async def deliver(self, each, _destination):
+        self.running[each.source, each.id] = ending = asyncio.Event()
+        try:
+            await ending.wait()
+        finally:
+            del self.running[each.source, each.id]
+        return AttemptResult(Settlement(each, "done"), "success")
+
+
+@contextlib.asynccontextmanager
+async def harness(payload_bytes=1 << 30):
+    async with asyncio.timeout(30), asyncio.TaskGroup() as group:
+        made = Harness(group, payload_bytes)
+        yield made
+        for name in "abc":
+            made.scheduler.stop(name)
+        for name in "abc":
+            await made.scheduler.dispatcher.drain(name, 0)
+
+
+async def until(condition):
+    while not condition():
+        await asyncio.sleep(0)
+
+
+def jobs(database, *ids, **fields):
+    return [replace(job(each), source=database, **fields) for each in ids]
+
+
+async def test_the_same_id_in_two_databases_is_two_jobs_and_each_outcome_goes_to_its_own():
+    async with harness() as it:
+        it.a.accept(jobs("a", 1))
+        it.b.accept(jobs("b", 1))
+        await until(lambda: len(it.running) == 2)
+        it.running["b", 1].set()
+        await until(lambda: it.settled)
+        assert it.settled == [("b", 1, "done")]
+
+
+async def test_a_claim_that_does_not_return_keeps_no_capacity_from_another():
+    async with harness() as it:
+        assert [intake.capacity("shop").jobs for intake in (it.a, it.b)] == [2, 2]
+
+
+async def test_the_connection_slots_of_a_claim_that_does_not_return_lapse():
+    async with harness() as it:
+        it.a.capacity("shop")
+        assert it.slots.rule.held == 2
+        await until(lambda: it.slots.rule.held == 0)
+
+
+async def test_of_claims_at_the_same_time_one_too_many_is_kept_and_the_rest_is_released():
+    async with harness() as it:
+        inlets = {"a": it.a, "b": it.b, "c": it.c}
+        for intake in inlets.values():
+            intake.capacity("shop")
+        for name, intake in inlets.items():
+            intake.accept(jobs(name, 1, 2))
+        assert it.settled == [("c", 1, "pending"), ("c", 2, "pending")]
+
+
+async def test_jobs_beyond_the_payload_budget_are_released():
+    async with harness(payload_bytes=1_000) as it:
+        it.a.accept(jobs("a", 1, body=b"x" * 1_001))
+        it.b.accept(jobs("b", 1))
+        assert it.settled == [("b", 1, "pending")]
+
+
+async def test_the_turn_of_a_database_that_does_not_claim_goes_to_the_next():
+    async with harness() as it:
+        it.c.accept(jobs("c", 1, 2))
+        assert [intake.capacity("shop").jobs for intake in (it.a, it.b)] == [0, 0]
+        await until(lambda: it.running)
+        it.running["c", 1].set()
+        assert [await it.woken.get(), await it.woken.get()] == ["a", "b"]
+
+
+async def test_a_database_that_leaves_takes_only_its_own_jobs_along():
+    async with harness() as it:
+        it.a.accept(jobs("a", 1))
+        it.b.accept(jobs("b", 1, 2))
+        it.a.accept(jobs("a", 2))
+        it.a.stop()
+        assert await it.scheduler.dispatcher.drain("a", 0) == 1
+        it.scheduler.dispatcher.detach("a")
+        await until(lambda: set(it.running) == {("b", 1), ("b", 2)})
+        assert it.settled == [("a", 2, "pending"), ("a", 1, "pending")]
+
+
+async def test_a_database_that_stops_may_claim_nothing():
+    async with harness() as it:
+        it.a.stop()
+        assert [intake.capacity("shop").jobs for intake in (it.a, it.b)] == [0, 2]
+
+
+async def test_the_recorded_outage_of_a_removed_destination_hides_no_other():
+    async with harness() as it:
+        it.scheduler.recall([Outage(name, failures=None, wait_s=3_600.0, age_s=0.0) for name in ("removed", "shop")])
+        assert it.scheduler.held("a", retry=False) == ["shop"]
+
+
+def test_jobs_that_go_ahead_get_every_second_place():
+    queue = DestinationQueue(SHOP)
+    for each in jobs("busy", 1, 2, 3, 4):
+        queue.put(each)
+    for each in jobs("quiet", 1, 2):
+        queue.put_ahead(each)
+    assert [queue.pop().source for _ in range(6)] == ["quiet", "busy", "quiet", "busy", "busy", "busy"]

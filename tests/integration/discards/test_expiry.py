@@ -1,0 +1,39 @@
+"""The scan applies a destination's rules to its waiting jobs, step by step."""
+
+import random
+from dataclasses import replace
+
+import pytest
+from psycopg import sql
+
+from relay.config.sections import RetentionSection
+from relay.database.connection.pool import Database
+from relay.discards import expiry as discarding
+from relay.discards.expiry import Discarder
+from relay.discards.store import Discards
+from relay.model.destination import Destination
+from relay.model.served import ServedDestinations
+from tests.conftest import Connection
+from tests.integration.database.jobs import Jobs
+from tests.integration.engine.loops.conftest import connections, store  # noqa: F401 - fixtures
+
+AGED = Destination("a", "http://127.0.0.1/", max_age_s=3_600)
+OLD = sql.SQL("now() - interval '2 h'")
+
+
+async def test_a_scan_discards_no_more_once_its_rule_is_taken_back(
+    connections: Database, connection: Connection, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(discarding, "_WIDTH", 2)
+    jobs, served = Jobs(connection), ServedDestinations([AGED])
+    for lane in range(6):
+        await jobs.add(f"e{lane}", created_at=OLD)
+    discards = Discards(connections, on_discarded=lambda _: None)
+    discarder = Discarder(discards, served, RetentionSection, rng=random.Random(1))
+    await discarder.scan()
+    before = await jobs.statuses()
+    assert set(before) == {"discarded", "pending"}
+    served.replace([replace(AGED, max_age_s=None)])
+    while await discarder.scan() == 0:
+        pass
+    assert await jobs.statuses() == before

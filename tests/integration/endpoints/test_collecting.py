@@ -1,0 +1,71 @@
+"""An endpoint that the relay has disabled collects its jobs for a time. After it, a job's page names the endpoint."""
+
+import pytest
+
+from relay.operator.endpoints import changes, oversight, viewing
+from relay.operator.endpoints.catalogue import sync_catalogue
+from relay.operator.jobs.single import Jobs
+from tests.integration.endpoints.conftest import added, job, with_policy
+from tests.integration.schema.rows import subscribe, value
+
+GONE = "UPDATE outbox.endpoint SET state = 'disabled', state_by = 'relay', state_why = 'it has answered 410 Gone'"
+TIME_IS_UP = "UPDATE outbox.endpoint SET collects_until = now()"
+
+
+@pytest.fixture
+async def name(acme):
+    await sync_catalogue(acme.database, with_policy(acme, collect_disabled_s=3600).policy, generation=0, actor="test")
+    return await added(acme, topics=["order.paid"])
+
+
+async def is_collected(connection):
+    return (
+        await value(connection, "SELECT status FROM outbox.job WHERE id = %s", await job(connection, "acme"))
+        == "pending"
+    )
+
+
+async def why(scope, job_id):
+    [shown] = await Jobs(scope.database, actor="Ada").show(str(job_id), by_key=False, budgets={}, content=False)
+    return shown.why
+
+
+async def test_only_the_time_after_collecting_counts_as_missed(acme, name, connection):
+    await connection.execute(GONE)
+    assert await is_collected(connection)
+    assert "it collects new jobs until 20" in (await viewing.show(acme, name, with_url=False)).why
+    await connection.execute(TIME_IS_UP)
+    assert not await is_collected(connection)
+    ended = await viewing.show(acme, name, with_url=False)
+    assert "it gets no new jobs" in ended.why
+    assert (await changes.resume(acme, name)).missed_from == ended.collects_until
+
+
+async def test_an_endpoint_that_its_tenant_has_disabled_collects_nothing(acme, name, connection):
+    await changes.change(acme, name, changes.Fields(), state="disabled")
+    assert not await is_collected(connection)
+
+
+async def test_the_operators_disabling_ends_the_collecting(acme, name, connection):
+    await connection.execute(GONE)
+    await oversight.disable(acme, name)
+    assert not await is_collected(connection)
+
+
+async def test_a_job_names_the_disabled_endpoint_also_after_it_is_enabled(acme, name, connection):
+    await connection.execute(GONE)
+    await connection.execute(TIME_IS_UP)
+    missed, unwanted = await job(connection, "acme"), await job(connection, "acme", topic="invoice.sent")
+    cause = f"no subscriber, as endpoint {name} (http://127.0.0.1:9) was disabled"
+    assert (await why(acme, missed)).endswith(cause)
+    await changes.resume(acme, name)
+    assert (await why(acme, missed)).endswith(cause)
+    assert (await why(acme, unwanted)).endswith("no endpoint of its tenant wanted it")
+
+
+async def test_the_job_of_another_subscriber_names_the_endpoint_that_got_no_copy(acme, name, connection):
+    await subscribe(connection, "billing", "*")
+    before = await job(connection, "acme")
+    await oversight.disable(acme, name)
+    assert (await why(acme, await job(connection, "acme"))).endswith("was disabled, and got no copy")
+    assert "disabled" not in await why(acme, before)

@@ -1,0 +1,87 @@
+"""`relay endpoint`, as an operator runs it."""
+
+import json
+from typing import Any
+
+from relay.endpoints.scope import Scope
+from tests.conftest import Connection
+from tests.integration.endpoints.conftest import DEAD, URL, added, job, rows
+from tests.support.endpoints import SECTION
+from tests.support.receiver import Receiver
+from tests.support.replica import Installation
+
+
+async def said(installation: Installation, line: str, *more: str, code: int = 0) -> str:
+    done = await installation.command(*line.split(), *more)
+    assert done.code == code, done.error
+    return done.output + done.error
+
+
+async def result(installation: Installation, line: str, *more: str) -> Any:
+    done = await installation.command(*line.split(), *more, "--json")
+    assert done.code == 0, done.error
+    return json.loads(done.output)
+
+
+async def test_credentials_come_from_references_and_are_printed_only_on_request(installation: Installation) -> None:
+    installation.environment |= {"HOOK": URL, "BEARER": "Bearer hunter2-header", "OLD": "their-old-secret"}
+    new = await result(installation, "endpoint add acme env:HOOK --header Authorization=env:BEARER --secret env:OLD")
+    name = new["endpoint"]["name"]
+    assert (new["secret"], new["endpoint"]["url"]) == ("their-old-secret", URL)
+    assert await said(installation, f"endpoint secret {name}") == "their-old-secret\n"
+    assert URL in await said(installation, f"endpoint show {name} --url")
+    for line in (f"show {name}", "list", f"pause {name} --json", f"change {name} --topic order.paid"):
+        assert "hunter2" not in await said(installation, f"endpoint {line}")
+
+
+async def test_a_tenants_text_reaches_no_terminal(installation: Installation, acme: Scope) -> None:
+    name = await added(acme, description="\x1b[2J")
+    assert "\\x1b[2J" in await said(installation, f"endpoint show {name}")
+
+
+async def test_a_refusal_is_a_sentence(installation: Installation) -> None:
+    assert "relay: topics: 'x' matches no" in await said(installation, f"endpoint add acme {URL} --topic x", code=5)
+    assert "there is no endpoint 'ep.1'" in await said(installation, "endpoint pause ep.1", code=5)
+    assert "hunter2" not in await said(installation, f"endpoint add acme {URL} --secret hunter2", code=2)
+    installation.configure({})
+    assert "endpoints: this section is missing" in await said(installation, "endpoint list", code=2)
+
+
+async def test_dead_jobs_are_listed_and_resent(installation: Installation, acme: Scope, connection: Connection) -> None:
+    name = await added(acme)
+    first, second = [await job(connection, "acme", DEAD) for _ in range(2)]
+    assert (await result(installation, f"endpoint resend {name} {first}"))["resent"] == 1
+    assert (await result(installation, f"endpoint jobs {name} --status dead"))["id"] == second
+    assert await said(installation, f"endpoint resend {name} --since 1h") == "1 job will be sent again\n"
+
+
+async def test_rekey_says_what_it_cannot_decrypt(installation: Installation, acme: Scope) -> None:
+    await added(acme)
+    installation.configure({}, endpoints={**SECTION, "keys": [{"env": "OTHER_KEY"}]})
+    assert "1 endpoint left: no key" in await said(installation, "endpoint rekey", code=5)
+
+
+async def test_an_erasure_reports_what_it_keeps(
+    installation: Installation, acme: Scope, connection: Connection
+) -> None:
+    await added(acme)
+    await job(connection, "acme")
+    kept = await job(connection, "acme", destination="billing")
+    assert "1 job kept" in await said(installation, "endpoint erase-tenant acme --yes", code=5)
+    assert await rows(connection, "SELECT id FROM outbox.job") == [(kept,)]
+
+
+async def test_saving_prints_its_warnings_and_what_differs(installation: Installation, acme: Scope) -> None:
+    name = await added(acme, headers={"X-Key": "a"})
+    assert f"relay: warning: {name} has the same URL" in await said(installation, f"endpoint add acme {URL} --key k")
+    assert "was not changed; it differs in url" in await said(installation, f"endpoint add acme {URL}2 --key k")
+    moved = await said(installation, f"endpoint change {name} --url https://127.0.0.1:9/")
+    assert "relay: warning: the headers were removed" in moved
+
+
+async def test_a_test_prints_the_headers_of_its_request(
+    installation: Installation, acme: Scope, receiver: Receiver
+) -> None:
+    printed = await said(installation, f"endpoint test {await added(acme, receiver.url(), headers={'X-Key': 'a'})}")
+    assert f"  webhook-id: {receiver.arrivals[0].key}\n" in printed
+    assert "  X-Key: [withheld]\n" in printed

@@ -1,0 +1,99 @@
+"""The jobs that an erasure cannot see or change end like the others, and reach no later tenant of the same name."""
+
+import pytest
+
+from relay.endpoints import erasure
+from relay.endpoints.maintenance import Eraser
+from relay.errors import NotFoundError
+from relay.operator.bulk.route import Routed, route
+from relay.operator.endpoints import history
+from relay.operator.endpoints.history import JobFilter
+from tests.integration.endpoints.conftest import DONE, added, job, rows
+from tests.integration.schema.rows import column, connected
+
+RUNNING = {"status": "'running'", "claims": "1", "attempts": "1", "locked_by": "'r1'", "locked_until": "now()"}
+IDS = "SELECT id FROM outbox.job ORDER BY id"
+IDLE_S = 60.0
+
+
+async def sweep(scope):
+    eraser = Eraser(scope.database, scope.policy, lambda: IDLE_S, actor="pod-1")
+    while await eraser.step() != IDLE_S:
+        pass
+
+
+@pytest.fixture
+async def producer(database):
+    async with connected(database) as connection:
+        await connection.execute("BEGIN ISOLATION LEVEL REPEATABLE READ")
+        yield connection
+
+
+async def test_a_later_tenant_does_not_see_a_job_that_the_erasure_has_missed(acme, producer, connection):
+    await added(acme)
+    missed = await job(producer, "acme")
+    await erasure.erase_tenant(acme)
+    await producer.execute("COMMIT")
+    await added(acme)
+    own = await job(connection, "acme")
+    assert [each.id for each in (await history.list_jobs(acme, JobFilter())).jobs] == [own]
+    with pytest.raises(NotFoundError):
+        await history.show_job(acme, missed)
+
+
+async def test_a_replica_erases_the_jobs_of_a_transaction_that_was_open(acme, producer, connection):
+    await added(acme, topics=["order.paid"])
+    await job(producer, "acme", topic="invoice.sent")
+    await erasure.erase_tenant(acme)
+    await sweep(acme)
+    # The transaction's snapshot still has the endpoint.
+    await job(producer, "acme", entity_key="a")
+    await producer.execute("COMMIT")
+    assert await column(connection, "SELECT status FROM outbox.job ORDER BY id") == ["discarded", "pending"]
+    await sweep(acme)
+    assert await column(connection, IDS) == []
+    assert await rows(connection, "SELECT tenant, awaited FROM outbox.erasure") == [("acme", None)]
+
+
+async def test_the_jobs_of_a_later_tenant_are_spared(acme, database, connection):
+    async with connected(database) as early:
+        await early.execute("BEGIN")
+        await erasure.erase_tenant(acme)
+        unwanted = await job(connection, "acme")
+        await added(acme)
+        own = [unwanted, await job(early, "acme"), await job(connection, "acme", DONE, destination="billing")]
+        await early.execute("COMMIT")
+    await sweep(acme)
+    assert await column(connection, "SELECT id FROM outbox.job WHERE tenant = 'acme' ORDER BY id") == own
+    assert [each.id for each in (await history.list_jobs(acme, JobFilter())).jobs] == [own[1]]
+
+
+async def test_a_job_that_was_running_is_erased_when_it_has_finished(acme, connection):
+    await added(acme)
+    running = await job(connection, "acme", RUNNING)
+    await erasure.erase_tenant(acme)
+    await sweep(acme)
+    assert await column(connection, IDS) == [running]
+    await connection.execute("UPDATE outbox.job SET status = 'pending', locked_by = NULL, locked_until = NULL")
+    await sweep(acme)
+    assert await column(connection, IDS) == []
+
+
+async def test_an_unrouted_job_is_not_routed_to_a_later_tenant(acme, connection):
+    await job(connection, "acme", {"status": "'unrouted'", "holds_lane": "true", "finished_at": "NULL"})
+    await erasure.erase_tenant(acme)
+    await added(acme)
+    await route(acme.database, Routed(dry_run=False), actor="Ada")
+    assert await rows(connection, "SELECT status, destination FROM outbox.job") == [("discarded", None)]
+
+
+async def test_a_replica_erases_more_missed_jobs_than_one_step_reads(acme, producer, connection, monkeypatch):
+    monkeypatch.setattr(erasure, "WIDTH", 2)
+    await added(acme)
+    for _ in range(5):
+        await job(producer, "acme")
+    await erasure.erase_tenant(acme)
+    await producer.execute("COMMIT")
+    await sweep(acme)
+    assert await column(connection, IDS) == []
+    assert await rows(connection, "SELECT tenant, awaited FROM outbox.erasure") == [("acme", None)]

@@ -1,0 +1,68 @@
+"""The dashboard's list of jobs and its Find box lead to the jobs of endpoints."""
+
+import html
+import re
+from collections.abc import AsyncIterator
+
+import httpx
+import pytest
+
+from relay.endpoints.scope import Scope
+from relay.operator.endpoints import changes
+from tests.conftest import Connection
+from tests.integration.endpoints.conftest import DEAD, added, job
+from tests.integration.endpoints.policy import POLICY
+from tests.integration.endpoints.test_commands import result
+from tests.integration.web.dashboard import TOKENS, log_in, site
+from tests.support.replica import Installation
+
+
+@pytest.fixture
+async def admin(database: str) -> AsyncIterator[httpx.AsyncClient]:
+    async with site(database, endpoints=POLICY) as found, found.browser() as browser:
+        await log_in(browser, TOKENS["admin"], name="Ada")
+        yield browser
+
+
+def listed(page: httpx.Response) -> list[int]:
+    return [int(each) for each in re.findall(r'aria-label="Select job (\d+)"', page.text)]
+
+
+async def test_jobs_are_listed_by_the_reasons_that_no_redrive_revokes(
+    acme: Scope, admin: httpx.AsyncClient, installation: Installation, connection: Connection
+) -> None:
+    await added(acme)
+    deleted = {**DEAD, "status": "'discarded'", "discard_reason": "'endpoint deleted'"}
+    ids = {"no subscriber": await job(connection, "globex"), "endpoint deleted": await job(connection, "acme", deleted)}
+    for reason, job_id in ids.items():
+        page = await admin.get("/admin/jobs", params={"discard_reason": reason})
+        assert (listed(page), "after all" in page.text) == ([job_id], False)
+        assert f">{reason}</option>" in page.text
+        assert (await result(installation, "job list --discard-reason", reason))["id"] == job_id
+
+
+@pytest.mark.parametrize("configured", [False, True], ids=["only endpoints", "both kinds"])
+async def test_the_tab_dead_offers_only_what_works_for_its_jobs(
+    acme: Scope, admin: httpx.AsyncClient, connection: Connection, *, configured: bool
+) -> None:
+    await added(acme)
+    ids = [await job(connection, "acme", DEAD, destination="billing")] if configured else []
+    ids.append(await job(connection, "acme", DEAD))
+
+    page = (await admin.get("/admin/jobs?status=dead")).text
+
+    links = re.findall('href="([^"]*)">Redrive or discard', page)
+    assert [listed(await admin.get(html.unescape(link))) for link in links] == [[each] for each in ids]
+    assert re.findall(r"(\w+) selected…", page) == ["Redrive", "Discard", "Erase"]
+    assert re.findall(r"(\w+) all…", page) == ["Erase"]
+
+
+async def test_the_find_box_takes_the_name_of_an_endpoint(
+    acme: Scope, admin: httpx.AsyncClient, connection: Connection
+) -> None:
+    name = await added(acme)
+    assert (await admin.get(f"/admin/jobs?q={name}")).headers["location"] == f"/admin/endpoints/{name}"
+    job_id = await job(connection, "acme", DEAD)
+    await changes.delete(acme, name)
+    assert listed(await admin.get(f"/admin/jobs?q={name}", follow_redirects=True)) == [job_id]
+    assert (await admin.get(f"/admin/jobs?q=ep.{'0' * 20}")).status_code == 409

@@ -1,0 +1,196 @@
+"""Listing, resending, skipping and erasing the jobs of a tenant."""
+
+import asyncio
+from dataclasses import replace
+from datetime import timedelta
+
+import pytest
+
+from relay.database.connection.pool import Database
+from relay.endpoints import erasure
+from relay.endpoints.scope import Scope
+from relay.errors import AllowanceError, NotFoundError, RelayError
+from relay.operator.endpoints import changes, history, resending
+from relay.operator.endpoints.history import JobFilter
+from tests.conftest import Connection
+from tests.integration.cli.test_job_cancel_many import SmallPages
+from tests.integration.cli.test_long_transactions import BEGAN
+from tests.integration.endpoints.conftest import BLOCKING, DEAD, DONE, added, failed, job, rows, with_policy
+
+HOUR = timedelta(hours=1)
+RUNNING = {"status": "'running'", "claims": "1", "attempts": "1", "locked_by": "'r1 1'", "locked_until": "now()"}
+MANY = "INSERT INTO outbox.job (tenant, topic, payload) SELECT 'acme', %s, '{}' FROM generate_series(1, %s)"
+
+
+async def listed(scope: Scope, wanted: JobFilter) -> list[int]:
+    return [each.id for each in (await history.list_jobs(scope, wanted)).jobs]
+
+
+async def test_a_tenant_sees_only_the_jobs_of_its_endpoints(acme: Scope, globex: Scope, connection: Connection) -> None:
+    unwanted = await job(connection, "acme")
+    await added(acme)
+    await added(globex)
+    own, foreign = await job(connection, "acme", DEAD), await job(connection, "globex")
+    internal = await job(connection, "acme", destination="billing")
+    await failed(connection, own)
+    assert await listed(acme, JobFilter()) == [own]
+    shown = await history.show_job(acme, own)
+    assert (shown.payload, [each.response for each in shown.attempts]) == ('{"order_id": 7}', ["busy"])
+    for hidden in (unwanted, foreign, internal):
+        with pytest.raises(NotFoundError):
+            await history.show_job(acme, hidden)
+
+
+async def test_each_filter_selects_its_jobs(acme: Scope, connection: Connection) -> None:
+    await added(acme, topics=["order.*"])
+    invoices = await added(acme, topics=["invoice.sent"])
+    old = await job(connection, "acme", {**DONE, "created_at": "now() - interval '1 d'", "idempotency_key": "'k'"})
+    invoice = await job(connection, "acme", entity_key="a", topic="invoice.sent")
+    for wanted in (JobFilter(topic="order.*"), JobFilter(status="done"), JobFilter(idempotency_key="k")):
+        assert await listed(acme, wanted) == [old]
+    for wanted in (JobFilter(endpoint=invoices), JobFilter(entity_key="a"), JobFilter(since=HOUR)):
+        assert await listed(acme, wanted) == [invoice]
+    assert await listed(acme, JobFilter(until=HOUR)) == [old]
+
+
+async def test_a_page_scans_a_bounded_number_of_jobs(acme: Scope, connection: Connection) -> None:
+    await added(acme, topics=["order.paid"])
+    ids = [await job(connection, "acme") for _ in range(3)]
+    await connection.execute(MANY, ("invoice.sent", history.WIDTH))
+    pages = [await history.list_jobs(acme, JobFilter(), most=2)]
+    while pages[-1].cursor:
+        pages.append(await history.list_jobs(acme, JobFilter(), most=2, cursor=pages[-1].cursor))
+    assert [[each.id for each in page.jobs] for page in pages] == [[], [ids[2], ids[1]], [ids[0]]]
+
+
+@pytest.mark.parametrize(("width", "most"), [(2, 1), (2, 50), (100, 1), (100, 50)])
+async def test_every_range_lists_the_jobs_of_long_transactions_once(
+    acme: Scope, connection: Connection, database: str, width: int, most: int
+) -> None:
+    await added(acme)
+    began = {await job(connection, "acme", {"created_at": f"now() - interval '{hours} h'"}): hours for hours in BEGAN}
+    async with (SmallPages if width == 2 else Database)(database, name="test", pool_size=1) as pool:
+        scope = replace(acme, database=pool)
+        for since, until in [(31, 29), (17.5, 16.5), (16.5, 12.5), (19.5, 9.5), (6, 0)]:
+            wanted = JobFilter(since=since * HOUR, until=until * HOUR)
+            pages = [await history.list_jobs(scope, wanted, most=most)]
+            while pages[-1].cursor:
+                pages.append(await history.list_jobs(scope, wanted, most=most, cursor=pages[-1].cursor))
+            found = sorted(each.id for page in pages for each in page.jobs)
+            assert found == [each for each, hours in began.items() if until < hours < since], (since, until)
+
+
+async def test_a_search_ends_at_a_job_that_finished_before_its_range(acme: Scope, connection: Connection) -> None:
+    await added(acme)
+    await connection.execute(MANY, ("order.paid", history.WIDTH))
+    await connection.execute("UPDATE outbox.job SET created_at = now() - interval '3 h'")
+    await job(
+        connection, "acme", {**DONE, "created_at": "now() - interval '3 h'", "finished_at": "now() - '2 h'::interval"}
+    )
+    assert (await history.list_jobs(acme, JobFilter(since=HOUR))).cursor is None
+
+
+@pytest.mark.parametrize("status", ["pending", "blocked"])
+@pytest.mark.parametrize("waiting", [3, 30], ids=["few", "more than a sample"])
+async def test_newer_jobs_hide_no_waiting_one(
+    acme: Scope, connection: Connection, monkeypatch: pytest.MonkeyPatch, status: str, waiting: int
+) -> None:
+    monkeypatch.setattr(history, "WIDTH", 5)
+    monkeypatch.setattr(history, "_OPEN_WIDTH", 10)
+    await added(acme)
+    ids = []
+    for number in range(waiting):
+        # The indexes have the newest jobs in the middle.
+        place = abs(waiting - 2 * number) if number < waiting - 1 else waiting // 2
+        state = {"status": f"'{status}'", "run_at": f"now() + interval '{place} h'"}
+        ids.append(await job(connection, "acme", state, entity_key=f"order-{place:02}"))
+    for _ in range(6):
+        await job(connection, "acme", DONE)
+    pages = [await history.list_jobs(acme, JobFilter(status=status), most=4)]
+    while pages[-1].cursor:
+        pages.append(await history.list_jobs(acme, JobFilter(status=status), most=4, cursor=pages[-1].cursor))
+    assert all(page.jobs for page in pages)
+    assert [each.id for page in pages for each in page.jobs] == ids[::-1]
+    assert ids[0] in await listed(acme, JobFilter(status=status, entity_key=f"order-{waiting:02}"))
+
+
+async def test_a_resent_job_is_marked_if_it_may_arrive_twice_or_late(acme: Scope, connection: Connection) -> None:
+    await added(acme)
+    for state, entity_key in ((DONE, None), (DEAD, "a"), (BLOCKING, "b")):
+        job_id = await job(connection, "acme", state, entity_key=entity_key)
+        assert (await resending.resend(acme, job_id)).status == "pending"
+    assert await rows(connection, "SELECT redrive FROM outbox.job ORDER BY id") == [(True,), (True,), (False,)]
+
+
+async def test_a_job_that_may_no_longer_be_sent_is_not_resent(acme: Scope, connection: Connection) -> None:
+    name = await added(acme)
+    paid, shipped = await job(connection, "acme", DEAD), await job(connection, "acme", DEAD, topic="order.shipped")
+    await connection.execute("DELETE FROM outbox.topic WHERE name = 'order.shipped'")
+    with pytest.raises(RelayError, match="no longer in the catalogue"):
+        await resending.resend(acme, shipped)
+    await changes.delete(acme, name)
+    with pytest.raises(RelayError, match="was deleted"):
+        await resending.resend(acme, paid)
+
+
+async def test_a_bulk_resend_takes_the_oldest_jobs_within_the_allowance(acme: Scope, connection: Connection) -> None:
+    name, limited = await added(acme), with_policy(acme, resends_per_hour=2)
+    await job(connection, "acme", {**DEAD, "finished_at": "now() - interval '1 d'"})
+    ids = [await job(connection, "acme", DEAD, entity_key="a") for _ in range(3)]
+    first = await resending.resend_dead(limited, name, since=HOUR)
+    assert (first.resent, await listed(acme, JobFilter(status="pending"))) == (2, [ids[1], ids[0]])
+    with pytest.raises(AllowanceError):
+        await resending.resend_dead(limited, name, since=HOUR, cursor=first.cursor)
+    await connection.execute("UPDATE outbox.tenant_allowance SET ends_at = now()")
+    assert await resending.resend_dead(limited, name, since=HOUR, cursor=first.cursor) == resending.Resent(1, None)
+
+
+async def test_concurrent_resends_share_one_allowance(acme: Scope, connection: Connection) -> None:
+    topics = ("order.paid", "order.shipped", "invoice.sent")
+    for topic in topics:
+        await added(acme, topics=[topic])
+    ids, limited = (
+        [await job(connection, "acme", DEAD, topic=each) for each in topics],
+        with_policy(acme, resends_per_hour=2),
+    )
+    results = await asyncio.gather(*(resending.resend(limited, each) for each in ids), return_exceptions=True)
+    assert sorted(type(each).__name__ for each in results) == ["AllowanceError", "EndpointJob", "EndpointJob"]
+
+
+async def test_skipping_a_blocking_job_makes_the_next_one_due(acme: Scope, connection: Connection) -> None:
+    await added(acme, on_dead="block")
+    blocking = await job(connection, "acme", BLOCKING, entity_key="a")
+    behind = await job(connection, "acme", {"status": "'blocked'"}, entity_key="a")
+    with pytest.raises(RelayError, match="only a failed job"):
+        await resending.skip(acme, behind)
+    assert (await resending.skip(acme, blocking)).status == "discarded"
+    assert (await history.find_job(acme, behind)).status == "pending"
+
+
+async def test_an_erasure_keeps_what_others_wait_for(acme: Scope, globex: Scope, connection: Connection) -> None:
+    await job(connection, "acme")
+    await added(acme)
+    await added(globex)
+    await failed(connection, await job(connection, "acme", BLOCKING, entity_key="a"))
+    await job(connection, "acme", {"status": "'blocked'"}, entity_key="a")
+    running, foreign = await job(connection, "acme", RUNNING), await job(connection, "globex")
+    delivered = await job(connection, "acme", DONE, destination="billing")
+    waiting = await job(connection, "acme", destination="billing")
+    expected = erasure.ErasedTenant(endpoints=1, deleted=3, erased=1, kept=1, left=1)
+    assert await erasure.erase_tenant(acme, dry_run=True) == expected
+    assert await erasure.erase_tenant(acme) == expected
+    assert await rows(connection, "SELECT id, tenant, status, payload IS NULL FROM outbox.job ORDER BY id") == [
+        (running, "acme", "running", False),
+        (foreign, "globex", "pending", False),
+        (delivered, None, "discarded", True),
+        (waiting, "acme", "pending", False),
+    ]
+    assert await rows(connection, "SELECT tenant FROM outbox.endpoint") == [("globex",)]
+    assert await rows(connection, "SELECT FROM outbox.attempt") == []
+
+
+async def test_an_erasure_proceeds_in_bounded_steps(acme: Scope, connection: Connection) -> None:
+    await connection.execute(MANY, ("order.paid", erasure.WIDTH + 1))
+    first = await erasure.erase_tenant(acme)
+    assert first.deleted == erasure.WIDTH
+    assert await erasure.erase_tenant(acme, cursor=first.cursor) == erasure.ErasedTenant(deleted=1)

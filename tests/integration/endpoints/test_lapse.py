@@ -1,0 +1,23 @@
+"""A replica discards the jobs of endpoints that have waited for too long."""
+
+import pytest
+
+from relay.endpoints.scope import Scope
+from tests.conftest import Connection
+from tests.integration.endpoints.conftest import added, job, rows
+from tests.integration.endpoints.test_retrying import keeper
+
+
+async def test_old_jobs_are_discarded_batch_by_batch_and_young_ones_stay(
+    acme: Scope, connection: Connection, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr("relay.endpoints.maintenance._BATCH", 2)
+    await added(acme)
+    for _ in range(3):
+        await job(connection, "acme", {"created_at": "now() - interval '10 years'"})
+    await job(connection, "acme")
+    replica, statuses = keeper(acme), "SELECT status FROM outbox.job ORDER BY id"
+    await replica.end_lapsed()
+    assert await rows(connection, statuses) == [("discarded",)] * 2 + [("pending",)] * 2
+    await replica.end_lapsed()
+    assert await rows(connection, statuses) == [("discarded",)] * 3 + [("pending",)]

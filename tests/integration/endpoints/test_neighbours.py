@@ -1,0 +1,80 @@
+"""The locks on one tenant delay no other, and a producer can take none of them."""
+
+import asyncio
+import dataclasses
+import math
+
+import pytest
+
+from relay.database.connection import yielding
+from relay.database.connection.pool import Database
+from relay.errors import RelayError
+from relay.operator.endpoints import changes
+from tests.integration.endpoints.conftest import URL, added
+from tests.integration.schema.rows import connected, value
+
+ADD = "SELECT outbox.add_endpoint('acme', 'http://127.0.0.1:9/', idempotency_key => 'first')"
+CHANGE = "SELECT outbox.change_endpoint(tenant, name, description => 'held') FROM outbox.endpoint"
+WAITS = "SELECT EXISTS (SELECT FROM pg_locks WHERE NOT granted AND pg_backend_pid() = ANY (pg_blocking_pids(pid)))"
+
+
+async def somebody_waits_for(connection):
+    async with asyncio.timeout(30):
+        while not await value(connection, WAITS):
+            pass
+
+
+@pytest.fixture
+def patient(monkeypatch):
+    """Lets calls wait until the test frees the rows, however slow the machine is."""
+    monkeypatch.setattr(yielding, "_PATIENCE_S", math.inf)
+
+
+def changing(scope, call, name):
+    return added(scope) if call == "add" else getattr(changes, call)(scope, name)
+
+
+@pytest.mark.usefixtures("patient")
+@pytest.mark.parametrize("call", ["add", "pause", "delete"])
+async def test_calls_that_wait_for_one_tenant_leave_the_connections_to_others(acme, database, connection, call):
+    name = await added(acme)
+    async with Database(database, name="web", pool_size=2) as pool, connection.transaction():
+        locked, other = (dataclasses.replace(acme, database=pool, tenant=each) for each in ("acme", "globex"))
+        await connection.execute(f"{ADD}; {CHANGE}")
+        waiting = [asyncio.create_task(changing(locked, call, name)) for _ in range(6)]
+        await somebody_waits_for(connection)
+        await added(other)
+        ended = [each for each in waiting if each.done()]
+        for each in waiting:
+            each.cancel()
+        await asyncio.gather(*waiting, return_exceptions=True)
+    assert ended == []
+
+
+async def test_a_call_that_waits_too_long_is_told_to_try_again(acme, connection):
+    name = await added(acme)
+    async with connection.transaction():
+        await connection.execute(f"{ADD}; {CHANGE}")
+        calls = [changing(acme, call, name) for call in ("add", "pause", "delete")]
+        outcomes = await asyncio.gather(*calls, return_exceptions=True)
+    for outcome in outcomes:
+        assert type(outcome) is RelayError
+        assert "nothing was changed, so try again" in str(outcome)
+
+
+@pytest.mark.usefixtures("patient")
+async def test_a_call_that_has_waited_sees_what_the_application_has_added(acme, connection):
+    async with connection.transaction():
+        first = await value(connection, ADD)
+        waiting = asyncio.create_task(changes.add(acme, changes.Fields(URL), idempotency_key="first"))
+        await somebody_waits_for(connection)
+    repeated = await waiting
+    assert (repeated.endpoint.name, repeated.created) == (first, False)
+    assert await value(connection, "SELECT count(*) FROM outbox.mutex") == 0
+
+
+async def test_a_producer_cannot_hold_up_a_tenants_additions(acme, database):
+    async with connected(database) as producer:
+        await producer.execute("SET ROLE outbox_producer")
+        await producer.execute("SELECT pg_advisory_lock(hashtextextended('acme', 7236828795))")
+        assert (await added(acme)).startswith("ep.")

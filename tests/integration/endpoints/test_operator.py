@@ -1,0 +1,129 @@
+"""What the operator's other commands and the dashboard make of endpoints."""
+
+import json
+from dataclasses import replace
+
+from relay.endpoints.scope import Scope
+from relay.operator.bulk.dead_letters import DeadLetters
+from relay.operator.bulk.route import Routed, route
+from relay.operator.destinations.registry import Destinations
+from relay.operator.endpoints import changes, oversight
+from relay.operator.jobs.selection import WIDTH, Selection
+from relay.operator.jobs.single import Jobs
+from tests.conftest import Connection
+from tests.integration.endpoints.conftest import DEAD, added, job, rows
+from tests.integration.endpoints.policy import POLICY
+from tests.integration.endpoints.test_commands import said
+from tests.integration.web.dashboard import TOKENS, form_token, log_in, site
+from tests.support.endpoints import SECTION
+from tests.support.replica import Installation
+
+
+async def findings(installation: Installation) -> list[tuple[str, str]]:
+    lines = map(json.loads, (await installation.command("check", "--json")).output.splitlines())
+    return [(each["level"], each["sentence"]) for each in lines if each["subject"] == "endpoints"]
+
+
+async def why(scope: Scope, job_id: int) -> str:
+    [shown] = await Jobs(scope.database, actor="Ada").show(str(job_id), by_key=False, budgets={}, content=False)
+    assert shown.job.tenant == scope.tenant
+    return shown.why
+
+
+async def test_a_configuration_with_only_endpoints_passes_the_check(installation: Installation) -> None:
+    assert "the catalogue of 3 topics matches" in await said(installation, "check")
+    assert "0 endpoints: 0 failing" in await said(installation, "status")
+
+
+async def test_the_check_names_each_difference_and_counts_missing_keys(installation: Installation, acme: Scope) -> None:
+    await added(acme)
+    other = {"topics": {**SECTION["topics"], "new": {}}, "max_per_tenant": 3, "keys": [{"env": "OTHER_KEY"}]}
+    installation.configure({}, endpoints={**SECTION, **other})
+    differs, lacks = await findings(installation)
+    assert (differs[0], "in max_per_tenant, topic new;" in differs[1]) == ("warning", True)
+    assert (lacks[0], "lacks the key of 1 endpoint " in lacks[1]) == ("fault", True)
+    installation.configure({})
+    [(level, sentence)] = await findings(installation)
+    assert (level, "no section endpoints" in sentence) == ("fault", True)
+
+
+async def test_commands_for_configured_destinations_refuse_an_endpoint(installation: Installation, acme: Scope) -> None:
+    name = await added(acme)
+    for line, code in (
+        ("pause", 5),
+        ("ping", 2),
+        ("replay --since 1h --yes --destination", 5),
+        ("backfill --from a", 5),
+    ):
+        assert "names an endpoint" in await said(installation, line, name, code=code)
+    assert "0 dead letters" in await said(installation, "dead list --destination", name)
+
+
+async def test_a_job_says_what_its_endpoint_waits_for(acme: Scope, connection: Connection) -> None:
+    name = await added(acme)
+    job_id = await job(connection, "acme")
+    assert "no replica" in await why(acme, job_id)
+    await changes.pause(acme, name)
+    assert (await why(acme, job_id)).startswith(f"endpoint {name} was paused at ")
+    await changes.delete(acme, name)
+    assert await why(acme, job_id) == f"endpoint {name} was deleted, so a replica discards the job"
+
+
+async def test_a_job_without_a_subscriber_is_not_redriven(acme: Scope, connection: Connection) -> None:
+    job_id = await job(connection, "acme")
+    assert "no endpoint of its tenant" in await why(acme, job_id)
+    report = await DeadLetters(acme.database, actor="Ada").redrive(Selection(ids=(job_id,)), force=True)
+    assert (report.changed, report.refused, "had no subscriber" in report.reasons[0]) == (0, 1, True)
+
+
+async def test_route_sends_a_tenants_job_to_its_endpoints(acme: Scope, connection: Connection) -> None:
+    name = await added(acme)
+    await connection.execute("UPDATE outbox.topic SET routed = false")
+    for tenant in ("acme", "globex"):
+        await job(connection, tenant)
+    await connection.execute("UPDATE outbox.topic SET routed = true")
+    await route(acme.database, report := Routed(dry_run=False), actor="Ada")
+    assert (report.routed, report.unrouted, report.destinations) == (1, 1, {"ep.*": 1})
+    found = await rows(connection, "SELECT destination, discard_reason FROM outbox.job ORDER BY id")
+    assert found == [(name, None), (None, "no subscriber")]
+
+
+async def test_dead_jobs_of_endpoints_are_listed_only_by_name(acme: Scope, connection: Connection) -> None:
+    name = await added(acme)
+    await connection.execute(
+        "INSERT INTO outbox.job (tenant, topic, payload) SELECT 'acme', 'order.paid', '{}' FROM generate_series(0, %s)",
+        (WIDTH,),
+    )
+    await connection.execute("UPDATE outbox.job SET status = 'dead', finished_at = now(), holds_lane = false")
+    ids = [await job(connection, "acme", DEAD, destination=each) for each in ("billing", "epsilon", "search")]
+    letters = DeadLetters(acme.database, actor="Ada")
+    page = await letters.page(Selection(), after=None, most=50, behind_cap=1)
+    assert ([each.id for each in page.jobs], page.after) == (ids, None)
+    assert len(await letters.find(Selection(destination=name))) == WIDTH + 1
+    assert name not in [each.name for each in (await Destinations(acme.database).status()).destinations]
+
+
+async def test_the_dashboard_finds_explains_and_disables_an_endpoint(
+    database: str, acme: Scope, connection: Connection
+) -> None:
+    tenant = replace(acme, tenant="<b>acme</b>")
+    name = await added(tenant, description="<b>ours</b>", filter='{"path": "$.a", "eq": "<b>"}')
+    job_id = await job(connection, tenant.tenant, DEAD)
+    async with site(database, endpoints=POLICY) as found, found.browser() as admin, found.browser() as viewer:
+        await log_in(admin, TOKENS["admin"], name="Ada")
+        await log_in(viewer, TOKENS["viewer"])
+        overview, disable = await viewer.get("/admin/"), f"/admin/endpoints/{name}/disable"
+        assert ("/admin/endpoints" in overview.text, name in overview.text) == (True, False)
+        assert (await viewer.post(disable, data={"form_token": form_token(overview)})).status_code == 403
+        assert (await admin.post(disable, data={"why": "abuse"})).status_code == 403
+        await admin.post(disable, data={"form_token": form_token(await admin.get(disable)), "why": "abuse"})
+        for path, words in (
+            ("endpoints?search=acme&state=disabled", name),
+            (f"destinations/{name}", "was disabled by the operator"),
+            (f"jobs/{job_id}", "&lt;b&gt;acme"),
+        ):
+            page = (await viewer.get(f"/admin/{path}", follow_redirects=True)).text
+            assert (words in page, "<b>" in page, "hunter2" in page) == (True, False, False), path
+        enable = f"/admin/endpoints/{name}/enable"
+        await admin.post(enable, data={"form_token": form_token(await admin.get(enable))})
+    assert [each.state for each in (await oversight.find(acme.database)).endpoints] == ["active"]

@@ -1,0 +1,95 @@
+"""An operator's retry of jobs also ends their wait for the next probe of their endpoint."""
+
+import re
+
+import pytest
+
+from relay.endpoints.scope import Scope
+from relay.operator.bulk.retries import Retries
+from relay.operator.endpoints import changes
+from relay.operator.jobs.selection import Selection
+from tests.conftest import Connection
+from tests.integration.endpoints.conftest import BACKING_OFF, added, job, rows
+from tests.integration.endpoints.policy import POLICY
+from tests.integration.endpoints.test_probes import PROBING, is_sent_to
+from tests.integration.web.dashboard import TOKENS, form_token, log_in, site
+
+PLANNED = "SELECT tenant FROM outbox.endpoint WHERE probe_at IS NOT NULL ORDER BY tenant"
+
+
+@pytest.mark.parametrize("state", [BACKING_OFF, {}], ids=["backing off", "due"])
+@pytest.mark.parametrize("by", ["ids", "tenant", "destination", "topic"])
+async def test_a_retry_makes_the_probe_due_for_the_selected_jobs_only(
+    acme: Scope, globex: Scope, connection: Connection, state: dict[str, str], by: str
+) -> None:
+    name, _ = await added(acme), await added(globex)
+    ids = tuple([await job(connection, "acme", state) for _ in range(2)])
+    await job(connection, "globex", {**state, "topic": "'order.shipped'"})
+    await connection.execute(PROBING)
+    selection = {
+        "ids": Selection(ids=ids),
+        "tenant": Selection(tenant="acme"),
+        "destination": Selection(destination=name),
+        "topic": Selection(topic="order.paid"),
+    }[by]
+    retries = Retries(acme.database, actor="Ada")
+
+    assert (await retries.retry(selection, dry_run=True)).changed == 2
+    assert not await is_sent_to(acme, name)
+    report = await retries.retry(selection, why="repaired")
+
+    assert (report.matched, report.destinations, report.reasons) == (2, {name: 2}, [])
+    assert await rows(connection, PLANNED) == [("globex",)]
+    assert await is_sent_to(acme, name)
+    recorded = "SELECT actor, destination, detail FROM outbox.operation WHERE verb = 'endpoint retry'"
+    assert await rows(connection, recorded) == [("Ada", name, {"tenant": "acme", "why": "repaired"})]
+    assert await rows(connection, "SELECT used FROM outbox.tenant_allowance") == []
+
+
+async def test_a_job_that_no_probe_would_send_is_refused(acme: Scope, globex: Scope, connection: Connection) -> None:
+    _, paused = await added(acme), await added(globex)
+    ids = await job(connection, "acme", {"run_at": "now() + interval '1 h'"}), await job(connection, "globex")
+    await changes.pause(globex, paused)
+    await connection.execute(PROBING)
+
+    report = await Retries(acme.database, actor="Ada").retry(Selection(ids=ids))
+
+    assert (report.changed, report.refused) == (0, 2)
+    assert await rows(connection, PLANNED) == [("acme",), ("globex",)]
+
+
+async def test_an_endpoint_that_an_application_holds_is_named_and_delays_no_other(
+    acme: Scope, globex: Scope, connection: Connection
+) -> None:
+    held, free = await added(acme), await added(globex)
+    for tenant in ("acme", "globex"):
+        await job(connection, tenant, BACKING_OFF)
+    await connection.execute(PROBING)
+    retries = Retries(acme.database, actor="Ada")
+
+    async with connection.transaction():
+        await connection.execute("SELECT FROM outbox.endpoint WHERE tenant = 'acme' FOR UPDATE")
+        report = await retries.retry(Selection())
+
+    assert (report.changed, report.left, report.destinations) == (1, 1, {free: 1})
+    assert [f"`relay endpoint retry {held}`" in reason for reason in report.reasons] == [True]
+    assert (await retries.retry(Selection())).destinations == {held: 1}
+    assert await rows(connection, PLANNED) == []
+
+
+async def test_the_page_of_a_failing_endpoint_offers_the_admin_a_retry(
+    acme: Scope, database: str, connection: Connection
+) -> None:
+    name = await added(acme)
+    await job(connection, "acme")
+    async with site(database, endpoints=POLICY) as found, found.browser() as admin, found.browser() as viewer:
+        await log_in(admin, TOKENS["admin"], name="Ada")
+        await log_in(viewer, TOKENS["viewer"])
+        path = f"/admin/endpoints/{name}"
+        assert "Retry now" not in (await admin.get(path)).text
+        await connection.execute(PROBING)
+        assert "Retry now" not in (await viewer.get(path)).text
+        [link] = re.findall('href="([^"]*)">Retry now', (await admin.get(path)).text)
+        form = {"form_token": form_token(await admin.get(link)), "destination": name}
+        assert "1 job was retried" in (await admin.post("/admin/jobs/retry", data=form)).text
+    assert await is_sent_to(acme, name)

@@ -1,0 +1,141 @@
+"""The overview, `relay status`, `relay check` and the gauges count all endpoints together."""
+
+import html
+import json
+import random
+import re
+
+import pytest
+
+from relay.database.clock import Clock
+from relay.endpoints.counts import Census, line
+from relay.endpoints.scope import Scope
+from relay.maintenance.gauges import Sampler
+from relay.operator.status.snapshot import status
+from relay.operator.status.traffic import traffic
+from relay.telemetry.tally import Tally
+from relay.web.admin import chart
+from tests.conftest import Connection
+from tests.integration.endpoints.conftest import DEAD, job
+from tests.integration.endpoints.outage import LINE, many_fail, outage
+from tests.integration.endpoints.policy import POLICY
+from tests.integration.endpoints.test_commands import result, said
+from tests.integration.web.dashboard import TOKENS, log_in, site
+from tests.support.replica import Installation
+
+
+@pytest.fixture
+async def names(acme: Scope, connection: Connection) -> dict[str, str]:
+    """The endpoints of `outage` by tenant."""
+    return await outage(acme, connection)
+
+
+async def overview(database: str) -> str:
+    async with site(database, endpoints=POLICY) as found, found.browser() as viewer:
+        await log_in(viewer, TOKENS["viewer"])
+        return (await viewer.get("/admin/")).text
+
+
+def sampler(scope: Scope, tally: Tally) -> Sampler:
+    return Sampler(scope.database, tally, locked_by="a", clock=Clock(), every_s=lambda: 3600.0, rng=random.Random(1))
+
+
+@pytest.mark.usefixtures("names")
+async def test_the_status_of_endpoints_alone_is_one_line(installation: Installation) -> None:
+    text = await said(installation, "status")
+    assert (text.splitlines()[0], "no destination" in text) == (LINE, False)
+    endpoints = (await result(installation, "status"))["endpoints"]
+    assert (endpoints["counts"]["pending"], endpoints["counts"]["blocked"], endpoints["outage"]) == (3, 2, None)
+
+
+@pytest.mark.usefixtures("names")
+async def test_the_check_counts_endpoints_and_misses_their_replica(installation: Installation) -> None:
+    text = await said(installation, "check --json")
+    found = {each["subject"]: (each["level"], each["sentence"]) for each in map(json.loads, text.splitlines())}
+    assert "only the endpoints of tenants; longest deadline 60 s" in text
+    assert (found["tenants"], found["served"][0]) == (("ok", LINE), "warning")
+
+
+async def test_each_part_of_the_line_on_the_overview_is_a_link(database: str, names: dict[str, str]) -> None:
+    async with site(database, endpoints=POLICY) as found, found.browser() as viewer:
+        await log_in(viewer, TOKENS["viewer"])
+        page = (await viewer.get("/admin/")).text
+        [counts] = re.findall(r'<p class="counts">(.*)</p>', page)
+        assert re.sub("<.*?>", "", counts) == LINE
+        *lists, jobs = map(html.unescape, re.findall('href="(.*?)"', counts))
+        waiting = (await viewer.get(jobs)).text
+        shown = [(await viewer.get(path)).text for path in lists]
+    assert [[tenant for tenant in names if names[tenant] in each] for each in shown] == [[*names], ["acme"], ["globex"]]
+    assert "5 shown" in waiting
+    assert not re.search("no job is waiting|waits behind", page)
+    assert "no replica serves this database" in page
+
+
+@pytest.mark.usefixtures("names")
+async def test_failures_need_attention_only_if_many_tenants_have_them(
+    installation: Installation, database: str, connection: Connection
+) -> None:
+    assert "fail at once" not in await overview(database)
+    await many_fail(connection, 4)
+    for text in (await overview(database), await said(installation, "status"), await said(installation, "check")):
+        assert "5 of 6 active endpoints fail at once" in text
+
+
+@pytest.mark.usefixtures("names")
+async def test_the_charts_and_the_gauges_have_the_endpoints(acme: Scope, connection: Connection) -> None:
+    await job(connection, "initech", DEAD)
+    tally = Tally([])
+    tally.endpoints.delivered, tally.endpoints.failed["status"] = 9, 3
+    tally.endpoints.discarded["forbidden"] += 1
+    tally.endpoints.attempt_s.add(0.02)
+    await (one := sampler(acme, tally)).step()
+    [step] = [each for each in await traffic(acme.database, "1h") if each.delivered]
+    assert (step.delivered, step.failed, step.backlog, step.dead, step.p50_s is None) == (9, 3, 5, 1, False)
+    gauges = {(each.name, each.state): each.value for each in one.gauges if re.search("endpoint|tenant", each.name)}
+    assert gauges == {
+        **{("relay.endpoints", state): 1 for state in ("active", "failing", "disabled")},
+        ("relay.endpoints", "paused"): 0,
+        ("relay.endpoint.backlog", ""): 5,
+        ("relay.endpoint.dead_letters", ""): 1,
+        ("relay.tenants.failing", ""): 1,
+        ("relay.tenants.newly_failing", ""): 0,
+    }
+    found = await status(acme.database, 0)
+    assert found.endpoints is not None
+    assert found.endpoints.last_hour is not None
+    assert (found.destinations, found.endpoints.last_hour.attempts) == ([], 12)
+
+
+@pytest.mark.usefixtures("names")
+async def test_the_waiting_jobs_of_endpoints_keep_no_idle_replica_sampling(acme: Scope, connection: Connection) -> None:
+    await (one := sampler(acme, Tally([]))).step()
+    await connection.execute("DELETE FROM outbox.sample")
+    await one.step()
+    assert await (await connection.execute("SELECT FROM outbox.sample")).fetchall() == []
+
+
+@pytest.mark.usefixtures("names")
+async def test_the_counts_stop_early_and_skip_a_destination_named_like_an_endpoint(
+    acme: Scope, connection: Connection
+) -> None:
+    await connection.execute("INSERT INTO outbox.destination (name) VALUES ('epay')")
+    for _ in range(8):
+        await job(connection, "acme", entity_key="order-1", destination="epay")
+    [whole], [cut] = await acme.database.transact(
+        ("endpoint_census", {"most": 4, "cap": 4}), ("endpoint_census", {"most": 2, "cap": 2})
+    )
+    assert line(whole.into(Census)) == LINE
+    assert (cut.total, cut.more, cut.pending, cut.waiting_more) == (2, True, 2, True)
+
+
+async def test_a_minute_without_a_sample_is_not_drawn_as_zero(acme: Scope, connection: Connection) -> None:
+    await sampler(acme, Tally([])).step()
+    await connection.execute("UPDATE outbox.sample SET taken_at = now() - interval '1 min'")
+    # Five jobs waited; no replica ran; none waited; and a replica has added its attempts before the next sample.
+    await connection.execute(
+        "INSERT INTO outbox.traffic (step, at, destination, delivered, backlog)"
+        " SELECT 'minute', date_trunc('minute', now()) - ago * interval '1 min', 'ep.*', 1, backlog"
+        " FROM (VALUES (4, 5), (2, 0), (0, 0)) AS v (ago, backlog)"
+    )
+    lines = chart.waiting(await traffic(acme.database, "1h")).lines["backlog"]
+    assert [re.findall(r",(\S+)", points) for points in lines] == [["0.0"] * 2, ["120.0"] * 2]

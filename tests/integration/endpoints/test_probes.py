@@ -1,0 +1,91 @@
+"""A change brings a failing endpoint's next probe forward only within the tenant's allowance of tests."""
+
+from collections.abc import Awaitable, Callable
+
+import pytest
+
+from relay.endpoints.scope import Scope
+from relay.errors import AllowanceError
+from relay.operator.endpoints import changes, trial
+from relay.operator.endpoints.changes import Fields
+from tests.conftest import Connection
+from tests.integration.endpoints.conftest import URL, added, job, rows, with_policy
+
+PROBING = "UPDATE outbox.endpoint SET failing_since = now(), probing = true, probe_at = '2200-01-01Z'"
+GONE = "UPDATE outbox.endpoint SET failing_since = now(), probing = false, state = 'disabled', state_by = 'relay'"
+Change = Callable[[Scope, str], Awaitable[object]]
+
+
+async def save_url(scope: Scope, name: str) -> None:
+    await changes.change(scope, name, Fields(URL))
+
+
+async def save_headers(scope: Scope, name: str) -> None:
+    await changes.change(scope, name, Fields(headers={}))
+
+
+async def pause_and_resume(scope: Scope, name: str) -> None:
+    await changes.pause(scope, name)
+    await changes.resume(scope, name)
+
+
+async def is_sent_to(scope: Scope, name: str) -> bool:
+    """Whether a replica that looks for the endpoint now gets it."""
+    wanted = {"names": [name], "key_ids": scope.keyring.ids, "probes": 0, "lease_s": 60}
+    [loaded] = await scope.database.transact(("endpoint_load", wanted))
+    return bool(loaded)
+
+
+@pytest.mark.parametrize(
+    ("failure", "change"),
+    [
+        (PROBING, save_url),
+        (PROBING, save_headers),
+        (PROBING, pause_and_resume),
+        (GONE, changes.resume),
+        (GONE, pause_and_resume),
+    ],
+)
+async def test_changes_cause_no_more_probes_than_the_allowance(
+    acme: Scope, connection: Connection, failure: str, change: Change
+) -> None:
+    scope, name, probed = with_policy(acme, tests_per_hour=2), await added(acme), []
+    await job(connection, "acme")
+    for _ in range(4):
+        await connection.execute(failure.encode())
+        await change(scope, name)
+        probed.append(await is_sent_to(scope, name))
+    assert probed == [True, True, False, False]
+    with pytest.raises(AllowanceError):
+        await trial.send_test(scope, name)
+
+
+async def test_a_change_beyond_the_allowance_is_stored_and_keeps_the_planned_probe(
+    acme: Scope, connection: Connection
+) -> None:
+    scope, name = with_policy(acme, tests_per_hour=0), await added(acme)
+    await job(connection, "acme")
+    await connection.execute(PROBING)
+    await pause_and_resume(scope, name)
+    changed = await changes.change(scope, name, Fields("http://127.0.0.1:9/repaired"))
+    assert (changed.url, changed.state) == ("http://127.0.0.1:9/repaired", "active")
+    assert "the next try is at 2200-01-01" in changed.why
+
+
+async def test_without_a_planned_probe_the_next_comes_within_the_cap(acme: Scope, connection: Connection) -> None:
+    name = await added(acme)
+    await connection.execute(GONE)
+    await changes.resume(with_policy(acme, tests_per_hour=0, probe_cap_s=600), name)
+    planned = "SELECT probe_at BETWEEN now() + interval '5 min' AND now() + interval '10 min' FROM outbox.endpoint"
+    assert await rows(connection, planned) == [(True,)]
+
+
+async def test_a_change_that_brings_no_probe_is_not_counted(acme: Scope, connection: Connection) -> None:
+    name = await added(acme)
+    await save_url(acme, name)
+    await pause_and_resume(acme, name)
+    await connection.execute(PROBING)
+    await changes.change(acme, name, Fields(description="billing"))
+    await changes.resume(acme, name)
+    await changes.pause(acme, name)
+    assert await rows(connection, "SELECT used FROM outbox.tenant_allowance") == []

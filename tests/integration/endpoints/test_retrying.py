@@ -1,0 +1,190 @@
+"""A retry, or another URL or header, ends the waits of an endpoint within the tenant's allowance."""
+
+import random
+
+import pytest
+
+from relay.config.sections import RetentionSection
+from relay.discards.store import Discards
+from relay.endpoints import backlog
+from relay.endpoints.maintenance import EndpointKeeper
+from relay.endpoints.scope import Scope
+from relay.errors import AllowanceError, RelayError
+from relay.operator.endpoints import changes, retrying, viewing
+from relay.operator.endpoints.changes import Fields
+from relay.operator.endpoints.retrying import Retried
+from relay.operator.endpoints.saving import Saving
+from tests.conftest import Connection
+from tests.integration.endpoints.conftest import BACKING_OFF, BLOCKING, DONE, URL, added, job, rows, with_policy
+from tests.integration.endpoints.test_probes import PROBING, is_sent_to
+
+NEW_URL = "http://127.0.0.1:9/repaired"
+BACK_OFF = "UPDATE outbox.job SET attempts = 3, claims = 3, run_at = now() + interval '6 h'"
+USED = "SELECT used FROM outbox.tenant_allowance"
+
+
+async def due(connection: Connection) -> list[int]:
+    query = "SELECT id FROM outbox.job WHERE status = 'pending' AND run_at <= now() ORDER BY id"
+    return [job_id for (job_id,) in await rows(connection, query)]
+
+
+async def fill(connection: Connection, jobs: int) -> None:
+    insert = "INSERT INTO outbox.job (tenant, topic, payload) SELECT 'acme', 'order.paid', '{}'"
+    await connection.execute(f"{insert} FROM generate_series(1, %s)".encode(), (jobs,))
+    await connection.execute(BACK_OFF)
+
+
+def keeper(scope: Scope) -> EndpointKeeper:
+    """The part of a replica that does chores."""
+    discards = Discards(scope.database, on_discarded=lambda _: None)
+    return EndpointKeeper(scope.database, discards, scope.policy, RetentionSection, actor="r1", rng=random.Random(1))
+
+
+async def do_chores(replica: EndpointKeeper) -> None:
+    while await replica.do_chores() == 0:
+        pass
+
+
+async def test_a_retry_moves_only_the_times_of_its_endpoints_failed_jobs(
+    acme: Scope, globex: Scope, connection: Connection
+) -> None:
+    name, _ = await added(acme), await added(globex)
+    failed = [await job(connection, "acme", BACKING_OFF | {"priority": str(priority)}) for priority in (0, 3)]
+    await job(connection, "acme", {"run_at": "now() + interval '1 h'"})  # scheduled by its producer
+    await job(connection, "globex", BACKING_OFF)
+
+    assert await retrying.retry_endpoint(acme, name) == Retried(2, more=False, probe=False)
+
+    assert await due(connection) == failed
+    assert await rows(connection, "SELECT attempts FROM outbox.job WHERE id = ANY (%s)", failed) == [(3,), (3,)]
+    recorded = "SELECT actor, verb, job_id FROM outbox.operation WHERE verb LIKE '%retry' ORDER BY job_id"
+    assert await rows(connection, recorded) == [
+        *(("Ada", "retry", id_) for id_ in failed),
+        ("Ada", "endpoint retry", None),
+    ]
+
+
+async def test_retrying_a_job_retries_the_first_of_its_entity_and_no_other(acme: Scope, connection: Connection) -> None:
+    await added(acme)
+    first = await job(connection, "acme", BACKING_OFF, entity_key="order-1")
+    later = await job(connection, "acme", {"status": "'blocked'"}, entity_key="order-1")
+    await job(connection, "acme", BACKING_OFF, entity_key="order-2")
+
+    assert (await retrying.retry_job(acme, later)).status == "blocked"
+    assert await due(connection) == [first]
+
+
+async def test_a_retry_that_cannot_help_says_what_does(acme: Scope, connection: Connection) -> None:
+    name = await added(acme, on_dead="block")
+    dead = await job(connection, "acme", BLOCKING, entity_key="order-1")
+    behind = await job(connection, "acme", {"status": "'blocked'"}, entity_key="order-1")
+    delivered, failed = await job(connection, "acme", DONE), await job(connection, "acme", BACKING_OFF)
+    await changes.pause(acme, name)
+    for job_id, remedy in ((dead, "a resend"), (delivered, "a resend"), (behind, "skip"), (failed, "is resumed")):
+        with pytest.raises(RelayError, match=remedy):
+            await retrying.retry_job(acme, job_id)
+    with pytest.raises(RelayError, match="is resumed"):
+        await retrying.retry_endpoint(acme, name)
+    await changes.delete(acme, name)
+    with pytest.raises(RelayError, match="was deleted"):
+        await retrying.retry_job(acme, failed)
+    assert (await due(connection), await rows(connection, USED)) == ([], [])
+
+
+async def test_retries_and_changes_share_one_allowance(acme: Scope, connection: Connection) -> None:
+    scope, name = with_policy(acme, tests_per_hour=3), await added(acme)
+    job_id = await job(connection, "acme")
+    for end_waits in (
+        lambda: retrying.retry_endpoint(scope, name),
+        lambda: retrying.retry_job(scope, job_id),
+        lambda: changes.change(scope, name, Fields(NEW_URL)),
+    ):
+        await connection.execute(f"{BACK_OFF}; {PROBING}".encode())
+        await end_waits()
+        assert [await is_sent_to(scope, name) for _ in range(2)] == [True, False]
+
+    await connection.execute(f"{BACK_OFF}; {PROBING}".encode())
+    with pytest.raises(AllowanceError, match="a retry counts as a test"):
+        await retrying.retry_endpoint(scope, name)
+    with pytest.raises(AllowanceError):
+        await retrying.retry_job(scope, job_id)
+    assert (await changes.change(scope, name, Fields(URL))).url == URL
+    await do_chores(keeper(scope))
+    assert (await due(connection), await is_sent_to(scope, name)) == ([], False)
+
+
+@pytest.mark.parametrize("waiting", [BACK_OFF, PROBING], ids=["backoff", "probe"])
+async def test_a_change_beyond_the_allowance_says_that_the_jobs_still_wait(acme, connection, waiting) -> None:
+    scope, name = with_policy(acme, tests_per_hour=1), await added(acme)
+    await job(connection, "acme")
+    warnings = []
+    for fields in (Fields(NEW_URL), Fields(URL), Fields(headers={"X-Key": "1"}), Fields(description="shop")):
+        await connection.execute(waiting.encode())
+        warnings.append([each.code for each in (await Saving().change(scope, name, fields)).warnings])
+    assert warnings == [[], ["not_retried"], ["not_retried"], []]
+
+
+async def test_a_retry_that_ends_no_wait_is_not_counted(acme: Scope, connection: Connection) -> None:
+    name, job_id = await added(acme), await job(connection, "acme")
+    assert await retrying.retry_endpoint(acme, name) == Retried(0, more=False, probe=False)
+    assert (await retrying.retry_job(acme, await job(connection, "acme"))).id > job_id
+    assert await rows(connection, USED) == []
+
+
+@pytest.mark.parametrize(
+    ("fields", "in_sql", "is_retried"),
+    [
+        (Fields(NEW_URL), f"url => '{NEW_URL}'", True),
+        (Fields(headers={"X-Key": "new"}), """headers => '{"X-Key": "new"}'""", True),
+        (Fields(URL), f"url => '{URL}'", False),
+        (Fields(description="billing"), "description => 'billing'", False),
+    ],
+)
+@pytest.mark.parametrize("way", ["api", "sql"])
+async def test_only_another_url_or_header_makes_the_waiting_jobs_due(
+    acme: Scope, connection: Connection, fields: Fields, in_sql: str, way: str, *, is_retried: bool
+) -> None:
+    name = await added(acme)
+    job_id = await job(connection, "acme", BACKING_OFF)
+    if way == "api":
+        await changes.change(acme, name, fields)
+    else:
+        await rows(connection, f"SELECT outbox.change_endpoint('acme', %s, {in_sql})", name)
+        await viewing.show(acme, name, with_url=True)  # seals it, as a replica would
+        await do_chores(keeper(acme))
+    assert await due(connection) == ([job_id] if is_retried else [])
+
+
+async def test_a_backlog_is_retried_in_batches_and_each_job_once(acme: Scope, connection: Connection) -> None:
+    name, replica = await added(acme), keeper(acme)
+    await fill(connection, 2 * backlog.WIDTH + 7)
+
+    assert await retrying.retry_endpoint(acme, name) == Retried(backlog.WIDTH, more=True, probe=False)
+    await replica.do_chores()
+    fail_again = await due(connection)
+    assert len(fail_again) == 2 * backlog.WIDTH
+    await connection.execute(BACK_OFF + " WHERE id = ANY (%s)", (fail_again,))
+    await connection.execute(
+        "INSERT INTO outbox.attempt (job_id, claim, attempt, replica, error_class, detail, duration_s)"
+        " SELECT unnest(%s::bigint[]), 3, 3, 'r1', 'status', '422', 0",
+        (fail_again,),
+    )
+    await do_chores(replica)
+
+    assert len(await due(connection)) == 7
+    assert await rows(connection, "SELECT FROM outbox.endpoint_chore") == []
+
+
+async def test_a_locked_job_keeps_its_chore_and_delays_no_other(
+    acme: Scope, globex: Scope, connection: Connection
+) -> None:
+    names, replica = [await added(acme), await added(globex)], keeper(acme)
+    jobs = [await job(connection, tenant, BACKING_OFF) for tenant in ("acme", "globex")]
+    locked, free = jobs if names[0] < names[1] else jobs[::-1]
+    await acme.database.transact(("endpoint_chore_retry", {"names": names}))
+    async with connection.transaction():
+        await connection.execute("SELECT FROM outbox.job WHERE id = %s FOR UPDATE", (locked,))
+        await do_chores(replica)
+    assert await due(connection) == [free]
+    await do_chores(replica)
+    assert await due(connection) == jobs

@@ -1,0 +1,102 @@
+"""What the result of adding or changing an endpoint tells: warnings, and the fields in which a repeated key differs."""
+
+import dataclasses
+import socket
+import threading
+
+import pytest
+
+from relay.model.endpoints import EndpointProxy
+from relay.operator.endpoints import changes, saving
+from relay.operator.endpoints.changes import Fields
+from relay.operator.endpoints.saving import Saving
+from tests.integration.endpoints.conftest import URL, added
+
+pytestmark = pytest.mark.usefixtures("names")
+
+FIRST = Fields(URL, ["order.paid", "invoice.sent"], "ERP", {"X-Key": "a"}, '{"path": "$.a", "eq": 1}', "block")
+
+
+def codes(result):
+    return [each.code for each in result.warnings]
+
+
+async def test_a_repeated_key_names_each_field_that_differs(acme):
+    async def differs(fields, secret=None):
+        return (await changes.add(acme, fields, secret=secret, idempotency_key="k")).differs
+
+    assert await differs(FIRST, "first-secret") == []
+    others = Fields(URL + "2", ["order.paid"], "CRM", {"X-Key": "b"}, '{"path": "$.a", "eq": true}', "skip")
+    for name, value in dataclasses.asdict(others).items():
+        assert await differs(dataclasses.replace(FIRST, **{name: value})) == [name]
+    assert await differs(FIRST, "other-secret") == ["secret"]
+    assert await differs(Fields(URL)) == ["topics", "description", "headers", "filter", "on_dead"]
+
+
+async def test_another_spelling_or_a_default_is_no_difference(acme):
+    respelled = {
+        "topics": ["invoice.sent", "order.paid"],
+        "headers": {"x-key": "a"},
+        "filter": '{"eq":1.0,"path":"$.a"}',
+    }
+    for key, one, other in (
+        ("spelling", FIRST, dataclasses.replace(FIRST, url=URL.replace("http", "HTTP"), **respelled)),
+        ("defaults", Fields(URL), Fields(URL, ["*"], "", {}, changes.NO_FILTER, "skip")),
+    ):
+        await changes.add(acme, one, idempotency_key=key)
+        for repeated in (one, other):
+            assert (await changes.add(acme, repeated, idempotency_key=key)).differs == []
+
+
+async def test_a_refused_name_gets_the_same_warning_as_one_that_does_not_exist(acme, names):
+    names |= {"intranet.test": ["10.1.2.3"], "mixed.test": ["10.1.2.3", "127.0.0.1"]}
+    refused, unknown, mixed = [
+        await Saving().add(acme, Fields(f"https://{host}.test/")) for host in ("intranet", "unknown", "mixed")
+    ]
+    assert (refused.created, codes(refused), codes(mixed)) == (True, ["no_allowed_address"], [])
+    assert refused.warnings == unknown.warnings
+
+
+async def test_a_look_up_that_hangs_gives_no_warning(acme, monkeypatch):
+    name, released, resolve = await added(acme), threading.Event(), socket.getaddrinfo
+
+    def hang(host, *arguments, **options):
+        if host == b"slow.test":
+            released.wait()
+        return resolve(host, *arguments, **options)
+
+    monkeypatch.setattr(socket, "getaddrinfo", hang)
+    monkeypatch.setattr(saving, "_LOOK_UP_S", 0.01)
+    try:
+        changed = await Saving().change(acme, name, Fields("https://slow.test/"))
+    finally:
+        released.set()
+    assert (changed.url, changed.warnings) == ("https://slow.test/", [])
+
+
+async def test_only_another_endpoint_of_the_same_tenant_is_a_duplicate(acme, globex):
+    await added(globex)
+    first, repeated = [await Saving().add(acme, Fields(URL), idempotency_key="k") for _ in range(2)]
+    assert codes(first) == codes(repeated) == codes(await Saving().change(acme, first.endpoint.name, Fields(URL))) == []
+    second = await Saving().add(acme, Fields(URL))
+    assert codes(second) == ["duplicate_url"]
+    assert first.endpoint.name in second.warnings[0].text
+    assert codes(await Saving().change(acme, await added(acme, URL + "2"), Fields(URL))) == ["duplicate_url"]
+
+
+async def test_headers_that_another_origin_removes_get_a_warning(acme):
+    name = await added(acme, headers={"X-Key": "a"})
+    for fields, expected in (
+        (Fields("http://127.0.0.1:9/other"), []),
+        (Fields("http://127.0.0.1:10/", headers={"X-Key": "b"}), []),
+        (Fields("https://127.0.0.1:10/"), ["headers_removed"]),
+        (Fields("https://127.0.0.1:11/"), []),
+    ):
+        assert codes(await Saving().change(acme, name, fields)) == expected
+
+
+@pytest.mark.parametrize(("enforces", "warned"), [(False, ["no_allowed_address"]), (True, [])])
+async def test_a_name_that_is_left_to_the_proxy_gets_no_warning(acme, enforces, warned):
+    proxy = EndpointProxy("http://127.0.0.1:1", "http://127.0.0.1:1/", enforces)
+    scope = dataclasses.replace(acme, policy=dataclasses.replace(acme.policy, proxy=proxy))
+    assert codes(await Saving().add(scope, Fields("https://unknown.test/"))) == warned

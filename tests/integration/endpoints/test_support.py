@@ -1,0 +1,131 @@
+"""What support staff see of failing customers, with a role that reads no credential."""
+
+import hashlib
+import html
+import re
+from collections.abc import AsyncIterator
+
+import psycopg
+import pytest
+
+from relay.endpoints.scope import Scope
+from tests.conftest import Connection
+from tests.integration.endpoints.conftest import rows
+from tests.integration.endpoints.outage import LINE, outage
+from tests.integration.endpoints.policy import POLICY
+from tests.integration.endpoints.test_commands import result, said
+from tests.integration.web.dashboard import TOKENS, form_token, log_in, site
+from tests.support.endpoints import KEY
+from tests.support.pages import ROOT
+from tests.support.replica import Installation
+
+
+@pytest.fixture
+async def name(acme: Scope, connection: Connection) -> str:
+    """The endpoint that fails."""
+    return (await outage(acme, connection))["acme"]
+
+
+@pytest.fixture
+async def reader(installation: Installation, connection: Connection, database: str) -> AsyncIterator[Installation]:
+    """Runs commands as a member of outbox_reader, who lacks the key of the endpoints."""
+    await connection.execute("CREATE ROLE support_desk LOGIN IN ROLE outbox_reader")
+    installation.environment["RELAY_DATABASE_DSN"] = psycopg.conninfo.make_conninfo(database, user="support_desk")
+    del installation.environment["ENDPOINT_KEY"]
+    yield installation
+    await connection.execute("DROP ROLE support_desk")
+
+
+def steps_of_support() -> list[str]:
+    """The commands in the first section of the operator's page."""
+    section = (ROOT / "docs/operate/endpoints.md").read_text().split("## Find out why a customer gets nothing")[1]
+    return re.findall(r"^relay (.*?)(?: +#.*)?$", section.split("\n## ")[0], re.MULTILINE)
+
+
+async def test_a_failing_endpoint_has_its_time_error_and_backlog(installation: Installation, name: str) -> None:
+    [row] = [each for each in (await said(installation, "endpoint list --state failing")).splitlines() if name in each]
+    assert re.fullmatch(rf"{name} +acme +failing +\d{{4}}-\S+ \S+( UTC)? +4 +0 +http://127.0.0.1:9 +\* +HTTP 503", row)
+    shown = await said(installation, f"endpoint show {name}")
+    assert ("failing since" in shown, "active" in shown) == (True, False)
+
+
+async def test_the_api_and_the_dashboard_have_them_too(database: str, name: str) -> None:
+    async with site(database, endpoints=POLICY) as found, found.browser() as viewer:
+        await log_in(viewer, TOKENS["viewer"])
+        page = (await viewer.get("/admin/endpoints?state=failing")).text
+        async with found.program(TOKENS["viewer"]) as client:
+            listed = (await client.get("/admin/api/v1/endpoints?state=failing")).json()["endpoints"]
+    assert [(each["state"], each["condition"], each["failing_why"], each["waiting"]) for each in listed] == [
+        ("active", "failing", "HTTP 503", 4),
+        ("disabled", "disabled", "HTTP 410", 1),
+    ]
+    row = " ".join(re.sub("<.*?>", " ", page.split("<tbody")[1].partition(">")[2].split("</tbody>")[0]).split())
+    assert row == f"{name} http://127.0.0.1:9 acme failing 2 h ago HTTP 503 4 0 *"
+
+
+async def test_a_reader_without_the_key_follows_every_documented_step(
+    reader: Installation, name: str, connection: Connection
+) -> None:
+    [(job_id,)] = await rows(connection, "SELECT job_id FROM outbox.attempt")
+    steps = [re.sub(r"ep\.\w+", name, each).replace("4711", str(job_id)) for each in steps_of_support()]
+    told = "".join([await said(reader, each) for each in steps])
+    assert len(steps) >= 6
+    assert (LINE in told, "has been failing since" in told, "order-42" in told) == (True, True, True)
+    assert not re.search("hunter2|whsec_|key that the relay lacks", told)
+    assert (await result(reader, f"endpoint show {name}"))["next_try_at"] is not None
+
+
+@pytest.mark.parametrize("command", ["show --url", "secret", "test"])
+async def test_a_reader_gets_no_credential_even_with_the_key(reader: Installation, name: str, command: str) -> None:
+    reader.environment["ENDPOINT_KEY"] = KEY
+    told = await said(reader, f"endpoint {command} {name}", code=3)
+    assert ("permission denied" in told, re.search("hunter2|whsec_", told)) == (True, None)
+
+
+@pytest.mark.usefixtures("name")
+async def test_the_check_tells_a_reader_about_the_endpoints_and_advises_no_grant(reader: Installation) -> None:
+    told = await said(reader, "check", code=1)
+    assert (LINE in told, "cannot run a replica" in told, "outbox_relay" in told) == (True, True, False)
+
+
+async def test_only_a_role_that_may_read_it_learns_that_a_change_is_not_sealed_yet(
+    installation: Installation, name: str, connection: Connection
+) -> None:
+    await connection.execute("SELECT outbox.change_endpoint('acme', %s, url => 'http://127.0.0.1:9/new')", (name,))
+    assert "waits for a replica to encrypt" in await said(installation, f"endpoint show {name}")
+
+
+async def test_an_admin_gets_a_read_only_link_to_the_portal_which_is_audited(
+    database: str, name: str, connection: Connection
+) -> None:
+    path = f"/admin/endpoints/{name}/portal"
+    async with site(database, endpoints=POLICY) as found, found.browser() as admin, found.browser() as viewer:
+        await log_in(admin, TOKENS["admin"], name="Ada")
+        await log_in(viewer, TOKENS["viewer"])
+        seen = await viewer.get(f"/admin/endpoints/{name}")
+        assert (path in seen.text, path in (await admin.get(f"/admin/endpoints/{name}")).text) == (False, True)
+        assert (await viewer.post(path, data={"form_token": form_token(seen)})).status_code == 403
+        assert (await admin.post(path)).status_code == 403
+        page = await admin.post(path, data={"form_token": form_token(await admin.get(path)), "why": "ticket 7"})
+    [token] = re.findall(r'href="https://app.example/webhooks/open#(.*?)"', html.unescape(page.text))
+    stored = await rows(connection, "SELECT link_hash, tenant, read_only FROM outbox.portal_session")
+    assert stored == [(hashlib.sha256(token.encode()).digest(), "acme", True)]
+    [(actor, *entry)] = await rows(
+        connection, "SELECT actor, destination, detail FROM outbox.operation WHERE verb = 'portal open'"
+    )
+    assert ("Ada" in actor, entry) == (True, [name, {"tenant": "acme", "read_only": True, "why": "ticket 7"}])
+
+
+@pytest.mark.parametrize(
+    "command",
+    [
+        "job retry --all",
+        "job retry --destination {name}",
+        "job retry --tenant acme",
+        "job cancel --destination {name}",
+        "dead redrive --all",
+        "dead discard --all --why test",
+    ],
+)
+async def test_a_reader_may_make_a_dry_run(reader: Installation, name: str, command: str) -> None:
+    assert "permission denied" not in await said(reader, f"{command.format(name=name)} --dry-run")

@@ -1,0 +1,244 @@
+"""The API for endpoints. The tables of these tests are generated from its routes."""
+
+import json
+from collections.abc import AsyncIterator
+from dataclasses import dataclass
+from typing import Any, cast
+from urllib.parse import quote
+
+import httpx
+import pytest
+
+from relay.endpoints.scope import Scope
+from relay.web.admin.access import Access, SignOn
+from relay.web.admin.app import mount
+from relay.web.admin.service import AdminService
+from tests.conftest import Connection
+from tests.integration.endpoints.conftest import BLOCKING, URL, added, failed, job, rows, stored
+from tests.integration.endpoints.policy import POLICY, policy
+from tests.integration.web.dashboard import ENDPOINTS_TOKEN, TOKENS, Site, log_in, site
+from tests.integration.web.test_api import DOCUMENT, conforms
+from tests.integration.web.test_authorisation import all_routes, is_for_endpoints
+from tests.support.receiver import Receiver
+
+API = "/admin/api"
+
+
+class _Unused:
+    replica = "here"
+    has_endpoints = True
+
+
+ROUTES = [
+    (method, path.removeprefix(API))
+    for method, path in all_routes([mount(cast("AdminService", _Unused()), TOKENS, SignOn())])
+    if path.startswith(f"{API}/v1/")
+]
+OF_TENANT = [(method, path) for method, path in ROUTES if "{tenant}" in path]
+FOR_ENDPOINTS = [(method, path) for method, path in ROUTES if is_for_endpoints(path)]
+# Values for the fields that a route requires.
+REQUIRED = {"url": URL, "since": "1h"}
+
+
+@dataclass(frozen=True)
+class Owned:
+    """An endpoint of acme, and its job that blocks an entity."""
+
+    name: str
+    id: int
+
+
+@pytest.fixture
+async def owned(acme: Scope, connection: Connection, receiver: Receiver) -> Owned:
+    name = await added(acme, receiver.url("/hunter2-path"), on_dead="block", headers={"X-Key": "hunter2-header"})
+    job_id = await job(connection, "acme", BLOCKING, entity_key="order-of-acme")
+    await failed(connection, job_id)
+    return Owned(name, job_id)
+
+
+@pytest.fixture(scope="module")
+async def shared(with_indexes: str) -> AsyncIterator[Site]:
+    async with site(with_indexes, endpoints=POLICY, viewer_payloads=False) as found:
+        yield found
+
+
+@pytest.fixture
+async def application(shared: Site, database: str) -> AsyncIterator[httpx.AsyncClient]:
+    """A client with the token for endpoints that validates every response against the document."""
+
+    async def validate(answer: httpx.Response) -> None:
+        await answer.aread()
+        path = answer.request.url.raw_path.decode().partition("?")[0].removeprefix(API)
+        conforms(answer.request.method, path, answer.status_code, answer.json())
+
+    assert database
+    async with shared.program(ENDPOINTS_TOKEN) as client:
+        client.event_hooks["response"] = [validate]
+        yield client
+
+
+async def send(client: httpx.AsyncClient, method: str, path: str, owned: Owned, tenant: str = "acme") -> httpx.Response:
+    """Sends the least that the route requires. A path with a new kind of parameter raises KeyError."""
+    content = DOCUMENT["paths"][path][method.lower()].get("requestBody", {}).get("content", {})
+    body = {name: REQUIRED[name] for each in content.values() for name in each["schema"].get("required", ())}
+    target = API + path.format(tenant=tenant, name=owned.name, id=owned.id)
+    return await client.request(method, target, json=body or None)
+
+
+async def of_acme(connection: Connection) -> list[tuple[Any, ...]]:
+    return await rows(
+        connection,
+        "SELECT e::text FROM outbox.endpoint e WHERE tenant = 'acme' UNION ALL SELECT j::text FROM outbox.job j"
+        " UNION ALL SELECT a::text FROM outbox.attempt a ORDER BY 1",
+    )
+
+
+def test_the_document_has_exactly_these_routes() -> None:
+    documented = [(method.upper(), path) for path, item in DOCUMENT["paths"].items() for method in item]
+    assert sorted(each for each in documented if is_for_endpoints(each[1])) == sorted(FOR_ENDPOINTS)
+
+
+@pytest.mark.parametrize(("method", "path"), OF_TENANT)
+async def test_no_route_reaches_another_tenants_endpoint_or_job(
+    application: httpx.AsyncClient, owned: Owned, globex: Scope, connection: Connection, receiver: Receiver,
+    method: str, path: str,
+) -> None:  # fmt: skip
+    await added(globex)
+    before = await of_acme(connection)
+    answer = await send(application, method, path, owned, "globex")
+    if path.count("{") > 1:
+        missing = await send(application, method, path, Owned("ep." + "0" * 20, 999), "globex")
+        assert (answer.status_code, answer.json()) == (404, missing.json())
+    else:
+        assert answer.status_code == 200
+    assert not any(word in answer.text for word in (owned.name, "acme"))
+    assert (await of_acme(connection), receiver.arrivals) == (before, [])
+    if path.endswith("{id}/retry"):
+        await send(application, method, path.replace("retry", "resend"), owned)
+    assert (await send(application, method, path, owned)).status_code == 200
+
+
+async def test_a_filter_finds_no_job_of_another_tenant(application: httpx.AsyncClient, owned: Owned) -> None:
+    for query in (f"endpoint={owned.name}", "entity=order-of-acme", f"cursor={owned.id + 1}"):
+        pages = [(await application.get(f"{API}/v1/tenants/{each}/jobs?{query}")).json() for each in ("acme", "acm")]
+        assert [len(page["jobs"]) for page in pages] == [1, 0]
+
+
+async def test_the_token_for_endpoints_opens_no_route_of_the_operator(
+    shared: Site, application: httpx.AsyncClient, owned: Owned
+) -> None:
+    for method, path in set(ROUTES) - {*OF_TENANT, ("GET", "/v1/topics")}:
+        target = API + path.format(name=owned.name, id=owned.id)
+        assert (await application.request(method, target)).status_code == 403, path
+    async with shared.browser() as browser:
+        assert (await log_in(browser, ENDPOINTS_TOKEN)).status_code == 403
+        assert (await browser.get("/admin/")).status_code == 303
+
+
+@pytest.mark.parametrize("role", ["endpoints", "viewer"])
+def test_the_holder_of_the_only_token_cannot_sign_an_administrators_session(role: Any) -> None:
+    access = Access({role: ENDPOINTS_TOKEN})
+    assert access.session(access.start("admin")[1]) is None
+
+
+async def test_the_viewer_changes_nothing_and_sees_no_credential(
+    shared: Site, owned: Owned, connection: Connection
+) -> None:
+    before = await stored(connection)
+    async with shared.program(TOKENS["viewer"]) as viewer, shared.program(None) as nobody:
+        for method, path in FOR_ENDPOINTS:
+            answer = await send(viewer, method, path, owned)
+            assert answer.status_code == (200 if method == "GET" and not path.endswith("/secret") else 403), path
+            assert not any(word in answer.text for word in ("hunter2", "whsec_", 'order_id\\": 7', "busy")), path
+            assert (await send(nobody, method, path, owned)).status_code == 401
+    assert await stored(connection) == before
+
+
+async def test_the_operator_disables_what_the_application_cannot_enable(
+    shared: Site, application: httpx.AsyncClient, owned: Owned
+) -> None:
+    async with shared.program(TOKENS["admin"]) as admin:
+        await send(admin, "POST", "/v1/endpoints/{name}/disable", owned)
+        refused = await send(application, "POST", "/v1/tenants/{tenant}/endpoints/{name}/resume", owned)
+        assert (refused.status_code, refused.json()["field"]) == (400, "state")
+        assert (await send(admin, "POST", "/v1/endpoints/{name}/enable", owned)).json()["state"] == "active"
+
+
+async def test_a_tenant_is_any_text(application: httpx.AsyncClient, connection: Connection) -> None:
+    tenants = ["a/b", "a%2Fb", "a/endpoints", " a\n", "ü?#+", "..", "x" * 255]
+    for tenant in tenants:
+        path = f"{API}/v1/tenants/{quote(tenant, safe='').replace('.', '%2E')}/endpoints"
+        await application.post(path, json={"url": URL})
+        assert [each["tenant"] for each in (await application.get(path)).json()["endpoints"]] == [tenant]
+    assert await rows(connection, "SELECT tenant FROM outbox.endpoint ORDER BY created_at") == [(t,) for t in tenants]
+    for invalid in ("%00", "%FF", "x" * 256):
+        assert (await application.get(f"{API}/v1/tenants/{invalid}/endpoints")).json()["field"] == "tenant"
+
+
+async def test_an_error_names_its_field_and_nothing_is_written(
+    application: httpx.AsyncClient, connection: Connection
+) -> None:
+    before, path = await stored(connection), f"{API}/v1/tenants/acme/endpoints"
+    for field, value in (
+        ("url", 7),
+        ("url", "mailto:a"),
+        ("topics", "*"),
+        ("topics", [1]),
+        ("topics", ["internal"]),
+        ("headers", {"X-A": 1}),
+        ("filter", {"path": "\0"}),
+        ("secret", "a"),
+        ("idempotency_key", ""),
+        ("uri", URL),
+        ("by", "\0"),
+        ("by", "x" * 81),
+        ("why", "\0"),
+        ("why", "x" * 1_001),
+    ):
+        answer = await application.post(path, content=json.dumps({"url": URL, field: value}))
+        assert (answer.status_code, answer.json()["field"]) == (400, field)
+    for content, status, start in ((b"{}", 400, "url:"), (b"[]", 400, "body:"), (b" " * 65_537, 413, "body:")):
+        answer = await application.post(path, content=content)
+        assert (answer.status_code, answer.json()["error"].split()[0]) == (status, start)
+    for field in ("entity", "key"):
+        assert (await application.get(f"{API}/v1/tenants/acme/jobs?{field}=%00")).json()["field"] == field
+    assert await stored(connection) == before
+
+
+async def test_too_many_endpoints_are_refused(application: httpx.AsyncClient, connection: Connection) -> None:
+    await connection.execute("UPDATE outbox.endpoint_setting SET max_per_tenant = 1")
+    answers = [await application.post(f"{API}/v1/tenants/acme/endpoints", json={"url": URL}) for _ in range(2)]
+    assert [each.status_code for each in answers] == [200, 400]
+    assert "too many endpoints" in answers[1].json()["error"]
+
+
+async def test_a_spent_allowance_says_when_to_try_again(database: str, owned: Owned) -> None:
+    async with site(database, endpoints=policy(tests_per_hour=0)) as found, found.program(ENDPOINTS_TOKEN) as client:
+        answer = await send(client, "POST", "/v1/tenants/{tenant}/endpoints/{name}/test", owned)
+    assert (answer.status_code, answer.headers["Retry-After"]) == (429, "3600")
+
+
+async def test_without_the_section_every_route_says_so(database: str, owned: Owned) -> None:
+    async with site(database) as found, found.program(TOKENS["admin"]) as admin:
+        for method, path in FOR_ENDPOINTS:
+            answer = await send(admin, method, path, owned)
+            assert (answer.status_code, "no section endpoints" in answer.text) == (409, True), path
+
+
+async def test_a_response_has_its_warnings_and_what_differs(application: httpx.AsyncClient, acme: Scope) -> None:
+    name, path = await added(acme, headers={"X-Key": "a"}), f"{API}/v1/tenants/acme/endpoints"
+    first, second = [
+        (await application.post(path, json={"url": url, "idempotency_key": "k"})).json() for url in (URL, URL + "2")
+    ]
+    assert ([each["code"] for each in first["warnings"]], first["differs"]) == (["duplicate_url"], [])
+    assert (second["endpoint"], second["created"], second["differs"]) == (first["endpoint"], False, ["url"])
+    moved = (await application.patch(f"{path}/{name}", json={"url": "https://127.0.0.1:9/"})).json()
+    assert (moved["name"], [each["code"] for each in moved["warnings"]]) == (name, ["headers_removed"])
+
+
+async def test_a_link_carries_its_look_and_an_unknown_theme_is_refused(application: httpx.AsyncClient) -> None:
+    path = f"{API}/v1/tenants/acme/portal/link"
+    assert "/open#" in (await application.post(path)).json()["url"]
+    chosen = await application.post(path, json={"theme": "dark", "hide_header": True})
+    assert "/open?look=dark-bare#" in chosen.json()["url"]
+    assert (await application.post(path, json={"theme": "blue"})).json()["field"] == "theme"

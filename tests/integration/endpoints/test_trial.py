@@ -1,0 +1,68 @@
+"""Test events."""
+
+import pytest
+from aiohttp import web
+from standardwebhooks import Webhook
+
+from relay.endpoints.scope import Scope
+from relay.errors import AllowanceError, InvalidFieldError, RelayError
+from relay.operator.endpoints import oversight, rotation
+from relay.operator.endpoints.trial import send_test
+from tests.integration.endpoints.conftest import added, with_policy
+from tests.integration.endpoints.policy import policy
+from tests.support.receiver import Arrival, Receiver
+
+
+async def test_the_example_is_signed_with_both_secrets_of_a_rotation(acme: Scope, receiver: Receiver) -> None:
+    name = await added(acme, receiver.url(), topics=["order.*"])
+    secrets = [(await rotation.show_secret(acme, name)).secret, (await rotation.rotate(acme, name)).secret]
+    tried = await send_test(acme, name)
+    assert (tried.delivered, tried.status, tried.topic) == (True, 204, "order.paid")
+    [arrival] = receiver.arrivals
+    assert [Webhook(each).verify(arrival.body, dict(arrival.headers)) for each in secrets] == [{"order_id": 42}] * 2
+    assert arrival.headers["Relay-Test"] == "true"
+
+
+async def test_the_response_is_bounded_text_without_credentials(acme: Scope, receiver: Receiver) -> None:
+    async def echo(arrival: Arrival) -> web.StreamResponse:
+        return web.Response(status=500, body=b"\xff" + arrival.target.encode() + b"x" * 10_000)
+
+    receiver.answer = echo
+    tried = await send_test(acme, await added(acme, receiver.url("/hunter2-long-path")))
+    assert (tried.delivered, tried.status) == (False, 500)
+    assert tried.response.startswith("\ufffd[withheld]xxx")
+    assert len(tried.response) <= 4096
+
+
+async def test_a_refused_name_does_not_reveal_its_address(acme: Scope, receiver: Receiver) -> None:
+    public = with_policy(acme, template=policy(egress="public").template)
+    tried = await send_test(public, await added(public, f"http://localhost:{receiver.port}/"))
+    assert str(tried.error).startswith("egress")
+    assert not any(address in str(tried) for address in ("127.0.0.1", "::1"))
+    assert receiver.arrivals == []
+
+
+async def test_tests_are_limited_for_each_tenant(acme: Scope, globex: Scope, receiver: Receiver) -> None:
+    one, other = with_policy(acme, tests_per_hour=1), with_policy(globex, tests_per_hour=1)
+    with pytest.raises(InvalidFieldError, match="topic"):
+        await send_test(one, await added(one, receiver.url()), "internal.topic")
+    await send_test(one, await added(one, receiver.url()))
+    with pytest.raises(AllowanceError):
+        await send_test(one, await added(one, receiver.url()))
+    await send_test(other, await added(other, receiver.url()))
+    assert len(receiver.arrivals) == 2
+
+
+async def test_an_endpoint_that_the_operator_has_disabled_gets_none(acme: Scope, receiver: Receiver) -> None:
+    name = (await oversight.disable(acme, await added(acme, receiver.url()))).name
+    with pytest.raises(RelayError, match="the operator has disabled"):
+        await send_test(acme, name)
+    assert receiver.arrivals == []
+
+
+async def test_the_result_has_the_headers_that_arrived_without_the_endpoints_own_values(
+    acme: Scope, receiver: Receiver
+) -> None:
+    tried = await send_test(acme, await added(acme, receiver.url("/hunter2"), headers={"X-Pin": "1234"}))
+    assert tried.request_headers == {**receiver.arrivals[0].headers, "X-Pin": "[withheld]"}
+    assert "hunter2" not in str(tried)

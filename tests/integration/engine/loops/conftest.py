@@ -1,0 +1,29 @@
+"""A real store for each of two replicas."""
+
+from collections.abc import AsyncIterator
+
+import pytest
+
+from relay.database.connection.pool import Database
+from tests.integration.engine.loops.stage import LEASE_S
+from tests.support.store import Store
+
+
+@pytest.fixture
+async def connections(database: str) -> AsyncIterator[Database]:
+    """A replica's connections to the emptied database."""
+    async with Database(database, name="relay stages") as connections:
+        await connections.wait(30)
+        yield connections
+
+
+@pytest.fixture
+def store(connections: Database) -> Store:
+    """The store of one replica."""
+    return Store(connections, locked_by="one", lease_s=LEASE_S)
+
+
+@pytest.fixture
+def other_store(connections: Database) -> Store:
+    """The store of another replica."""
+    return Store(connections, locked_by="two", lease_s=LEASE_S)

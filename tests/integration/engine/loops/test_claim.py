@@ -1,0 +1,226 @@
+"""The claimer and its policy on a real database. tests/unit/pipeline has the tests of the policy alone."""
+
+import math
+from collections.abc import AsyncIterator, Sequence
+from dataclasses import replace
+
+import psycopg
+import pytest
+
+from relay.engine.claim.loops import Claimer
+from relay.engine.claim.search import WIDEST
+from relay.model.delivery import Job, Settlement
+from tests.conftest import Connection
+from tests.integration.engine.loops.stage import MIB, insert, insert_retries, statuses
+from tests.support.store import Store
+from tests.unit.engine.policy import MAIL, SHOP, Surroundings
+
+LIMITED = replace(SHOP, max_in_flight_total=2)
+
+
+class Harness(Surroundings):
+    """A claimer whose jobs are only kept, each in one of the `free` slots. Its policy's clock stands still."""
+
+    def __init__(self, store: Store, *destinations, **surroundings) -> None:
+        super().__init__(destinations or (SHOP,), **surroundings)
+        self.jobs: list[Job] = []
+        self.claimer = Claimer(store, self.policy, on_claimed=self._keep)
+        self._store = store
+
+    def _keep(self, jobs: Sequence[Job], _since_s: float) -> None:
+        self.jobs += jobs
+        self.free -= len(jobs)
+
+    async def claim(self) -> list[Job]:
+        """Claims for `shop` at once. Returns the claimed jobs."""
+        before = len(self.jobs)
+        self.policy.wake("shop")
+        await self.claimer.step()
+        return self.jobs[before:]
+
+    async def poll(self) -> None:
+        """Tells the policy what the scout's query finds, as if that took no time."""
+        first_due, next_due_s = await self._store.first_due()
+        self.policy.on_polled(first_due, next_due_s=next_due_s, took_s=0.0)
+
+
+@pytest.fixture
+def harness(store: Store) -> Harness:
+    """A claimer on the emptied database."""
+    return Harness(store)
+
+
+async def test_a_claim_fills_the_free_slots_and_reports_a_backlog(harness: Harness, connection: Connection) -> None:
+    await insert(connection, 10)
+    assert len(await harness.claim()) == 8
+    assert harness.more == {"shop": True}
+    harness.free = 8
+    assert len(await harness.claim()) == 2
+    assert harness.more == {"shop": False}
+    assert await statuses(connection) == ["running"] * 10
+
+
+async def test_new_jobs_are_found_behind_any_number_of_due_retries(harness: Harness, connection: Connection) -> None:
+    harness.free, harness.retries_free = 8, 6
+    await insert_retries(connection, 5_000)
+    await insert(connection, 1)
+    assert sorted(each.is_retry for each in await harness.claim()) == [False] + [True] * 6
+    # The free slot is left to first attempts, which are polled as usual. The dispatcher asks for further retries.
+    assert harness.more == {"shop": True}
+    assert harness.policy.next_claim_in_s() == pytest.approx(0.005, rel=0.11)
+    harness.retries_free = 0
+    assert await harness.claim() == []
+    await insert(connection, 1)
+    assert [each.is_retry for each in await harness.claim()] == [False]
+
+
+async def test_every_third_claim_of_one_job_takes_a_retry_first(harness: Harness, connection: Connection) -> None:
+    await insert_retries(connection, 50)
+    await insert(connection, 50)
+    kinds = []
+    for _ in range(30):
+        harness.free = 1
+        kinds += [each.is_retry for each in await harness.claim()]
+    assert kinds == [False, False, True] * 10
+
+
+async def test_retries_or_first_attempts_alone_take_every_slot(harness: Harness, connection: Connection) -> None:
+    await insert_retries(connection, 20)
+    assert [each.is_retry for each in await harness.claim()] == [True] * 8
+    await insert(connection, 20)
+    harness.free, harness.retries_free = 8, 0
+    assert [each.is_retry for each in await harness.claim()] == [False] * 8
+
+
+async def test_a_holder_that_is_a_retry_counts_as_one(harness: Harness, connection: Connection) -> None:
+    """Even if a later job of its lane, which is a first attempt, made the claim find it."""
+    await insert_retries(connection, 4)
+    await connection.execute("UPDATE outbox.job SET entity_key = 'lane-' || id")
+    await connection.execute(
+        "INSERT INTO outbox.job (topic, destination, entity_key, payload)"
+        " SELECT 't', 'shop', 'lane-' || id, '{}' FROM outbox.job"
+    )
+    harness.free, harness.retries_free = 8, 3
+    assert [each.id for each in await harness.claim()] == [1, 2, 3]
+    assert await statuses(connection) == ["running"] * 3 + ["pending"] + ["blocked"] * 4
+
+
+async def test_a_burst_of_one_entity_is_blocked_in_a_few_claims(harness: Harness, connection: Connection) -> None:
+    burst = 10_000
+    await insert(connection, burst, "hot")
+    await insert(connection, harness.free, "fresh-{n}")
+    steps = 0
+    while harness.free:
+        # Each step asks for the next one at once.
+        assert await harness.claimer.step() == 0.0 or not harness.free
+        steps += 1
+    assert [each.entity_key for each in harness.jobs] == ["hot", *(f"fresh-{n}" for n in range(1, 8))]
+    assert steps <= math.log2(WIDEST / 8) + burst / WIDEST + 1
+    # From now on the burst costs nothing.
+    harness.free = 8
+    assert [each.entity_key for each in await harness.claim()] == ["fresh-8"]
+    assert set((await statuses(connection))[1:burst]) == {"blocked"}
+
+
+@pytest.fixture
+async def locked_lane(connection: Connection, database: str) -> AsyncIterator[None]:
+    """Five hundred jobs of an entity whose first job another session has locked, and one job behind them."""
+    await insert(connection, 500, "locked")
+    await insert(connection, 1)
+    async with await psycopg.AsyncConnection.connect(database) as other:
+        await other.execute("SELECT FROM outbox.job WHERE id = 1 FOR UPDATE")
+        yield
+
+
+@pytest.mark.usefixtures("locked_lane")
+async def test_a_locked_lane_does_not_hide_the_due_job_behind_it(harness: Harness) -> None:
+    for _ in range(10):
+        await harness.claimer.step()
+    assert [each.id for each in harness.jobs] == [501]
+
+
+async def test_payloads_beyond_the_budget_are_not_claimed(store: Store, connection: Connection) -> None:
+    harness = Harness(store, budget_bytes=4 * MIB)
+    await connection.execute(
+        "INSERT INTO outbox.job (topic, destination, body, content_type)"
+        " SELECT 't', 'shop', decode(repeat('00', 900000), 'hex'), 'x/y' FROM generate_series(1, 4)"
+    )
+    # A single destination gets half of the budget; the rest is kept for the next claim.
+    assert [each.id for each in await harness.claim()] == [1, 2]
+    assert harness.limits["shop"] == "payload"
+
+
+@pytest.mark.usefixtures("locked_lane")
+async def test_claims_go_on_while_a_due_job_waits_for_a_locked_lane(harness: Harness, connection: Connection) -> None:
+    await connection.execute("DELETE FROM outbox.job WHERE id > 2")
+    harness.announce()
+    for _ in range(3):
+        assert await harness.claim() == []
+        assert harness.policy.next_claim_in_s() < math.inf
+
+
+async def test_a_long_claim_follows_a_short_one_that_leaves_due_jobs(harness: Harness, connection: Connection) -> None:
+    harness.free = 64
+    harness.announce()
+    await harness.claim()
+    for due, found in ((1, 1), (6, 4), (0, 2)):
+        await insert(connection, due)
+        assert len(await harness.claim()) == found
+    assert harness.policy.next_claim_in_s() == math.inf
+
+
+async def commit_late(connection: Connection) -> None:
+    """Inserts a job that has been due for a minute, as a long transaction does."""
+    await connection.execute("SET session_replication_role = replica")
+    await connection.execute(
+        "INSERT INTO outbox.job (topic, destination, payload, run_at, created_at)"
+        " VALUES ('t', 'shop', '{}', now() - interval '1 minute', now() - interval '1 minute')"
+    )
+    await connection.execute("SET session_replication_role = origin")
+
+
+async def test_a_late_commit_is_found_when_a_backlog_ends(harness: Harness, connection: Connection) -> None:
+    await insert(connection, 10)
+    await harness.claim()
+    await harness.poll()
+    await commit_late(connection)
+    harness.free = 8
+    assert [each.id for each in await harness.claim()] == [9, 10]
+    await harness.claimer.step()
+    assert len(harness.jobs) == 11
+
+
+async def test_while_claims_are_slow_only_the_scout_finds_a_late_commit(
+    harness: Harness, connection: Connection
+) -> None:
+    harness.policy.on_polled([], next_due_s=math.inf, took_s=0.5)
+    await insert(connection, 1)
+    assert [each.id for each in await harness.claim()] == [1]
+    await commit_late(connection)
+    await insert(connection, 1)
+    assert [each.id for each in await harness.claim()] == [3]
+    await harness.poll()
+    assert [each.id for each in await harness.claim()] == [2]
+
+
+async def test_a_claim_follows_soon_while_others_use_the_limit(
+    store: Store, other_store: Store, connection: Connection
+) -> None:
+    await insert(connection, 5)
+    harness, other = Harness(store, LIMITED), Harness(other_store, LIMITED)
+    running = await other.claim()
+    assert len(running) == 2
+    assert await harness.claim() == []
+    assert harness.limits["shop"] == "total"
+    assert harness.policy.next_claim_in_s() <= 0.05
+    await other_store.settle([Settlement(each, "done") for each in running])
+    assert len(await harness.claim()) == 2
+    # Its own slots are full, so it waits for one of them.
+    assert harness.policy.next_claim_in_s() == harness.poll_s
+
+
+async def test_one_step_claims_for_limited_and_other_destinations(store: Store, connection: Connection) -> None:
+    await insert(connection, 3)
+    await connection.execute("INSERT INTO outbox.job (topic, destination, payload) VALUES ('t', 'mail', '{}')")
+    harness = Harness(store, LIMITED, MAIL)
+    assert [each.destination for each in await harness.claim()] == ["mail", "shop", "shop"]

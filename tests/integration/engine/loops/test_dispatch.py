@@ -1,0 +1,542 @@
+"""Which claimed jobs start, which wait for a slot, and which are released."""
+
+import asyncio
+import math
+import random
+import time
+from collections.abc import Callable
+from dataclasses import asdict, dataclass, field, fields, replace
+from typing import Any
+
+import pytest
+
+from relay.config.cross_checks import LEASE_MARGIN_S
+from relay.engine.dispatch.budgets import PayloadBudget, SharedSlots
+from relay.engine.dispatch.dispatcher import Dispatcher, Source
+from relay.engine.dispatch.queue import DestinationQueue
+from relay.engine.flow.fair_slots import FairSlots
+from relay.engine.flow.fleet_rate_limit import Share
+from relay.model.claim import Capacity
+from relay.model.delivery import AttemptResult, Job, Settlement
+from relay.model.destination import Destination
+from relay.model.served import ServedDestinations
+from tests.integration.engine.loops.stage import LEASE_S, job
+
+SHOP = Destination("shop", "http://127.0.0.1/", max_in_flight=3)
+
+
+@dataclass
+class Harness:
+    """A dispatcher whose attempts end when the test says so."""
+
+    destination: Destination = SHOP
+    remaining_s: float = LEASE_S
+    connection_budget: int = 1_000
+    running: dict[int, asyncio.Future[AttemptResult]] = field(default_factory=dict)
+    most_running: int = 0
+    settled: list[Settlement] = field(default_factory=list)
+    woken: list[str] = field(default_factory=list)
+    looked_at: list[Job] = field(default_factory=list)
+
+    async def deliver(self, each: Job, _destination: Destination) -> AttemptResult:
+        """Makes one attempt."""
+        ending: asyncio.Future[AttemptResult] = asyncio.get_running_loop().create_future()
+        self.running[each.id] = ending
+        self.most_running = max(self.most_running, len(self.running))
+        try:
+            return await ending
+        finally:
+            self.running.pop(each.id, None)
+
+    def dispatcher(self, group: asyncio.TaskGroup) -> Dispatcher:
+        """Returns a dispatcher that has its tasks in `group`."""
+        self.served = ServedDestinations([self.destination])
+        dispatcher = Dispatcher(
+            self.served,
+            group=group,
+            wake=self.woken.append,
+            slots=SharedSlots(FairSlots(self.connection_budget)),
+            payloads=PayloadBudget(1 << 30),
+            rng=random.Random(1),
+            new_queue=DestinationQueue,
+        )
+        dispatcher.sources[""] = Source(
+            deliver=self.deliver,
+            settle=self.settled.append,
+            remaining_s=lambda _job: self.remaining_s,
+            look_ahead=lambda each, _destination: self.looked_at.append(each),
+        )
+        return dispatcher
+
+    async def until(self, condition: Callable[[], bool]) -> None:
+        """Lets the tasks run until the condition is true."""
+        async with asyncio.timeout(10):
+            while not condition():
+                await asyncio.sleep(0)
+
+    async def end(self, each: Job, *, retry_after_s: float | None = None, holds_lane: bool = False) -> Settlement:
+        """Ends an attempt as done, as dead or with a Retry-After. Returns its settlement."""
+        await self.until(lambda: each.id in self.running)
+        before = len(self.settled)
+        if retry_after_s is None:
+            ended = AttemptResult(Settlement(each, "dead" if holds_lane else "done", holds_lane=holds_lane), "success")
+        else:
+            ended = AttemptResult(Settlement(each, "pending", delay_s=retry_after_s), "failure", retry_after_s)
+        self.running[each.id].set_result(ended)
+        await self.until(lambda: len(self.settled) > before)
+        return next(s for s in self.settled[before:] if s.job.id == each.id)
+
+
+def released(harness: Harness, delay_s: float = 0.0) -> list[int]:
+    """The ids of the released jobs, whose attempt is not charged."""
+    return [s.job.id for s in harness.settled if (s.status, s.charged, s.delay_s) == ("pending", False, delay_s)]
+
+
+async def test_a_job_cut_off_before_it_is_sent_is_released() -> None:
+    harness = Harness()
+    async with asyncio.TaskGroup() as group:
+        dispatcher = harness.dispatcher(group)
+        dispatcher.accept([job(1)])
+        dispatcher.cut_off("")
+        await harness.until(lambda: bool(harness.settled))
+        assert dispatcher.capacity("shop") == Capacity(3, 2)
+    assert released(harness, SHOP.deadline_s) == [1]
+    assert dispatcher.bytes_held("shop") == 0
+
+
+async def test_no_more_than_max_in_flight_jobs_run_at_once() -> None:
+    harness = Harness()
+    jobs = [job(number) for number in range(1, 11)]
+    async with asyncio.TaskGroup() as group:
+        dispatcher = harness.dispatcher(group)
+        assert dispatcher.capacity("shop") == Capacity(3, 2)
+        dispatcher.accept(jobs)
+        await harness.until(lambda: len(harness.running) == 3)
+        assert dispatcher.capacity("shop") == Capacity(0, 0)
+        assert dispatcher.bytes_held("shop") == 100
+        for each in jobs:
+            await harness.end(each)
+    assert harness.most_running == 3
+    assert [s.job.id for s in harness.settled] == [each.id for each in jobs]
+    assert dispatcher.bytes_held("shop") == 0
+
+
+@pytest.mark.parametrize(("per_s", "ahead"), [(10, 1), (110, 6), (1_000, 4 * SHOP.max_in_flight)])
+def test_jobs_for_50_ms_are_claimed_ahead_up_to_four_a_slot(per_s: int, ahead: int) -> None:
+    queue, each, now_s = DestinationQueue(SHOP), job(1), time.monotonic()
+    for _ in range(per_s):
+        now_s += 1 / per_s
+        queue.start(each, now_s)
+        queue.finish(each, AttemptResult(Settlement(each, "done"), "success"), now_s, 0.0)
+    assert queue.capacity(now_s).jobs == SHOP.max_in_flight + ahead
+
+
+async def test_a_slow_receiver_leaves_one_waiting_job_for_each_slot(monkeypatch: pytest.MonkeyPatch) -> None:
+    harness = Harness()
+    jobs = [job(number) for number in range(1, 11)]
+    async with asyncio.TaskGroup() as group:
+        dispatcher = harness.dispatcher(group)
+        with monkeypatch.context() as earlier:
+            claimed_s = time.monotonic() - 2
+            earlier.setattr(time, "monotonic", lambda: claimed_s)
+            dispatcher.accept(jobs)
+        for each in jobs[:6]:
+            await harness.end(each)
+        assert sorted(released(harness)) == [7, 8, 9, 10]
+    assert dispatcher.bytes_held("shop") == 0
+
+
+def test_chaining_keeps_every_other_field_of_a_settlement() -> None:
+    values: dict[str, Any] = {each.name: each.name for each in fields(Settlement)}
+    assert asdict(Settlement(**values).with_chain()) == {**values, "chain": True}
+
+
+async def test_first_attempts_pass_waiting_retries() -> None:
+    harness = Harness()
+    retries = [job(number, attempts=2) for number in (1, 2, 3, 4)]
+    async with asyncio.TaskGroup() as group:
+        dispatcher = harness.dispatcher(group)
+        dispatcher.accept(retries)
+        await harness.until(lambda: len(harness.running) == 2)
+        # One slot is free, and the waiting retries may not take it.
+        assert dispatcher.capacity("shop") == Capacity(1, 0)
+        dispatcher.accept([job(5)])
+        await harness.until(lambda: set(harness.running) == {1, 2, 5})
+        await harness.end(job(5))
+        assert set(harness.running) == {1, 2}
+        await harness.end(retries[0])
+        await harness.until(lambda: set(harness.running) == {2, 3})
+        for each in retries[1:]:
+            await harness.end(each)
+    # It may be more: jobs are claimed ahead if the slots became free fast.
+    assert dispatcher.capacity("shop").retries >= 2
+
+
+@pytest.mark.parametrize(
+    ("backlog", "woken_at_once", "woken_later"),
+    [
+        ({"more": True, "retries": True}, True, True),
+        ({"more": False, "retries": True}, False, True),
+        ({"more": False, "retries": False}, False, False),
+    ],
+)
+async def test_waiting_retries_delay_only_the_next_claim_of_retries(
+    backlog: dict[str, bool], *, woken_at_once: bool, woken_later: bool
+) -> None:
+    harness = Harness()
+    waiting = [job(number, attempts=2) for number in (1, 2, 3, 4)]
+    async with asyncio.TaskGroup() as group:
+        dispatcher = harness.dispatcher(group)
+        dispatcher.accept([*waiting, job(5)])
+        dispatcher.report_backlog("shop", **backlog, limit=None)
+        await harness.end(job(5))
+        assert harness.woken == ["shop"] * woken_at_once
+        for each in waiting:
+            await harness.end(each)
+        assert bool(harness.woken) == woken_later
+
+
+async def test_a_claim_is_asked_for_once_until_it_reads_the_capacity() -> None:
+    harness = Harness()
+    async with asyncio.TaskGroup() as group:
+        dispatcher = harness.dispatcher(group)
+        dispatcher.accept([job(1), job(2), job(3)])
+        dispatcher.report_backlog("shop", more=True, retries=False, limit=None)
+        await harness.end(job(1))
+        await harness.end(job(2))
+        assert harness.woken == ["shop"]
+        dispatcher.capacity("shop")
+        await harness.end(job(3))
+        assert harness.woken == ["shop", "shop"]
+
+
+async def test_a_retry_cut_off_frees_a_slot_for_retries() -> None:
+    harness = Harness()
+    async with asyncio.TaskGroup() as group:
+        dispatcher = harness.dispatcher(group)
+        dispatcher.accept([job(1, attempts=2), job(2, attempts=2)])
+        await harness.until(lambda: len(harness.running) == 2)
+        dispatcher.cut_off("")
+        await harness.until(lambda: len(harness.settled) == 2)
+        assert dispatcher.capacity("shop") == Capacity(3, 2)
+
+
+async def test_a_job_whose_lease_is_too_short_is_released_unsent() -> None:
+    harness = Harness(remaining_s=SHOP.deadline_s + LEASE_MARGIN_S - 0.001)
+    async with asyncio.TaskGroup() as group:
+        harness.dispatcher(group).accept([job(1)])
+        harness.remaining_s = SHOP.deadline_s + LEASE_MARGIN_S
+        harness.dispatcher(group).accept([job(2)])
+        await harness.end(job(2))
+    assert released(harness) == [1]
+
+
+async def test_a_retry_after_releases_the_waiting_jobs() -> None:
+    harness = Harness()
+    async with asyncio.TaskGroup() as group:
+        dispatcher = harness.dispatcher(group)
+        dispatcher.accept([job(number) for number in range(1, 6)])
+        await harness.end(job(1), retry_after_s=60)
+        assert released(harness) == [4, 5]
+        assert dispatcher.capacity("shop") == Capacity(0, 0)
+        # Requests that were sent before the answer finish normally.
+        await harness.end(job(2))
+        await harness.end(job(3))
+        dispatcher.stop("")
+
+
+async def test_claims_resume_when_a_retry_after_has_passed() -> None:
+    harness = Harness()
+    async with asyncio.TaskGroup() as group:
+        dispatcher = harness.dispatcher(group)
+        dispatcher.accept([job(1)])
+        await harness.end(job(1), retry_after_s=0.05)
+        assert dispatcher.capacity("shop") == Capacity(0, 0)
+        await harness.until(lambda: "shop" in harness.woken)
+        # For the probe.
+        assert dispatcher.capacity("shop") == Capacity(1, 1)
+
+
+@pytest.mark.parametrize(("chained", "chain"), [(0, True), (7, True), (8, False)])
+async def test_a_lane_is_chained_eight_times_in_a_row(chained: int, *, chain: bool) -> None:
+    harness = Harness()
+    each = job(1, chained=chained)
+    async with asyncio.TaskGroup() as group:
+        harness.dispatcher(group).accept([each])
+        settlement = await harness.end(each)
+    assert settlement.chain is chain
+
+
+@pytest.mark.parametrize(("total", "chain"), [(None, True), (3, False)])
+async def test_a_job_without_a_lease_replaces_none_in_the_fleet(total: int | None, *, chain: bool) -> None:
+    harness = Harness(replace(SHOP, max_in_flight_total=total))
+    async with asyncio.TaskGroup() as group:
+        harness.dispatcher(group).accept([job(1)])
+        await harness.until(lambda: 1 in harness.running)
+        harness.remaining_s = -1.0
+        settlement = await harness.end(job(1))
+    assert settlement.chain is chain
+
+
+async def test_a_limit_of_the_fleet_is_also_one_of_the_replica() -> None:
+    harness = Harness(replace(SHOP, max_in_flight_total=2))
+    async with asyncio.TaskGroup() as group:
+        dispatcher = harness.dispatcher(group)
+        assert dispatcher.capacity("shop") == Capacity(2, 1)
+        harness.served.replace([replace(SHOP, max_in_flight_total=9)])
+        assert dispatcher.capacity("shop") == Capacity(3, 2)
+
+
+async def test_nothing_is_claimed_without_a_share_of_the_rate() -> None:
+    harness = Harness(replace(SHOP, rate_per_s_total=100))
+    async with asyncio.TaskGroup() as group:
+        dispatcher = harness.dispatcher(group)
+        assert dispatcher.capacity("shop") == Capacity(0, 0)
+        dispatcher.accept([job(1)])
+        # Another replica may have a share.
+        assert released(harness) == [1]
+        dispatcher.queues["shop"].flow.share(Share(1e6, math.inf), 0.0)
+        dispatcher.reconsider("shop")
+        assert harness.woken == ["shop"]
+        assert dispatcher.capacity("shop") == Capacity(3, 2)
+
+
+async def test_a_lane_blocked_by_a_dead_job_is_not_chained() -> None:
+    harness = Harness()
+    async with asyncio.TaskGroup() as group:
+        harness.dispatcher(group).accept([job(1)])
+        settlement = await harness.end(job(1), holds_lane=True)
+    assert not settlement.chain
+
+
+async def test_a_lane_is_not_chained_while_other_jobs_wait() -> None:
+    harness = Harness()
+    async with asyncio.TaskGroup() as group:
+        harness.dispatcher(group).accept([job(number) for number in range(1, 5)])
+        assert not (await harness.end(job(1))).chain
+        for number in (2, 3, 4):
+            assert (await harness.end(job(number))).chain
+
+
+async def test_a_stop_releases_waiting_jobs_and_starts_no_more() -> None:
+    harness = Harness()
+    async with asyncio.TaskGroup() as group:
+        dispatcher = harness.dispatcher(group)
+        dispatcher.accept([job(number) for number in range(1, 6)])
+        await harness.until(lambda: len(harness.running) == 3)
+        dispatcher.stop("")
+        assert released(harness) == [4, 5]
+        # From a claim that was under way.
+        dispatcher.accept([job(6)])
+        assert released(harness) == [4, 5, 6]
+        for number in (1, 2, 3):
+            assert not (await harness.end(job(number))).chain
+    assert dispatcher.bytes_held("shop") == 0
+
+
+async def test_a_request_that_outlasts_the_drain_is_cut_off() -> None:
+    harness = Harness()
+    async with asyncio.TaskGroup() as group:
+        dispatcher = harness.dispatcher(group)
+        dispatcher.accept([job(1), job(2)])
+        await harness.end(job(1))
+        dispatcher.stop("")
+        assert await dispatcher.drain("", 0.01) == 1
+    assert released(harness, SHOP.deadline_s) == [2]
+    assert dispatcher.bytes_held("shop") == 0
+
+
+async def test_removing_a_destination_releases_only_waiting_jobs() -> None:
+    harness = Harness()
+    jobs = [job(number) for number in range(1, 6)]
+    async with asyncio.TaskGroup() as group:
+        dispatcher = harness.dispatcher(group)
+        dispatcher.accept(jobs)
+        await harness.until(lambda: len(harness.running) == 3)
+        harness.served.replace([])
+        assert released(harness) == [4, 5]
+        assert dispatcher.queues == {}
+        # This replica does not start the next job of the lane.
+        assert not (await harness.end(jobs[0])).chain
+        # From a claim that was under way.
+        dispatcher.accept([job(6)])
+        assert released(harness) == [4, 5, 6]
+        for each in jobs[1:3]:
+            await harness.end(each)
+    assert [s.job.id for s in harness.settled if s.status == "done"] == [1, 2, 3]
+
+
+async def test_open_requests_count_when_a_destination_comes_back() -> None:
+    harness = Harness()
+    async with asyncio.TaskGroup() as group:
+        dispatcher = harness.dispatcher(group)
+        dispatcher.accept([job(1), job(2)])
+        await harness.until(lambda: len(harness.running) == 2)
+        harness.served.replace([])
+        harness.served.replace([SHOP])
+        assert dispatcher.capacity("shop").jobs == 1
+        assert dispatcher.bytes_held("shop") == 20
+        for number in (1, 2):
+            await harness.end(job(number))
+    assert dispatcher.bytes_held("shop") == 0
+
+
+async def test_waiting_jobs_use_additional_slots_at_once() -> None:
+    harness = Harness()
+    jobs = [job(number) for number in range(1, 6)]
+    async with asyncio.TaskGroup() as group:
+        dispatcher = harness.dispatcher(group)
+        dispatcher.accept(jobs)
+        await harness.until(lambda: len(harness.running) == 3)
+        harness.served.replace([replace(SHOP, max_in_flight=5)])
+        await harness.until(lambda: len(harness.running) == 5)
+        for each in jobs:
+            await harness.end(each)
+
+
+@dataclass
+class TwoClaims:
+    """A job that is claimed again while its request is open, as after a crash that lost the first claim."""
+
+    harness: Harness
+    dispatcher: Dispatcher
+    first: Job = field(default_factory=lambda: job(1))
+    newer: Job = field(default_factory=lambda: job(1, locked_by="one 2"))
+
+    async def begin(self, *, newer: int = 1) -> None:
+        """Starts the first request, then accepts the newer claims."""
+        self.dispatcher.accept([self.first])
+        await self.harness.until(lambda: 1 in self.harness.running)
+        for _ in range(newer):
+            self.dispatcher.accept([self.newer])
+
+    def end(self, ended: AttemptResult) -> None:
+        """Ends the first request."""
+        self.harness.running.pop(1).set_result(ended)
+
+    async def settled(self, number: int) -> list[tuple[str, str]]:
+        """Waits for this many settlements. Returns the claim and the status of each."""
+        await self.harness.until(lambda: len(self.harness.settled) >= number)
+        return [(s.job.locked_by, s.status) for s in self.harness.settled]
+
+
+def failed(each: Job, retry_after_s: float | None = None) -> AttemptResult:
+    """A failed attempt of a job that is tried again."""
+    return AttemptResult(Settlement(each, "pending", delay_s=60.0), "failure", retry_after_s)
+
+
+async def test_a_job_claimed_again_is_not_sent_beside_its_open_request() -> None:
+    harness = Harness()
+    async with asyncio.TaskGroup() as group:
+        claims = TwoClaims(harness, harness.dispatcher(group))
+        await claims.begin(newer=2)
+        claims.dispatcher.accept([job(2), job(3)])
+        await harness.until(lambda: set(harness.running) == {1, 2, 3})
+        assert harness.most_running == 3
+        # Job 1 counts twice: for the open request and for its newest claim, but not for the claim in between.
+        assert claims.dispatcher.bytes_held("shop") == 40
+        assert harness.settled == []
+        for number in (1, 2, 3):
+            await harness.end(job(number))
+    assert claims.dispatcher.bytes_held("shop") == 0
+
+
+async def test_an_accepted_request_settles_the_newest_claim() -> None:
+    harness = Harness()
+    async with asyncio.TaskGroup() as group:
+        claims = TwoClaims(harness, harness.dispatcher(group))
+        await claims.begin()
+        claims.end(AttemptResult(Settlement(claims.first, "done"), "success"))
+        assert await claims.settled(1) == [("one 2", "done")]
+    assert harness.settled[0].chain
+    assert claims.dispatcher.bytes_held("shop") == 0
+    assert claims.dispatcher.capacity("shop").jobs >= 3
+
+
+async def test_after_a_failed_request_the_newest_claim_is_sent() -> None:
+    harness = Harness()
+    async with asyncio.TaskGroup() as group:
+        claims = TwoClaims(harness, harness.dispatcher(group))
+        await claims.begin()
+        claims.end(failed(claims.first))
+        # The failure belongs to the older claim; the database decides whether it still counts.
+        assert await claims.settled(1) == [("one 1", "pending")]
+        assert claims.dispatcher.bytes_held("shop") == 10
+        assert await harness.end(claims.newer) == Settlement(claims.newer, "done", chain=True)
+    assert harness.most_running == 1
+    assert claims.dispatcher.bytes_held("shop") == 0
+
+
+async def test_the_newest_claim_is_released_if_its_lease_is_too_short() -> None:
+    harness = Harness()
+    async with asyncio.TaskGroup() as group:
+        claims = TwoClaims(harness, harness.dispatcher(group))
+        await claims.begin()
+        harness.remaining_s = SHOP.deadline_s
+        claims.end(failed(claims.first))
+        assert await claims.settled(2) == [("one 1", "pending"), ("one 2", "pending")]
+    assert released(harness) == [1]
+    assert claims.dispatcher.bytes_held("shop") == 0
+
+
+async def test_the_newest_claim_is_released_after_a_retry_after() -> None:
+    harness = Harness()
+    async with asyncio.TaskGroup() as group:
+        claims = TwoClaims(harness, harness.dispatcher(group))
+        await claims.begin()
+        claims.end(failed(claims.first, retry_after_s=60.0))
+        assert await claims.settled(2) == [("one 1", "pending"), ("one 2", "pending")]
+        claims.dispatcher.stop("")
+    assert released(harness) == [1]
+
+
+async def test_the_newest_claim_is_released_if_a_drain_cuts_it_off() -> None:
+    harness = Harness()
+    async with asyncio.TaskGroup() as group:
+        claims = TwoClaims(harness, harness.dispatcher(group))
+        await claims.begin()
+        claims.dispatcher.stop("")
+        assert harness.settled == []
+        assert await claims.dispatcher.drain("", 0.01) == 1
+    assert [(s.job.locked_by, s.charged) for s in harness.settled] == [("one 2", False)]
+    assert claims.dispatcher.bytes_held("shop") == 0
+
+
+async def test_a_stop_releases_the_newest_claim_of_a_failed_job() -> None:
+    harness = Harness()
+    async with asyncio.TaskGroup() as group:
+        claims = TwoClaims(harness, harness.dispatcher(group))
+        await claims.begin()
+        claims.dispatcher.stop("")
+        claims.end(failed(claims.first))
+        assert sorted(await claims.settled(2)) == [("one 1", "pending"), ("one 2", "pending")]
+    assert released(harness) == [1]
+
+
+@pytest.mark.parametrize(("outcome", "released_ids"), [("done", []), ("pending", [1])])
+async def test_a_claim_for_a_removed_destination_waits_for_the_request(outcome: str, released_ids: list[int]) -> None:
+    """If it were released at once, another replica could send the job, and the next one, beside the open request."""
+    harness = Harness()
+    async with asyncio.TaskGroup() as group:
+        claims = TwoClaims(harness, harness.dispatcher(group))
+        await claims.begin(newer=0)
+        harness.served.replace([])
+        claims.dispatcher.accept([claims.newer])
+        assert harness.settled == []
+        claims.end(
+            AttemptResult(Settlement(claims.first, "done"), "success") if outcome == "done" else failed(claims.first)
+        )
+        assert ("one 2", outcome) in await claims.settled(2 if released_ids else 1)
+    assert released(harness) == released_ids
+    assert harness.most_running == 1
+
+
+async def test_an_open_request_does_not_deliver_another_job_with_the_same_id_and_key() -> None:
+    """That happens if another database takes the place of the one that the request came from."""
+    harness, other = Harness(), replace(job(1), claims=2, body=b"of another database")
+    async with asyncio.TaskGroup() as group:
+        dispatcher = harness.dispatcher(group)
+        dispatcher.accept([job(1)])
+        dispatcher.accept([other])
+        assert (await harness.end(job(1))).job == job(1)
+        assert (await harness.end(other)).job == other

@@ -1,0 +1,214 @@
+"""What a beat publishes, and how a replica reacts to the others' beats."""
+
+import time
+from dataclasses import dataclass, field
+
+import pytest
+
+from relay.database.clock import Clock
+from relay.database.connection.pool import Database
+from relay.engine.dispatch.queue import DestinationQueue
+from relay.engine.fleet.heartbeat import Heartbeat
+from relay.engine.fleet.store import Fleet
+from relay.engine.flow.fleet_rate_limit import HEARTBEAT_S
+from relay.model.delivery import AttemptResult, ErrorClass, Failure, Settlement
+from relay.model.destination import Destination
+from relay.model.served import ServedDestinations
+from relay.operator.destinations.registry import Destinations
+from tests.conftest import Connection
+from tests.integration.engine.loops.stage import job
+from tests.support.logged import records
+from tests.support.table import value
+
+NAMES = ("shop", "mail")
+
+
+@dataclass
+class Replica:
+    """The beat of one replica, and the queues that it is about."""
+
+    connections: Database
+    name: str
+    rate_per_s_total: float | None = None
+    queues: dict[str, DestinationQueue] = field(default_factory=dict)
+    changed: list[str] = field(default_factory=list)
+    woken: list[str] = field(default_factory=list)
+
+    def __post_init__(self) -> None:
+        destinations = [Destination(name, "", rate_per_s_total=self.rate_per_s_total) for name in NAMES]
+        self.queues |= {each.name: DestinationQueue(each) for each in destinations}
+        self.heartbeat = Heartbeat(
+            Fleet(self.connections, ServedDestinations(destinations), name=self.name),
+            queues=lambda: self.queues,
+            on_change=self.changed.append,
+            wake=self.woken.append,
+            idle=lambda: False,
+            clock=Clock(),
+        )
+
+    def fail(self, name: str, retry_after_s: float | None = None) -> None:
+        """Ends an attempt with a 503."""
+        now_s, queue = time.monotonic(), self.queues[name]
+        failure = Failure(ErrorClass.STATUS, "503 Service Unavailable", 0.1, 503, trace_id="0af7")
+        queue.flow.take(now_s)
+        queue.finish(
+            job(1, destination=name),
+            AttemptResult(Settlement(job(1), "pending", failure=failure), "failure", retry_after_s),
+            now_s,
+            0.0,
+        )
+
+    def share_per_s(self) -> float:
+        """How many requests `shop` may get a second; 0 a second after the last valid share."""
+        wait_s = self.queues["shop"].flow.next_change_s(time.monotonic() + 1.0)
+        shared = self.queues["shop"].flow._shared
+        return 0.0 if wait_s is None or shared is None else shared._rate_per_s
+
+    def waits_s(self) -> dict[str, float]:
+        """For how many seconds each destination gets no request."""
+        return {name: queue.flow.wait_s(time.monotonic()) for name, queue in self.queues.items()}
+
+
+async def test_only_what_is_not_normal_is_published(connections: Database, connection: Connection) -> None:
+    one = Replica(connections, "one")
+    assert await one.heartbeat.step() == HEARTBEAT_S
+    state = "SELECT state FROM outbox.replica"
+    assert await value(connection, state) == {}
+    now_epoch_s = time.time()
+    one.fail("mail")
+    one.fail("shop", retry_after_s=60)
+    await one.heartbeat.step()
+    published = await value(connection, state)
+    error = published["mail"].pop("error")
+    assert published["mail"] == {"failures": 1}
+    assert error.pop("at") == pytest.approx(now_epoch_s, abs=5)
+    assert error == {"class": "status", "detail": "503 Service Unavailable", "trace_id": "0af7"}
+    assert published["shop"]["breaker"] == "held"
+    assert published["shop"]["until"] == pytest.approx(now_epoch_s + 60, abs=5)
+
+
+async def test_a_reached_limit_of_the_fleet_is_published(connections: Database, connection: Connection) -> None:
+    one = Replica(connections, "one", rate_per_s_total=10)
+    one.queues["shop"].backlog = True
+    await one.heartbeat.step()
+    assert await value(connection, "SELECT state FROM outbox.replica") == {"shop": {"limited": True, "limit": "rate"}}
+
+
+async def test_every_replica_respects_a_retry_after_within_a_beat(connections: Database) -> None:
+    one, two, three = (Replica(connections, name) for name in ("one", "two", "three"))
+    one.fail("shop", retry_after_s=600)
+    for _ in range(2):
+        for each in (one, two, three):
+            await each.heartbeat.step()
+    # The wait has been running during the beats, however long they took.
+    left_s = one.waits_s()["shop"]
+    assert left_s > 400
+    assert [each.waits_s() for each in (two, three)] == [
+        {"shop": pytest.approx(left_s, abs=1 + 600 - left_s), "mail": 0}
+    ] * 2
+
+
+async def test_replicas_do_not_prolong_a_wait_in_turn(connections: Database) -> None:
+    one, two = Replica(connections, "one"), Replica(connections, "two")
+    one.fail("shop", retry_after_s=60)
+    await one.heartbeat.step()
+    await two.heartbeat.step()
+    flow, now_s = one.queues["shop"].flow, time.monotonic()
+    wait_s = flow.wait_s(now_s)
+    for _ in range(5):
+        await one.heartbeat.step()
+        await two.heartbeat.step()
+    assert flow.wait_s(now_s) == pytest.approx(wait_s, abs=1e-3)
+
+
+async def test_resume_now_ends_the_waits_of_every_replica_once(connections: Database) -> None:
+    one, two = Replica(connections, "one"), Replica(connections, "two")
+    one.fail("shop", retry_after_s=60)
+    for each in (one, two, one, two):
+        await each.heartbeat.step()
+    assert two.waits_s()["shop"] > 0
+    await Destinations(connections, actor="ada").resume("shop", now=True)
+    for each in (one, two, one, two):
+        await each.heartbeat.step()
+    assert [each.waits_s()["shop"] for each in (one, two)] == [0, 0]
+    assert (one.changed, two.changed) == (["shop"], ["shop", "shop"])
+    one.fail("shop", retry_after_s=60)
+    await one.heartbeat.step()
+    assert one.waits_s()["shop"] > 0
+
+
+async def test_an_open_breaker_does_not_stop_other_replicas(connections: Database) -> None:
+    one, two = Replica(connections, "one"), Replica(connections, "two")
+    for _ in range(10):
+        one.fail("shop")
+    assert one.waits_s()["shop"] > 0
+    await one.heartbeat.step()
+    await two.heartbeat.step()
+    assert two.waits_s()["shop"] == 0
+
+
+async def test_replicas_share_the_lowest_configured_rate(connections: Database) -> None:
+    one, two = Replica(connections, "one", rate_per_s_total=10), Replica(connections, "two", rate_per_s_total=20)
+    assert one.share_per_s() == 0
+    for _ in range(2):
+        await one.heartbeat.step()
+    # It begins to send, so jobs are claimed at once.
+    assert (one.share_per_s(), sorted(one.changed)) == (10, ["mail", "shop"])
+    await two.heartbeat.step()
+    assert two.share_per_s() == 0
+    await one.heartbeat.step()
+    await two.heartbeat.step()
+    assert (one.share_per_s(), two.share_per_s()) == (5, 5)
+    assert len(one.changed) == 2
+
+
+async def test_a_replica_without_a_reply_gives_up_its_share(
+    connections: Database, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    one = Replica(connections, "one", rate_per_s_total=10)
+    for _ in range(2):
+        await one.heartbeat.step()
+    monkeypatch.setattr(one.heartbeat, "_fleet", None)
+    with pytest.raises(AttributeError):
+        await one.heartbeat.step()
+    assert one.share_per_s() == 0
+
+
+async def test_beats_go_on_where_openssl_refuses_scrypt(
+    connections: Database, monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
+) -> None:
+    def refuse(*_, **__):
+        raise ValueError("[digital envelope routines] unsupported")
+
+    monkeypatch.setattr("hashlib.scrypt", refuse)
+    one, two = Replica(connections, "one"), Replica(connections, "two")
+    assert [await each.heartbeat.step() for each in (one, two, two)] == [HEARTBEAT_S] * 3
+    assert [each.msg for each in records(caplog)] == ["fingerprints_failed"]
+
+
+async def test_every_destination_that_waits_for_the_budget_is_published(
+    connections: Database, connection: Connection
+) -> None:
+    one = Replica(connections, "one")
+    for number in range(600):
+        one.queues[f"other-{number}"] = queue = DestinationQueue(Destination(f"other-{number}", ""))
+        queue.short_of_slots = queue.backlog = True
+        one.fail(f"other-{number}")
+    await one.heartbeat.step()
+    states = (await value(connection, "SELECT state FROM outbox.replica")).values()
+    assert [each["short_of"] for each in states] == ["connections"] * 600
+    assert sum("error" in each for each in states) == 500
+
+
+async def test_a_beat_tells_of_a_replay_that_no_notify_has_announced(
+    connections: Database, connection: Connection
+) -> None:
+    one = Replica(connections, "one")
+    await one.heartbeat.step()
+    assert one.woken == []
+    await connection.execute(
+        "INSERT INTO outbox.replay (destination, since, until, rate_per_s, actor, collected_up_to) "
+        "VALUES ('shop', now(), now(), 1, 'test', now())"
+    )
+    await one.heartbeat.step()
+    assert one.woken == ["replay"]

@@ -1,0 +1,120 @@
+"""What the scout finds, and what it tells the policy. tests/unit/engine/test_polls.py has the rules of its pauses."""
+
+import asyncio
+import math
+
+import psycopg
+
+from relay.database.connection.pool import Database
+from relay.engine.claim.loops import Claimer, MarkedPoll, Poller
+from tests.conftest import Connection
+from tests.integration.engine.loops.stage import insert, insert_retries
+from tests.support.store import Store
+from tests.unit.engine.policy import Surroundings
+
+
+def scout_of(store: Store, connections: Database, replica: Surroundings, *, held_rows: int = 0) -> Poller:
+    """The scout of a replica that serves `shop`, while vacuum is kept from removing so many dead rows."""
+    return Poller(store, replica.policy, marked_poll=MarkedPoll(connections, ["shop"]), held_rows=lambda: held_rows)
+
+
+async def first_due(store: Store) -> list[tuple[str, int, bool, int]]:
+    """Each range that has due rows, with the id before the first of them."""
+    found, _ = await store.first_due()
+    return [(each.destination, each.priority, each.retries, each.before.id) for each in found]
+
+
+async def test_it_finds_the_first_due_row_of_every_range(store: Store, connection: Connection) -> None:
+    assert await first_due(store) == []
+    await insert(connection, 5)
+    await insert_retries(connection, 5)
+    await connection.execute(
+        "INSERT INTO outbox.job (topic, destination, payload, priority)"
+        " SELECT 't', name, '{}', priority FROM unnest('{mail,post}'::text[]) name, unnest('{0,3}'::int[]) priority"
+    )
+    assert await first_due(store) == [
+        ("mail", 0, False, 10),
+        ("mail", 3, False, 11),
+        ("post", 0, False, 12),
+        ("post", 3, False, 13),
+        ("shop", 1, False, 0),
+        ("shop", 1, True, 5),
+    ]
+
+
+async def test_it_ignores_later_jobs_and_paused_destinations(store: Store, connection: Connection) -> None:
+    await connection.execute(
+        "INSERT INTO outbox.job (topic, destination, payload, run_at) VALUES ('t', 'shop', '{}', now() + '1 h')"
+    )
+    await connection.execute("INSERT INTO outbox.job (topic, destination, payload) VALUES ('t', 'mail', '{}')")
+    await connection.execute("INSERT INTO outbox.destination (name, topics) VALUES ('mail', '{}')")
+    assert await first_due(store) == [("mail", 1, False, 1)]
+    await connection.execute("UPDATE outbox.destination SET paused_at = now(), paused_why = 'x' WHERE name = 'mail'")
+    assert await first_due(store) == []
+
+
+async def test_it_leaves_out_known_backlogs(store: Store, connection: Connection) -> None:
+    await insert(connection, 1)
+    await connection.execute("INSERT INTO outbox.job (topic, destination, payload) VALUES ('t', 'mail', '{}')")
+    found, _ = await store.first_due(["shop"])
+    assert [each.destination for each in found] == ["mail"]
+
+
+async def test_a_due_job_ends_the_rest_of_its_destination(
+    store: Store, connections: Database, connection: Connection
+) -> None:
+    replica = Surroundings()
+    replica.announce()
+    assert await Claimer(store, replica.policy, on_claimed=lambda _jobs, _since_s: None).step() == math.inf
+    await insert(connection, 1)
+    await scout_of(store, connections, replica).step()
+    assert (replica.policy.next_claim_in_s(), replica.woken) == (0.0, {"claim": 1})
+
+
+async def test_it_waits_for_the_next_job_that_becomes_due(
+    store: Store, connections: Database, connection: Connection
+) -> None:
+    replica = Surroundings(poll_s=600.0)
+    replica.announce()
+    for _ in range(15):  # until the pause is the longest
+        replica.policy.on_polled([], next_due_s=math.inf, took_s=0.0)
+    replica.now_s += 1.0
+    await connection.execute(
+        "INSERT INTO outbox.job (topic, destination, payload, run_at)"
+        " SELECT 't', 'shop', '{}', now() + n * interval '200 s' FROM generate_series(1, 3) n"
+    )
+    assert 100.0 < await scout_of(store, connections, replica).step() < 200.0
+
+
+async def test_while_vacuum_is_held_back_it_polls_from_marks_and_less_often(
+    store: Store, connections: Database, connection: Connection
+) -> None:
+    replica = Surroundings()
+    replica.announce()
+    await Claimer(store, replica.policy, on_claimed=lambda _jobs, _since_s: None).step()
+    await insert(connection, 1)
+    assert await scout_of(store, connections, replica, held_rows=10_000).step() == 0.25
+    assert replica.policy.next_claim_in_s() == 0.0
+
+
+async def test_it_does_not_poll_again_within_50_ms(store: Store, connections: Database, connection: Connection) -> None:
+    replica = Surroundings()
+    scout = scout_of(store, connections, replica)
+    await scout.step()
+    async with connection.transaction():
+        # A poll would wait for this lock.
+        await connection.execute("LOCK TABLE outbox.job IN ACCESS EXCLUSIVE MODE")
+        assert await scout.step() == replica.policy.poll_allowed_in_s() > 0.0
+
+
+async def test_it_tells_the_policy_how_long_a_poll_took(store: Store, connections: Database, database: str) -> None:
+    replica = Surroundings()
+    # The pause is twenty times the shorter of the last two polls.
+    replica.now_s += replica.policy.on_polled([], next_due_s=math.inf, took_s=60.0) + 1.0
+    async with await psycopg.AsyncConnection.connect(database) as other:
+        await other.execute("LOCK TABLE outbox.job IN ACCESS EXCLUSIVE MODE")
+        poll = asyncio.create_task(scout_of(store, connections, replica).step())
+        while (await (await other.execute("SELECT count(*) FROM pg_locks WHERE NOT granted")).fetchone()) == (0,):
+            pass
+        await other.execute("SELECT pg_sleep(0.05)")
+    assert await poll > 1.0

@@ -1,0 +1,52 @@
+"""What a replica finds among the newest jobs, beside a crowd of failing destinations."""
+
+import math
+
+import pytest
+
+from relay.engine.claim.loops import Claimer, RecentPoller
+from tests.conftest import Connection
+from tests.integration.engine.loops.stage import insert
+from tests.support.store import Store
+from tests.unit.engine.policy import Surroundings
+
+
+async def test_it_finds_only_new_due_jobs_of_destinations_that_are_not_paused(
+    store: Store, connection: Connection
+) -> None:
+    await connection.execute(
+        "INSERT INTO outbox.destination (name, paused_at, paused_why) VALUES ('paused', now(), 'x')"
+    )
+    await connection.execute(
+        "INSERT INTO outbox.job (topic, destination, payload, run_at)"
+        " SELECT 't', name, '{}', now() + CASE name WHEN 'later' THEN interval '1 h' ELSE '0' END"
+        " FROM unnest('{old,shop,shop,later,paused}'::text[]) name"
+    )
+    assert await store.newest_due(limit=4) == ["shop"]
+
+
+@pytest.mark.parametrize(
+    ("crowded", "hears", "next_claim_s"), [(True, False, 0.0), (True, True, math.inf), (False, False, math.inf)]
+)
+async def test_it_causes_a_claim_only_beside_a_crowd_and_without_a_notify(
+    store: Store, connection: Connection, *, crowded: bool, hears: bool, next_claim_s: float
+) -> None:
+    replica = Surroundings()
+    replica.announce()
+    assert await Claimer(store, replica.policy, on_claimed=lambda _jobs, _since_s: None).step() == math.inf
+    replica.hears = hears
+    await insert(connection, 1)
+    await RecentPoller(store, replica.policy, crowded=lambda: crowded).step()
+    assert replica.policy.next_claim_in_s() == next_claim_s
+
+
+async def test_it_ignores_the_jobs_of_a_destination_that_the_replica_does_not_have(
+    store: Store, connection: Connection
+) -> None:
+    replica = Surroundings()
+    replica.announce()
+    await Claimer(store, replica.policy, on_claimed=lambda _jobs, _since_s: None).step()
+    replica.hears = False
+    await connection.execute("INSERT INTO outbox.job (topic, destination, payload) VALUES ('t', 'other', '{}')")
+    await RecentPoller(store, replica.policy, crowded=lambda: True).step()
+    assert replica.policy.next_claim_in_s() == math.inf

@@ -1,0 +1,119 @@
+"""Leases are renewed while a delivery lasts, and a lost one is noticed."""
+
+import asyncio
+import logging
+import time
+
+import psycopg
+import pytest
+
+from relay.engine.leases.keeper import LeaseKeeper
+from tests.conftest import Connection
+from tests.integration.database.jobs import Jobs
+from tests.integration.engine.loops.stage import LEASE_S, claim, insert
+from tests.support.logged import records
+from tests.support.store import Store
+
+REMAINING = "SELECT extract(epoch FROM locked_until - now())::float8 FROM outbox.job ORDER BY id"
+
+
+async def remaining_s(connection: Connection) -> list[float]:
+    """How long each lease still lasts, as the database has it."""
+    cursor = await connection.execute(REMAINING)
+    return [row[0] for row in await cursor.fetchall()]
+
+
+async def test_a_renewal_extends_the_lease_in_table_and_memory(store: Store, connection: Connection) -> None:
+    await insert(connection, 2)
+    since_s = time.monotonic() - LEASE_S / 2
+    jobs = await claim(store, 2)
+    leases = LeaseKeeper(store, LEASE_S, being_settled=set)
+    leases.add(jobs, since_s)
+    await connection.execute("UPDATE outbox.job SET locked_until = locked_until - interval '30 s'")
+    assert await leases.step() == LEASE_S / 3
+    in_table = await remaining_s(connection)
+    in_memory = [leases.remaining_s(each) for each in jobs]
+    assert min(in_memory) > LEASE_S / 2
+    # In memory a lease never lasts longer. It is read last, so the time between the readings only shortens it.
+    assert all(memory <= table for memory, table in zip(in_memory, in_table, strict=True))
+
+
+async def test_a_lease_taken_by_another_replica_is_logged_once(
+    store: Store, other_store: Store, connection: Connection, caplog: pytest.LogCaptureFixture
+) -> None:
+    await insert(connection, 2)
+    jobs = await claim(store, 2)
+    leases = LeaseKeeper(store, LEASE_S, being_settled=set)
+    leases.add(jobs, time.monotonic())
+    await connection.execute(
+        "UPDATE outbox.job SET status = 'pending', locked_by = NULL, locked_until = NULL WHERE id = 1"
+    )
+    await claim(other_store, 1)
+    await leases.step()
+    await leases.step()
+    lost = [record for record in records(caplog) if record.getMessage() == "lease_lost"]
+    assert [record.levelno for record in lost] == [logging.WARNING]
+    taken, kept = sorted(jobs, key=lambda each: each.id)
+    assert leases.remaining_s(taken) < 0 < leases.remaining_s(kept)
+
+
+async def test_a_newer_claim_replaces_the_older_lease(store: Store, connection: Connection) -> None:
+    """As after a replica was suspended, another one reclaimed its job, and it claims the job again."""
+    await insert(connection, 1)
+    [old] = await claim(store, 1)
+    leases = LeaseKeeper(store, LEASE_S, being_settled=set)
+    leases.add([old], time.monotonic() - 2 * LEASE_S)
+    await connection.execute("UPDATE outbox.job SET status = 'pending', locked_by = NULL, locked_until = NULL")
+    [new] = await claim(store, 1)
+    leases.add([new], time.monotonic())
+    await leases.step()
+    assert leases.remaining_s(old) < 0 < leases.remaining_s(new)
+    leases.remove([old])
+    assert leases.remaining_s(new) > 0
+
+
+async def test_a_newer_claim_replaces_one_lost_in_a_crash(store: Store, connection: Connection) -> None:
+    await insert(connection, 1)
+    [lost] = await claim(store, 1)
+    leases = LeaseKeeper(store, LEASE_S, being_settled=set)
+    leases.add([lost], time.monotonic())
+    await Jobs(connection).forget(lost.id)
+    [newer] = await claim(store, 1)
+    assert newer.claims == lost.claims
+    leases.add([newer], time.monotonic())
+    leases.remove([lost])
+    await leases.step()
+    assert leases.remaining_s(lost) < 0 < leases.remaining_s(newer)
+
+
+async def test_a_locked_row_is_no_lost_lease(
+    store: Store, connection: Connection, database: str, caplog: pytest.LogCaptureFixture
+) -> None:
+    await insert(connection, 1)
+    jobs = await claim(store, 1)
+    leases = LeaseKeeper(store, LEASE_S, being_settled=set)
+    leases.add(jobs, time.monotonic() - 1)
+    async with await psycopg.AsyncConnection.connect(database) as other:
+        await other.execute("SELECT FROM outbox.job FOR UPDATE")
+        await leases.step()
+    assert records(caplog) == []
+    assert 0 < leases.remaining_s(jobs[0]) <= LEASE_S - 1
+    began_s = time.monotonic()
+    await leases.step()
+    assert leases.remaining_s(jobs[0]) >= LEASE_S - (time.monotonic() - began_s)
+
+
+async def test_a_job_settled_during_its_renewal_is_not_reported_lost(
+    store: Store, connection: Connection, caplog: pytest.LogCaptureFixture
+) -> None:
+    await insert(connection, 1)
+    jobs = await claim(store, 1)
+    leases = LeaseKeeper(store, LEASE_S, being_settled=set)
+    leases.add(jobs, time.monotonic())
+    renewal = asyncio.create_task(leases.step())
+    await asyncio.sleep(0)
+    leases.remove(jobs)
+    await connection.execute("UPDATE outbox.job SET status = 'pending', locked_by = NULL, locked_until = NULL")
+    await renewal
+    assert records(caplog) == []
+    assert leases.remaining_s(jobs[0]) < 0

@@ -1,0 +1,161 @@
+"""A claim starts only the holder of a lane, whatever the defaults of the relay's role are."""
+
+import psycopg
+import pytest
+from psycopg import sql
+
+from relay.model.claim import Range
+from tests.integration.conftest import ROLES
+from tests.integration.database.jobs import BUDGET, Jobs, claim, claim_ids, done, ranges
+from tests.support.store import Store
+
+pytestmark = pytest.mark.parametrize("role", list(ROLES), indirect=True)
+
+ROW_LOCK = b"SELECT FROM outbox.job WHERE id = %s FOR UPDATE"
+LATER = sql.SQL("now() + interval '1 hour'")
+
+
+async def test_only_the_first_job_of_a_lane_starts(store: Store, jobs: Jobs) -> None:
+    head, *_ = ids = await jobs.add_many(3, "e")
+    assert await claim_ids(store) == [head]
+    assert await jobs.statuses(*ids) == ["running", "blocked", "blocked"]
+
+
+async def test_no_other_replica_claims_a_job_of_a_running_lane(store: Store, other: Store, jobs: Jobs) -> None:
+    await jobs.add_many(3, "e")
+    await claim(store)
+    late = await jobs.add("e")
+    assert await claim(other) == []
+    assert await jobs.statuses(late) == ["blocked"]
+
+
+async def test_one_entity_key_is_a_separate_lane_for_each_destination(store: Store, jobs: Jobs) -> None:
+    await jobs.add("e", destination="a")
+    await jobs.add("e", destination="b")
+    assert len((await store.claim([*ranges("a"), *ranges("b")], payload_bytes=BUDGET)).jobs) == 2
+
+
+async def test_a_claim_does_not_scan_blocked_jobs(store: Store, jobs: Jobs) -> None:
+    await jobs.add_many(10, "e")
+    await claim(store)
+    assert (await store.claim(ranges(), payload_bytes=BUDGET)).scanned == []
+
+
+async def test_a_job_in_backoff_holds_its_lane(store: Store, jobs: Jobs) -> None:
+    head, second = await jobs.add_many(2, "e")
+    await jobs.change(head, "run_at = now() + interval '1 hour'")
+    assert await claim(store) == []
+    assert await jobs.statuses(head, second) == ["pending", "blocked"]
+
+
+async def test_a_scheduled_job_holds_its_lane(store: Store, jobs: Jobs) -> None:
+    head = await jobs.add("e", run_at=LATER)
+    second = await jobs.add("e")
+    assert await claim(store) == []
+    assert await jobs.statuses(head, second) == ["pending", "blocked"]
+
+
+async def test_a_later_scheduled_job_does_not_hold_its_lane(store: Store, jobs: Jobs) -> None:
+    head = await jobs.add("e")
+    await jobs.add("e", run_at=LATER)
+    assert await claim_ids(store) == [head]
+
+
+async def test_a_more_urgent_job_does_not_overtake_in_its_lane(store: Store, jobs: Jobs) -> None:
+    head = await jobs.add("e", priority=3)
+    await jobs.add("e", priority=0)
+    assert await claim_ids(store) == [head]
+
+
+async def test_a_due_job_leads_to_a_holder_outside_the_window(store: Store, jobs: Jobs) -> None:
+    head, second = await jobs.add_many(2, "e")
+    await jobs.change(second, "run_at = now() - interval '1 hour'")
+    assert [job.id for job in (await store.claim([Range("a", 1, 1, 1)], payload_bytes=BUDGET)).jobs] == [head]
+    assert await jobs.statuses(second) == ["blocked"]
+
+
+async def test_a_dead_job_that_holds_its_lane_blocks_it(store: Store, jobs: Jobs) -> None:
+    head, second = await jobs.add_many(2, "e")
+    await jobs.change(head, "status = 'dead', finished_at = now()")
+    assert await claim(store) == []
+    assert await jobs.statuses(second) == ["blocked"]
+
+
+async def test_a_dead_job_that_does_not_hold_its_lane_blocks_nothing(store: Store, jobs: Jobs) -> None:
+    head, second = await jobs.add_many(2, "e")
+    await jobs.change(head, "status = 'dead', finished_at = now(), holds_lane = false")
+    assert await claim_ids(store) == [second]
+
+
+async def test_a_claim_starts_a_blocked_holder(store: Store, jobs: Jobs) -> None:
+    head, *_ = ids = await jobs.add_many(2, "e")
+    await jobs.change(head, "status = 'blocked'")
+    assert await claim_ids(store) == [head]
+    assert await jobs.statuses(*ids) == ["running", "blocked"]
+
+
+async def test_a_blocked_holder_without_a_free_slot_becomes_pending(store: Store, jobs: Jobs) -> None:
+    quiet = await jobs.add()
+    head, second = await jobs.add_many(2, "e")
+    await jobs.change(head, "status = 'blocked', run_at = now()")
+    assert await claim_ids(store, free=1) == [quiet]
+    assert await jobs.statuses(head, second) == ["pending", "blocked"]
+    assert await claim_ids(store) == [head]
+
+
+async def test_a_blocked_holder_over_the_byte_limit_becomes_pending(store: Store, jobs: Jobs) -> None:
+    head, second = await jobs.add_many(2, "e", payload=f'"{"x" * 1000}"')
+    await jobs.change(head, "status = 'blocked'")
+    assert (await store.claim(ranges(), payload_bytes=100)).jobs == []
+    assert await jobs.statuses(head, second) == ["pending", "blocked"]
+
+
+async def test_a_lower_id_committed_while_its_lane_runs_is_next(store: Store, jobs: Jobs) -> None:
+    late = await jobs.skip_id()
+    first, second = await jobs.add_many(2, "e")
+    [running] = await claim(store)
+    await jobs.add("e", id=late)
+    assert (running.id, await claim(store)) == (first, [])
+    assert await jobs.statuses(late, first, second) == ["blocked", "running", "blocked"]
+    settled = await store.settle([done(running, chain=True)])
+    assert [job.id for job in settled.started] == [late]
+
+
+async def test_a_lower_id_committed_after_a_delivery_is_delivered_late(store: Store, jobs: Jobs) -> None:
+    late = await jobs.skip_id()
+    await jobs.add("e")
+    await store.settle([done((await claim(store))[0])])
+    await jobs.add("e", id=late)
+    assert await claim_ids(store) == [late]
+
+
+async def test_a_rolled_back_id_blocks_nothing(store: Store, jobs: Jobs) -> None:
+    await jobs.skip_id()
+    id_ = await jobs.add("e")
+    assert await claim_ids(store) == [id_]
+
+
+async def test_a_lane_with_a_locked_holder_is_left_unchanged(store: Store, jobs: Jobs, database: str) -> None:
+    ids = await jobs.add_many(3, "e")
+    quiet = await jobs.add("quiet")
+    async with await psycopg.AsyncConnection.connect(database) as blocker:
+        await blocker.execute(ROW_LOCK, [ids[0]])
+        assert await claim_ids(store) == [quiet]
+        assert await jobs.statuses(*ids) == ["pending"] * 3
+    assert await claim_ids(store) == [ids[0]]
+
+
+async def test_a_lane_with_a_locked_running_job_is_left_unchanged(store: Store, jobs: Jobs, database: str) -> None:
+    head = await jobs.add("e")
+    await claim(store)
+    second = await jobs.add("e")
+    async with await psycopg.AsyncConnection.connect(database) as blocker:
+        await blocker.execute(ROW_LOCK, [head])
+        assert await claim(store) == []
+        assert await jobs.statuses(second) == ["pending"]
+
+
+async def test_similar_entity_keys_are_separate_lanes(store: Store, jobs: Jobs) -> None:
+    keys = ["e", "e ", "E", "e\u0301", "é", "日本", "ee", "\u0001"]
+    ids = [await jobs.add(key) for key in keys]
+    assert await claim_ids(store) == ids

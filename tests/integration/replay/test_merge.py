@@ -1,0 +1,342 @@
+"""A destination that is registered already gets each event that it lacks once, and in order or marked."""
+
+import asyncio
+from collections import Counter
+from collections.abc import Awaitable, Callable
+from contextlib import suppress
+from datetime import timedelta
+from typing import Any
+
+import psycopg
+import pytest
+from psycopg import IsolationLevel
+
+from relay.database.connection.pool import Database
+from relay.errors import RelayError
+from relay.model.destination import Destination
+from relay.operator.destinations.registry import Destinations
+from relay.operator.jobs.selection import Selection
+from relay.operator.replay.backfill import Backfiller
+from relay.operator.replay.replays import Replays
+from relay.replay.backfills import Backfill, all_backfills
+from tests.integration.database.jobs import Jobs, claim, dead, done, retry
+from tests.integration.replay.test_backfill import CONTENT, ENQUEUE, Begin, DeadError, begin  # noqa: F401 - a fixture
+from tests.support.store import Store
+
+ROWS = "SELECT jsonb_agg(j ORDER BY id) FROM outbox.job j"
+PAUSE = "SELECT paused_why FROM outbox.destination WHERE name = %s"
+
+
+class Merging:
+    """A destination `m`, and a new one that `sync` registers."""
+
+    def __init__(self, database: Database, jobs: Jobs, store: Store, name: str) -> None:
+        self.database, self.jobs, self.store, self.name = database, jobs, store, name
+        self.new = Destination(name, "", topics=("t", "own"))
+        self.registry = Destinations(database, actor="ada")
+        self.said: asyncio.Queue[str] = asyncio.Queue()
+        self.backfiller = Backfiller(database, actor="ada", tell=self.said.put_nowait)
+
+    async def insert(self, *events: str) -> None:
+        """Inserts events such as `e1`, whose first letter is their entity."""
+        for event in events:
+            await self.jobs.connection.execute(ENQUEUE, [event[0], event])
+
+    async def sync(self) -> None:
+        """Registers the new destination."""
+        await self.registry.sync([self.new], generation=1, retire=[])
+
+    async def run(self, since: timedelta | None = None, **options: Any) -> Backfill:
+        """Runs the backfill to its end."""
+        selection = Selection(destination="m", since=since)
+        return await self.backfiller.run(self.new, selection, generation=1, why=None, **options)
+
+    async def deliver(self) -> dict[str, list[str]]:
+        """Delivers what is due for the new destination. Returns the events by entity, marked ones with a `!`."""
+        sent: dict[str, list[str]] = {}
+        while claimed := await claim(self.store, self.name):
+            for job in claimed:
+                event = job.body.decode().strip('"')
+                sent.setdefault(event[0], []).append(f"{event}!" if job.redrive else event)
+            await self.store.settle([done(job) for job in claimed])
+        return sent
+
+    async def is_complete(self) -> bool:
+        """Whether both destinations have the same events in the same order, and no note is left."""
+        same = await self.jobs.value(CONTENT, self.name) == await self.jobs.value(CONTENT, "m")
+        return same and not await self.jobs.value("SELECT count(*) FROM outbox.backfill_job")
+
+    def die_after(self, monkeypatch: pytest.MonkeyPatch, steps: int) -> None:
+        """Ends the backfill as a crash would, after some more of its steps."""
+        left = iter(range(steps))
+
+        def check_stop() -> bool:
+            if next(left, None) is None:
+                raise DeadError
+            return False
+
+        monkeypatch.setattr(self.backfiller.stop, "is_set", check_stop)
+
+
+@pytest.fixture(params=["a", "z"])
+async def merging(
+    request: pytest.FixtureRequest,
+    open_database: Callable[..., Awaitable[Database]],
+    jobs: Jobs,
+    store: Store,
+    monkeypatch: pytest.MonkeyPatch,
+) -> Merging:
+    """The new destination comes before or after `m` by name, which decides the order of an event's ids."""
+    monkeypatch.setattr("relay.operator.replay.backfill_steps._PATIENCE_S", -1)
+    monkeypatch.setattr("relay.operator.replay.backfill_merge._WIDTH", 3)
+    await jobs.connection.execute("INSERT INTO outbox.destination (name, topics) VALUES ('m', '{t}')")
+    return Merging(await open_database("merging"), jobs, store, request.param)
+
+
+async def test_past_jobs_come_before_those_that_wait_since_the_sync(merging: Merging) -> None:
+    await merging.insert("e1", "f1", "e2")
+    await merging.sync()
+    await merging.insert("e3", "g1")
+    await merging.jobs.add("e", None, topic="own", payload='"e4"')
+    await merging.insert("e5")
+    ended = await merging.run()
+    await merging.insert("e6")
+    assert (ended.copied, ended.late) == (3, 0)
+    assert await merging.deliver() == {"e": ["e1", "e2", "e3", "e4", "e5", "e6"], "f": ["f1"], "g": ["g1"]}
+
+
+async def test_a_backfill_that_copied_nothing_can_be_repeated_with_a_wider_selection(merging: Merging) -> None:
+    await merging.insert("e1")
+    await merging.sync()
+    assert (await merging.run(timedelta(0))).copied == 0
+    assert (await merging.run()).copied == 1
+    assert await merging.deliver() == {"e": ["e1"]}
+
+
+async def test_ids_may_have_gaps_of_any_size(merging: Merging) -> None:
+    await merging.insert("e1")
+    # As after `relay advance-ids`.
+    await merging.jobs.connection.execute("SELECT setval('outbox.job_id_seq', 1e15::bigint)")
+    await merging.insert("e2")
+    await merging.sync()
+    await merging.insert("e3")
+    await merging.run()
+    assert await merging.deliver() == {"e": ["e1", "e2", "e3"]}
+    assert await merging.jobs.value("SELECT last_value FROM outbox.job_id_seq") < 1e15 + 2e7
+
+
+async def test_deliveries_of_entities_without_a_past_are_no_obstacle(merging: Merging) -> None:
+    await merging.insert("e1")
+    await merging.sync()
+    await merging.insert("f1")
+    assert await merging.deliver() == {"f": ["f1"]}
+    await merging.insert("e2", "f2")
+    await merging.run()
+    assert await merging.deliver() == {"e": ["e1", "e2"], "f": ["f2"]}
+
+
+async def test_late_jobs_are_refused_without_a_change_and_marked_with_force(merging: Merging) -> None:
+    await merging.insert("e1", "e2", "f1")
+    await merging.sync()
+    await merging.insert("e3")
+    await merging.deliver()
+    await merging.insert("e4", "f2")
+    before = await merging.jobs.value(ROWS)
+    with pytest.raises(RelayError, match=r"2 past jobs of 1 entity, such as 'e', would be out of order.*--force"):
+        await merging.run()
+    assert await merging.jobs.value(ROWS) == before
+    assert await merging.jobs.value(PAUSE, merging.name) is None
+    assert await all_backfills(merging.database) == []
+
+    ended = await merging.run(force=True)
+    assert (ended.copied, ended.late) == (3, 2)
+    assert await merging.deliver() == {"e": ["e1!", "e2!", "e4"], "f": ["f1", "f2"]}
+    # The delivered job was moved too, so a replay has the order of the source.
+    assert await merging.is_complete()
+
+
+async def test_a_moved_job_keeps_its_state_and_attempts(merging: Merging) -> None:
+    jobs, store = merging.jobs, merging.store
+    await merging.insert("e1", "f1")
+    await merging.sync()
+    await merging.insert("e2", "e3", "f2", "f3")
+    dies, fails = await claim(store, merging.name)
+    await store.settle([dead(dies, blocks=True), retry(fails)])
+    await jobs.connection.execute("INSERT INTO outbox.delivery VALUES (%s, now(), 1)", (fails.id,))
+    await jobs.change(fails.id, "redrive = true")
+    before = await jobs.row(fails.id)
+    await merging.run(force=True)
+
+    moved = await jobs.value("SELECT job_id FROM outbox.operation WHERE detail -> 'old_id' = to_jsonb(%s)", fails.id)
+    after = await jobs.row(moved)
+    assert {name for name in before if before[name] != after[name]} == {"id", "created_at"}
+    assert await jobs.value("SELECT count(*) FROM outbox.attempt WHERE job_id = %s", moved) == 1
+    assert await jobs.value("SELECT array_agg(job_id) FROM outbox.delivery") == [moved]
+    await jobs.change(moved, "redrive = false")
+    assert await merging.deliver() == {"e": ["e1!"], "f": ["f1!"]}
+    await jobs.change(moved, "run_at = now()")
+    assert await merging.deliver() == {"f": ["f2", "f3"]}
+    assert await jobs.stranded() == []
+
+
+async def test_a_request_in_flight_is_awaited_and_counts_as_sent(merging: Merging) -> None:
+    await merging.insert("e1")
+    await merging.sync()
+    await merging.insert("e2", "e3")
+    [running] = await claim(merging.store, merging.name)
+    task = asyncio.create_task(merging.run(force=True))
+    while "waiting for 1 running job" not in await merging.said.get():
+        pass
+    await merging.store.settle([done(running, chain=True)])
+    await task
+    assert await merging.deliver() == {"e": ["e1!", "e3"]}
+
+
+async def test_every_event_arrives_once_whenever_its_transaction_ends(merging: Merging, begin: Begin) -> None:  # noqa: F811
+    async def waits_for(producer: Any) -> None:
+        while f"pid {producer.info.backend_pid}, " not in await merging.said.get():
+            pass
+
+    await merging.insert("e1")
+    blind = await begin(IsolationLevel.SERIALIZABLE)
+    await merging.sync()
+    await merging.insert("e2")
+    task = asyncio.create_task(merging.run())
+    await waits_for(blind)
+    late = await begin()
+    await late.execute(ENQUEUE, ["f", "f1"])
+    await blind.execute(ENQUEUE, ["e", "e3"])
+    await blind.commit()
+    await waits_for(late)
+    # The ids are reserved by now. This event has one job below them and one above.
+    await late.execute(
+        "WITH below AS (DELETE FROM outbox.job WHERE destination = %s AND entity_key = 'f' RETURNING *)"
+        " INSERT INTO outbox.job (destination, topic, entity_key, idempotency_key, payload)"
+        " SELECT destination, topic, entity_key, idempotency_key, payload FROM below",
+        [merging.name],
+    )
+    await merging.insert("e4")
+    await late.commit()
+    assert (await task).copied == 2
+    assert await merging.deliver() == {"e": ["e1", "e2", "e3", "e4"], "f": ["f1"]}
+
+
+async def test_events_with_equal_keys_are_told_apart_and_cancelled_ones_stay_cancelled(merging: Merging) -> None:
+    jobs = merging.jobs
+    await jobs.add("e", None, idempotency_key="k", payload='"e1"')
+    await merging.sync()
+    await jobs.add("e", None, idempotency_key="k", payload='"e2"')
+    await merging.insert("f1")
+    await jobs.connection.execute(
+        "UPDATE outbox.job SET status = 'discarded', holds_lane = false, finished_at = now()"
+        " WHERE destination = %s AND entity_key = 'f'",
+        [merging.name],
+    )
+    await merging.run()
+    assert await merging.deliver() == {"e": ["e1", "e2"]}
+
+
+async def test_a_merge_that_dies_at_every_step_ends_the_same(merging: Merging, monkeypatch: pytest.MonkeyPatch) -> None:
+    await merging.insert("e1", "f1")
+    await merging.sync()
+    await merging.insert("e2", "f2", "e3", "f3")
+    phases, steps, state = set[str | None](), 0, None
+    while state is None or not state.ended:
+        # The earlier phases begin anew, so each run gets further. A move continues where it was.
+        steps = 2 if state and state.phase == "move" else steps + 1
+        merging.die_after(monkeypatch, steps)
+        with suppress(DeadError):
+            await merging.run()
+        state = await merging.backfiller.state(merging.name)
+        assert state is not None
+        phases.add(state.phase)
+        assert await merging.jobs.stranded() == []
+        if state.phase == "move" and not state.ended:
+            with pytest.raises(RelayError, match="cannot be aborted any more"):
+                await merging.backfiller.abort(merging.name, why=None)
+    assert phases == {"check", "copy", "move"}
+    assert await merging.is_complete()
+
+
+async def test_an_abort_removes_only_the_copies(merging: Merging, monkeypatch: pytest.MonkeyPatch) -> None:
+    await merging.insert("e1", "e2")
+    await merging.sync()
+    await merging.insert("e3")
+    await merging.registry.pause(merging.name, "not ready")
+    before, runs = await merging.jobs.value(ROWS), Counter[str | None]()
+    with monkeypatch.context() as patched:
+        while not await merging.jobs.value("SELECT copied FROM outbox.backfill"):
+            # Each run gets one step further in its phase.
+            phase = await merging.jobs.value("SELECT phase FROM outbox.backfill")
+            runs[phase] += 1
+            merging.die_after(patched, runs[phase])
+            with suppress(DeadError):
+                await merging.run()
+    # The steps of an older release, which would copy jobs twice or remove the destination.
+    for statement in ("backfill_cut", "backfill_abort"):
+        with pytest.raises(psycopg.errors.CheckViolation):
+            await merging.database.transact((statement, {"destination": merging.name, "actor": "ada", "why": None}))
+    with pytest.raises(RelayError, match="while a backfill"):
+        await Replays(merging.database).plan(Selection(destination=merging.name))
+
+    assert await merging.backfiller.abort(merging.name, why=None) == 2
+    assert await merging.jobs.value(ROWS) == before
+    assert await merging.jobs.value(PAUSE, merging.name) == "not ready"
+    assert (await merging.run()).pause_why == "not ready"
+    assert await merging.is_complete()
+
+
+async def test_the_jobs_that_an_aborted_backfill_discarded_are_copied_after_a_sync(
+    merging: Merging, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    with monkeypatch.context() as patched, suppress(DeadError):
+        merging.die_after(patched, 0)
+        await merging.run()
+    await merging.insert("e1")
+    assert await merging.backfiller.abort(merging.name, why=None) == 1
+    await merging.sync()
+    await merging.run()
+    assert await merging.deliver() == {"e": ["e1"]}
+
+
+async def test_a_merge_is_refused_where_retention_may_have_deleted_what_was_delivered(merging: Merging) -> None:
+    await merging.sync()
+    await merging.jobs.connection.execute("UPDATE outbox.operation SET at = at - interval '2 d'")
+    with pytest.raises(RelayError, match="would be sent twice; pass --since 23h"):
+        await merging.run(kept_s=86_400)
+    assert (await merging.run(timedelta(hours=23), kept_s=86_400)).ended
+
+
+async def test_a_source_that_was_backfilled_later_is_refused(merging: Merging) -> None:
+    await merging.sync()
+    await merging.jobs.connection.execute(
+        "INSERT INTO outbox.backfill (destination, source, next_id, last_id, ended_at) VALUES ('m', 'x', 1, 2, now())"
+    )
+    with pytest.raises(RelayError, match="their jobs cannot be compared"):
+        await merging.run()
+
+
+@pytest.mark.parametrize("registered", [False, True])
+@pytest.mark.parametrize(("for_s", "resumed", "stays"), [(None, False, True), (0, False, False), (None, True, False)])
+async def test_the_last_pause_or_resume_during_a_backfill_holds_after_it(
+    merging: Merging,
+    monkeypatch: pytest.MonkeyPatch,
+    *,
+    registered: bool,
+    for_s: int | None,
+    resumed: bool,
+    stays: bool,
+) -> None:
+    if registered:
+        await merging.sync()
+    with monkeypatch.context() as patched, suppress(DeadError):
+        merging.die_after(patched, 0)
+        await merging.run()
+    assert (await merging.registry.pause(merging.name, "incident", for_s=for_s)).backfilled
+    if resumed:
+        with pytest.raises(RelayError, match="is resumed when that ends"):
+            await merging.registry.resume(merging.name)
+    # A replica would end a pause that has an end.
+    assert await merging.jobs.value(f"{PAUSE} AND paused_until IS NULL", merging.name)
+    await merging.run()
+    assert await merging.jobs.value(PAUSE, merging.name) == ("incident" if stays else None)

@@ -1,0 +1,118 @@
+"""The share of a receiver's capacity that flow control uses, in a seeded simulation of 45 s unless stated."""
+
+import pytest
+
+from relay.engine.flow.flow_control import FlowControl
+from relay.engine.flow.learned_limit import KEPT_S
+from tests.unit.engine.simulation import AtOnce, Bucket, Large, Quota, Simulation, Workers
+
+SEEDS = (1, 2)
+
+
+def step(before, after):
+    """A parameter that changes after 30 s."""
+    return lambda now_s: before if now_s < 30 else after
+
+
+def results(receiver, from_s=0, until_s=45, **settings):
+    return [Simulation(receiver(), seed=seed, **settings).run(from_s, until_s) for seed in SEEDS]
+
+
+def share(*arguments, **settings):
+    return min(each.share for each in results(*arguments, **settings))
+
+
+SMALL = {
+    "8 at once": lambda: AtOnce(8, 0.1),
+    "8 at once, uneven": lambda: AtOnce(8, 0.1, spread=0.9),
+    "4 at once, slow, 503": lambda: AtOnce(4, 1.0, status=503),
+    "20 a second": lambda: Bucket(20, burst=20),
+    "20 a second, small bursts": lambda: Bucket(20, burst=5),
+    "2 a second": lambda: Bucket(2, burst=2),
+    "20 in each second": lambda: Quota(20),
+}
+CHANGING = {
+    "fewer at once": lambda: AtOnce(step(8, 3), 0.1),
+    "more at once": lambda: AtOnce(step(3, 8), 0.1),
+    "fewer a second": lambda: Bucket(step(50, 10), burst=10),
+    "more a second": lambda: Bucket(step(10, 40), burst=10),
+}
+FLEETS = [(replicas, retry_after_s) for replicas in (1, 2, 3) for retry_after_s in (None, 1)]
+
+
+@pytest.mark.parametrize(("replicas", "retry_after_s"), FLEETS)
+@pytest.mark.parametrize("name", SMALL)
+def test_a_backlog_uses_most_of_a_small_receiver(name, replicas, retry_after_s):
+    assert share(SMALL[name], replicas=replicas, retry_after_s=retry_after_s) >= 0.7
+
+
+@pytest.mark.parametrize(("replicas", "retry_after_s"), FLEETS)
+@pytest.mark.parametrize("name", CHANGING)
+def test_the_limit_has_followed_a_change_of_capacity_after_45_s(name, replicas, retry_after_s):
+    assert share(CHANGING[name], 75, 120, replicas=replicas, retry_after_s=retry_after_s) >= 0.7
+
+
+@pytest.mark.parametrize("replicas", [1, 3])
+def test_replicas_on_a_busy_machine_use_most_of_a_small_receiver(replicas):
+    assert share(SMALL["8 at once"], replicas=replicas, stall_s=0.02) >= 0.8
+
+
+@pytest.mark.parametrize("replicas", [1, 2, 3])
+@pytest.mark.parametrize("workers", [4, step(8, 3), step(3, 8)], ids=["4", "fewer", "more"])
+def test_workers_behind_a_queue_are_kept_busy_after_the_first_minute(workers, replicas):
+    assert share(lambda: Workers(workers, 1.0), 60, 300, replicas=replicas) >= 0.7
+
+
+@pytest.mark.parametrize("name", ["8 at once", "20 a second"])
+def test_one_replica_has_at_most_a_quarter_refused_once_it_knows_the_limit(name):
+    assert max(each.refused for each in results(SMALL[name], 5, 45)) <= 0.25
+
+
+@pytest.mark.parametrize(
+    "receiver",
+    [
+        pytest.param(lambda: Large(6.0), id="always 6 s"),
+        pytest.param(lambda: Large(12.0), id="always 12 s"),
+        pytest.param(lambda: Large(0.5, failing=0.05, status=500), id="1 in 20 gets 500"),
+        pytest.param(lambda: Large(0.5, failing=0.05), id="1 in 20 gets 503"),
+        pytest.param(lambda: Large(6.0, failing=0.05), id="both"),
+    ],
+)
+def test_a_large_receiver_keeps_its_rate(receiver):
+    assert share(receiver, 3, 63) >= 0.9
+
+
+@pytest.mark.parametrize(
+    "receiver",
+    [
+        pytest.param(lambda: Large(1.0, failing=0.33), id="one server in three is down"),
+        pytest.param(lambda: Large(step(1.0, 8.0)), id="becomes slow"),
+    ],
+)
+def test_cuts_that_do_not_help_are_taken_back(receiver):
+    assert share(receiver, 120, 240) >= 0.7
+
+
+def test_a_large_receiver_has_its_rate_again_soon_after_a_restart():
+    assert share(lambda: Large(0.5, failing=lambda now_s: float(10 <= now_s < 12)), 20, 30) >= 0.9
+
+
+def test_a_burst_starts_at_full_width_at_first_and_after_a_quiet_minute():
+    assert FlowControl(64).free(0) == 64
+    [flow] = Simulation(Bucket(20, burst=20)).run(0, 20).flows
+    assert 10 < flow.learned(20).per_s < 40
+    assert (flow.learned(20 + KEPT_S), flow.free(20 + KEPT_S) + flow.in_flight) == (None, 64)
+
+
+@pytest.mark.parametrize(("refused_here", "is_cut"), [(True, True), (False, False)])
+def test_only_the_replica_that_got_a_retry_after_cuts_its_limit(refused_here, is_cut):
+    flow = FlowControl(64)
+    for outcome, now_s in (("success", 0), ("failure" if refused_here else "neutral", 0), ("success", 1)):
+        flow.take(now_s)
+        flow.finish(outcome, now_s, 0.0)
+        flow.hold(now_s, 1.0 if outcome != "success" else 0.0)
+    assert flow.is_paced is is_cut
+
+
+def test_max_in_flight_remains_a_ceiling():
+    assert max(each.share for each in results(lambda: AtOnce(8, 0.1), max_in_flight=4)) <= 0.5
