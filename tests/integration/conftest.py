@@ -115,3 +115,11 @@ async def other(replica: Callable[..., Awaitable[Store]]) -> Store:
 def jobs(connection: Connection) -> Jobs:
     """Inserts and reads jobs."""
     return Jobs(connection)
+
+
+@pytest.fixture
+async def connections(database: str) -> AsyncIterator[Database]:
+    """A replica's connections to the emptied database."""
+    async with Database(database, name="relay stages") as connections:
+        await connections.wait(30)
+        yield connections

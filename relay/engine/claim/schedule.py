@@ -23,12 +23,12 @@ class Schedule:
     """
 
     __slots__ = (
+        "_found_by_poll",
         "_full",
         "_next_claim_s",
         "_parked_until_s",
         "_pause_s",
         "_rested",
-        "_found_by_poll",
         "_woken",
         "asked_s",
         "search",

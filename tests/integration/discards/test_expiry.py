@@ -15,7 +15,6 @@ from relay.model.destination import Destination
 from relay.model.served import ServedDestinations
 from tests.conftest import Connection
 from tests.integration.database.jobs import Jobs
-from tests.integration.engine.loops.conftest import connections, store  # noqa: F401 - fixtures
 
 AGED = Destination("a", "http://127.0.0.1/", max_age_s=3_600)
 OLD = sql.SQL("now() - interval '2 h'")

@@ -13,7 +13,6 @@ from relay.maintenance.retention import Retainer
 from relay.model.destination import Destination, Keep
 from relay.model.served import ServedDestinations
 from tests.conftest import Connection
-from tests.integration.engine.loops.conftest import connections, store  # noqa: F401 - fixtures
 
 OLD = """
 INSERT INTO outbox.job (destination, topic, payload, entity_key, status, holds_lane, finished_at)

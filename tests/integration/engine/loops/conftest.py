@@ -1,20 +1,10 @@
 """A real store for each of two replicas."""
 
-from collections.abc import AsyncIterator
-
 import pytest
 
 from relay.database.connection.pool import Database
 from tests.integration.engine.loops.stage import LEASE_S
 from tests.support.store import Store
-
-
-@pytest.fixture
-async def connections(database: str) -> AsyncIterator[Database]:
-    """A replica's connections to the emptied database."""
-    async with Database(database, name="relay stages") as connections:
-        await connections.wait(30)
-        yield connections
 
 
 @pytest.fixture
