@@ -1,0 +1,75 @@
+"""The procedures of docs/operate/endpoints.md, beside a replica that is never restarted."""
+
+from relay.config.endpoints import EndpointsSection
+from tests.support.endpoints import SECTION, enable
+from tests.support.pages import inline_code, snippet, table
+from tests.support.receiver import status
+from tests.support.table import rows, until
+from tests.system.endpoints.tenants import add, ends, insert, numbers
+
+PAGE = "docs/operate/endpoints.md"
+
+
+async def run(installation, line, code=0):
+    done = await installation.command(*line.split()[1:])
+    assert done.code == code, done.error
+
+
+async def sync(installation, **changed):
+    installation.configure({}, endpoints={**SECTION, **changed})
+    await run(installation, "relay sync")
+
+
+async def test_a_sync_alone_changes_the_limit_of_endpoints(installation, connection, receiver):
+    await enable(installation, {"max_per_tenant": 1})
+    await installation.start()
+    await add(connection, "acme", receiver.url("/first"))
+    await run(installation, f"relay endpoint add acme {receiver.url('/second')}", code=5)
+
+    await sync(installation, max_per_tenant=2)
+
+    await run(installation, f"relay endpoint add acme {receiver.url('/second')}")
+    await insert(connection, "acme", 0)
+    assert {each.path for each in await receiver.wait_for(2)} == {"/first", "/second"}
+
+
+async def test_the_page_asks_for_a_sync_of_exactly_the_stored_settings(connection):
+    changes = table(PAGE, "after a change in `endpoints` of")
+    synced = {key for keys, steps in changes if "relay sync" in steps for key in inline_code(keys)}
+    stored = await connection.execute("SELECT * FROM outbox.endpoint_setting")
+    columns = {column.name for column in stored.description}
+    assert synced == (columns & set(EndpointsSection.model_fields)) | {"topics"}
+
+
+async def test_a_job_of_a_removed_topic_is_sent_once_the_topic_is_back(installation, connection, receiver):
+    await enable(installation)
+    await add(connection, "acme", receiver.url())
+    job = await insert(connection, "acme", 7)
+    await sync(installation, topics={"invoice.sent": {}})
+    await installation.start()
+    await ends(connection, job, "discarded", "forbidden")
+
+    await sync(installation)
+    [remedy] = [row[2] for row in table(PAGE, "reason") if row[0] == "forbidden"]
+    await run(installation, f"{inline_code(remedy)[0]} --yes")
+
+    assert numbers(await receiver.wait_for(1)) == [7]
+
+
+async def test_turning_endpoints_off_leaves_no_job(installation, connection, receiver):
+    await enable(installation, {"retry": {"base_s": 3600}})
+    name = await add(connection, "acme", receiver.url())
+    receiver.answer = status(400)
+    await insert(connection, "acme", 0)
+    await connection.execute(
+        "INSERT INTO outbox.job (tenant, topic, payload, max_attempts) VALUES ('acme', 'order.paid', '{}', 1)"
+    )
+    await installation.start()
+    await until(connection, "SELECT count(*) = 2 FROM outbox.job WHERE attempts = 1 AND status <> 'running'")
+
+    await sync(installation, enabled=False)
+    assert await rows(connection, snippet(PAGE, "unfinished")) == [(name, 2)]
+    for verb in ("job cancel", "dead discard"):
+        await run(installation, f"relay {verb} --destination {name} --why off --yes")
+
+    assert await rows(connection, snippet(PAGE, "unfinished")) == []
