@@ -216,8 +216,8 @@ class RegistrySection(Section):
     """The registry is the table of destinations and their topics, which `relay sync` writes to the database."""
 
     generation: Annotated[int, Field(ge=0, le=2**63 - 1), Number] = 0
-    """Number of the rollout. Increase it each time: `relay sync` with a lower number changes nothing, so an old
-    deployment cannot undo a newer one."""
+    """Number of the rollout. If you increase it each time, an old deployment cannot undo a newer one, because
+    `relay sync` refuses a lower number. Leave it out with Helm, whose rollback would then fail."""
 
 
 _UrlPath = Annotated[
