@@ -90,13 +90,14 @@ test-long: $(READY) ## run the slow tests that those two leave out, which have t
 test-timed: $(READY) ## run the tests that limit a time, which have the marker `timed`, on a quiet machine; ARGS=
 	@$(BIN)/pytest -m timed -o testpaths='tests/unit tests/integration tests/system tests/release/upgrade' $(ARGS)
 
-lint: $(READY) ## check style, types, imports, migrations, and that generated files are current
+lint: $(READY) ## check style, types, imports, migrations, the manual's length, and that generated files are current
 	@$(BIN)/ruff check .
 	@$(BIN)/ruff format --check .
 	@$(BIN)/mypy
 	@$(BIN)/lint-imports --no-logo
 	@$(BIN)/squawk schema/migrations/*.sql
 	@$(BIN)/python -m tests.generated --check
+	@$(BIN)/python -m tests.words
 
 generate: $(READY) ## write every generated file: references, the catalog, the chart's schema
 	@$(BIN)/python -m tests.generated

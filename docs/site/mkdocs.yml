@@ -15,7 +15,7 @@ validation:
 theme:
   name: material
   font: false # nothing is loaded from elsewhere
-  features: [content.code.copy, navigation.indexes, navigation.sections, navigation.top, search.highlight, search.suggest]
+  features: [content.code.copy, navigation.footer, navigation.sections, navigation.top, search.highlight, search.suggest]
   palette:
     - {media: "(prefers-color-scheme: light)", scheme: default, primary: indigo, toggle: {icon: material/weather-night, name: Dark}}
     - {media: "(prefers-color-scheme: dark)", scheme: slate, primary: indigo, toggle: {icon: material/weather-sunny, name: Light}}
@@ -35,9 +35,11 @@ plugins:
         docs/kubernetes.md: docs/deploy/kubernetes.md
         docs/metrics.md: docs/reference/metrics.md
         docs/operate/databases.md: docs/deploy/several-databases.md
+        docs/operate/incidents.md: docs/operate/runbook.md
         docs/operations.md: docs/operate/alerts.md
         docs/producers/python.md: docs/produce/python.md
         docs/questions.md: docs/concepts.md
+        docs/receive/connections.md: docs/reference/requests.md
         docs/receivers.md: docs/receive/README.md
         docs/receivers/python.md: docs/receive/python.md
         docs/testing.md: docs/produce/testing.md
@@ -54,33 +56,108 @@ markdown_extensions:
       # The same anchors as on GitHub.
       slugify: !!python/object/apply:pymdownx.slugs.slugify {kwds: {case: lower}}
 
-# A folder stands for those of its pages that are not listed above it.
+# The short path comes first, then the guides of each reader. A folder stands for its pages that are listed nowhere else.
 nav:
-  - Home: README.md
-  - Start:
+  - Start here:
+      - README.md
       - docs/getting-started.md
-      - docs/produce/customer-webhooks.md
       - docs/concepts.md
+      - docs/produce/README.md
+      - docs/receive/README.md
+      - docs/deploy/small.md
+      - docs/operate/README.md
   - Produce:
+      - Code for your stack:
+          - docs/produce/psql.md
+          - docs/produce/psycopg.md
+          - docs/produce/asyncpg.md
+          - docs/produce/sqlalchemy.md
+          - docs/produce/django.md
+          - docs/produce/fastapi.md
+          - docs/produce/python.md
+          - docs/produce/node.md
+          - docs/produce/java.md
+          - docs/produce/go.md
+          - docs/produce/ruby.md
+          - docs/produce/php.md
+      - docs/produce/once.md
+      - docs/produce/testing.md
+      - docs/produce/triggers.md
+      - docs/produce/own-triggers.md
+      - docs/produce/mirroring.md
+      - docs/produce/bodies.md
+      - docs/produce/moving.md
       - docs/produce/
+  - Webhooks for customers:
+      - docs/produce/customer-webhooks.md
+      - docs/produce/endpoints.md
+      - docs/produce/portal.md
+      - docs/operate/endpoints.md
+      - docs/deploy/endpoint-proxy.md
+      - docs/produce/moving-endpoints.md
   - Receive:
+      - Complete programs:
+          - docs/receive/flask.md
+          - docs/receive/fastapi.md
+          - docs/receive/django.md
+          - docs/receive/express.md
+          - docs/receive/spring.md
+          - docs/receive/go.md
+          - docs/receive/rails.md
+      - docs/receive/python.md
+      - docs/receive/developing.md
+      - docs/receive/signatures.md
+      - docs/receive/deduplication.md
+      - docs/receive/credentials.md
       - docs/receive/
   - Deploy:
-      - docs/deploy/small.md
-      - docs/deploy/
+      - docs/deploy/installing.md
+      - docs/deploy/database.md
+      - docs/deploy/managed-postgresql.md
       - schema/README.md
-      - charts/relay/README.md
+      - docs/deploy/application.md
+      - docs/deploy/rollouts.md
+      - docs/deploy/sizing.md
+      - docs/deploy/kubernetes.md
+      - docs/deploy/chart-examples.md
+      - docs/deploy/clouds.md
+      - docs/deploy/several-databases.md
+      - docs/deploy/merging-relays.md
+      - docs/deploy/moving-tenants.md
+      - docs/deploy/citus.md
+      - docs/deploy/sleeping-databases.md
+      - docs/produce/waking.md
+      - docs/deploy/
   - Operate:
+      - docs/operate/runbook.md
+      - docs/operate/jobs.md
+      - docs/operate/dead-letters.md
+      - docs/operate/replay.md
+      - docs/operate/backfill.md
+      - docs/operate/rules.md
+      - docs/operate/captures.md
+      - docs/operate/backup.md
+      - docs/operate/failover.md
+      - docs/operate/dashboard.md
+      - docs/operate/events.md
+      - docs/operate/tracing.md
       - docs/operate/
-  - Reference:
+  - Look up:
+      - docs/produce/contract.md
       - docs/reference/
-  - Design:
-      - ARCHITECTURE.md
-      - docs/design/evidence.md
-      - docs/design/
-  - Trust:
+      - charts/relay/README.md
+      - docs/operate/status.md
+      - docs/operate/alerts.md
+      - docs/deploy/upgrading.md
       - docs/stability.md
-      - SECURITY.md
       - CHANGELOG.md
-  - Contribute:
+  - Evaluate:
+      - docs/design/performance.md
+      - docs/design/compare.md
+      - docs/design/evidence.md
+      - docs/design/faults.md
+      - SECURITY.md
+  - Maintain:
+      - ARCHITECTURE.md
       - CONTRIBUTING.md
+      - docs/design/

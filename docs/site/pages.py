@@ -1,5 +1,6 @@
 """Hooks of MkDocs: the site has the pages of the repository at their own paths, and the files that they link to."""
 
+from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
 
@@ -13,11 +14,18 @@ PATTERNS = ("*.md", "docs/**/*.md", "docs/images/*", "schema/*.md", "schema/*.sq
 
 
 def on_config(config: MkDocsConfig) -> MkDocsConfig:
-    """Replaces each folder in the navigation by its pages, README.md first."""
-    config.nav = _expand(config.nav or [], set())
+    """Replaces each folder in the navigation by those of its pages that the navigation does not name."""
+    entries = config.nav or []
+    config.nav = _expand(entries, set(_named(entries)))
     if not config.repo_url:  # only the release workflow knows the repository's address
         config.edit_uri = None
     return config
+
+
+def _named(entries: list[Any]) -> Iterator[str]:
+    for entry in entries:
+        [below] = entry.values() if isinstance(entry, dict) else [entry]
+        yield from _named(below) if isinstance(below, list) else [below]
 
 
 def _expand(entries: list[Any], listed: set[str]) -> list[Any]:
@@ -30,7 +38,6 @@ def _expand(entries: list[Any], listed: set[str]) -> list[Any]:
             expanded += sorted({path.relative_to(ROOT).as_posix() for path in (ROOT / entry).glob("*.md")} - listed)
         else:
             expanded.append(entry)
-            listed.add(entry)
     return expanded
 
 

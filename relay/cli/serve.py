@@ -28,7 +28,11 @@ async def run(context: click.Context, *, until_idle: bool, time_limit_s: float |
     one, at least a second later, it aborts the requests.
 
     --until-idle is for cron and for the end of a batch job. A pause, an outage or a later retry does not keep it
-    running, but a rate limit does. It opens no port. Set database.visit_s to the time between two runs.
+    running, but a rate limit or a full receiver does. It opens no port, and does not reload. Set database.visit_s to
+    the time between two runs, which may overlap each other and replicas.
+
+    Such a run exits with 0 even if deliveries have failed, but not if a database could not be served. With --json,
+    `ended` is idle, time_limit or signal.
 
     \b
     Example: relay --config /etc/relay/relay.yaml run

@@ -8,18 +8,19 @@ import pytest
 
 from tests.integration.schema.rows import Connection, rows
 from tests.integration.schema.test_roles import WRITABLE
+from tests.support.pages import table
 
 ROOT = Path(__file__).parents[3]
 TEXT = (ROOT / "docs" / "produce" / "contract.md").read_text()
 
 
-def test_its_lines_fit_the_width_of_a_screen() -> None:
-    assert max(map(len, TEXT.splitlines())) <= 120
+def test_its_prose_fits_the_width_of_a_screen() -> None:
+    assert max(len(line) for line in TEXT.splitlines() if not line.startswith("|")) <= 120
 
 
 def test_its_columns_are_the_ones_a_producer_may_write() -> None:
     # test_defaults.py shows that the database refuses a value in each other column.
-    assert set(re.findall(r"^\| `(\w+)` \|", TEXT, re.MULTILINE)) == WRITABLE
+    assert {row[0].strip("`") for row in table("docs/produce/contract.md", "column")} == WRITABLE
 
 
 async def test_its_example_runs_for_a_producer(connection: Connection, producer: Connection) -> None:

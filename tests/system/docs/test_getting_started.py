@@ -1,4 +1,4 @@
-"""docs/getting-started.md, by copy and paste into two terminals."""
+"""docs/getting-started.md, and its sequel in docs/receive/developing.md, by copy and paste into two terminals."""
 
 import asyncio
 import os
@@ -20,9 +20,11 @@ END = "that was the block"
 
 
 def blocks(terminal: str) -> list[str]:
-    """The commands of the page for one terminal, block by block."""
+    """The commands of the pages for one terminal, block by block."""
     fence = rf"<!-- terminal: {terminal} -->\n```sh\n(.*?)^```$"
-    return re.findall(fence, text("docs/getting-started.md"), re.DOTALL | re.MULTILINE)
+    return re.findall(
+        fence, text("docs/getting-started.md") + text("docs/receive/developing.md"), re.DOTALL | re.MULTILINE
+    )
 
 
 @pytest.fixture

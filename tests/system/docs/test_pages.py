@@ -24,8 +24,9 @@ GUIDES = [
     "README.md",
     "docs/concepts.md",
     "docs/reference/log.md",
+    "docs/reference/requests.md",
     *(f"docs/deploy/{name}.md" for name in ("database", "installing", "rollouts", "small")),
-    *(f"docs/receive/{name}.md" for name in ("README", "connections", "credentials", "developing", "signatures")),
+    *(f"docs/receive/{name}.md" for name in ("README", "credentials", "developing", "signatures")),
     *(
         path
         for path in PATHS
@@ -130,7 +131,7 @@ def test_the_table_of_states_has_exactly_the_statuses() -> None:
 
 
 def test_the_table_of_refusals_has_exactly_the_constraints() -> None:
-    cells = [row[0] for row in table("docs/produce/README.md", "the error names")]
+    cells = [row[0] for row in table("docs/produce/contract.md", "the error names")]
     named = [code for cell in cells for code in inline_code(cell) if code.startswith("job_")]
     of_trigger, of_constraint = (
         set(re.findall(r"'(job_\w+)'", text(f"schema/{name}.sql"))) for name in ("insert", "job")

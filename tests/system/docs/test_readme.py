@@ -46,7 +46,7 @@ async def test_the_insert_of_the_readme_causes_its_request(
     tmp_path: Path, database: str, connection: Connection
 ) -> None:
     destination = _destination(tmp_path)
-    [insert, _capture], [request] = blocks("README.md", "sql"), blocks("README.md", "http")
+    [insert], [request] = blocks("README.md", "sql"), blocks("docs/receive/README.md", "http")
     async with Database(database, name="readme") as pool:
         await Destinations(pool).sync([destination], generation=0, retire=[])
         await connection.execute("CREATE TEMP TABLE orders (id bigint, status text)")

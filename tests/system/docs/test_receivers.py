@@ -130,7 +130,9 @@ async def test_the_table_of_headers_has_those_that_arrive_in_order() -> None:
         tracestate="vendor=1",
     )
     arrived = await deliver(everything, replace(DESTINATION, headers=(("X-Destination", "1"),)))
-    listed = [inline_code(row[0]) or ["X-Destination", "X-Row"] for row in table(PAGE, "header")]
+    listed = [
+        inline_code(row[0]) or ["X-Destination", "X-Row"] for row in table("docs/reference/requests.md", "header")
+    ]
     assert [name for name, _ in arrived.headers] == [name for names in listed for name in names]
 
 

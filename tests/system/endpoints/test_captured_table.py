@@ -31,7 +31,7 @@ def verified(arrivals, secret):
     return [Webhook(secret).verify(each.body, dict(each.headers)) for each in arrivals]
 
 
-async def test_the_statement_of_the_readme_gives_ordered_signed_events(installation, shop: Shop, receiver):
+async def test_the_statement_of_the_guide_gives_ordered_signed_events(installation, shop: Shop, receiver):
     async def fail_once(arrival):
         return await (status(503) if len(receiver.arrivals) == 1 else accept)(arrival)
 
@@ -40,7 +40,7 @@ async def test_the_statement_of_the_readme_gives_ordered_signed_events(installat
     assert (await installation.command("sync")).code == 0
     await installation.start()
 
-    shop.owner.execute(snippet("README.md", "capture").encode())
+    shop.owner.execute(snippet("docs/produce/README.md", "capture").encode())
     shop.writer.execute("INSERT INTO orders VALUES (42, 'new', 0)")
     for _ in range(10):
         shop.writer.execute("UPDATE orders SET total = total + 1")

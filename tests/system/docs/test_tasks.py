@@ -1,0 +1,307 @@
+"""The examples of the common tasks, as they are written, on one database and one replica with default settings."""
+
+import asyncio
+import base64
+import json
+import os
+import shlex
+import subprocess
+from collections.abc import AsyncIterator
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Any
+
+import psycopg
+import pytest
+from aiohttp import web
+from standardwebhooks import Webhook
+
+from relay.local.sandbox import Sandbox
+from tests.conftest import Connection
+from tests.support.command import run_relay
+from tests.support.pages import snippet
+from tests.support.postgres import Postgres
+from tests.support.receiver import Arrival, Receiver, accept, status
+from tests.support.replica import PATIENCE_S, SECRET, Installation, Replica
+from tests.support.table import rows, until, value
+from tests.system.docs.tasks import DEPLOY, OPERATE, PRODUCE, RECEIVE, SIGNATURES, TASKS, Task
+
+CONFIGURATION = """\
+database:
+  dsn: {dsn}
+destinations:
+  billing:
+    url: {url}
+    topics: [order.*, orders.*]
+    {secrets}
+"""
+NEW_SECRET = "whsec_" + base64.b64encode(b"a new secret of thirty-two bytes").decode()
+INSERT = """
+INSERT INTO outbox.job (topic, destination, entity_key, payload, max_attempts)
+VALUES ('order.paid', 'billing', %s, '{"order_id": 42, "total": "19.99"}', %s) RETURNING id
+"""
+FINISHED = "SELECT count(*) = 0 FROM outbox.job WHERE status NOT IN ('done', 'discarded')"
+
+
+@dataclass
+class Shop:
+    """A deployment with the destination billing. `folder` stands for /etc/relay."""
+
+    installation: Installation
+    folder: Path
+    connection: Connection
+    receiver: Receiver
+    replica: Replica | None = None
+
+    def example(self, page: str, marker: str) -> str:
+        return snippet(page, marker).replace("/etc/relay", str(self.folder))
+
+    async def type(self, commands: str, job: int = 0) -> str:
+        """Types commands at a terminal, with `job` for the page's id, and confirms them. Returns what they print."""
+        printed = ""
+        for line in commands.replace("4711", str(job)).replace(" && ", "\n").splitlines():
+            program, *arguments = shlex.split(line)
+            assert program == "relay"
+            keyboard, terminal = os.openpty()
+            try:
+                os.write(keyboard, b"y\n")
+                code, out, error = await run_relay(
+                    arguments, self.installation.environment, self.folder, stdin=terminal
+                )
+            finally:
+                os.close(keyboard)
+                os.close(terminal)
+            assert code == 0, (line, out, error)
+            printed += out + error
+        return printed
+
+    async def produce(self, statements: str) -> None:
+        """Runs an example as a user that has only the producer's role and its own table."""
+        await self.connection.execute("SET ROLE outbox_producer")
+        try:
+            await self.connection.execute(statements.encode())
+        finally:
+            await self.connection.execute("RESET ROLE")
+
+    async def insert(self, entity: str = "order-42", max_attempts: int | None = None) -> int:
+        return await value(self.connection, INSERT, entity, max_attempts)
+
+    async def failed(self, job: int) -> None:
+        """Waits until the outcome of a failed attempt is written."""
+        await until(self.connection, "SELECT count(*) > 0 FROM outbox.attempt WHERE job_id = %s", job)
+
+    async def delivered(self) -> list[Arrival]:
+        """Waits until no job is left, and returns the requests that were accepted."""
+        await until(self.connection, FINISHED)
+        return [each for each in self.receiver.answered if (each.status or 0) < 300]
+
+    async def reloaded(self, change: str) -> None:
+        """Runs a shell command, and waits until the replica has read its files by itself."""
+        assert self.replica is not None
+        before = len(self.replica.logged("configuration_read"))
+        environment = {"PATH": os.environ["PATH"], "NEW_SECRET": NEW_SECRET}
+        await asyncio.to_thread(subprocess.run, ["sh", "-c", change], cwd=self.folder, env=environment, check=True)
+        async with asyncio.timeout(PATIENCE_S):
+            while len(self.replica.logged("configuration_read")) == before:
+                await asyncio.sleep(0.02)
+
+
+@pytest.fixture(scope="module")
+async def deployed(
+    sandbox: Sandbox, postgres: Postgres, tmp_path_factory: pytest.TempPathFactory
+) -> AsyncIterator[Shop]:
+    """Released into an empty database by the commands of the page."""
+    folder, dsn = tmp_path_factory.mktemp("tasks"), postgres.create_database("tasks")
+    installation = Installation(sandbox, folder, dsn)
+    async with Receiver() as receiver, await psycopg.AsyncConnection.connect(dsn, autocommit=True) as connection:
+        shop = Shop(installation, folder, connection, receiver)
+        secrets = shop.example(SIGNATURES, "secret in a file").strip()
+        (folder / "relay.yaml").write_text(
+            CONFIGURATION.format(dsn=json.dumps(dsn), url=receiver.url(), secrets=secrets)
+        )
+        for name in ("billing", "search"):
+            (folder / f"{name}.secret").write_text(SECRET)
+        await shop.type(snippet(DEPLOY, "release"))
+        await connection.execute("GRANT CREATE ON SCHEMA public TO outbox_producer")
+        try:
+            shop.replica = await installation.start()
+            yield shop
+        finally:
+            await installation.close()
+
+
+@pytest.fixture
+async def shop(deployed: Shop) -> Shop:
+    """The deployment without jobs, with the new orders 42 and 43, and with a receiver that accepts everything."""
+    await deployed.connection.execute("DELETE FROM outbox.job; DROP TABLE IF EXISTS orders, received, payment")
+    await deployed.produce(snippet(PRODUCE, "table"))
+    await deployed.produce("INSERT INTO orders VALUES (42, 'new'), (43, 'new')")
+    deployed.receiver.answer = accept
+    deployed.receiver.arrivals.clear()
+    return deployed
+
+
+def test_there_are_twenty_tasks() -> None:
+    assert len({task.heading for task in TASKS}) == 20
+
+
+@pytest.mark.parametrize("task", TASKS, ids=lambda task: task.marker)
+def test_a_task_has_its_heading_and_an_example_that_a_test_runs(task: Task) -> None:
+    assert task.section(), f"{task.page} has no heading {task.heading!r}"
+    assert f"<!-- test: {task.marker} -->\n```" in task.section(), f"{task.heading!r} has no example"
+    assert task.is_run(), f"{task.test} does not run the example of {task.heading!r}"
+
+
+async def test_a_second_release_changes_nothing(shop: Shop) -> None:
+    before = await rows(shop.connection, "SELECT * FROM outbox.operation")
+    assert "applied" not in await shop.type(snippet(DEPLOY, "release"))
+    assert await rows(shop.connection, "SELECT * FROM outbox.operation") == before
+
+
+async def test_an_event_arrives_as_it_was_written(shop: Shop) -> None:
+    await shop.produce(snippet(PRODUCE, "event"))
+    [arrival] = await shop.delivered()
+    assert (arrival.headers["Relay-Entity-Key"], arrival.body) == ("order-42", b'{"order_id": 42, "total": "19.99"}')
+
+
+async def test_an_event_for_one_destination_needs_no_subscription(shop: Shop) -> None:
+    await shop.produce(snippet(PRODUCE, "destination"))
+    assert [each.headers["Relay-Topic"] for each in await shop.delivered()] == ["invoice.requested"]
+
+
+async def test_a_scheduled_event_waits_and_holds_up_no_other(shop: Shop) -> None:
+    await shop.produce(snippet(PRODUCE, "later"))
+    await shop.produce(snippet(PRODUCE, "event"))
+    await until(shop.connection, "SELECT status = 'done' FROM outbox.job WHERE topic = 'order.paid'")
+    waiting = "SELECT topic, attempts, run_at > now() + interval '2 days' FROM outbox.job WHERE status = 'pending'"
+    assert await rows(shop.connection, waiting) == [("order.reminder", 0, True)]
+
+
+async def test_an_event_is_sent_only_before_it_expires(shop: Shop) -> None:
+    example = snippet(PRODUCE, "expiry")
+    await shop.produce(example + example.replace("now() +", "now() -"))
+    assert len(await shop.delivered()) == 1
+    ends = await rows(shop.connection, "SELECT status, discard_reason FROM outbox.job ORDER BY id")
+    assert ends == [("done", None), ("discarded", "expired")]
+
+
+async def test_one_statement_sends_an_event_for_each_row(shop: Shop) -> None:
+    await shop.produce("UPDATE orders SET status = 'paid'")
+    await shop.produce(snippet(PRODUCE, "many"))
+    assert sorted(json.loads(each.body)["order_id"] for each in await shop.delivered()) == [42, 43]
+
+
+async def test_a_chosen_key_and_header_arrive_with_both_jobs(shop: Shop) -> None:
+    await shop.produce(snippet(PRODUCE, "key") * 2)
+    assert [(each.key, each.headers["X-Shop"]) for each in await shop.delivered()] == [("refund-7", "berlin")] * 2
+
+
+async def test_a_captured_table_sends_its_changes(shop: Shop) -> None:
+    await shop.produce(snippet(PRODUCE, "capture"))
+    await shop.produce("UPDATE orders SET status = 'paid' WHERE id = 42; DELETE FROM orders WHERE id = 42")
+    assert [each.headers["Relay-Topic"] for each in await shop.delivered()] == ["orders.updated", "orders.deleted"]
+
+
+async def test_the_receiver_verifies_and_has_one_effect_for_two_requests(shop: Shop) -> None:
+    page: dict[str, Any] = {}
+    exec(snippet(RECEIVE, "verify") + snippet(RECEIVE, "once"), page)  # noqa: S102 - the page is ours
+    await shop.connection.execute(snippet(RECEIVE, "tables").encode())
+    with psycopg.connect(shop.installation.dsn, autocommit=True) as own:
+
+        async def answer(arrival: Arrival) -> web.StreamResponse:
+            return web.Response(status=page["receive"](own, arrival.headers, arrival.body, SECRET))
+
+        shop.receiver.answer = answer
+        await shop.insert()
+        [arrival] = await shop.delivered()
+        assert page["receive"](own, arrival.headers, arrival.body, SECRET) == 204
+        assert page["receive"](own, arrival.headers, arrival.body + b" ", SECRET) == 401
+    assert await rows(shop.connection, "SELECT order_id, total::text FROM payment") == [(42, "19.99")]
+
+
+async def test_a_test_request_is_signed(shop: Shop) -> None:
+    await shop.type(snippet(RECEIVE, "ping"))
+    [arrival] = await shop.receiver.wait_for(1)
+    assert arrival.headers["Relay-Topic"] == "relay.ping"
+    Webhook(SECRET).verify(arrival.body, dict(arrival.headers))
+
+
+async def test_an_event_is_found_by_its_entity(shop: Shop) -> None:
+    job = await shop.insert()
+    [arrival] = await shop.delivered()
+    search, show = snippet(OPERATE, "find").splitlines()
+    assert "order.paid" in await shop.type(search)
+    assert arrival.key in await shop.type(show, job)
+
+
+async def test_a_retry_ends_the_waits_of_an_outage(shop: Shop) -> None:
+    # Both the replica and the job wait for an hour, so only both commands together get the job delivered.
+    shop.receiver.answer = status(503, **{"Retry-After": "3600"})
+    job = await shop.insert()
+    await shop.failed(job)
+    shop.receiver.answer = accept
+    await shop.type(snippet(OPERATE, "retry"))
+    assert [each.sequence for each in await shop.delivered()] == [job]
+
+
+async def test_a_rejected_job_is_no_dead_letter_and_its_entity_continues_once_it_is_cancelled(shop: Shop) -> None:
+    shop.receiver.answer = status(422)
+    bad, behind = await shop.insert(), await shop.insert()
+    await shop.failed(bad)
+    assert await value(shop.connection, "SELECT count(*) FROM outbox.job WHERE status = 'dead'") == 0
+
+    async def reject_one(arrival: Arrival) -> web.StreamResponse:
+        return web.Response(status=422 if arrival.sequence == bad else 204)
+
+    shop.receiver.answer = reject_one
+    search, cancel = snippet(OPERATE, "cancel").splitlines()
+    assert "order-42" in await shop.type(search)
+    await shop.type(cancel, bad)
+    assert [each.sequence for each in await shop.delivered()] == [behind]
+
+
+async def test_a_dead_letter_is_reported_and_sent_again_before_the_jobs_behind_it(shop: Shop) -> None:
+    shop.receiver.answer = status(500)
+    dead, behind = await shop.insert(max_attempts=1), await shop.insert()
+    await shop.failed(dead)
+    assert "dead_letters" in await shop.type(snippet(OPERATE, "status"))
+    shop.receiver.answer = accept
+    assert "order-42" in await shop.type(snippet(OPERATE, "redrive"))
+    assert [each.sequence for each in await shop.delivered()] == [dead, behind]
+
+
+async def test_a_paused_destination_keeps_its_jobs_until_it_is_resumed(shop: Shop) -> None:
+    await shop.type(snippet(OPERATE, "pause"))
+    job = await shop.insert()
+    assert "their maintenance" in await shop.type("relay status")
+    assert await rows(shop.connection, "SELECT status, attempts FROM outbox.job") == [("pending", 0)]
+    await shop.type("relay resume billing")
+    assert [each.sequence for each in await shop.delivered()] == [job]
+
+
+async def test_a_replay_sends_the_same_keys_in_order(shop: Shop) -> None:
+    await shop.insert()
+    await shop.insert()
+    keys = [each.key for each in await shop.delivered()]
+    await shop.type(snippet(OPERATE, "replay"))
+    again = (await shop.receiver.wait_for(4))[2:]
+    assert [(each.key, each.headers["Relay-Redrive"]) for each in again] == [(key, "true") for key in keys]
+    await until(shop.connection, "SELECT bool_and(ended_at IS NOT NULL) FROM outbox.replay")
+
+
+# The last two tests change the deployment for good, so they stay at the end.
+
+
+async def test_a_new_secret_in_a_file_signs_without_a_restart(shop: Shop) -> None:
+    await shop.reloaded(shop.example(SIGNATURES, "replace"))
+    await shop.insert()
+    [arrival] = await shop.delivered()
+    assert Webhook(NEW_SECRET).verify(arrival.body, dict(arrival.headers))["order_id"] == 42
+
+
+async def test_a_new_destination_gets_the_events_after_the_sync(shop: Shop) -> None:
+    added = shop.example(OPERATE, "new destination").replace("https://search.example", shop.receiver.url("/search"))
+    await shop.reloaded(f"printf %s {shlex.quote(added)} >> relay.yaml")
+    await shop.type("relay sync")
+    await shop.produce(snippet(PRODUCE, "event"))
+    assert sorted(each.path for each in await shop.delivered()) == ["/hook", "/search/hooks"]
