@@ -213,7 +213,7 @@ async def test_the_status_and_the_job_explain_the_fault_destination(run: Relay, 
     shop.writer.execute("INSERT INTO orders (account) VALUES ('')")
     for command in (("status",), ("job", "show", str(one(shop.admin, "SELECT id FROM outbox.job")))):
         assert "`relay capture`" in (await run(*command)).out
-    cancel = inline_code(text(PAGE))[-1]
+    [cancel] = [code for code in inline_code(text(PAGE)) if code.startswith("relay job cancel")]
     assert (await run(*shlex.split(cancel)[1:], "--yes")).code == 0
     assert [level for level, _ in await findings(run)] == ["ok"]
 

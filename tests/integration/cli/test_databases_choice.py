@@ -8,6 +8,7 @@ from tests.integration.cli.conftest import Relay
 from tests.integration.cli.shards import AWAY, Shards, _second, add_job, dsns, query, shards
 from tests.integration.cli.test_manual import commands
 from tests.support.databases import dbname
+from tests.support.pages import inline_code, table
 
 __all__ = ["_second", "dsns", "shards"]  # fixtures
 
@@ -44,6 +45,20 @@ async def test_a_command_that_changes_jobs_or_takes_an_id_needs_it(shards: Shard
     result = await shards(*line.split())
     assert result.code == 2
     assert "this command works on one: pass --database NAME" in result.err
+
+
+@pytest.mark.long
+async def test_the_page_names_exactly_the_commands_that_cover_all_databases(shards: Shards) -> None:
+    shards.configure_endpoints({"north": AWAY})
+    arguments = {"destination": "billing", "table": "orders"}
+    covering = []
+    for path, command in commands(main).items():
+        if any("--database" in each.opts for each in command.params):
+            given = [arguments.get(each.name or "", "1") for each in command.params if each.required]
+            if (await shards(*path.split()[1:], *given)).code != 2:
+                covering.append(path.removeprefix("relay "))
+    changing, reading, _ = table("docs/deploy/several-databases.md", "commands")
+    assert sorted(covering) == sorted(inline_code(changing[0]) + inline_code(reading[0]))
 
 
 async def test_only_the_chosen_database_is_changed(shards: Shards, dsns: dict[str, str]) -> None:

@@ -1,4 +1,4 @@
-"""The examples of docs/produce/triggers.md, run by an owner who is no superuser."""
+"""The examples of docs/produce/triggers.md and the other pages on triggers, run by an owner who is no superuser."""
 
 import json
 import subprocess
@@ -19,6 +19,7 @@ from tests.integration.schema.rows import connected
 from tests.support.pages import ROOT, snippet, table
 
 PAGE = "docs/produce/triggers.md"
+OWN_TRIGGERS = "docs/produce/own-triggers.md"
 
 #: Changes all orders again, as a trigger that keeps a total does. Its name sorts before those of the page.
 AGAIN = """
@@ -58,11 +59,11 @@ UNION ALL SELECT 'function', pg_get_functiondef(oid) FROM pg_proc
 """
 
 
-def run(shop: Shop, name: str) -> None:
-    shop.owner.execute(snippet(PAGE, name).encode())
+def run(shop: Shop, name: str, page: str = PAGE) -> None:
+    shop.owner.execute(snippet(page, name).encode())
 
 
-@pytest.mark.parametrize(("shape", "payload"), table(PAGE, "shape"))
+@pytest.mark.parametrize(("shape", "payload"), table("docs/reference/captures.md", "shape"))
 def test_the_payload_of_each_shape(shop: Shop, shape: str, payload: str) -> None:
     shop.owner.execute("ALTER TABLE orders DROP total, DROP account; INSERT INTO orders VALUES (42, 'new')")
     shop.owner.execute("SELECT outbox.capture('orders', shape => %s)", [shape.strip("`")])
@@ -82,7 +83,7 @@ def test_a_capture_takes_the_place_of_a_webhook_of_supabase(shop: Shop) -> None:
     shop.owner.execute("""
         CREATE FUNCTION http_request() RETURNS trigger LANGUAGE plpgsql AS $$ BEGIN RAISE 'the old way'; END $$;
         CREATE TRIGGER my_webhook AFTER INSERT ON orders FOR EACH ROW EXECUTE FUNCTION http_request()""")
-    run(shop, "supabase")
+    run(shop, "supabase", "docs/produce/moving.md")
     shop.writer.execute("INSERT INTO orders VALUES (1)")
     assert [sorted(payload) for payload in shop.payloads()] == [["old_record", "record", "schema", "table", "type"]]
 
@@ -90,7 +91,7 @@ def test_a_capture_takes_the_place_of_a_webhook_of_supabase(shop: Shop) -> None:
 def test_the_recipe_keeps_the_order_if_a_trigger_of_the_application_writes_the_rows_again(shop: Shop) -> None:
     shop.owner.execute("INSERT INTO orders VALUES (1, 'new'), (2, 'new')")
     shop.owner.execute(AGAIN)
-    run(shop, "recipe")
+    run(shop, "recipe", OWN_TRIGGERS)
     shop.owner.execute("UPDATE orders SET status = 'paid'")
     lanes = shop.lanes()
     for order in ("order-1", "order-2"):
@@ -105,7 +106,7 @@ def test_the_recipe_sends_a_row_that_moves_between_partitions_once(shop: Shop) -
         CREATE TABLE other PARTITION OF orders DEFAULT;
         CREATE TABLE line (id int, status text, FOREIGN KEY (id, status) REFERENCES orders);
         INSERT INTO orders VALUES (1, 'new')""")
-    run(shop, "recipe")
+    run(shop, "recipe", OWN_TRIGGERS)
     shop.owner.execute("UPDATE orders SET status = 'paid'")
     assert shop.lanes() == [("order.deleted", "order-1"), ("order.created", "order-1")]
 

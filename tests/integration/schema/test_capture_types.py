@@ -1,4 +1,4 @@
-"""Every type of column, and every kind of name, arrives as docs/produce/triggers.md says."""
+"""Every type of column, and every kind of name, arrives as docs/reference/captures.md says."""
 # ruff: noqa: S608
 
 import json
@@ -8,7 +8,7 @@ from psycopg import errors, sql
 from tests.integration.schema.captured import Shop, one
 from tests.support.pages import snippet, table
 
-PAGE = "docs/produce/triggers.md"
+PAGE = "docs/reference/captures.md"
 
 SHIPPED = """
 SELECT y.typname, y.oid::regtype::text, y.typarray <> 0 FROM pg_type y

@@ -135,7 +135,7 @@ def test_sqlalchemy_session_events(shop: str, shop_owner: str, orm: dict[str, An
 
 
 def test_triggers(shop: str, shop_owner: str) -> None:
-    trigger = snippet("docs/produce/triggers.md", "recipe")
+    trigger = snippet("docs/produce/own-triggers.md", "recipe")
     changes = """
         BEGIN; SET LOCAL outbox.traceparent = 'TRACEPARENT'; UPDATE orders SET status = 'paid' WHERE id = 42; COMMIT;
         UPDATE orders SET status = 'paid' WHERE id = 42;
@@ -155,7 +155,7 @@ def test_triggers(shop: str, shop_owner: str) -> None:
 
 @pytest.mark.parametrize("as_owner", [False, True])
 def test_the_trigger_leaves_lastval_to_the_application(shop: str, shop_owner: str, *, as_owner: bool) -> None:
-    trigger = snippet("docs/produce/triggers.md", "recipe")
+    trigger = snippet("docs/produce/own-triggers.md", "recipe")
     assert psql(shop, f"{trigger} CREATE SEQUENCE order_id START 5000;").returncode == 0
     dsn = shop_owner if as_owner else shop
     with psycopg.connect(dsn, autocommit=True) as one, psycopg.connect(dsn, autocommit=True) as other:

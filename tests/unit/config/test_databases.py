@@ -6,6 +6,7 @@ from psycopg.conninfo import conninfo_to_dict
 from relay.config import databases
 from relay.errors import ConfigError
 from relay.rules.databases.list_validation import Listed
+from tests.support.pages import snippet
 
 SEVERAL = {"RELAY_DATABASE_DSN": "", "COMMON": "common-password", "OWN": "own-password"}
 NORTH = "databases: {named: {north: {dsn: host=north}}}\n"
@@ -127,3 +128,10 @@ def test_a_mistake_is_named(refused, text, error):
 )
 def test_a_password_in_the_file_is_refused_and_not_shown(refused, text, dsn):
     assert "hunter2" not in "".join(refused(text % dsn, **SEVERAL))
+
+
+def test_the_example_of_the_page_on_sleep_has_all_that_waking_needs(loaded):
+    example = snippet("docs/deploy/sleeping-databases.md", "configuration")
+    settings = loaded(example, RELAY_DATABASE_DSN="", DATABASE_URL="dbname=shop", WAKE_TOKEN="a" * 48)
+    assert settings.database.sleeps
+    assert None not in (settings.web.port, settings.web.wake_token, settings.web.wake_url)
