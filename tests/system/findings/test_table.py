@@ -21,9 +21,12 @@ def test_each_state_but_done_has_a_way():
     assert {way.state for way in WAYS.values()} - {None} == states - {"done"}
 
 
-def test_the_runbook_begins_with_each_code_and_its_level():
-    assert [(inline_code(code)[0], level) for code, level, _ in table(RUNBOOK, "finding")] == list(LEVELS.items())
-    assert re.findall(r"^### (.+)", text(RUNBOOK), re.MULTILINE)[: len(LEVELS)] == list(LEVELS)
+def test_the_runbook_has_each_code_and_says_where_the_warnings_begin():
+    section = text(RUNBOOK).partition("\n## Findings\n")[2]
+    codes = re.findall(r"^### (.+)", section, re.MULTILINE)
+    [first_warning] = re.findall(r"`(\w+)` on are warnings", section)
+    levels = ["critical" if place < codes.index(first_warning) else "warning" for place in range(len(codes))]
+    assert list(zip(codes, levels, strict=True)) == list(LEVELS.items())
 
 
 def test_each_alert_has_a_finding_or_a_reason():

@@ -1,0 +1,73 @@
+"""The commands of the guides to jobs, dead letters and replays do what the guides say, with default settings."""
+
+import pytest
+
+from tests.support.receiver import accept
+from tests.support.table import rows
+from tests.system.docs.operated import operated, refusing
+
+JOBS = "docs/operate/jobs.md"
+DEAD = "docs/operate/dead-letters.md"
+REPLAY = "docs/operate/replay.md"
+
+
+@pytest.fixture
+async def it(sandbox, tmp_path, database, connection, receiver):
+    async with operated(sandbox, tmp_path, database, connection, receiver) as found:
+        receiver.answer = refusing(422)
+        await found.start()
+        yield found
+
+
+async def test_a_failing_job_is_found_paused_and_retried(it):
+    await it.fail(await it.insert("order-42", -1))
+    listed, shown = await it.follow(JOBS, "find")
+    assert ("4711" in listed, "422 Unprocessable" in shown) == (True, True)
+    await it.follow(JOBS, "pause")
+    assert await rows(it.connection, "SELECT verb FROM outbox.operation ORDER BY id DESC LIMIT 2") == [
+        ("resume",),
+        ("pause",),
+    ]
+    it.receiver.answer = accept
+    await it.follow(JOBS, "retry")
+    await it.reach("done")
+
+
+async def test_waiting_and_unrouted_jobs_are_cancelled(it):
+    await it.type("relay pause billing")
+    await it.insert()
+    await it.insert(topic="order.shipped")
+    await it.follow(JOBS, "cancel")
+    await it.reach("discarded", "discarded")
+
+
+async def test_an_unrouted_job_arrives_once_a_destination_subscribes(it):
+    await it.insert(topic="order.shipped")
+    await it.reach("unrouted")
+    it.configure({"topics": ["order.*"]})
+    await it.follow(JOBS, "route")
+    await it.reach("done")
+
+
+async def test_a_delivered_job_is_replayed_and_erased(it):
+    await it.insert("customer-42")
+    await it.reach("done")
+    await it.follow(REPLAY, "replay")
+    first, second = await it.receiver.wait_for(2)
+    assert (second.key, second.headers["Relay-Redrive"]) == (first.key, "true")
+    await it.reach("done")
+    await it.follow(JOBS, "erase")
+    assert await rows(it.connection, "SELECT status, entity_key FROM outbox.job") == [("discarded", None)]
+
+
+async def test_dead_letters_are_explained_discarded_and_redriven(it):
+    refused = await it.insert("order-42", -1), await it.insert("order-43", -1)
+    await it.insert("order-42")
+    await it.fail(*refused, attempts=12)
+    await it.reach("dead", "dead", "blocked")
+    assert ["422 Unprocessable" in each for each in await it.follow(DEAD, "why")] == [True] * 3
+    await it.follow(DEAD, "discard")
+    await it.reach("discarded", "dead", "done")
+    it.receiver.answer = accept
+    await it.follow(DEAD, "redrive")
+    await it.reach("discarded", "done", "done")

@@ -1,0 +1,145 @@
+"""The runbook's symptoms: a real replica gets into each trouble, and the page's commands show and repair it."""
+
+import asyncio
+import datetime as dt
+import shlex
+import signal
+import ssl
+import subprocess
+
+import pytest
+import trustme
+
+from relay.local.postgres import Postgres, find_binaries
+from relay.local.sandbox import Sandbox
+from tests.support.endpoints import KEY, SECTION
+from tests.support.pages import inline_code, snippet, table
+from tests.support.receiver import Receiver, accept, status
+from tests.support.table import until
+from tests.system.docs.operated import operated, refusing
+
+PAGE = "docs/operate/runbook.md"
+
+
+@pytest.fixture
+async def it(sandbox, tmp_path, database, connection, receiver):
+    async with operated(sandbox, tmp_path, database, connection, receiver) as found:
+        yield found
+
+
+async def diagnose(it, name, codes=(0,)):
+    """Types the commands that show a cause. Each prints what its comment says."""
+    for line in snippet(PAGE, f"{name} cause").splitlines():
+        assert line.partition("# ")[2] in await it.type(line, codes)
+
+
+@pytest.fixture
+async def _hanging(it):
+    """Makes the receiver give no answer. Its requests end with the test, or its shutdown would wait for them."""
+    ended = asyncio.Event()
+
+    async def answer(arrival):
+        await ended.wait()
+        return await accept(arrival)
+
+    it.receiver.answer = answer
+    yield
+    ended.set()
+
+
+@pytest.mark.usefixtures("_hanging")
+async def test_every_symptom_has_a_command_that_shows_it(it):
+    it.installation.environment["ENDPOINT_KEY"] = KEY
+    endpoints = SECTION | {"deadline_s": 2}
+    it.configure(endpoints=endpoints)
+    await it.type("relay migrate")
+    # The lease is short, since the test waits for it to expire.
+    replica = await it.start(defaults={"deadline_s": 2}, endpoints=endpoints, replica={"lease_s": 8})
+    stuck = await it.insert("order-42")
+    await it.receiver.wait_arrived(1)
+    replica.signal(signal.SIGKILL)
+    await it.insert("order-42")
+    await it.insert(topic="invoice.sent")
+    await it.connection.execute("SELECT outbox.add_endpoint('acme', %s)", [it.receiver.url()])
+    it.receiver.answer = status(503)
+    await it.type("relay pause billing")
+    await it.installation.start("two")
+    await until(it.connection, "SELECT count(*) > 0 FROM outbox.attempt WHERE error_class = 'lease_expired'")
+
+    rows = {symptom: (command, seen) for symptom, command, seen, _ in table(PAGE, "symptom")}
+
+    async def shows(symptom, codes=(0,)):
+        command, seen = rows.pop(symptom)
+        out = await it.type(*inline_code(command), codes)
+        assert [code for code in inline_code(seen) if code not in out] == [], (symptom, out)
+
+    await shows("a receiver gets duplicates")
+    await it.type("relay resume billing")
+    await it.fail(stuck)
+    # A replica reports its failures with its next heartbeat.
+    await until(it.connection, "SELECT failing_since IS NOT NULL FROM outbox.destination WHERE name = 'billing'")
+    for symptom in [each for each in rows if each != "a replica does not start"]:
+        await shows(symptom)
+    it.installation.environment["SECRET"] = ""
+    await shows("a replica does not start", (1,))
+
+
+async def test_a_certificate_has_expired(it, tmp_path):
+    authority, context = trustme.CA(), ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+    authority.cert_pem.write_to_path(tmp_path / "ca.pem")
+    yesterday = dt.datetime.now(dt.UTC) - dt.timedelta(days=1)
+    authority.issue_cert("127.0.0.1", not_after=yesterday).configure_cert(context)
+    async with Receiver(tls=context) as receiver:
+        await it.start({"url": f"https://127.0.0.1:{receiver.port}/", "tls": {"ca_file": str(tmp_path / "ca.pem")}})
+        await it.fail(await it.insert())
+        await diagnose(it, "certificate")
+        authority.issue_cert("127.0.0.1").configure_cert(context)
+        await it.follow(PAGE, "certificate repair")
+        await it.reach("done")
+
+
+@pytest.mark.usefixtures("_hanging")
+async def test_a_receiver_hangs(it):
+    await it.start({"deadline_s": 1})  # four attempts would take a minute with the default
+    await it.fail(await it.insert())
+    await diagnose(it, "hang")
+    it.receiver.answer = accept
+    await it.follow(PAGE, "hang repair")
+    await it.reach("done")
+
+
+async def test_a_job_that_gets_400_is_no_dead_letter_and_blocks_its_entity_until_it_is_cancelled(it):
+    it.receiver.answer = refusing(400)
+    await it.start()
+    refused, _ = await it.insert("order-42", -1), await it.insert("order-42")
+    await it.fail(refused)
+    await it.reach("pending", "blocked")
+    await diagnose(it, "entity")
+    await it.follow(PAGE, "entity repair")
+    await it.reach("discarded", "done")
+
+
+async def test_a_receiver_refuses_every_job(it):
+    it.receiver.answer = status(422)
+    await it.start()
+    await it.fail(await it.insert(), attempts=12)
+    await it.fail(await it.insert())
+    await it.reach("dead", "pending")
+    await diagnose(it, "refusal")
+    it.receiver.answer = accept
+    await it.follow(PAGE, "refusal repair")
+    await it.reach("done", "done")
+
+
+async def test_a_standby_is_reported_and_promoted(it):
+    with Sandbox() as sandbox, Postgres(sandbox) as postgres:
+        postgres.stop()
+        (postgres.home / "standby.signal").touch()
+        postgres.start()
+        it.configure(database={"dsn": postgres.dsn()})
+        await diagnose(it, "standby", (1,))
+        promote, check = snippet(PAGE, "standby repair").splitlines()
+        program, *arguments = shlex.split(promote.replace("$RELAY_DATABASE_DSN", postgres.dsn()))
+        await asyncio.to_thread(subprocess.check_output, [str(find_binaries() / program), *arguments])
+        # The new server has no schema, which is a fault too.
+        assert check.partition("# ")[2] in await it.type(check, (1,))
