@@ -1,0 +1,109 @@
+"""A replica that is built from the engine and the packages below it: no runtime, no feature and no maintenance."""
+
+import asyncio
+import json
+import random
+import sys
+
+from aiohttp import web
+
+from tests.support.table import until
+
+# It runs as a process of its own, so that it can say which packages it has imported.
+REPLICA = """
+import asyncio, json, random, sys
+
+from relay.config.sections import ReplicaSection, RetentionSection
+from relay.database.connection.pool import Database
+from relay.engine.claim.idle_flag import NotifyLocks
+from relay.engine.configured import ConfiguredGroup
+from relay.engine.dispatch.budgets import PayloadBudget, SharedSlots
+from relay.engine.dispatch.dispatcher import Dispatcher
+from relay.engine.dispatch.queue import DestinationQueue
+from relay.engine.engine import Context, Engine
+from relay.engine.flow.fair_slots import FairSlots
+from relay.http.senders.sender import Sender
+from relay.model.destination import Destination, RetryPolicy
+from relay.model.fleet import Reported
+from relay.model.served import ServedDestinations
+from relay.telemetry.tally import Tally
+
+
+async def no_mark(_age_s):
+    return None
+
+
+async def main(dsn, url):
+    destinations = ServedDestinations([Destination("shop", url, retry=RetryPolicy(base_s=0.01))])
+    context = Context(
+        locked_by="alone",
+        replica=ReplicaSection(),
+        retention=RetentionSection,
+        rng=random.Random(1),
+        traces=None,
+        notify_locks=NotifyLocks(),
+        on_outcome=lambda _settlement: None,
+    )
+    async with Database(dsn, name="alone") as database, Sender() as sender, asyncio.TaskGroup() as tasks:
+        engine = Engine(
+            context, database, destinations, source="", tally=Tally(["shop"]), hears=lambda: False, from_mark=no_mark
+        )
+        dispatcher = Dispatcher(
+            destinations,
+            group=tasks,
+            wake=engine.wake,
+            slots=SharedSlots(FairSlots(64)),
+            payloads=PayloadBudget(1 << 28),
+            rng=context.rng,
+            new_queue=DestinationQueue,
+        )
+        group = ConfiguredGroup(
+            engine,
+            dispatcher,
+            dispatcher,
+            send=sender.send,
+            look_ahead=lambda job, _destination: dispatcher.on_seen(job, None),
+            held_rows=lambda: 0,
+            reported=Reported(),
+        )
+        engine.groups.append(group)
+        await engine.clock.compare(database)
+        engine.loops.start(tasks)
+        await asyncio.to_thread(sys.stdin.read)
+        engine.loops.stop()
+    print(json.dumps(sorted({name.split(".")[1] for name in sys.modules if name.startswith("relay.")})))
+
+
+asyncio.run(main(*sys.argv[1:]))
+"""
+BELOW = {"config", "telemetry", "http", "database", "identity", "rules", "model", "text", "errors", "slices", "tasks"}
+INSERT = """
+INSERT INTO outbox.job (topic, destination, entity_key, payload)
+SELECT 't', 'shop', 'entity-' || mod(n, 5), to_json(n) FROM generate_series(1, 100) AS n
+"""
+
+
+async def test_the_engine_alone_delivers_each_entity_in_order_through_failures(database, connection, receiver):
+    rng, accepted = random.Random(1), []
+
+    async def answer(arrival):
+        if rng.random() < 0.1:
+            return web.Response(status=400)
+        accepted.append(int(arrival.body))
+        return web.Response()
+
+    receiver.answer = answer
+    await connection.execute(INSERT)
+    pipe = asyncio.subprocess.PIPE
+    arguments = (sys.executable, "-c", REPLICA, database, receiver.url())
+    replica = await asyncio.create_subprocess_exec(*arguments, stdin=pipe, stdout=pipe)
+    try:
+        await until(connection, "SELECT bool_and(status = 'done') FROM outbox.job")
+    finally:
+        replica.stdin.close()
+        imported, _ = await replica.communicate()
+
+    assert len(receiver.arrivals) > 100
+    for entity in range(5):
+        assert [n for n in accepted if n % 5 == entity] == [n for n in range(1, 101) if n % 5 == entity]
+    assert set(json.loads(imported)) - BELOW == {"engine"}
