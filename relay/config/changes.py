@@ -8,7 +8,7 @@ from pathlib import Path
 from relay.config import yaml_file
 from relay.config.cross_checks import conflicts
 from relay.config.errors import KeyPath, KeyProblem, dotted
-from relay.config.resolve import file_digest
+from relay.config.resolve import SYNCED_KEYS, file_digest
 from relay.config.secrets import Secret, from_file
 from relay.config.settings import Settings
 from relay.errors import ConfigError
@@ -73,6 +73,10 @@ def live(wanted: Settings, running: Settings) -> Settings:
         text = f"the change {change} needs a restart; restart this replica, or undo the change"
         raise wanted.origin.error([KeyProblem((), text)])
     kept = {section: getattr(running, section) for section in NEED_RESTART}
+    if wanted.endpoints.is_present and running.endpoints.is_present:
+        # A replica syncs a missed database to the reloaded `registry.generation`, which stands for these values too.
+        synced = {key: getattr(wanted.endpoints, key) for key in SYNCED_KEYS}
+        kept["endpoints"] = running.endpoints.model_copy(update=synced)
     settings = wanted.model_copy(update=kept)
     return settings.without(list(conflicts(settings)))
 

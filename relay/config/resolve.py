@@ -4,6 +4,7 @@ import hashlib
 import itertools
 import json
 from collections.abc import Iterator
+from dataclasses import replace
 from pathlib import Path
 from typing import Literal
 
@@ -44,6 +45,8 @@ _UNCHANGED = (
     "latest_only",
     "filter",
 )
+#: The keys of `endpoints` that a sync writes to the database.
+SYNCED_KEYS = ("topics", "enabled", "max_per_tenant", "insecure_http", "collect_disabled_s")
 _OF_EACH_ENDPOINT = ("deadline_s", "connect_timeout_s", "max_in_flight", "egress", "failing_after_s")
 _OF_ALL_ENDPOINTS = (
     "reveal",
@@ -120,18 +123,27 @@ def resolve_endpoints(section: EndpointsSection, problems: list[KeyProblem]) -> 
         tls=model.Tls(**section.tls.model_dump(), contents=(("ca_file", file_digest(ca_file)),) if ca_file else ()),
         **{key: getattr(section, key) for key in _OF_EACH_ENDPOINT},
     )
-    topics = [
-        CatalogueTopic(name, each.description, None if each.example is None else json.dumps(each.example))
-        for name, each in section.topics.items()
-    ]
     proxy = _proxy(section, ("endpoints", "proxy"), problems)
     return EndpointPolicy(
         proxy=EndpointProxy(proxy, section.proxy_test_url or "", section.proxy_enforces_egress) if proxy else None,
         keys=tuple(keys),
-        topics=tuple(topics),
+        topics=_catalogue(section),
         template=template,
         signatures=tuple(map(_scheme, section.signatures)),
         **{key: getattr(section, key) for key in _OF_ALL_ENDPOINTS},
+    )
+
+
+def with_synced_keys(policy: EndpointPolicy, section: EndpointsSection) -> EndpointPolicy:
+    """Return `policy` with the values of `section` that a sync writes to the database."""
+    others = {key: getattr(section, key) for key in SYNCED_KEYS if key != "topics"}
+    return replace(policy, topics=_catalogue(section), **others)
+
+
+def _catalogue(section: EndpointsSection) -> tuple[CatalogueTopic, ...]:
+    return tuple(
+        CatalogueTopic(name, each.description, None if each.example is None else json.dumps(each.example))
+        for name, each in section.topics.items()
     )
 
 

@@ -9,6 +9,7 @@ from collections.abc import Callable, Sequence
 from collections.abc import Set as AbstractSet
 
 from relay.config import Settings
+from relay.config.resolve import with_synced_keys
 from relay.database.connection.pool import Database
 from relay.errors import RelayError
 from relay.model.destination import Destination
@@ -52,15 +53,17 @@ class RegistryKeeper:
         if settings is self._compared and self._refused_why is None:
             return math.inf
         if self._syncs:
-            await self._catch_up(settings.registry.generation, destinations)
+            await self._catch_up(settings, destinations)
         if settings is not self._compared:
             await report_differences(self._database, settings, destinations, self._process.skipped)
         self._compared = settings
         self._retry_s = doubled_s(self._retry_s, _FIRST_RETRY_S, _LONGEST_RETRY_S) if self._refused_why else 0.0
         return self._retry_s or math.inf
 
-    async def _catch_up(self, generation: int, destinations: Sequence[Destination]) -> None:
-        policy, actor = self._process.endpoint_policy, self._process.locked_by
+    async def _catch_up(self, settings: Settings, destinations: Sequence[Destination]) -> None:
+        generation, actor = settings.registry.generation, self._process.locked_by
+        started_with = self._process.endpoint_policy
+        policy = None if started_with is None else with_synced_keys(started_with, settings.endpoints)
         try:
             found = await catch_up(self._database, destinations, policy, generation=generation, actor=actor)
         except RelayError as error:

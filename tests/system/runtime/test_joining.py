@@ -310,6 +310,22 @@ async def test_a_missing_catalogue_is_written_at_the_same_generation(installatio
     assert await run(dsns["acme"], "SELECT topics FROM outbox.destination") == [(["other"],)]
 
 
+async def test_a_reloaded_generation_is_synced_with_the_reloaded_catalogue(installation, receiver: Receiver, several):
+    dsns = several("acme")
+    await migrate(dsns["acme"], endpoints=True)
+    installation.environment["ENDPOINT_KEY"] = KEY
+    installation.configure(shop(receiver), databases=named(dsns), endpoints=SECTION)
+    replica = await installation.start()
+    await replica.event("database_served", database="acme")
+
+    changed = {**SECTION, "topics": {"refund.made": {}}, "max_per_tenant": 77}
+    installation.configure(shop(receiver), databases=named(dsns), endpoints=changed, registry={"generation": 1})
+    replica.signal(signal.SIGHUP)
+    await replica.event("database_synced", database="acme", generation=1)
+    assert await run(dsns["acme"], "SELECT name FROM outbox.topic") == [("refund.made",)]
+    assert await run(dsns["acme"], "SELECT max_per_tenant FROM outbox.endpoint_setting") == [(77,)]
+
+
 async def test_a_file_with_another_address_drains_the_database_and_connects_anew(
     installation, receiver: Receiver, several, tmp_path
 ):
