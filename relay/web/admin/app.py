@@ -11,10 +11,11 @@ from starlette.responses import Response
 from starlette.routing import BaseRoute, Mount, Route
 
 from relay.model.destination import Role
-from relay.web.admin import api, changes, destinations, login, pages, replays
+from relay.web.admin import api, changes, destinations, login, openapi, pages, replays
 from relay.web.admin.access import Access, Guesses, SignOn
 from relay.web.admin.database_paths import named
 from relay.web.admin.databases import pages as databases
+from relay.web.admin.databases.api import DatabasesApi
 from relay.web.admin.databases.services import Services
 from relay.web.admin.endpoints import api as endpoints_api
 from relay.web.admin.endpoints import pages as endpoint_pages
@@ -22,6 +23,7 @@ from relay.web.admin.guard import Guard
 from relay.web.admin.headers import SafeHeaders
 from relay.web.admin.public_path import ADMIN_PATH, PublicPath, below_both_paths
 from relay.web.admin.service import AdminService
+from relay.web.admin.serving import Serving, explain
 from relay.web.admin.templating import Templating
 from relay.web.ui.environment import static_files
 
@@ -42,7 +44,7 @@ def mount(
     )
     guesses = Guesses()
     guard = Guard(access, templating.explain, guesses, sign_on, base)
-    api_guard = Guard(access, api.explain, guesses, sign_on, base)
+    api_guard = Guard(access, explain, guesses, sign_on, base)
 
     async def choose(request: Request) -> AdminService:
         return await served.named_by(base, request) if isinstance(served, Services) else served
@@ -56,12 +58,12 @@ def mount(
     page_routes = _page_routes(guard.choosing(choose, wake), templating)
     if isinstance(served, Services) and several:
         # The paths without a database stay, to answer with the right form.
-        api_routes = [*databases.api_routes(served, api_guard), *named(api_routes), *api_routes]
+        api_routes = [*Serving(DatabasesApi(served)).routes(api_guard), *named(api_routes), *api_routes]
         page_routes = [*databases.page_routes(served, guard, templating), *named(page_routes), *page_routes]
     application = Starlette(
         routes=[
             Mount("/static", static_files("relay.web.admin")),
-            Mount("/api", routes=[api.document_route(api_guard, several=several), *api_routes]),
+            Mount("/api", routes=[openapi.route(api_guard, several=several), *api_routes]),
             *login.routes(guard, templating),
             *page_routes,
         ],
@@ -73,9 +75,9 @@ def mount(
 
 def _api_routes(guard: Guard) -> list[Route]:
     return [
-        *api.routes(guard),
-        *destinations.api_routes(guard),
-        *replays.api_routes(guard),
+        *Serving(api.Api()).routes(guard),
+        *Serving(destinations.DestinationApi()).routes(guard),
+        *Serving(replays.ReplayApi()).routes(guard),
         *endpoints_api.routes(guard),
     ]
 

@@ -1,15 +1,72 @@
-"""Adds the deprecated keys to the API's responses. Programs rely on them, so they stay; the dashboard uses none.
+"""Adds the deprecated keys to the API's responses. Programs rely on them, so they stay; the dashboard uses none."""
 
-openapi.yaml describes each, and names what replaces it.
-"""
+from dataclasses import asdict, dataclass, replace
+from typing import Annotated, Any, Literal
 
-from dataclasses import asdict, replace
-from typing import Any
-
-from relay.operator.jobs.listing import JobPage
+from relay.operator.destinations.configured import DestinationView
+from relay.operator.jobs.listing import JobPage, ListedJob
+from relay.operator.status.audit_log import Operation
+from relay.web.admin.inputs import Omissible, documented
+from relay.web.admin.local import Minute
+from relay.web.admin.operation import Unnamed
 from relay.web.admin.service import AdminService, JobView, Overview
 
 _OF_SUMMARY = ("holds_lane", "redrive", "behind")
+
+
+def _deprecated(description: str, **keywords: Any) -> Any:
+    return documented(description, deprecated=True, **keywords)
+
+
+Replica = Annotated[str, _deprecated("The answering replica. Use `here` of `/v1/status`.")]
+Minutes = Annotated[
+    list[Minute],
+    _deprecated(
+        "The last hour of the answering replica since its start, oldest first, whatever the `period` is. Use `steps`, "
+        "which covers all replicas. With several databases, these minutes count no attempt.",
+        minItems=60,
+        maxItems=60,
+    ),
+]
+_BY_KEY = _deprecated("Only in a search by `key`. Use the key of the same name in `/v1/jobs/{id}`.")
+
+
+@dataclass
+class _OfDestination(Unnamed):
+    breaker: Annotated[
+        Literal["closed", "open", "held", "half_open", None],  # noqa: PYI061 - one enum in the document
+        _deprecated(
+            "The circuit breaker of the answering replica; null if that does not send to the destination. Use "
+            "`status.condition.breaker`, which covers all replicas."
+        ),
+    ]
+    success_ratio: Annotated[
+        float | None,
+        _deprecated(
+            "The share of the answering replica's attempts in the last hour that delivered; null without attempts. Use "
+            "`status.last_hour.success_ratio`, which covers all replicas. With several databases, it is always null.",
+            minimum=0,
+            maximum=1,
+        ),
+    ]
+
+
+@dataclass
+class _OfJob(Unnamed):
+    history: Annotated[
+        list[Operation], _deprecated("The newest 100 operations on the job, newest first. Use `shown.timeline`.")
+    ]
+
+
+@dataclass
+class _OfListedJob(Unnamed):
+    holds_lane: Annotated[Omissible[bool], _BY_KEY] = None
+    redrive: Annotated[Omissible[bool], _BY_KEY] = None
+    behind: Annotated[int | None, _BY_KEY] = None
+
+
+#: For the OpenAPI document: the keys that the functions below add to each type.
+ADDED_KEYS: dict[type, type] = {DestinationView: _OfDestination, JobView: _OfJob, ListedJob: _OfListedJob}
 
 
 def status(service: AdminService, overview: Overview) -> dict[str, Any]:
@@ -20,11 +77,6 @@ def status(service: AdminService, overview: Overview) -> dict[str, Any]:
         name = each["status"]["name"]
         each.update(breaker=breakers.get(name), success_ratio=ratios.get(name))
     return found
-
-
-def traffic(service: AdminService, destination: str | None) -> dict[str, Any]:
-    """Returns `replica` and its `minutes`."""
-    return {"replica": service.replica, "minutes": service.local.minutes(destination)}
 
 
 async def job(service: AdminService, view: JobView) -> dict[str, Any]:

@@ -1,32 +1,27 @@
 """Pauses, resumes and tests a destination, in the API and on the dashboard, where a dry run comes first."""
 
+from dataclasses import dataclass
 from functools import partial
-from typing import Literal
+from typing import Annotated, Literal
 from urllib.parse import quote
 
+from pydantic import Field
 from starlette.requests import Request
 from starlette.responses import Response
 from starlette.routing import Route
 
+from relay.operator.status.snapshot import Forecast
+from relay.operator.trials.ping import Pinged, PingRequest
 from relay.web.admin.access import Session
-from relay.web.admin.api import ApiResponse, Body, change
 from relay.web.admin.current import InDatabase
 from relay.web.admin.guard import Guard
+from relay.web.admin.inputs import By, DryRun, Input, Reason, Text, Why, documented
+from relay.web.admin.operation import Caller, Unnamed, post
 from relay.web.admin.params import duration_s
 from relay.web.admin.templating import Pages, Templating
 
 Verb = Literal["pause", "resume"]
 REASON = "paused by an operator"
-
-
-def api_routes(guard: Guard) -> list[Route]:
-    """Returns the routes below /admin/api."""
-    api = DestinationApi()
-    handlers = {"pause": api.pause, "resume": api.resume, "ping": api.ping}
-    return [
-        Route(f"/v1/destinations/{{name}}/{verb}", guard.api(change(handler), "admin"), methods=["POST"])
-        for verb, handler in handlers.items()
-    ]
 
 
 def page_routes(guard: Guard, templating: Templating) -> list[Route]:
@@ -42,34 +37,70 @@ def page_routes(guard: Guard, templating: Templating) -> list[Route]:
     ]
 
 
+class _ByName(Input):
+    name: str
+
+
+class _Pause(Input):
+    duration: Annotated[
+        Text, Field(alias="for"), documented("End the pause after this time, such as 30m, 2h or 7d.")
+    ] = ""
+    dry_run: DryRun = False
+    why: Why = ""
+    by: By = ""
+
+
+class _Resume(Input):
+    now: Annotated[
+        bool,
+        documented(
+            "Also end the waits of open circuit breakers and of a Retry-After: every replica sends one request within "
+            "5 s, and more if it succeeds."
+        ),
+    ] = False
+    dry_run: DryRun = False
+    why: Why = ""
+    by: By = ""
+
+
+@dataclass(frozen=True)
+class _PauseState(Unnamed):
+    destination: str
+    paused: bool
+    changed: Annotated[bool, documented("False if it was not paused or already had this very pause.")]
+
+
 class DestinationApi(InDatabase):
-    """The API's handlers that pause, resume and test a destination."""
+    """The API's routes that pause, resume and test a destination."""
 
-    async def pause(self, request: Request, body: Body) -> Response:
-        """Stops every replica from sending to a destination."""
-        name = request.path_params["name"]
-        for_s = duration_s({"for": body.get("for", default="")}, "for")
-        registry = await self._service.registry(name, actor=body.actor)
-        if body.dry_run:
-            return ApiResponse(await registry.forecast(name, "pause"))
-        paused = await registry.pause(name, body.why or REASON, for_s=for_s)
-        return ApiResponse({"destination": name, "paused": True, "changed": paused.changed})
+    @post("/v1/destinations/{name}/pause", "pause")
+    async def pause(self, parameters: _ByName, body: _Pause, caller: Caller) -> _PauseState | Forecast:
+        """Stop every replica from sending to a destination; its jobs wait.
 
-    async def resume(self, request: Request, body: Body) -> Response:
-        """Lets every replica send to a destination again."""
-        name, now = request.path_params["name"], body.get("now", default=False)
-        registry = await self._service.registry(name, actor=body.actor)
+        This replaces the reason and the end of an earlier pause.
+        """
+        name, for_s = parameters.name, duration_s({"for": body.duration}, "for")
+        registry = await self._service.registry(name, actor=caller.actor)
         if body.dry_run:
-            return ApiResponse(await registry.forecast(name, "resume", now=now))
-        changed = await registry.resume(name, now=now, why=body.why)
-        return ApiResponse({"destination": name, "paused": False, "changed": changed})
+            return await registry.forecast(name, "pause")
+        paused = await registry.pause(name, caller.why or REASON, for_s=for_s)
+        return _PauseState(name, paused=True, changed=paused.changed)
 
-    async def ping(self, request: Request, body: Body) -> Response:
-        """Sends a test delivery."""
-        name = request.path_params["name"]
+    @post("/v1/destinations/{name}/resume", "resume")
+    async def resume(self, parameters: _ByName, body: _Resume, caller: Caller) -> _PauseState | Forecast:
+        """Let every replica send to a destination again."""
+        name = parameters.name
+        registry = await self._service.registry(name, actor=caller.actor)
         if body.dry_run:
-            return ApiResponse(self._service.ping_request(name))
-        return ApiResponse(await self._service.ping(name, actor=body.actor, why=body.why))
+            return await registry.forecast(name, "resume", now=body.now)
+        return _PauseState(name, paused=False, changed=await registry.resume(name, now=body.now, why=caller.why))
+
+    @post("/v1/destinations/{name}/ping", "ping")
+    async def ping(self, parameters: _ByName, body: Reason, caller: Caller) -> Pinged | PingRequest:
+        """Send one signed test delivery from the answering replica, even if the destination is paused."""
+        if body.dry_run:
+            return self._service.ping_request(parameters.name)
+        return await self._service.ping(parameters.name, actor=caller.actor, why=caller.why)
 
 
 class DestinationPages(Pages):

@@ -1,78 +1,177 @@
-"""The OpenAPI document of the API: openapi.yaml, completed with what follows from the code."""
+"""The OpenAPI document of the API, derived from the declarations of its routes."""
 
 import functools
 import inspect
-from importlib.resources import files
-from typing import Any, cast
+from typing import Any
 
-import yaml
 from pydantic import TypeAdapter
 from pydantic.json_schema import GenerateJsonSchema, JsonSchemaValue
+from starlette.requests import Request
+from starlette.responses import Response
+from starlette.routing import Route
 
-from relay.config.yaml_parser import LOADER
-from relay.operator.bulk.route import Routed
-from relay.operator.capture.listing import CaptureList
-from relay.operator.endpoints.changes import Added, Deleted
-from relay.operator.endpoints.erasure import ErasedTenant
-from relay.operator.endpoints.history import EndpointJobDetails, EndpointJobPage
-from relay.operator.endpoints.outcomes import TenantOutcomes
-from relay.operator.endpoints.oversight import FoundEndpoints
-from relay.operator.endpoints.portal_links import PortalLink, PortalRevocation
-from relay.operator.endpoints.resending import Resent
-from relay.operator.endpoints.retrying import Retried
-from relay.operator.endpoints.rotation import CurrentSecret
-from relay.operator.endpoints.saving import ChangedEndpoint
-from relay.operator.endpoints.trial import Trial
-from relay.operator.history.replays import Plan, Replay
-from relay.operator.jobs.dead_groups import DeadGroups
-from relay.operator.jobs.listing import JobPage
-from relay.operator.jobs.single import Cancelled
-from relay.operator.status.audit_log import Operation
-from relay.operator.status.snapshot import Forecast
-from relay.operator.status.traffic import Step
-from relay.operator.trials.ping import Pinged, PingRequest
-from relay.rules.operations.report import Report
-from relay.rules.operations.summary import JobSummary
+from relay.model.destination import Role
+from relay.web.admin.api import ADDED_KEYS, Api
 from relay.web.admin.database_paths import PARAMETER, in_database
-from relay.web.admin.database_summary import DatabaseList
-from relay.web.admin.local import Minute
-from relay.web.admin.service import JobView, Overview
+from relay.web.admin.databases import api as databases
+from relay.web.admin.destinations import DestinationApi
+from relay.web.admin.endpoints import handlers as endpoints
+from relay.web.admin.guard import Guard
+from relay.web.admin.inputs import Input
+from relay.web.admin.operation import Operation, Unnamed, operations_of
+from relay.web.admin.replays import ReplayApi
+from relay.web.admin.serving import ApiResponse
 
-# The types that responses contain. Those of their fields are added.
-_TYPES = (
-    Added,
-    Cancelled,
-    CaptureList,
-    ChangedEndpoint,
-    CurrentSecret,
-    DeadGroups,
-    Deleted,
-    EndpointJobDetails,
-    EndpointJobPage,
-    ErasedTenant,
-    Forecast,
-    FoundEndpoints,
-    JobPage,
-    JobSummary,
-    JobView,
-    Minute,
-    Operation,
-    Overview,
-    PingRequest,
-    Pinged,
-    Plan,
-    PortalLink,
-    PortalRevocation,
-    Replay,
-    Report,
-    Resent,
-    Retried,
-    Routed,
-    Step,
-    TenantOutcomes,
-    Trial,
-)
+_HANDLERS = (Api, DestinationApi, ReplayApi, endpoints.TenantApi, endpoints.OversightApi)
 _SCHEMA = "#/components/schemas/{model}"
+_DESCRIPTION = (
+    "Disabled unless `web.admin_token`, `web.viewer_token` or `web.endpoints_token` is set. Counts stop at `cap`: a "
+    'count of `cap` means "or more". Ages and durations are in seconds, times in ISO 8601 (UTC). Values cover all '
+    "replicas unless described as those of the answering replica. Unknown query parameters are ignored, and of a "
+    "repeated one the last counts. These are refused with 400, unless the name begins with `_`: a misspelling of a "
+    "known parameter; a field that limits a change, such as `dry_run`, in the query instead of the body; and any "
+    "parameter of a change that names neither `ids` nor one thing in its path."
+)
+_TAGS = [
+    {"name": "read", "description": "Needs the admin token or the viewer token."},
+    {"name": "change", "description": "Needs the admin token. Every change is recorded in the audit log."},
+    endpoints.TAG,
+]
+_TOKEN = "The admin token, the read-only viewer token, or the token for endpoints."  # noqa: S105 - a description
+_REFUSED = (
+    "400 for an invalid request, including misspelt parameters; 401 without a valid token; 403 for a token that does "
+    "not open the route; 404 for a job or an endpoint that does not exist; 409 if the state of the outbox does not "
+    "allow the operation; 413 for a body over 64 KiB; 429 after too many wrong tokens, or tests or resends of a "
+    "tenant; 503 while the database is unreachable."
+)
+_ERROR = {
+    "required": ["error"],
+    "properties": {
+        "error": {"type": "string", "description": "A message for people."},
+        "field": {"type": "string", "description": "The invalid field or parameter, on the routes for endpoints."},
+    },
+}
+
+
+def route(guard: Guard, *, several: bool) -> Route:
+    """Returns the route of the document, for a single database or for `several`."""
+
+    async def openapi(_: Request, __: Role) -> Response:
+        return ApiResponse({**document(several=several), "servers": [{"url": f"{guard.base}/api"}]})
+
+    return Route("/openapi.json", guard.api(openapi, "viewer", also="endpoints"), methods=["GET"])
+
+
+@functools.cache
+def document(*, several: bool = False) -> dict[str, Any]:
+    """Returns the document for one database or `several`."""
+    of_all = operations_of(databases.DatabasesApi) if several else []
+    operations = [*of_all, *(each for handlers in _HANDLERS for each in operations_of(handlers))]
+    returned, schemas = _response_schemas({each.returns for each in operations})
+    itself = {"operationId": "openapi", "summary": "This document", "tags": ["read"], "responses": _responses({})}
+    paths: dict[str, Any] = {"/openapi.json": {"get": itself}}
+    for each in operations:
+        path, parameters = each.path, _parameters(each.parameters, each.query)
+        if several and each not in of_all:
+            path = in_database(path, f"{{{PARAMETER}}}")
+            parameters = [*_parameters(databases.ByDatabase, []), *parameters]
+        paths.setdefault(path, {})[each.method.lower()] = _operation(each, parameters, returned[each.returns])
+    return {
+        "openapi": "3.1.0",
+        "info": {
+            "title": "Relay admin API",
+            "version": "v1",
+            "summary": "The data and operations of the dashboard, for programs.",
+            "description": f"{_DESCRIPTION} {databases.DESCRIPTION}" if several else _DESCRIPTION,
+            "license": {"name": "Apache-2.0", "identifier": "Apache-2.0"},
+        },
+        "servers": [{"url": "/admin/api"}],
+        "security": [{"token": []}],
+        "tags": _TAGS,
+        "paths": paths,
+        "components": {
+            "securitySchemes": {"token": {"type": "http", "scheme": "bearer", "description": _TOKEN}},
+            "responses": {"Refused": {"description": _REFUSED, "content": _json(_ERROR)}},
+            "schemas": schemas,
+        },
+    }
+
+
+def _operation(operation: Operation, parameters: list[dict[str, Any]], returned: JsonSchemaValue) -> dict[str, Any]:
+    tag = "read" if operation.method == "GET" else "change"
+    found = {
+        "operationId": operation.id,
+        "summary": operation.summary,
+        "description": operation.description,
+        "tags": [endpoints.TAG["name"] if operation in operations_of(endpoints.TenantApi) else tag],
+        "parameters": parameters,
+        "responses": _responses(returned),
+    }
+    if operation.body:
+        schema = {"additionalProperties": False, **_input_schema(operation.body)}
+        found["requestBody"] = {"required": "required" in schema, "content": _json(schema)}
+    return {key: value for key, value in found.items() if value}
+
+
+def _parameters(model: type[Input], query: list[str]) -> list[dict[str, Any]]:
+    found = []
+    for name, schema in _input_schema(model)["properties"].items():
+        where = {"in": "query"} if name in query else {"in": "path", "required": True}
+        described = {"description": schema.pop("description")} if "description" in schema else {}
+        found.append({"name": name, **where, **described, "schema": schema})
+    return found
+
+
+def _responses(schema: JsonSchemaValue) -> dict[str, Any]:
+    return {
+        "200": {"description": "The result.", "content": _json(schema)},
+        "default": {"$ref": "#/components/responses/Refused"},
+    }
+
+
+def _json(schema: JsonSchemaValue) -> dict[str, Any]:
+    """Returns the content of a body that is a JSON object."""
+    return {"application/json": {"schema": {"type": "object", **schema}}}
+
+
+def _input_schema(model: type[Input]) -> JsonSchemaValue:
+    return _in_place(model.model_json_schema(schema_generator=_Schemas))
+
+
+def _response_schemas(kinds: set[Any]) -> tuple[dict[Any, JsonSchemaValue], dict[str, JsonSchemaValue]]:
+    """Returns the schema of each type, and by name the schemas that these refer to."""
+    found, definitions = TypeAdapter.json_schemas(
+        [(kind, "serialization", TypeAdapter(kind)) for kind in (*kinds, *ADDED_KEYS.values())],
+        schema_generator=_Schemas,
+        ref_template=_SCHEMA,
+    )
+    named = definitions["$defs"]
+    unnamed = {_SCHEMA.format(model=each.__name__): named.pop(each.__name__) for each in Unnamed.__subclasses__()}
+    returned = {kind: _resolved(schema, unnamed) for (kind, _), schema in found.items()}
+    for kind, added in ADDED_KEYS.items():
+        named[kind.__name__]["properties"] |= returned[added]["properties"]
+        named[kind.__name__]["required"] += returned[added].get("required", ())
+    return returned, named
+
+
+def _resolved(node: Any, unnamed: dict[str, JsonSchemaValue]) -> Any:
+    """Returns a schema in which each reference to one of the `unnamed` schemas is replaced by it."""
+    if isinstance(node, list):
+        return [_resolved(each, unnamed) for each in node]
+    if isinstance(node, dict):
+        return {key: _resolved(each, unnamed) for key, each in unnamed.get(node.get("$ref", ""), node).items()}
+    return node
+
+
+def _in_place(schema: JsonSchemaValue) -> JsonSchemaValue:
+    """Returns the schema of an object without the name and docstring of its class."""
+    for each in schema["properties"].values():
+        # These defaults stand for a field that is left out.
+        if each.get("default", "") in {"", None}:
+            each.pop("default", None)
+        if "anyOf" in each and all(option.keys() == {"type"} for option in each["anyOf"]):
+            each["type"] = [option["type"] for option in each.pop("anyOf")]
+    return {key: schema[key] for key in ("type", "required", "properties") if key in schema}
 
 
 class _Schemas(GenerateJsonSchema):
@@ -80,84 +179,18 @@ class _Schemas(GenerateJsonSchema):
 
     def dataclass_schema(self, schema: Any) -> JsonSchemaValue:
         """Implements the interface of pydantic."""
-        properties = super().dataclass_schema(schema)["properties"]
-        description = (inspect.getdoc(schema["cls"]) or "").replace("None", "null")
+        found = super().dataclass_schema(schema)
+        if issubclass(schema["cls"], Unnamed):
+            return _in_place(found)
         return {
             "type": "object",
-            "description": description,
-            "required": list(properties),
+            "description": (inspect.getdoc(schema["cls"]) or "").replace("None", "null"),
+            "required": list(found["properties"]),
             "additionalProperties": False,
-            "properties": properties,
+            "properties": found["properties"],
         }
 
     def field_title_should_be_set(self, schema: Any) -> bool:
         """Implements the interface of pydantic."""
         del schema
         return False
-
-
-def outline() -> dict[str, Any]:
-    """Returns openapi.yaml with the paths of endpoints.yaml. They have the paths and their parameters."""
-    found = _read("openapi.yaml")
-    found["paths"] |= endpoint_paths()
-    return found
-
-
-def endpoint_paths() -> dict[str, Any]:
-    """Returns the paths of endpoints.yaml."""
-    return cast("dict[str, Any]", _read("endpoints.yaml")["paths"])
-
-
-def _read(name: str) -> dict[str, Any]:
-    text = (files("relay.web.admin") / name).read_text("utf-8")
-    return cast("dict[str, Any]", yaml.load(text, LOADER))  # noqa: S506 - it is one of the safe loaders
-
-
-@functools.cache
-def document(*, several: bool = False) -> dict[str, Any]:
-    """Returns the document for one database or `several`. The first call takes ten times as long as `outline`."""
-    found = outline()
-    if several:
-        added = _read("databases.yaml")
-        found["paths"] = _of_several(found["paths"], added)
-        found["info"]["description"] += f" {added['description']}"
-    _, schemas = TypeAdapter.json_schemas(
-        [(kind, "serialization", TypeAdapter(kind)) for kind in (*_TYPES, *([DatabaseList] if several else []))],
-        schema_generator=_Schemas,
-        ref_template=_SCHEMA,
-    )
-    found["components"]["schemas"] = schemas["$defs"]
-    for name, added in found.pop("adds").items():
-        schemas["$defs"][name]["properties"] |= added["properties"]
-        schemas["$defs"][name]["required"] += added.get("required", ())
-    for item in found["paths"].values():
-        for method, operation in item.items():
-            returns, takes = operation.pop("returns"), operation.pop("takes", None)
-            operation.setdefault("tags", ["read" if method == "get" else "change"])
-            operation["responses"] = {
-                "200": {
-                    "description": "The result.",
-                    "content": _json({"$ref": _SCHEMA.format(model=returns)} if isinstance(returns, str) else returns),
-                },
-                "default": {"$ref": "#/components/responses/Refused"},
-            }
-            if takes is not None:
-                content = _json({"additionalProperties": False, **takes})
-                operation["requestBody"] = {"required": "required" in takes, "content": content}
-    return found
-
-
-def _of_several(paths: dict[str, Any], added: dict[str, Any]) -> dict[str, Any]:
-    """Returns the paths that databases.yaml has `added`, and the given ones with the name of a database."""
-    found = {"/openapi.json": paths.pop("/openapi.json"), **added["paths"]}
-    for path, item in paths.items():
-        found[in_database(path, f"{{{PARAMETER}}}")] = {
-            method: {**operation, "parameters": [added["parameter"], *operation.get("parameters", ())]}
-            for method, operation in item.items()
-        }
-    return found
-
-
-def _json(schema: dict[str, Any]) -> dict[str, Any]:
-    """Returns the content of a body that is a JSON object."""
-    return {"application/json": {"schema": {"type": "object", **schema}}}

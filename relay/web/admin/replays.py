@@ -1,21 +1,36 @@
 """Replays on the dashboard and in the API."""
 
 from collections.abc import Mapping
-from dataclasses import replace
+from dataclasses import dataclass, replace
+from typing import Annotated, Any
 
+from pydantic import Field, model_validator
 from starlette.exceptions import HTTPException
 from starlette.requests import Request
 from starlette.responses import Response
 from starlette.routing import Route
 
-from relay.model.destination import Role
-from relay.operator.history.replays import RATE_PER_S
+from relay.operator.history.replays import RATE_PER_S, Plan, Replay
 from relay.operator.jobs.selection import Selection
 from relay.operator.status.snapshot import Forecast
 from relay.web.admin.access import Session
-from relay.web.admin.api import ApiResponse, Body, change
 from relay.web.admin.current import InDatabase
 from relay.web.admin.guard import Guard
+from relay.web.admin.inputs import (
+    DIGITS,
+    TOPIC,
+    By,
+    ById,
+    DryRun,
+    Input,
+    Omissible,
+    Positive,
+    Reason,
+    Text,
+    Why,
+    documented,
+)
+from relay.web.admin.operation import Caller, Unnamed, get, post
 from relay.web.admin.params import filters_in, number, selection
 from relay.web.admin.query import refuse_unknown
 from relay.web.admin.templating import Pages, Templating
@@ -23,17 +38,6 @@ from relay.web.admin.templating import Pages, Templating
 _FILTERS = ("destination", "topic", "entity", "since", "until")
 _PARAMETERS = (*_FILTERS, "limit", "rate")
 _FASTEST = 100_000
-
-
-def api_routes(guard: Guard) -> list[Route]:
-    """Returns the routes below /admin/api."""
-    api = ReplayApi()
-    return [
-        Route("/v1/replays", guard.api(api.list, "viewer"), methods=["GET"]),
-        Route("/v1/replays/{id}", guard.api(api.show, "viewer"), methods=["GET"]),
-        Route("/v1/replays", guard.api(change(api.start), "admin"), methods=["POST"]),
-        Route("/v1/replays/{id}/stop", guard.api(change(api.stop), "admin"), methods=["POST"]),
-    ]
 
 
 def page_routes(guard: Guard, templating: Templating) -> list[Route]:
@@ -48,41 +52,82 @@ def page_routes(guard: Guard, templating: Templating) -> list[Route]:
     ]
 
 
-def _asked(given: Mapping[str, str]) -> tuple[Selection, int]:
-    """Returns the selected jobs and the rate per second."""
-    filters = filters_in(given, _PARAMETERS)
+def _selected(given: Mapping[str, str], limit: int | None) -> Selection:
+    filters = filters_in(given, _FILTERS)
     if "destination" not in filters:
         raise HTTPException(400, "destination is required: its delivered jobs are sent again")
-    limit = number(filters["limit"], "limit") if "limit" in filters else None
-    rate = number(filters.get("rate", f"{RATE_PER_S:.0f}"), "rate", _FASTEST)
-    return replace(selection(filters), limit=limit), rate
+    return replace(selection(filters), limit=limit)
+
+
+def _asked(given: Mapping[str, str]) -> tuple[Selection, int]:
+    """Returns the jobs that a form selects, and the rate per second."""
+    numbers = filters_in(given, ("limit", "rate"))
+    limit = number(numbers["limit"], "limit") if "limit" in numbers else None
+    return _selected(given, limit), number(numbers.get("rate", f"{RATE_PER_S:.0f}"), "rate", _FASTEST)
+
+
+class _NewReplay(Input):
+    destination: Text
+    topic: Annotated[Text, TOPIC] = ""
+    entity: Annotated[Text, documented("An entity key.")] = ""
+    since: Annotated[Text, documented("Delivered since: ISO 8601, or an age such as 2h.")] = ""
+    until: Annotated[Text, documented("Delivered at or before this time. A date includes its day.")] = ""
+    limit: Annotated[Omissible[Positive], documented("At most this many jobs, the oldest deliveries first.")] = None
+    rate: Annotated[int, Field(ge=1, le=_FASTEST), DIGITS, documented("Jobs per second.")] = round(RATE_PER_S)
+    dry_run: DryRun = False
+    why: Why = ""
+    by: By = ""
+
+    @model_validator(mode="before")
+    @classmethod
+    def _as_in_the_form(cls, given: dict[str, Any]) -> dict[str, Any]:
+        """A number that is sent as text may have blanks around it, and an empty one counts as left out."""
+        texts = {name: given[name].strip() for name in ("limit", "rate") if isinstance(given.get(name), str)}
+        return {name: value for name, value in (given | texts).items() if texts.get(name) != ""}
+
+
+@dataclass(frozen=True)
+class _Replays(Unnamed):
+    replays: list[Replay]
+
+
+@dataclass(frozen=True)
+class _Started(Unnamed):
+    plan: Plan
+    replay: Annotated[Replay | None, documented("Null in a dry run.")]
 
 
 class ReplayApi(InDatabase):
-    """The API's handlers for replays."""
+    """The API's routes for replays."""
 
-    async def list(self, _: Request, __: Role) -> Response:
-        """Returns the newest replays."""
-        return ApiResponse({"replays": await self._service.replays().list()})
+    @get("/v1/replays", "replays")
+    async def newest(self) -> _Replays:
+        """The newest 100 replays and their progress, newest first."""
+        return _Replays(await self._service.replays().list())
 
-    async def show(self, request: Request, _: Role) -> Response:
-        """Returns one replay."""
-        return ApiResponse(await self._service.replays().show(number(request.path_params["id"], "id")))
+    @post("/v1/replays", "replay")
+    async def start(self, body: _NewReplay, caller: Caller) -> _Started:
+        """Send delivered jobs of a destination again, in the order of each entity.
 
-    async def start(self, _: Request, body: Body) -> Response:
-        """Counts the jobs of a replay and, unless it is a dry run, starts it."""
-        texts = {name: body.get(name, default="") for name in _FILTERS}
-        chosen, rate = _asked(texts | {name: str(body.fields.get(name, "")) for name in ("limit", "rate")})
-        replays = self._service.replays(body.actor)
-        plan, started = await replays.plan(chosen), None
-        if not body.dry_run:
-            started = await replays.start(plan, chosen, rate_per_s=rate, why=body.why)
-        return ApiResponse({"plan": plan, "replay": started})
+        Counts the jobs first, which takes about a second for each 100,000 finished jobs in the time range. The replicas
+        then send them.
+        """
+        chosen = _selected(vars(body), body.limit)
+        replays = self._service.replays(caller.actor)
+        plan = await replays.plan(chosen)
+        if body.dry_run:
+            return _Started(plan, None)
+        return _Started(plan, await replays.start(plan, chosen, rate_per_s=body.rate, why=caller.why))
 
-    async def stop(self, request: Request, body: Body) -> Response:
-        """Stops a replay."""
-        replay_id = number(request.path_params["id"], "id")
-        return ApiResponse(await self._service.replays(body.actor).stop(replay_id, why=body.why, dry_run=body.dry_run))
+    @get("/v1/replays/{id}", "replay_progress")
+    async def show(self, parameters: ById) -> Replay:
+        """One replay and its progress."""
+        return await self._service.replays().show(parameters.id)
+
+    @post("/v1/replays/{id}/stop", "stop_replay")
+    async def stop(self, parameters: ById, body: Reason, caller: Caller) -> Replay:
+        """Stop a replay; its unsent jobs get back the status done."""
+        return await self._service.replays(caller.actor).stop(parameters.id, why=caller.why, dry_run=body.dry_run)
 
 
 class ReplayPages(Pages):

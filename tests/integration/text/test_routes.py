@@ -13,7 +13,7 @@ import pytest
 from relay.web.admin.access import SignOn
 from relay.web.admin.app import mount
 from relay.web.admin.guard import FORM_TOKEN
-from relay.web.admin.openapi import outline
+from relay.web.admin.openapi import document
 from relay.web.admin.params import FILTERS, JOB_FILTERS
 from relay.web.admin.service import AdminService
 from relay.web.portal.app import Portal
@@ -116,10 +116,11 @@ def api_fields(method: str, path: str) -> dict[str, str]:
     operation = PATHS.get(path.removeprefix("/admin/api"), {}).get(method.lower(), {})
     query = {each["name"]: "TEXT" for each in operation.get("parameters", ()) if each["in"] == "query"}
     forms = {"topics": "[TEXT]", "ids": "[TEXT]", "headers": "{TEXT: TEXT}", "filter": '{"path": "$", "eq": TEXT}'}
-    return query | {name: forms.get(name, "TEXT") for name in operation.get("takes", {}).get("properties", ())}
+    body = operation["requestBody"]["content"]["application/json"]["schema"] if "requestBody" in operation else {}
+    return query | {name: forms.get(name, "TEXT") for name in body.get("properties", ())}
 
 
-PATHS = outline()["paths"]
+PATHS = document()["paths"]
 
 
 async def check(client: httpx.AsyncClient, asked: Asked, kinds: Mapping[str, str]) -> None:

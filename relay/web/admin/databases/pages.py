@@ -9,13 +9,11 @@ from starlette.requests import Request
 from starlette.responses import Response
 from starlette.routing import Route
 
-from relay.model.destination import Role
 from relay.model.finding import OF_REPLICAS
 from relay.operator.destinations.registry import no_such_destination
 from relay.operator.status.snapshot import Forecast
 from relay.text.counts import counted
 from relay.web.admin.access import Session
-from relay.web.admin.api import ApiResponse
 from relay.web.admin.database_summary import Everywhere, everywhere
 from relay.web.admin.databases.services import Services
 from relay.web.admin.destinations import REASON, Verb
@@ -25,15 +23,6 @@ from relay.web.admin.service import AdminService
 from relay.web.admin.templating import Templating
 
 _SHOWN = 50
-
-
-def api_routes(services: Services, guard: Guard) -> list[Route]:
-    """Returns the routes below /admin/api."""
-
-    async def listed(_: Request, __: Role) -> Response:
-        return ApiResponse(await services.listed())
-
-    return [Route("/v1/databases", guard.api(listed, "viewer"), methods=["GET"])]
 
 
 def page_routes(services: Services, guard: Guard, templating: Templating) -> list[Route]:

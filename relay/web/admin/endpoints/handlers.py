@@ -1,9 +1,8 @@
-"""What each route of the API for endpoints does. A handler returns the content of the response."""
+"""The routes of the API for endpoints. `relay.web.admin.operation` says how one is declared."""
 
 import asyncio
-from collections.abc import Awaitable, Callable
-from dataclasses import replace
-from functools import partial
+from dataclasses import dataclass, replace
+from typing import Annotated, Any
 
 from starlette.exceptions import HTTPException
 
@@ -20,140 +19,254 @@ from relay.operator.endpoints import (
     trial,
     viewing,
 )
-from relay.operator.endpoints.saving import Saving
+from relay.operator.endpoints.history import EndpointJob
+from relay.operator.endpoints.portal_links import PortalLink, PortalRevocation
+from relay.operator.endpoints.saving import ChangedEndpoint, Saving
 from relay.operator.endpoints.scope import Scope, check_text
+from relay.operator.endpoints.viewing import Endpoint
 from relay.text.json_text import read_json
 from relay.web.admin.current import InDatabase
-from relay.web.admin.endpoints.call import Call
+from relay.web.admin.endpoints import inputs
+from relay.web.admin.endpoints.inputs import Audit, ByName, OfEndpoint, OfJob, OfTenant
+from relay.web.admin.inputs import documented
+from relay.web.admin.operation import Caller, Unnamed, delete, get, patch, post
 
-Handler = Callable[[Call], Awaitable[object]]
-_OnEndpoint = Callable[[Scope, str], Awaitable[object]]
-
+TAG = {
+    "name": "tenants",
+    "description": (
+        "For the application that owns the tenants. Needs the token for endpoints, or the admin token. The viewer "
+        "token may read, and sees no secret and only the origin of a URL. An endpoint or a job of another tenant is "
+        "not found. Every change is recorded in the audit log, and refuses query parameters and unknown fields."
+    ),
+}
+_TENANT = "/v1/tenants/{tenant}"
+_ENDPOINT = _TENANT + "/endpoints/{name}"
+_JOB = _TENANT + "/jobs/{id}"
 # Test events are outside of the replica's connection budget, so only so many are sent at once.
 _TESTS_AT_ONCE = 16
 
 
-class Handlers(InDatabase):
-    """The API's handlers for endpoints. The tenant comes from the path, except on the operator's routes."""
+@dataclass(frozen=True)
+class _Topic(Unnamed):
+    name: str
+    description: str
+    example: Annotated[Any, documented("A payload or null.")]
+
+
+@dataclass(frozen=True)
+class _Topics(Unnamed):
+    topics: list[_Topic]
+
+
+@dataclass(frozen=True)
+class _Endpoints(Unnamed):
+    endpoints: list[Endpoint]
+
+
+class TenantApi(InDatabase):
+    """The routes for the application that owns the tenants."""
 
     def __init__(self) -> None:
         self._saving = Saving()
         self._tests = asyncio.Semaphore(_TESTS_AT_ONCE)
 
-    def by_operation(self) -> dict[str, Handler]:
-        """Returns the handlers by the `operationId` in endpoints.yaml."""
-        return {
-            "listTopics": self._topics,
-            "listEndpoints": self._list,
-            "addEndpoint": self._add,
-            "showEndpoint": self._show,
-            "changeEndpoint": self._change,
-            "deleteEndpoint": partial(self._on_endpoint, changes.delete),
-            "pauseEndpoint": partial(self._on_endpoint, changes.pause),
-            "resumeEndpoint": partial(self._on_endpoint, changes.resume),
-            "showSecret": self._secret,
-            "rotateSecret": self._rotate,
-            "testEndpoint": self._test,
-            "resendDead": self._resend_dead,
-            "retryEndpoint": partial(self._on_endpoint, retrying.retry_endpoint),
-            "listOutcomes": self._outcomes,
-            "listEndpointJobs": self._jobs,
-            "showEndpointJob": self._job,
-            "resendJob": partial(self._on_job, resending.resend),
-            "retryEndpointJob": partial(self._on_job, retrying.retry_job),
-            "skipJob": partial(self._on_job, resending.skip),
-            "linkToPortal": self._link,
-            "revokePortal": self._revoke,
-            "eraseTenant": self._erase,
-            "findEndpoints": self._find,
-            "disableEndpoint": partial(self._as_operator, oversight.disable),
-            "enableEndpoint": partial(self._as_operator, oversight.enable),
-        }
+    def _scope(self, parameters: OfTenant, caller: Caller) -> Scope:
+        return self._service.tenants.scope(parameters.tenant, caller.actor, caller.why)
 
-    def _scope(self, call: Call) -> Scope:
-        return self._service.tenants.scope(call.segment("tenant"), call.actor, call.why)
-
-    async def _on_endpoint(self, act: _OnEndpoint, call: Call) -> object:
-        return await act(self._scope(call), call.segment("name"))
-
-    async def _on_job(self, act: Callable[[Scope, int], Awaitable[object]], call: Call) -> object:
-        return await act(self._scope(call), call.job_id)
-
-    async def _as_operator(self, act: _OnEndpoint, call: Call) -> object:
-        name = call.request.path_params["name"]
-        return await act(await self._service.tenants.owner(name, call.actor, call.why), name)
-
-    async def _topics(self, _: Call) -> object:
+    @get("/v1/topics", "listTopics")
+    async def topics(self) -> _Topics:
+        """The catalogue, which has the only topics that endpoints can receive."""
         topics = await catalogue.topics(self._service.tenants.database)
-        return {"topics": [{**each._asdict(), "example": read_json(each.example or "null")} for each in topics]}
+        return _Topics([_Topic(each.name, each.description, read_json(each.example or "null")) for each in topics])
 
-    async def _list(self, call: Call) -> object:
-        return {"endpoints": await viewing.list_endpoints(self._scope(call), with_url=call.role != "viewer")}
+    @get(f"{_TENANT}/endpoints", "listEndpoints")
+    async def endpoints(self, parameters: OfTenant, caller: Caller) -> _Endpoints:
+        """All endpoints of a tenant, oldest first."""
+        scope = self._scope(parameters, caller)
+        return _Endpoints(await viewing.list_endpoints(scope, with_url=caller.role != "viewer"))
 
-    async def _add(self, call: Call) -> object:
-        secret, key = call.given.get("secret"), call.given.get("idempotency_key")
-        return await self._saving.add(self._scope(call), call.fields, secret=secret, idempotency_key=key)
+    @post(f"{_TENANT}/endpoints", "addEndpoint")
+    async def add(self, parameters: OfTenant, body: inputs.Add, caller: Caller) -> changes.Added:
+        """Add an endpoint."""
+        scope = self._scope(parameters, caller)
+        return await self._saving.add(scope, body.settings(), secret=body.secret, idempotency_key=body.idempotency_key)
 
-    async def _show(self, call: Call) -> object:
-        return await self._on_endpoint(partial(viewing.show, with_url=call.role != "viewer"), call)
+    @get(_ENDPOINT, "showEndpoint")
+    async def show(self, parameters: OfEndpoint, caller: Caller) -> Endpoint:
+        """One endpoint, and why its deliveries wait."""
+        return await viewing.show(self._scope(parameters, caller), parameters.name, with_url=caller.role != "viewer")
 
-    async def _change(self, call: Call) -> object:
-        return await self._on_endpoint(partial(self._saving.change, wanted=call.fields), call)
+    @patch(_ENDPOINT, "changeEndpoint")
+    async def change(self, parameters: OfEndpoint, body: inputs.Change, caller: Caller) -> ChangedEndpoint:
+        """Change the given fields of an endpoint, also for its waiting jobs.
 
-    async def _secret(self, call: Call) -> object:
-        if call.role == "viewer":
+        A `url` with another scheme, host or port removes the headers, unless `headers` is given too.
+        """
+        return await self._saving.change(self._scope(parameters, caller), parameters.name, body.settings())
+
+    @delete(_ENDPOINT, "deleteEndpoint", body=Audit)
+    async def remove(self, parameters: OfEndpoint, caller: Caller) -> changes.Deleted:
+        """Delete an endpoint, and discard its waiting jobs."""
+        return await changes.delete(self._scope(parameters, caller), parameters.name)
+
+    @post(f"{_ENDPOINT}/pause", "pauseEndpoint", body=Audit)
+    async def pause(self, parameters: OfEndpoint, caller: Caller) -> Endpoint:
+        """Keep the jobs of an endpoint, also new ones."""
+        return await changes.pause(self._scope(parameters, caller), parameters.name)
+
+    @post(f"{_ENDPOINT}/resume", "resumeEndpoint", body=Audit)
+    async def resume(self, parameters: OfEndpoint, caller: Caller) -> Endpoint:
+        """Make a paused or disabled endpoint active, unless the operator has disabled it."""
+        return await changes.resume(self._scope(parameters, caller), parameters.name)
+
+    @get(f"{_ENDPOINT}/secret", "showSecret")
+    async def secret(self, parameters: OfEndpoint, caller: Caller) -> rotation.CurrentSecret:
+        """The signing secret of an endpoint; not for the viewer token."""
+        if caller.role == "viewer":
             raise HTTPException(403, "the viewer token does not show secrets")
-        return await self._on_endpoint(rotation.show_secret, call)
+        return await rotation.show_secret(self._scope(parameters, caller), parameters.name)
 
-    async def _rotate(self, call: Call) -> object:
-        rotate = partial(rotation.rotate, secret=call.given.get("secret"), overlap_s=call.given.get("overlap_s"))
-        return await self._on_endpoint(rotate, call)
+    @post(f"{_ENDPOINT}/rotate", "rotateSecret")
+    async def rotate(self, parameters: OfEndpoint, body: inputs.Rotate, caller: Caller) -> rotation.CurrentSecret:
+        """Give an endpoint a new signing secret.
 
-    async def _test(self, call: Call) -> object:
+        At most four earlier secrets sign beside it. Importing the current secret again changes nothing.
+        """
+        scope = self._scope(parameters, caller)
+        return await rotation.rotate(scope, parameters.name, secret=body.secret, overlap_s=body.overlap_s)
+
+    @post(f"{_ENDPOINT}/test", "testEndpoint")
+    async def test(self, parameters: OfEndpoint, body: inputs.Test, caller: Caller) -> trial.Trial:
+        """Send the catalogue's example of a topic, and wait for the answer.
+
+        The request has the header `Relay-Test: true`. See `endpoints.tests_per_hour`. The status is 503 while
+        `endpoints.proxy` does not work.
+        """
         async with self._tests:
-            return await self._on_endpoint(partial(trial.send_test, topic=call.given.get("topic")), call)
+            return await trial.send_test(self._scope(parameters, caller), parameters.name, topic=body.topic)
 
-    async def _resend_dead(self, call: Call) -> object:
-        resend = partial(resending.resend_dead, since=call.required_time("since"), cursor=call.given.get("cursor"))
-        return await self._on_endpoint(resend, call)
+    @post(f"{_ENDPOINT}/resend", "resendDead")
+    async def resend_dead(self, parameters: OfEndpoint, body: inputs.Resend, caller: Caller) -> resending.Resent:
+        """Send the dead jobs of an endpoint again, in order.
 
-    async def _outcomes(self, call: Call) -> object:
-        return await outcomes.recent(self._scope(call))
+        One request takes at most 500 jobs. Continue until `cursor` is null. See `endpoints.resends_per_hour`.
+        """
+        since, scope = inputs.time("since", body.since), self._scope(parameters, caller)
+        return await resending.resend_dead(scope, parameters.name, since=since, cursor=body.cursor)
 
-    async def _jobs(self, call: Call) -> object:
-        texts = (call.given.get(name) for name in ("endpoint", "topic", "entity", "status", "key"))
-        endpoint, topic, entity_key, status, key = texts
-        check_text(entity=entity_key, key=key)  # the filter has other names for these two
-        wanted = history.JobFilter(endpoint, topic, entity_key, status, key, call.time("since"), call.time("until"))
-        most, cursor = call.limit(history.MOST), call.given.get("cursor")
-        return await history.list_jobs(self._scope(call), wanted, most=most, cursor=cursor)
+    @post(f"{_ENDPOINT}/retry", "retryEndpoint", body=Audit)
+    async def retry(self, parameters: OfEndpoint, caller: Caller) -> retrying.Retried:
+        """Retry the jobs of an endpoint now that wait after a failure.
 
-    async def _job(self, call: Call) -> object:
-        shown = await history.show_job(self._scope(call), call.job_id)
-        if self._service.shows_payloads(call.role):
+        It also ends a Retry-After. If it ends any wait, it counts against `endpoints.tests_per_hour`.
+        """
+        return await retrying.retry_endpoint(self._scope(parameters, caller), parameters.name)
+
+    @get(f"{_TENANT}/outcomes", "listOutcomes")
+    async def recent_outcomes(self, parameters: OfTenant, caller: Caller) -> outcomes.TenantOutcomes:
+        """The recent successes and failures of each endpoint of a tenant."""
+        return await outcomes.recent(self._scope(parameters, caller))
+
+    @get(f"{_TENANT}/jobs", "listEndpointJobs")
+    async def jobs(self, parameters: inputs.Jobs, caller: Caller) -> history.EndpointJobPage:
+        """The jobs of a tenant's endpoints, newest first.
+
+        One request scans at most 5,000 jobs, or twice as many with a time range, so a page can be short or empty.
+        Continue until `cursor` is null. With `entity`, the first page has older unfinished and dead jobs in
+        `open_jobs`.
+        """
+        check_text(entity=parameters.entity, key=parameters.key)  # the filter has other names for these two
+        since = inputs.time("since", parameters.since) if parameters.since else None
+        until = inputs.time("until", parameters.until) if parameters.until else None
+        wanted = history.JobFilter(
+            parameters.endpoint, parameters.topic, parameters.entity, parameters.status, parameters.key, since, until
+        )
+        scope = self._scope(parameters, caller)
+        return await history.list_jobs(scope, wanted, most=parameters.limit, cursor=parameters.cursor or None)
+
+    @get(_JOB, "showEndpointJob")
+    async def job(self, parameters: OfJob, caller: Caller) -> history.EndpointJobDetails:
+        """One job with its payload, its failed attempts and its earlier deliveries."""
+        shown = await history.show_job(self._scope(parameters, caller), parameters.id)
+        if self._service.shows_payloads(caller.role):
             return shown
         attempts = [replace(each, response="") for each in shown.attempts]
         return replace(shown, payload=None, payload_base64=None, attempts=attempts)
 
-    async def _link(self, call: Call) -> object:
+    @post(f"{_JOB}/resend", "resendJob", body=Audit)
+    async def resend_job(self, parameters: OfJob, caller: Caller) -> EndpointJob:
+        """Send a dead, delivered, filtered or expired job again.
+
+        It has `Relay-Redrive: true` if it may arrive twice or out of order. See `endpoints.resends_per_hour`.
+        """
+        return await resending.resend(self._scope(parameters, caller), parameters.id)
+
+    @post(f"{_JOB}/retry", "retryEndpointJob", body=Audit)
+    async def retry_job(self, parameters: OfJob, caller: Caller) -> EndpointJob:
+        """Retry a waiting job now, after the earlier jobs of its entity.
+
+        If it ends any wait, it counts against `endpoints.tests_per_hour`.
+        """
+        return await retrying.retry_job(self._scope(parameters, caller), parameters.id)
+
+    @post(f"{_JOB}/skip", "skipJob", body=Audit)
+    async def skip_job(self, parameters: OfJob, caller: Caller) -> EndpointJob:
+        """Discard a failed job that blocks its entity."""
+        return await resending.skip(self._scope(parameters, caller), parameters.id)
+
+    @post(f"{_TENANT}/portal/link", "linkToPortal")
+    async def link(self, parameters: OfTenant, body: inputs.Link) -> PortalLink:
+        """A link that opens the portal for a tenant.
+
+        It works once, for `portal.link_s`. Redirect the customer's browser to it, or show it in an iframe.
+        """
         return await self._service.tenants.portal.link(
-            call.segment("tenant"),
-            read_only=call.given.get("read_only", False),
-            by=call.given.get("by") or None,
-            label=call.given.get("label") or None,
-            return_url=call.given.get("return_url"),
-            theme=call.given.get("theme", "auto"),
-            hide_header=call.given.get("hide_header", False),
+            parameters.tenant,
+            read_only=body.read_only,
+            by=body.by or None,
+            label=body.label or None,
+            return_url=body.return_url,
+            theme=body.theme,
+            hide_header=body.hide_header,
         )
 
-    async def _revoke(self, call: Call) -> object:
-        return await self._service.tenants.portal.revoke(call.segment("tenant"), actor=call.actor, why=call.why)
+    @post(f"{_TENANT}/portal/revoke", "revokePortal", body=Audit)
+    async def revoke(self, parameters: OfTenant, caller: Caller) -> PortalRevocation:
+        """End all links and sessions of a tenant in the portal."""
+        return await self._service.tenants.portal.revoke(parameters.tenant, actor=caller.actor, why=caller.why)
 
-    async def _erase(self, call: Call) -> object:
-        cursor, dry_run = call.given.get("cursor"), call.given.get("dry_run", False)
-        return await erasure.erase_tenant(self._scope(call), cursor=cursor, dry_run=dry_run)
+    @post(f"{_TENANT}/erase", "eraseTenant")
+    async def erase(self, parameters: OfTenant, body: inputs.Erase, caller: Caller) -> erasure.ErasedTenant:
+        """Delete a tenant's endpoints with their jobs, and erase its finished jobs of configured destinations.
 
-    async def _find(self, call: Call) -> object:
-        search, state, cursor = call.given.get("search", ""), call.given.get("state"), call.given.get("cursor")
-        database = self._service.tenants.database
-        return await oversight.find(database, search, condition=state, most=call.limit(history.MOST), cursor=cursor)
+        One request handles at most 2,000 jobs. Continue until `cursor` is null.
+        """
+        return await erasure.erase_tenant(self._scope(parameters, caller), cursor=body.cursor, dry_run=body.dry_run)
+
+
+class OversightApi(InDatabase):
+    """The operator's routes for the endpoints of all tenants."""
+
+    @get("/v1/endpoints", "findEndpoints")
+    async def find(self, parameters: inputs.Search) -> oversight.FoundEndpoints:
+        """The endpoints of all tenants, by tenant.
+
+        One request scans at most 20,000 endpoints. Continue until `cursor` is null.
+        """
+        database, most, cursor = self._service.tenants.database, parameters.limit, parameters.cursor or None
+        return await oversight.find(database, parameters.search, condition=parameters.state, most=most, cursor=cursor)
+
+    @post("/v1/endpoints/{name}/disable", "disableEndpoint", body=Audit)
+    async def disable(self, parameters: ByName, caller: Caller) -> Endpoint:
+        """Disable an endpoint until the operator enables it.
+
+        The tenant can read `why`.
+        """
+        owner = await self._service.tenants.owner(parameters.name, caller.actor, caller.why)
+        return await oversight.disable(owner, parameters.name)
+
+    @post("/v1/endpoints/{name}/enable", "enableEndpoint", body=Audit)
+    async def enable(self, parameters: ByName, caller: Caller) -> Endpoint:
+        """Make an endpoint active, whoever has paused or disabled it."""
+        owner = await self._service.tenants.owner(parameters.name, caller.actor, caller.why)
+        return await oversight.enable(owner, parameters.name)

@@ -1,0 +1,43 @@
+"""What the API has with several databases: their list, and the name of one in every other path below /v1."""
+
+from typing import Annotated
+
+from relay.web.admin.database_summary import DatabaseList
+from relay.web.admin.databases.services import Services
+from relay.web.admin.inputs import Input, documented
+from relay.web.admin.operation import get
+
+DESCRIPTION = (
+    "This relay has several databases. Ids and tenants count within one of them. The values of the answering replica, "
+    "such as `breaker`, `success_ratio` and `minutes`, cover all its databases together."
+)
+
+
+class ByDatabase(Input):
+    """Describes the parameter that each path gains. `Services.named_by` checks it."""
+
+    database: Annotated[
+        str,
+        documented(
+            "The name of a database. An unknown one is answered with 404, and a path without it with 400.",
+            pattern="^[a-z0-9][a-z0-9_-]{0,62}$",
+        ),
+    ]
+
+
+class DatabasesApi:
+    """The API's route for all databases."""
+
+    def __init__(self, services: Services) -> None:
+        self._services = services
+
+    @get("/v1/databases", "listDatabases")
+    async def listed(self) -> DatabaseList:
+        """All databases with their state, troubled ones first.
+
+        Answers after at most 4 s. Databases that are `awaited` are still being asked, so repeat the request. An answer
+        is reused for 1 s for each 10 databases. The counts leave out the endpoints. A database that sleeps is
+        not asked. It has `asleep`, the counts of its last sample and the findings of a recent visit, and its state
+        is `asleep` unless it is troubled.
+        """
+        return await self._services.listed()

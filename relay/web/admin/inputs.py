@@ -1,0 +1,128 @@
+"""The base of the models for the API's parameters and bodies, and the kinds of fields that several of them have."""
+
+import re
+from collections.abc import Iterable, Mapping
+from typing import Annotated, Any, Self, TypeVar
+
+from pydantic import (
+    AfterValidator,
+    BaseModel,
+    BeforeValidator,
+    ConfigDict,
+    Field,
+    GetPydanticSchema,
+    ValidationError,
+    WithJsonSchema,
+)
+
+from relay.errors import InvalidFieldError
+from relay.model.delivery import LARGEST_ID
+
+T = TypeVar("T")
+
+# Our words for pydantic's types of errors, whose own messages speak of Python.
+_SENTENCES = {
+    "missing": "is required",
+    "string_type": "expected text",
+    "bool_type": "expected true or false",
+    "int_type": "expected a number",
+    "list_type": "expected a list",
+    "dict_type": "expected an object",
+    "is_instance_of": "expected an object",
+    "greater_than_equal": "expected at least {ge}",
+    "less_than_equal": "expected at most {le}",
+    "too_short": "expected at least {min_length} item",
+    "too_long": "expected at most {max_length} items",
+    "value_error": "{error}",
+}
+# PostgreSQL cannot store NUL characters or surrogates.
+_TEXT = re.compile(r"[^\0\ud800-\udfff]{0,1000}")
+_NAME = re.compile(r"[^\x00-\x1f\x7f]{0,80}")
+
+
+class Input(BaseModel):
+    """The parameters of a request's path and query, or its JSON body."""
+
+    model_config = ConfigDict(strict=True, frozen=True, defer_build=True)
+
+    @classmethod
+    def names(cls) -> list[str]:
+        """Returns the names of the fields as a client writes them."""
+        return [field.alias or name for name, field in cls.model_fields.items()]
+
+    @classmethod
+    def read(cls, given: Mapping[str, Any]) -> Self:
+        """Returns the validated input. Raises InvalidFieldError for its first invalid field."""
+        try:
+            return cls.model_validate(given)
+        except ValidationError as invalid:
+            error = invalid.errors()[0]
+        field, *within = error["loc"]
+        sentence = _SENTENCES.get(error["type"], "is not valid").format_map(error.get("ctx", {}))
+        if within and error["type"] == "string_type":
+            sentence += " in each item" if isinstance(within[0], int) else " in each value"
+        raise InvalidFieldError(str(field), sentence)
+
+
+def documented(description: str | None = None, **keywords: Any) -> Any:
+    """Returns a description and keywords of JSON Schema that appear in the document, and that pydantic does not check.
+
+    They are for rules that the code behind a route enforces, because the dashboard, portal or a command has them too.
+    """
+    return Field(json_schema_extra=keywords | ({"description": description} if description else {}))
+
+
+def choices(names: Iterable[str]) -> WithJsonSchema:
+    """Returns the values of a parameter for the document. As with `documented`, the code behind the route checks."""
+    return WithJsonSchema({"enum": list(names)})
+
+
+def _integer(value: object) -> int:
+    digits = str(value) if isinstance(value, int | str) else ""
+    if not (digits.isascii() and digits.isdecimal() and len(digits) < 20):
+        raise ValueError("expected a positive integer of at most 19 digits")
+    return int(digits)
+
+
+def _text(text: str) -> str:
+    if not _TEXT.fullmatch(text):
+        raise ValueError("expected at most 1,000 characters, without NUL characters or surrogates")
+    return text
+
+
+def _name(text: str) -> str:
+    if not _NAME.fullmatch(text.strip()):
+        raise ValueError("expected at most 80 characters on one line")
+    return text
+
+
+#: An integer may also be sent as text, but only in plain digits.
+DIGITS = BeforeValidator(_integer)
+#: A field that is None if it is left out. A client cannot send null for it.
+Omissible = Annotated[T | None, GetPydanticSchema(lambda kind, schema_of: schema_of(kind)["schema"])]
+
+Positive = Annotated[int, Field(ge=1, le=LARGEST_ID), DIGITS, WithJsonSchema({"type": "integer", "minimum": 1})]
+Text = Annotated[str, AfterValidator(_text)]
+DryRun = Annotated[bool, documented("Report what would change, and change nothing.")]
+Why = Annotated[Text, documented("The reason, recorded in the audit log.", maxLength=1000)]
+By = Annotated[
+    Text, AfterValidator(_name), documented("Who makes the change, for the audit log; not verified.", maxLength=80)
+]
+Cursor = Annotated[str, documented("`cursor` of the previous page.")]
+TOPIC = documented("A topic, or a pattern such as `order.*`.")
+INSERTED_SINCE = documented("Inserted since: ISO 8601, or an age such as 30m, 2h, 7d.")
+INSERTED_UNTIL = documented("Inserted until, in the same formats. A date includes its day.")
+
+
+class ById(Input):
+    """The path of one job or replay."""
+
+    id: Positive
+
+
+class Reason(Input):
+    """The body of a change that its path describes."""
+
+    dry_run: DryRun = False
+    why: Why = ""
+    by: By = ""

@@ -1,0 +1,74 @@
+"""Declares the routes of the API. Both the checks of a request and the OpenAPI document follow from a declaration.
+
+A route is a method with one of the decorators below. Its docstring is public: the first paragraph is the summary, and
+the rest the description. It asks for what it needs by the names of its arguments:
+
+- `parameters`: an `Input` for the path and the query
+- `body`: an `Input` for the JSON body, which every change has
+- `caller`: a `Caller`
+
+It returns the content of the response, which its return type describes.
+"""
+
+from collections.abc import Awaitable, Callable
+from dataclasses import dataclass
+from functools import partial
+from typing import Any
+
+from relay.model.destination import Role
+from relay.web.admin.inputs import Input
+
+Handler = Callable[..., Awaitable[object]]
+
+
+@dataclass(frozen=True, slots=True)
+class Caller:
+    """The role of a request's token. `actor` and `why` are for the audit log."""
+
+    role: Role
+    actor: str
+    why: str | None
+
+
+class Unnamed:
+    """Marks a dataclass that the OpenAPI document describes in place, without a name among its schemas."""
+
+
+class Operation:
+    """One route. Generated clients name their methods after its `operation_id`.
+
+    The keywords say what the handler itself does not: the `body` if it needs only the `caller` from it, the dataclass
+    that it `returns` as a dict with added keys, and a `description` that several routes share.
+    """
+
+    def __init__(
+        self,
+        method: str,
+        path: str,
+        operation_id: str,
+        handler: Handler,
+        *,
+        body: type[Input] | None = None,
+        returns: object = None,
+        description: str = "",
+    ) -> None:
+        types = handler.__annotations__
+        self.method, self.path, self.id, self.handler = method, path, operation_id, handler
+        self.parameters: type[Input] = types.get("parameters", Input)
+        self.query = [name for name in self.parameters.names() if f"{{{name}}}" not in path]
+        self.body: type[Input] | None = types.get("body", body)
+        self.returns: Any = returns or types["return"]
+        summary, _, rest = (handler.__doc__ or "").partition("\n\n")
+        self.summary, self.description = summary.removesuffix("."), description or " ".join(rest.split())
+
+
+def _declare(method: str, path: str, operation_id: str, **keywords: Any) -> Callable[[Handler], Operation]:
+    return partial(Operation, method, path, operation_id, **keywords)
+
+
+get, post, patch, delete = (partial(_declare, method) for method in ("GET", "POST", "PATCH", "DELETE"))
+
+
+def operations_of(handlers: type) -> list[Operation]:
+    """Returns the routes that a class declares, in their order."""
+    return [each for each in vars(handlers).values() if isinstance(each, Operation)]
