@@ -1,5 +1,7 @@
 """The names that the relay uses although their libraries do not document them; see docs/design/libraries.md."""
 
+import dataclasses
+import importlib.util
 import pkgutil
 
 import pytest
@@ -20,12 +22,35 @@ NAMES = (
     # The relay overrides these, so their loss would raise no error.
     "uvicorn:Server.capture_signals",
     "uvicorn.protocols.http.h11_impl:H11Protocol.on_response_complete",
+    "opentelemetry.sdk.metrics.export:MetricExporter.export",
 )
+# The relay builds or copies these, to add its histograms to an export.
+FIELDS = {
+    "MetricsData": "resource_metrics",
+    "ResourceMetrics": "resource scope_metrics",
+    "ScopeMetrics": "scope metrics",
+    "Metric": "name description unit data",
+    "Histogram": "data_points aggregation_temporality",
+    "HistogramDataPoint": (
+        "attributes start_time_unix_nano time_unix_nano count sum bucket_counts explicit_bounds min max"
+    ),
+}
 
 
 @pytest.mark.parametrize("name", NAMES)
 def test_the_library_still_has_the_name(name: str) -> None:
     assert pkgutil.resolve_name(name) is not None
+
+
+@pytest.mark.parametrize("name", FIELDS)
+def test_the_data_of_an_export_still_begin_with_these_fields(name: str) -> None:
+    fields = dataclasses.fields(pkgutil.resolve_name(f"opentelemetry.sdk.metrics.export:{name}"))
+    wanted = FIELDS[name].split()
+    assert [each.name for each in fields[: len(wanted)]] == wanted
+
+
+def test_the_command_line_of_httpx_is_still_in_the_module_that_the_relay_keeps_out() -> None:
+    assert importlib.util.find_spec("httpx._main") is not None
 
 
 @pytest.mark.parametrize("name", ["connections", "loop", "timeout_keep_alive_task", "transport"])

@@ -9,7 +9,7 @@ from psycopg_pool import AsyncConnectionPool
 from relay.database.connection.login import Connection, Login
 
 # psycopg_pool warns of each attempt and of each closed connection. The borrower gets the cause, and reports it once.
-# Only their text tells these warnings from the others; see docs/design/libraries.md.
+# Only their text tells these warnings from the others. One that a later version rewords is merely logged again.
 _REPEATED = ("error connecting in", "reconnection attempt in", "discarding closed connection")
 logging.getLogger("psycopg.pool").addFilter(lambda record: not str(record.msg).startswith(_REPEATED))
 
