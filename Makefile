@@ -336,9 +336,8 @@ requirements: $(UV) ## renew every requirements*.txt; UPGRADE=1 takes the newest
 	$(COMPILE) --group pyproject.toml:site -c requirements-dev.txt -o requirements-site.txt
 	$(COMPILE) --group pyproject.toml:peers -c requirements-dev.txt -o tests/bench/peers/requirements.txt
 
-surfaces: RELEASE = $(shell git rev-parse --short=7 HEAD)
-surfaces: $(READY) ## record what programs can depend on as tests/release/upgrade/RELEASE.txt; RELEASE= is the commit by default
-	@PYTHONPATH=producers/python:receivers/python $(BIN)/python -m tests.release.upgrade.surfaces $(RELEASE)
+surfaces: $(READY) ## add what programs can now depend on to tests/release/upgrade/surfaces.txt
+	@PYTHONPATH=producers/python:receivers/python $(BIN)/python -m tests.release.upgrade.surfaces
 
 screenshots: $(READY) ## write docs/images/*.png
 	@$(BIN)/pytest tests/release/browser/screenshots.py tests/release/browser/portal/screenshots.py

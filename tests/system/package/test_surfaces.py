@@ -9,48 +9,62 @@ from relay.local.sandbox import Sandbox
 from tests.release.upgrade.surfaces import lists, shapes
 from tests.release.upgrade.surfaces.__main__ import scenarios
 from tests.release.upgrade.surfaces.declared import declared
+from tests.support.git import git
 from tests.support.postgres import Postgres
 
-RELEASES = lists.releases()
+RECORDED = lists.read()
+FIRST_RELEASE = "c051702"
 
 
-# One test for all releases, since each test process would run the scenario again.
 @pytest.mark.timeout(600)
 async def test_every_surface_of_every_release_still_exists(
     sandbox: Sandbox, postgres: Postgres, tmp_path: Path
 ) -> None:
     today = declared() | await scenarios(sandbox, postgres, tmp_path)
-    missing = [f"{release.name}: {entry}" for release in RELEASES for entry in release.missing(today)]
+    missing = RECORDED.missing(today)
     assert not missing, "these are gone; bring them back, if need be as aliases:\n" + "\n".join(missing)
 
 
-def test_the_first_releases_have_lists() -> None:
-    assert {"c051702", "1bb7ded", "09d82df", "5682305"} <= {release.name for release in RELEASES}
+def test_the_list_has_every_line_that_an_earlier_commit_had() -> None:
+    removed = lists.removed(lists.FILE, FIRST_RELEASE)
+    assert not removed, f"{lists.FILE.name} may only grow; bring these lines back:\n" + "\n".join(removed)
 
 
-@pytest.mark.parametrize("release", RELEASES, ids=lambda release: release.name)
-def test_a_list_is_sorted_and_has_every_kind_of_surface(release: lists.Release) -> None:
-    assert release.entries == sorted(set(release.entries))
+@pytest.mark.parametrize("later", ["header A\n", "header A\nheader C\n"], ids=["removed", "changed"])
+def test_a_line_is_missed_even_after_its_removal_was_committed(later: str, tmp_path: Path) -> None:
+    file, author = tmp_path / "surfaces.txt", ("-c", "user.name=test", "-c", "user.email=test@localhost")
+    git(tmp_path, "init")
+    for text in ("", "# comment\nheader A\n", "header A\nheader B\n", later, f"{later}header D\n"):
+        file.write_text(text)
+        git(tmp_path, "add", file.name)
+        git(tmp_path, *author, "commit", "--no-gpg-sign", "--message=list")
+    assert lists.removed(file, "HEAD~4") == ["header B"]
+
+
+def test_adding_keeps_every_line_and_skips_what_is_implied(tmp_path: Path) -> None:
+    file, replaced = tmp_path / "surfaces.txt", "exit b: 1\n    now: exit b: 2\n    why: a reason\n"
+    file.write_text(f"# comment\n{replaced}exit b: 2\njson c\n")
+    assert lists.add({"exit a: 0", "exit b", "exit b: 2", "json c: id", "json c: id: number"}, file) == 2
+    assert file.read_text() == f"# comment\nexit a: 0\n{replaced}exit b: 2\njson c\njson c: id: number\n"
+
+
+def test_the_list_is_sorted_and_has_every_kind_of_surface() -> None:
+    assert RECORDED.entries == sorted(set(RECORDED.entries))
     kinds = "chart command configuration error event exit header http json log metric package prometheus python route"
-    assert {entry.split()[0] for entry in release.entries} >= {*kinds.split(), "setting", "span", "sql", "variable"}
+    assert {entry.split()[0] for entry in RECORDED.entries} >= {*kinds.split(), "setting", "span", "sql", "variable"}
 
 
-@pytest.mark.parametrize("release", RELEASES, ids=lambda release: release.name)
-def test_an_entry_is_replaced_only_by_the_other_value_of_another_release(release: lists.Release) -> None:
-    recorded = {entry for other in RELEASES for entry in other.entries} - set(release.entries)
-    for old, new in release.replaced.items():
-        assert new in recorded
+def test_an_entry_is_replaced_only_by_another_recorded_value() -> None:
+    for old, new in RECORDED.replaced.items():
+        assert new in set(RECORDED.entries) - {old}
         assert old.rpartition(": ")[0] == new.rpartition(": ")[0]
 
 
 def test_a_removed_option_is_missed(monkeypatch: pytest.MonkeyPatch) -> None:
     before, redrive = declared(), main.commands["dead"].commands["redrive"]
     monkeypatch.setattr(redrive, "params", [each for each in redrive.params if each.name != "force"])
-    after = declared()
-    for release in RELEASES:
-        assert set(release.missing(after)) - set(release.missing(before)) == {
-            "command relay dead redrive --force: flag"
-        }
+    lost = set(RECORDED.missing(declared())) - set(RECORDED.missing(before))
+    assert lost == {"command relay dead redrive --force: flag"}
 
 
 @pytest.mark.parametrize(
@@ -64,13 +78,14 @@ def test_a_removed_option_is_missed(monkeypatch: pytest.MonkeyPatch) -> None:
     ids=["more keys and values", "a removed key", "another type", "another word"],
 )
 def test_json_may_grow_but_not_change(today: object, missing: list[str], tmp_path: Path) -> None:
-    file = tmp_path / "release.txt"
-    lists.write(file, set(shapes.of_value({"jobs": [{"id": 1, "key": None}], "verb": "cancel"})))
+    file = tmp_path / "surfaces.txt"
+    file.touch()
+    lists.add(set(shapes.of_value({"jobs": [{"id": 1, "key": None}], "verb": "cancel"})), file)
     assert lists.read(file).missing(shapes.of_value(today)) == missing
 
 
 def test_a_replacement_needs_a_reason(tmp_path: Path) -> None:
-    file = tmp_path / "release.txt"
+    file = tmp_path / "surfaces.txt"
     file.write_text("exit relay check: 1\n    now: exit relay check: 2\nheader Host\n")
     with pytest.raises(ValueError, match="has no reason"):
         lists.read(file)

@@ -8,8 +8,9 @@ from relay.config import Settings, warnings
 from relay.config.environment import variables
 from relay.config.released_keys import ADDED
 from relay.config.shared_variables import only_referred
-from tests.release.upgrade.surfaces.lists import FOLDER, read
 from tests.support.endpoints import KEY
+from tests.support.git import git
+from tests.support.pages import ROOT
 from tests.unit.config.conftest import Load
 
 URL = "https://portal.example/hooks"
@@ -100,7 +101,9 @@ def test_the_variable_of_an_overridden_reference_is_not_unknown(loaded: Load):
 def test_the_keys_of_each_release_are_those_of_its_recorded_list():
     known: set[str] = set()
     for commit, added in zip(("c051702", "1bb7ded", "09d82df", "5682305"), ADDED, strict=True):
-        entries = "\n".join(read(FOLDER / f"{commit}.txt").entries).replace("destinations.*", "destinations")
+        # Today's list does not say which release added a key. This commit has a list for each release.
+        recorded = git(ROOT, "show", f"0185b72f:tests/release/upgrade/{commit}.txt").decode()
+        entries = recorded.replace("destinations.*", "destinations")
         known |= added
         assert known == {
             key for pair in re.findall(r"^setting ((\w+)(?:\.\w+)?)", entries, re.MULTILINE) for key in pair

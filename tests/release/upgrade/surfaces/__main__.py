@@ -1,6 +1,5 @@
-"""Records the surfaces of the working tree as those of a release: `make surfaces`."""
+"""Adds the surfaces of the working tree to the recorded list: `make surfaces`."""
 
-import argparse
 import asyncio
 import sys
 import tempfile
@@ -31,23 +30,15 @@ async def scenarios(sandbox: Sandbox, postgres: Postgres, folder: Path) -> set[s
 
 
 def main() -> None:
-    """Writes the list, unless it exists, breaks an earlier one, or would lack the keys of a command or route."""
-    parser = argparse.ArgumentParser(description=__doc__)
-    parser.add_argument("release", help="the name of the list: a version or a commit")
-    file = lists.FOLDER / f"{parser.parse_args().release}.txt"
-    if file.exists():
-        sys.exit(f"{file} exists, and a release is recorded once: name the new one with RELEASE=")
+    """Adds to the list, unless a recorded surface is gone, or the keys of a command or route would be missing."""
     found = find()
-    faults = [
-        f"{each.name} has what is now missing: {lost}" for each in lists.releases() for lost in each.missing(found)
-    ]
+    faults = [f"a recorded surface is missing: {lost}" for lost in lists.read().missing(found)]
     faults += [
         f"the scenario gets no JSON from {name}: add it to commands.py or server.py" for name in lists.unvisited(found)
     ]
     if faults:
         sys.exit("\n".join(faults))
-    lists.write(file, found)
-    print(f"wrote {file}")  # noqa: T201
+    print(f"added {lists.add(found)} entries to {lists.FILE}")  # noqa: T201
 
 
 if __name__ == "__main__":

@@ -1,4 +1,4 @@
-"""The recorded lists, tests/release/upgrade/*.txt: reads and writes them, and compares them with today's surfaces.
+"""The recorded list, tests/release/upgrade/surfaces.txt: reads it, adds to it, and compares it with today's surfaces.
 
 An entry is one line. It names a thing, and may add facts about it, each after `: `. So `a: b: c` implies `a: b`.
 """
@@ -8,21 +8,17 @@ from collections.abc import Iterable
 from dataclasses import dataclass
 from pathlib import Path
 
-FOLDER = Path(__file__).parents[1]
+from tests.support.git import git
+
+FILE = Path(__file__).parents[1] / "surfaces.txt"
 
 _NOW, _WHY = "    now: ", "    why: "
-_HEADER = """\
-# The surfaces of the release {name}, recorded from it by `make surfaces`. Every later version must have them all.
-# No entry is ever removed or edited. If a later release has another value for an entry, two indented lines below the
-# entry give that value (`now:`) and the reason (`why:`).
-"""
 
 
 @dataclass(frozen=True)
-class Release:
-    """The list of one release. `replaced` has, for some of its entries, the entry that a later release has instead."""
+class Recorded:
+    """The surfaces of all releases. `replaced` has, for some entries, the entry that a later release has instead."""
 
-    name: str
     entries: list[str]
     replaced: dict[str, str]
 
@@ -32,13 +28,8 @@ class Release:
         return [wanted for entry in self.entries if (wanted := self.replaced.get(entry, entry)) not in kept]
 
 
-def releases() -> list[Release]:
-    """Returns all recorded lists."""
-    return [read(file) for file in sorted(FOLDER.glob("*.txt"))]
-
-
-def read(file: Path) -> Release:
-    """Reads a list. Raises ValueError for a `now:` without a `why:`."""
+def read(file: Path = FILE) -> Recorded:
+    """Reads the list. Raises ValueError for a `now:` without a `why:`."""
     entries, replaced = [], {}
     lines = (line for line in file.read_text("utf-8").splitlines() if line and not line.startswith("#"))
     for line in lines:
@@ -48,14 +39,27 @@ def read(file: Path) -> Release:
             replaced[entries[-1]] = line.removeprefix(_NOW)
         else:
             raise ValueError(f"{file.name}: the replacement of {entries[-1]!r} has no reason; add a line `why:`")
-    return Release(file.stem, entries, replaced)
+    return Recorded(entries, replaced)
 
 
-def write(file: Path, found: set[str]) -> None:
-    """Writes a sorted list, without the entries that others imply."""
-    shorter = {beginning for entry in found for beginning in _beginnings(entry)}
-    lines = "".join(f"{entry}\n" for entry in sorted(found - shorter))
-    file.write_text(_HEADER.format(name=file.stem) + lines, "utf-8")
+def add(found: set[str], file: Path = FILE) -> int:
+    """Adds the entries that neither the list nor another one implies, in sorted order. Returns how many."""
+    new = found - implied(read(file).entries) - {beginning for entry in found for beginning in _beginnings(entry)}
+    text = file.read_text("utf-8")
+    header = re.findall(r"^#.*\n", text, re.MULTILINE)
+    # An entry keeps the indented lines below it.
+    entries = [*re.findall(r"^[^#\s].*(?:\n .*)*", text, re.MULTILINE), *new]
+    file.write_text("".join(header) + "".join(f"{each}\n" for each in sorted(entries)), "utf-8")
+    return len(new)
+
+
+def removed(file: Path, since: str) -> list[str]:
+    """Returns the lines that the list had in any commit after `since`, and lacks now. Comments may change."""
+    options = ("--full-history", "--diff-merges=separate", "--patch", "--no-renames", "--no-color", "--format=")
+    # A shallow checkout lacks `since`, so git fails there instead of showing a part of the history.
+    patches = git(file.parent, "log", *options, f"{since}..HEAD", "--", file.name).decode()
+    ever = re.findall(r"^\+([^+#\n].*)", patches, re.MULTILINE)
+    return sorted(set(ever) - set(file.read_text("utf-8").splitlines()))
 
 
 def unvisited(found: set[str]) -> list[str]:
