@@ -14,20 +14,11 @@ from relay.rules.operations.report import Report
 from relay.rules.operations.summary import JobSummary
 from relay.text.times import TimeRange
 from relay.web.admin import api_inputs as inputs
-from relay.web.admin import deprecated
+from relay.web.admin import deprecated, params
 from relay.web.admin.current import InDatabase
 from relay.web.admin.inputs import ById, Reason, documented
 from relay.web.admin.operation import Caller, Unnamed, get, post
-from relay.web.admin.params import (
-    JOB_FILTERS,
-    chosen,
-    cursor,
-    filters_in,
-    format_position,
-    parse_position,
-    selection,
-    text,
-)
+from relay.web.admin.params import JOB_FILTERS, filters_in, format_position, parse_position, selection
 from relay.web.admin.service import CHANGES, MOST_AT_ONCE, JobView, Overview, Verb
 
 _SELECTION = (
@@ -81,8 +72,8 @@ class Api(InDatabase):
         The minutes or hours, oldest first; the last one has just begun. `failed` includes attempts that were retried.
         The samples of `backlog` and `dead` have limits. Both are 0 in a step that is not `sampled`.
         """
-        chosen(vars(parameters), "period", PERIODS)
-        destination = text(vars(parameters), "destination")
+        params.chosen(vars(parameters), "period", PERIODS)
+        destination = params.text(vars(parameters), "destination")
         steps = await self._service.traffic(parameters.period, destination)
         return _Steps(steps, self._service.replica, self._service.local.minutes(destination))
 
@@ -126,7 +117,7 @@ class Api(InDatabase):
         Continue until `cursor` is null. With `entity`, the first page has the older unfinished and dead jobs in
         `open_jobs`.
         """
-        filters, after = filters_in(vars(parameters), JOB_FILTERS), cursor(vars(parameters))
+        filters, after = filters_in(vars(parameters), JOB_FILTERS), params.cursor(vars(parameters))
         page = await self._service.jobs(filters, caller.role, after=after, most=parameters.limit)
         if after is None:
             page = await self._service.with_open_jobs(page, filters)
@@ -177,7 +168,7 @@ class Api(InDatabase):
     @get("/v1/operations", "operations")
     async def operations(self, parameters: inputs.OfDestination) -> _AuditLog:
         """The newest 100 entries of the audit log, newest first."""
-        return _AuditLog(await self._service.operations(text(vars(parameters), "destination")))
+        return _AuditLog(await self._service.operations(params.text(vars(parameters), "destination")))
 
     @get("/v1/captures", "captures")
     async def captures(self, caller: Caller) -> CaptureList:

@@ -8,22 +8,8 @@ from starlette.exceptions import HTTPException
 from relay.model.discard import ALL_REASONS
 from relay.operator.jobs.listing import DUE_FILTERS, SORTS, STATUS_FILTERS
 from relay.operator.status.traffic import PERIODS
-from relay.web.admin.inputs import (
-    DIGITS,
-    INSERTED_SINCE,
-    INSERTED_UNTIL,
-    TOPIC,
-    By,
-    Cursor,
-    DryRun,
-    Input,
-    Omissible,
-    Positive,
-    Text,
-    Why,
-    choices,
-    documented,
-)
+from relay.web.admin import inputs
+from relay.web.admin.inputs import DIGITS, TOPIC, By, DryRun, Input, Omissible, Positive, Text, Why, choices
 from relay.web.admin.service import MOST_AT_ONCE
 
 _Limit = Annotated[int, Field(ge=1, le=100), DIGITS]
@@ -31,24 +17,30 @@ _Ids = Annotated[list[Positive], Field(min_length=1, max_length=MOST_AT_ONCE)]
 
 
 class OfDestination(Input):
-    destination: Annotated[str, documented("Only for this destination.")] = ""
+    destination: str = ""
+    """Only for this destination."""
 
 
 class Traffic(OfDestination):
-    period: Annotated[
-        str, choices(PERIODS), documented("The last hour by minutes, or 24 hours or 7 days by hours.")
-    ] = "1h"
+    period: Annotated[str, choices(PERIODS)] = "1h"
+    """The last hour by minutes, or 24 hours or 7 days by hours."""
 
 
 class _Filters(Input):
-    destination: Annotated[str, documented("Only for this destination or endpoint. `ep.*` means all endpoints.")] = ""
-    tenant: Annotated[str, documented("Only jobs of this tenant.")] = ""
+    destination: str = ""
+    """Only for this destination or endpoint. `ep.*` means all endpoints."""
+    tenant: str = ""
+    """Only jobs of this tenant."""
     topic: Annotated[str, TOPIC] = ""
     entity: str = ""
-    since: Annotated[str, documented("Died since: ISO 8601, or an age such as 30m, 2h, 7d.")] = ""
-    until: Annotated[str, documented("Died until, in the same formats. A date includes its day.")] = ""
-    error: Annotated[str, documented("Part of the last error, in upper or lower case.")] = ""
-    exact_error: Annotated[str, documented("The whole last error, as a group has it.")] = ""
+    since: str = ""
+    """Died since: ISO 8601, or an age such as 30m, 2h, 7d."""
+    until: str = ""
+    """Died until, in the same formats. A date includes its day."""
+    error: str = ""
+    """Part of the last error, in upper or lower case."""
+    exact_error: str = ""
+    """The whole last error, as a group has it."""
 
 
 class Groups(_Filters):
@@ -56,46 +48,35 @@ class Groups(_Filters):
 
 
 class Dead(Groups):
-    after: Annotated[str, documented("`after` of the previous page.")] = ""
+    after: str = ""
+    """`after` of the previous page."""
 
 
 class _Status(Input):
-    status: Annotated[str, choices(STATUS_FILTERS), documented("`waiting` means pending or blocked.")] = ""
+    status: Annotated[str, choices(STATUS_FILTERS)] = ""
+    """`waiting` means pending or blocked."""
 
 
 # The fields of the last base come first, and generated clients take their arguments in that order.
 class Jobs(_Filters, _Status):
-    since: Annotated[str, INSERTED_SINCE] = ""
-    until: Annotated[str, INSERTED_UNTIL] = ""
-    key: Annotated[
-        str,
-        documented(
-            "An idempotency key. It is searched among the newest 2,000 jobs, and all jobs that are neither done nor "
-            "discarded; `complete` is false if there are more. Deprecated: if the search finds nothing, and neither "
-            "another filter nor `sort` is given, the job with this id is returned. Use `/v1/jobs/{id}` for that."
-        ),
-    ] = ""
-    payload: Annotated[
-        str,
-        documented(
-            "A JSON path of PostgreSQL whose first result in the payload is neither false nor null, such as "
-            "`$.customer.id == 42`. Needs `since`. One request examines at most 1,000 payloads."
-        ),
-    ] = ""
-    discard_reason: Annotated[
-        str, choices(ALL_REASONS), documented("Only jobs that were discarded for this reason.")
-    ] = ""
-    due: Annotated[
-        str,
-        choices(DUE_FILTERS),
-        documented(
-            "Only pending jobs whose time has come (`now`) or has not (`later`). The latter wait for a retry "
-            "(`retrying`) or for their `run_at` (`scheduled`)."
-        ),
-    ] = ""
-    sort: Annotated[str, choices(SORTS), documented("By id instead.")] = ""
+    since: inputs.Since = ""
+    until: inputs.Until = ""
+    key: str = ""
+    """An idempotency key. It is searched among the newest 2,000 jobs, and all jobs that are neither done nor discarded;
+    `complete` is false if there are more. Deprecated: if the search finds nothing, and neither another filter nor
+    `sort` is given, the job with this id is returned. Use `/v1/jobs/{id}` for that."""
+    payload: str = ""
+    """A JSON path of PostgreSQL whose first result in the payload is neither false nor null, such as `$.customer.id ==
+    42`. Needs `since`. One request examines at most 1,000 payloads."""
+    discard_reason: Annotated[str, choices(ALL_REASONS)] = ""
+    """Only jobs that were discarded for this reason."""
+    due: Annotated[str, choices(DUE_FILTERS)] = ""
+    """Only pending jobs whose time has come (`now`) or has not (`later`). The latter wait for a retry (`retrying`) or
+    for their `run_at` (`scheduled`)."""
+    sort: Annotated[str, choices(SORTS)] = ""
+    """By id instead."""
     limit: _Limit = 50
-    cursor: Cursor = ""
+    cursor: inputs.Cursor = ""
 
 
 class Selected(Input):
@@ -121,25 +102,22 @@ class Selected(Input):
 
 
 class Redrive(Selected):
-    force: Annotated[
-        bool,
-        documented(
-            "Also redrive jobs that later jobs of their entity may have overtaken. They are sent with "
-            "`Relay-Redrive: true`."
-        ),
-    ] = False
-    delivered: Annotated[
-        bool, documented("Also redrive delivered jobs among `ids`. They are sent with `Relay-Redrive: true`.")
-    ] = False
+    force: bool = False
+    """Also redrive jobs that later jobs of their entity may have overtaken. They are sent with `Relay-Redrive:
+    true`."""
+    delivered: bool = False
+    """Also redrive delivered jobs among `ids`. They are sent with `Relay-Redrive: true`."""
 
 
 class Retry(Selected):
-    reset_attempts: Annotated[bool, documented("Also give them a new budget of attempts.")] = False
+    reset_attempts: bool = False
+    """Also give them a new budget of attempts."""
 
 
 class Erase(Selected):
     ids: _Ids
-    discard: Annotated[bool, documented("Also discard and erase jobs that are not delivered.")] = False
+    discard: bool = False
+    """Also discard and erase jobs that are not delivered."""
 
 
 class Unrouted(Input):

@@ -42,22 +42,17 @@ class _ByName(Input):
 
 
 class _Pause(Input):
-    duration: Annotated[
-        Text, Field(alias="for"), documented("End the pause after this time, such as 30m, 2h or 7d.")
-    ] = ""
+    duration: Annotated[Text, Field(alias="for")] = ""
+    """End the pause after this time, such as 30m, 2h or 7d."""
     dry_run: DryRun = False
     why: Why = ""
     by: By = ""
 
 
 class _Resume(Input):
-    now: Annotated[
-        bool,
-        documented(
-            "Also end the waits of open circuit breakers and of a Retry-After: every replica sends one request within "
-            "5 s, and more if it succeeds."
-        ),
-    ] = False
+    now: bool = False
+    """Also end the waits of open circuit breakers and of a Retry-After: every replica sends one request within 5 s, and
+    more if it succeeds."""
     dry_run: DryRun = False
     why: Why = ""
     by: By = ""

@@ -4,16 +4,8 @@ import re
 from collections.abc import Iterable, Mapping
 from typing import Annotated, Any, Self, TypeVar
 
-from pydantic import (
-    AfterValidator,
-    BaseModel,
-    BeforeValidator,
-    ConfigDict,
-    Field,
-    GetPydanticSchema,
-    ValidationError,
-    WithJsonSchema,
-)
+import pydantic
+from pydantic import AfterValidator, BeforeValidator, Field, GetPydanticSchema, WithJsonSchema
 
 from relay.errors import InvalidFieldError
 from relay.model.delivery import LARGEST_ID
@@ -40,10 +32,10 @@ _TEXT = re.compile(r"[^\0\ud800-\udfff]{0,1000}")
 _NAME = re.compile(r"[^\x00-\x1f\x7f]{0,80}")
 
 
-class Input(BaseModel):
-    """The parameters of a request's path and query, or its JSON body."""
+class Input(pydantic.BaseModel):
+    """The parameters of a request's path and query, or its JSON body. The docstring of a field is public."""
 
-    model_config = ConfigDict(strict=True, frozen=True, defer_build=True)
+    model_config = pydantic.ConfigDict(strict=True, frozen=True, defer_build=True, use_attribute_docstrings=True)
 
     @classmethod
     def names(cls) -> list[str]:
@@ -55,11 +47,12 @@ class Input(BaseModel):
         """Returns the validated input. Raises InvalidFieldError for its first invalid field."""
         try:
             return cls.model_validate(given)
-        except ValidationError as invalid:
+        except pydantic.ValidationError as invalid:
             error = invalid.errors()[0]
         field, *within = error["loc"]
         sentence = _SENTENCES.get(error["type"], "is not valid").format_map(error.get("ctx", {}))
-        if within and error["type"] == "string_type":
+        # For `int | float`, the location names the first alternative instead.
+        if within and error["type"] != "int_type":
             sentence += " in each item" if isinstance(within[0], int) else " in each value"
         raise InvalidFieldError(str(field), sentence)
 
@@ -109,9 +102,9 @@ By = Annotated[
     Text, AfterValidator(_name), documented("Who makes the change, for the audit log; not verified.", maxLength=80)
 ]
 Cursor = Annotated[str, documented("`cursor` of the previous page.")]
+Since = Annotated[str, documented("Inserted since: ISO 8601, or an age such as 30m, 2h, 7d.")]
+Until = Annotated[str, documented("Inserted until, in the same formats. A date includes its day.")]
 TOPIC = documented("A topic, or a pattern such as `order.*`.")
-INSERTED_SINCE = documented("Inserted since: ISO 8601, or an age such as 30m, 2h, 7d.")
-INSERTED_UNTIL = documented("Inserted until, in the same formats. A date includes its day.")
 
 
 class ById(Input):

@@ -166,6 +166,8 @@ def _resolved(node: Any, unnamed: dict[str, JsonSchemaValue]) -> Any:
 def _in_place(schema: JsonSchemaValue) -> JsonSchemaValue:
     """Returns the schema of an object without the name and docstring of its class."""
     for each in schema["properties"].values():
+        if "description" in each:
+            each["description"] = each["description"].replace("\n", " ")
         # These defaults stand for a field that is left out.
         if each.get("default", "") in {"", None}:
             each.pop("default", None)

@@ -13,23 +13,11 @@ from starlette.routing import Route
 from relay.operator.history.replays import RATE_PER_S, Plan, Replay
 from relay.operator.jobs.selection import Selection
 from relay.operator.status.snapshot import Forecast
+from relay.web.admin import inputs
 from relay.web.admin.access import Session
 from relay.web.admin.current import InDatabase
 from relay.web.admin.guard import Guard
-from relay.web.admin.inputs import (
-    DIGITS,
-    TOPIC,
-    By,
-    ById,
-    DryRun,
-    Input,
-    Omissible,
-    Positive,
-    Reason,
-    Text,
-    Why,
-    documented,
-)
+from relay.web.admin.inputs import DIGITS, TOPIC, By, DryRun, Input, Omissible, Positive, Text, Why, documented
 from relay.web.admin.operation import Caller, Unnamed, get, post
 from relay.web.admin.params import filters_in, number, selection
 from relay.web.admin.query import refuse_unknown
@@ -69,11 +57,16 @@ def _asked(given: Mapping[str, str]) -> tuple[Selection, int]:
 class _NewReplay(Input):
     destination: Text
     topic: Annotated[Text, TOPIC] = ""
-    entity: Annotated[Text, documented("An entity key.")] = ""
-    since: Annotated[Text, documented("Delivered since: ISO 8601, or an age such as 2h.")] = ""
-    until: Annotated[Text, documented("Delivered at or before this time. A date includes its day.")] = ""
-    limit: Annotated[Omissible[Positive], documented("At most this many jobs, the oldest deliveries first.")] = None
-    rate: Annotated[int, Field(ge=1, le=_FASTEST), DIGITS, documented("Jobs per second.")] = round(RATE_PER_S)
+    entity: Text = ""
+    """An entity key."""
+    since: Text = ""
+    """Delivered since: ISO 8601, or an age such as 2h."""
+    until: Text = ""
+    """Delivered at or before this time. A date includes its day."""
+    limit: Omissible[Positive] = None
+    """At most this many jobs, the oldest deliveries first."""
+    rate: Annotated[int, Field(ge=1, le=_FASTEST), DIGITS] = round(RATE_PER_S)
+    """Jobs per second."""
     dry_run: DryRun = False
     why: Why = ""
     by: By = ""
@@ -120,12 +113,12 @@ class ReplayApi(InDatabase):
         return _Started(plan, await replays.start(plan, chosen, rate_per_s=body.rate, why=caller.why))
 
     @get("/v1/replays/{id}", "replay_progress")
-    async def show(self, parameters: ById) -> Replay:
+    async def show(self, parameters: inputs.ById) -> Replay:
         """One replay and its progress."""
         return await self._service.replays().show(parameters.id)
 
     @post("/v1/replays/{id}/stop", "stop_replay")
-    async def stop(self, parameters: ById, body: Reason, caller: Caller) -> Replay:
+    async def stop(self, parameters: inputs.ById, body: inputs.Reason, caller: Caller) -> Replay:
         """Stop a replay; its unsent jobs get back the status done."""
         return await self._service.replays(caller.actor).stop(parameters.id, why=caller.why, dry_run=body.dry_run)
 

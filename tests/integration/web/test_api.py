@@ -161,6 +161,27 @@ async def test_an_invalid_request_is_refused_with_a_message(program: httpx.Async
         assert answer.json()["error"]
 
 
+async def test_a_number_as_text_and_a_field_of_another_change_are_accepted(
+    program: httpx.AsyncClient, seeded: Seeded
+) -> None:
+    body = {"ids": [f"0{seeded.loose[0]}"], "destination": "", "dry_run": True, "rate": None, "topic": "", "now": 1}
+    assert (await program.post("/admin/api/v1/dead/discard", json=body)).json()["matched"] == 1
+    body = {"destination": "search", "limit": " ", "rate": " 7 ", "force": "no"}
+    assert (await program.post("/admin/api/v1/replays", json=body)).json()["replay"]["rate_per_s"] == 7
+
+
+async def test_an_invalid_field_is_named_in_a_sentence(program: httpx.AsyncClient) -> None:
+    for path, body, says in (
+        ("dead/discard", {"ids": 1}, "ids: expected a list"),
+        ("dead/discard", {"ids": [1, 0]}, "ids: expected at least 1 in each item"),
+        ("dead/discard", {"ids": [1], "dry_run": 1}, "dry_run: expected true or false"),
+        ("destinations/billing/pause", {"for": None}, "for: expected text"),
+        ("replays", {"destination": "search", "rate": 100_001}, "rate: expected at most 100000"),
+        ("replays", {}, "destination: is required"),
+    ):
+        assert (await program.post(f"/admin/api/v1/{path}", json=body)).json() == {"error": says}
+
+
 @pytest.mark.parametrize("body", [b"[" * 50_000, b'{"ids": ' + b"9" * 5_000 + b"}", b"\xff", b"[]"], ids=len)
 async def test_a_body_that_is_not_a_json_object_is_refused(program: httpx.AsyncClient, body: bytes) -> None:
     answer = await program.post("/admin/api/v1/dead/redrive", content=body)

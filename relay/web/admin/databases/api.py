@@ -16,13 +16,8 @@ DESCRIPTION = (
 class ByDatabase(Input):
     """Describes the parameter that each path gains. `Services.named_by` checks it."""
 
-    database: Annotated[
-        str,
-        documented(
-            "The name of a database. An unknown one is answered with 404, and a path without it with 400.",
-            pattern="^[a-z0-9][a-z0-9_-]{0,62}$",
-        ),
-    ]
+    database: Annotated[str, documented(pattern="^[a-z0-9][a-z0-9_-]{0,62}$")]
+    """The name of a database. An unknown one is answered with 404, and a path without it with 400."""
 
 
 class DatabasesApi:

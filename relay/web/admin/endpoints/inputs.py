@@ -11,20 +11,8 @@ from relay.operator.endpoints import history, oversight
 from relay.operator.endpoints.changes import Fields
 from relay.text.json_text import write_json
 from relay.text.times import parse_time
-from relay.web.admin.inputs import (
-    DIGITS,
-    INSERTED_SINCE,
-    INSERTED_UNTIL,
-    TOPIC,
-    By,
-    Cursor,
-    DryRun,
-    Input,
-    Omissible,
-    Why,
-    choices,
-    documented,
-)
+from relay.web.admin import inputs
+from relay.web.admin.inputs import DIGITS, TOPIC, By, DryRun, Input, Omissible, Why, choices, documented
 
 
 def time(name: str, text: str) -> datetime | timedelta:
@@ -53,17 +41,15 @@ _DECODED = BeforeValidator(_decoded)
 _NAME = documented(pattern=r"^ep\.[0-9a-f]{20}$")
 _By = Annotated[By, AfterValidator(_printable)]
 _Limit = Annotated[int, Field(ge=1, le=history.MOST), DIGITS]
+_Pattern = Annotated[str, documented(examples=["*"])]
 _Url = Annotated[str, documented(maxLength=2048, examples=["https://acme.example/hooks"])]
 _Secret = Annotated[Omissible[str], documented("A signing secret to import. By default the relay makes one.")]
 _Next = Annotated[str | None, documented("`cursor` of the previous response.")]
 
 
 class OfTenant(Input):
-    tenant: Annotated[
-        str,
-        _DECODED,
-        documented("1 to 255 bytes of UTF-8, percent-encoded. A slash is `%2F`.", minLength=1, maxLength=255),
-    ]
+    tenant: Annotated[str, _DECODED, documented(minLength=1, maxLength=255)]
+    """1 to 255 bytes of UTF-8, percent-encoded. A slash is `%2F`."""
 
 
 class OfEndpoint(OfTenant):
@@ -83,22 +69,21 @@ class Jobs(OfTenant):
     topic: Annotated[Omissible[str], TOPIC] = None
     entity: Omissible[str] = None
     status: Annotated[Omissible[str], choices(history.STATUSES)] = None
-    key: Annotated[Omissible[str], documented("An idempotency key.")] = None
-    since: Annotated[str, INSERTED_SINCE] = ""
-    until: Annotated[str, INSERTED_UNTIL] = ""
+    key: Omissible[str] = None
+    """An idempotency key."""
+    since: inputs.Since = ""
+    until: inputs.Until = ""
     limit: _Limit = 50
-    cursor: Cursor = ""
+    cursor: inputs.Cursor = ""
 
 
 class Search(Input):
-    search: Annotated[str, documented("Part of the tenant, origin or name.")] = ""
-    state: Annotated[
-        Omissible[str],
-        choices(oversight.CONDITIONS),
-        documented("`failing` finds every endpoint whose last attempt has failed, whatever its state is."),
-    ] = None
+    search: str = ""
+    """Part of the tenant, origin or name."""
+    state: Annotated[Omissible[str], choices(oversight.CONDITIONS)] = None
+    """`failing` finds every endpoint whose last attempt has failed, whatever its state is."""
     limit: _Limit = 50
-    cursor: Cursor = ""
+    cursor: inputs.Cursor = ""
 
 
 class Audit(Input):
@@ -108,34 +93,16 @@ class Audit(Input):
 
 class Change(Audit):
     url: Omissible[_Url] = None
-    topics: Annotated[
-        Omissible[list[Annotated[str, documented(examples=["*"])]]],
-        documented(
-            "Topics of the catalogue, or patterns such as `order.*`. A new endpoint has `*` by default.",
-            minItems=1,
-            maxItems=100,
-        ),
-    ] = None
+    topics: Annotated[Omissible[list[_Pattern]], documented(minItems=1, maxItems=100)] = None
+    """Topics of the catalogue, or patterns such as `order.*`. A new endpoint has `*` by default."""
     description: Annotated[Omissible[str], documented(maxLength=1024)] = None
-    headers: Annotated[
-        Omissible[dict[str, str]],
-        documented(
-            "Sent with each request. They replace all earlier ones, and their values are never shown.", maxProperties=20
-        ),
-    ] = None
+    headers: Annotated[Omissible[dict[str, str]], documented(maxProperties=20)] = None
+    """Sent with each request. They replace all earlier ones, and their values are never shown."""
     # Validation as a dict would make a copy without the repeated keys, which the syntax of filters must see to refuse.
-    filter: Annotated[
-        InstanceOf[dict[str, Any]] | None,
-        WithJsonSchema({"type": ["object", "null"]}),
-        documented('Only payloads that pass it are sent, such as `{"path": "$.total", "gte": 100}`. Null removes it.'),
-    ] = None
-    on_dead: Annotated[
-        Omissible[str],
-        documented(
-            "Whether a dead job blocks the later jobs of its entity. A new endpoint has `skip` by default.",
-            enum=["skip", "block"],
-        ),
-    ] = None
+    filter: Annotated[InstanceOf[dict[str, Any]] | None, WithJsonSchema({"type": ["object", "null"]})] = None
+    """Only payloads that pass it are sent, such as `{"path": "$.total", "gte": 100}`. Null removes it."""
+    on_dead: Annotated[Omissible[str], documented(enum=["skip", "block"])] = None
+    """Whether a dead job blocks the later jobs of its entity. A new endpoint has `skip` by default."""
 
     def settings(self) -> Fields:
         """Returns what the body sets."""
@@ -149,42 +116,40 @@ class Change(Audit):
 class Add(Change):
     url: _Url
     secret: _Secret = None
-    idempotency_key: Annotated[
-        Omissible[str],
-        documented(
-            "If an endpoint of the tenant has this key, it is returned unchanged, `created` is false, and `differs` "
-            "names the fields in which it is not what this request asks for.",
-            minLength=1,
-            maxLength=255,
-        ),
-    ] = None
+    idempotency_key: Annotated[Omissible[str], documented(minLength=1, maxLength=255)] = None
+    """If an endpoint of the tenant has this key, it is returned unchanged, `created` is false, and `differs` names the
+    fields in which it is not what this request asks for."""
 
 
 class Rotate(Audit):
     secret: _Secret = None
-    overlap_s: Annotated[
-        Omissible[int | float],
-        WithJsonSchema({"type": "number", "minimum": 0}),
-        documented("How long the earlier secrets sign too; by default and at most `endpoints.rotation_overlap_s`."),
-    ] = None
+    overlap_s: Annotated[Omissible[int | float], WithJsonSchema({"type": "number", "minimum": 0})] = None
+    """How long the earlier secrets sign too; by default and at most `endpoints.rotation_overlap_s`."""
 
 
 class Test(Audit):
-    topic: Annotated[Omissible[str], documented("By default the first topic to which the endpoint subscribes.")] = None
+    topic: Omissible[str] = None
+    """By default the first topic to which the endpoint subscribes."""
 
 
 class Resend(Audit):
-    since: Annotated[str, documented("Died since: ISO 8601, or an age such as 30m, 2h, 7d.", examples=["2h"])]
+    since: Annotated[str, documented(examples=["2h"])]
+    """Died since: ISO 8601, or an age such as 30m, 2h, 7d."""
     cursor: _Next = None
 
 
 class Link(Input):
-    read_only: Annotated[bool, documented("The session changes nothing and sees no secret.")] = False
+    read_only: bool = False
+    """The session changes nothing and sees no secret."""
     by: Annotated[_By, documented("Who uses the session, for the audit log.", maxLength=80)] = ""
-    label: Annotated[str, documented("The tenant's name, which every page shows.", maxLength=80)] = ""
-    return_url: Annotated[Omissible[str], documented("Replaces `portal.return_url` for this session.")] = None
-    theme: Annotated[str, documented("`auto` follows the browser.", enum=["auto", "light", "dark"])] = "auto"
-    hide_header: Annotated[bool, documented("Hides the logo, the name, the label and the link back.")] = False
+    label: Annotated[str, documented(maxLength=80)] = ""
+    """The tenant's name, which every page shows."""
+    return_url: Omissible[str] = None
+    """Replaces `portal.return_url` for this session."""
+    theme: Annotated[str, documented(enum=["auto", "light", "dark"])] = "auto"
+    """`auto` follows the browser."""
+    hide_header: bool = False
+    """Hides the logo, the name, the label and the link back."""
 
 
 class Erase(Audit):
