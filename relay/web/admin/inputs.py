@@ -77,6 +77,13 @@ def _integer(value: object) -> int:
     return int(digits)
 
 
+def _bigint(number: int) -> int:
+    # As a constraint, this bound would appear in the document, where clients in JavaScript would round it.
+    if number > LARGEST_ID:
+        raise ValueError(f"expected at most {LARGEST_ID}")
+    return number
+
+
 def _text(text: str) -> str:
     if not _TEXT.fullmatch(text):
         raise ValueError("expected at most 1,000 characters, without NUL characters or surrogates")
@@ -94,7 +101,7 @@ DIGITS = BeforeValidator(_integer)
 #: A field that is None if it is left out. A client cannot send null for it.
 Omissible = Annotated[T | None, GetPydanticSchema(lambda kind, schema_of: schema_of(kind)["schema"])]
 
-Positive = Annotated[int, Field(ge=1, le=LARGEST_ID), DIGITS, WithJsonSchema({"type": "integer", "minimum": 1})]
+Positive = Annotated[int, Field(ge=1), DIGITS, AfterValidator(_bigint)]
 Text = Annotated[str, AfterValidator(_text)]
 DryRun = Annotated[bool, documented("Report what would change, and change nothing.")]
 Why = Annotated[Text, documented("The reason, recorded in the audit log.", maxLength=1000)]
