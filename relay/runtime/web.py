@@ -12,8 +12,8 @@ from relay.runtime.replica import Replica
 from relay.runtime.startup import open_pool
 from relay.telemetry import event, prometheus
 from relay.telemetry.series import Series
-from relay.web import databases as wake
 from relay.web import health, metrics, server
+from relay.web.databases import wake
 
 
 @contextlib.asynccontextmanager
@@ -38,12 +38,12 @@ async def _dashboard(replica: Replica) -> AsyncIterator[Sequence[BaseRoute]]:
     if not tokens:
         yield []
         return
+    from relay.databases.sleep_view import SleepView  # noqa: PLC0415
     from relay.web.admin.access import SignOn  # noqa: PLC0415
     from relay.web.admin.app import routes  # noqa: PLC0415
     from relay.web.admin.databases.services import Services  # noqa: PLC0415
     from relay.web.admin.local import LocalState  # noqa: PLC0415
     from relay.web.admin.service import AdminService  # noqa: PLC0415
-    from relay.web.admin.sleep import SleepView  # noqa: PLC0415
 
     local = LocalState(replica.tally, replica.sources().slots)
     pool = partial(open_pool, name="relay web", on_warning=process.report_lost_event, pool_size=2)

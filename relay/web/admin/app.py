@@ -11,9 +11,9 @@ from starlette.responses import Response
 from starlette.routing import BaseRoute, Mount, Route
 
 from relay.model.destination import Role
-from relay.web.admin import api, changes, destinations, login, openapi, pages, replays
+from relay.web.admin import api, changes, destinations, login, openapi, pages
+from relay.web.admin import replay as replays
 from relay.web.admin.access import Access, Guesses, SignOn
-from relay.web.admin.database_paths import named
 from relay.web.admin.databases import pages as databases
 from relay.web.admin.databases.api import DatabasesApi
 from relay.web.admin.databases.services import Services
@@ -25,6 +25,7 @@ from relay.web.admin.public_path import ADMIN_PATH, PublicPath, below_both_paths
 from relay.web.admin.service import AdminService
 from relay.web.admin.serving import Serving, explain
 from relay.web.admin.templating import Templating
+from relay.web.databases.paths import named
 from relay.web.ui.environment import static_files
 
 

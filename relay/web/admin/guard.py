@@ -21,9 +21,9 @@ from relay.telemetry import event
 from relay.text.commands import on_database
 from relay.web.admin import current
 from relay.web.admin.access import Access, Guesses, Session, SignOn, may
-from relay.web.admin.database_paths import in_database
 from relay.web.admin.query import refuse_misspelt
 from relay.web.admin.service import AdminService
+from relay.web.databases.paths import in_database
 
 COOKIE = "relay_session"
 FORM_TOKEN = "form_token"  # noqa: S105 - the name of a field

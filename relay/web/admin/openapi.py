@@ -12,15 +12,15 @@ from starlette.routing import Route
 
 from relay.model.destination import Role
 from relay.web.admin.api import ADDED_KEYS, Api
-from relay.web.admin.database_paths import PARAMETER, in_database
 from relay.web.admin.databases import api as databases
 from relay.web.admin.destinations import DestinationApi
 from relay.web.admin.endpoints import handlers as endpoints
 from relay.web.admin.guard import Guard
 from relay.web.admin.inputs import Input
 from relay.web.admin.operation import Operation, Unnamed, operations_of
-from relay.web.admin.replays import ReplayApi
+from relay.web.admin.replay import ReplayApi
 from relay.web.admin.serving import ApiResponse
+from relay.web.databases.paths import PARAMETER, in_database
 
 _HANDLERS = (Api, DestinationApi, ReplayApi, endpoints.TenantApi, endpoints.OversightApi)
 _SCHEMA = "#/components/schemas/{model}"

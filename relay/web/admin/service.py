@@ -26,6 +26,7 @@ from relay.operator.bulk.retries import Retries
 from relay.operator.bulk.route import Routed, route
 from relay.operator.destinations.configured import DestinationView, configured
 from relay.operator.destinations.registry import Destinations
+from relay.operator.endpoints.tenants import Tenants
 from relay.operator.findings.facts import Expected
 from relay.operator.findings.reading import examine, sampled_jobs
 from relay.operator.jobs.dead_groups import DeadGroups, dead_groups
@@ -56,7 +57,6 @@ from relay.operator.trials.ping import Pinged, PingRequest, ping, record, reques
 from relay.text.commands import on_database
 from relay.web.admin.local import LocalState
 from relay.web.admin.params import chosen, selection
-from relay.web.admin.tenants import Tenants
 
 Verb = Literal["redrive", "discard", "retry", "cancel", "erase"]
 

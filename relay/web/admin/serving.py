@@ -15,10 +15,10 @@ from starlette.routing import Route
 from relay.model.destination import Role
 from relay.text.json_text import write_json
 from relay.web.admin.access import actor
-from relay.web.admin.database_paths import PARAMETER
 from relay.web.admin.guard import Guard, body
 from relay.web.admin.operation import Caller, Operation, Unnamed, operations_of
 from relay.web.admin.query import refuse_unknown, resembling
+from relay.web.databases.paths import PARAMETER
 
 # The fields that limit a change. If one of them were ignored in the query, more would change than was asked for.
 _LIMITING = ("dry_run", "destination", "topic", "entity", "since", "until", "limit", "for")

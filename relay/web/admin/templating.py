@@ -6,6 +6,7 @@ from starlette.requests import Request
 from starlette.responses import HTMLResponse, Response
 
 from relay import __version__
+from relay.databases.sleep_view import SleepView, asleep
 from relay.endpoints import counts as endpoint_counts
 from relay.model.endpoints import ALL_ENDPOINTS, is_endpoint
 from relay.operator.bulk.dead_letters import BEHIND_CAP
@@ -13,12 +14,11 @@ from relay.text.counts import by_name, counted
 from relay.text.sentences import worded
 from relay.web.admin import chart, current
 from relay.web.admin.access import Access, Session, may
-from relay.web.admin.database_paths import in_database
 from relay.web.admin.findings import finding_path
 from relay.web.admin.guard import FORM_TOKEN, Guard, session_cookie
 from relay.web.admin.links import CENSUS_PATHS, dead_path, jobs_path
 from relay.web.admin.service import MOST_AT_ONCE, REACH
-from relay.web.admin.sleep import SleepView, asleep
+from relay.web.databases.paths import in_database
 from relay.web.ui.environment import environment
 
 # The script sends this header when it refreshes a page.

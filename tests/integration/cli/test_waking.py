@@ -6,8 +6,8 @@ from collections.abc import AsyncIterator
 import pytest
 from aiohttp import web
 
-from relay.web import databases as wake
 from relay.web import server
+from relay.web.databases import wake
 from tests.integration.cli.conftest import DEAD, DONE, SECRETS, Insert, Relay
 from tests.integration.cli.shards import Shards, _second, dsns, shards
 from tests.integration.cli.test_asleep import found

@@ -13,6 +13,7 @@ from relay.config import load
 from relay.config.portal import PortalSection, resolve_portal
 from relay.database.connection.pool import Database
 from relay.databases.directory import Directory
+from relay.databases.sleep_view import SleepView
 from relay.model.destination import Destination, RetryPolicy, Role
 from relay.model.endpoints import EndpointPolicy
 from relay.runtime.startup import open_pool
@@ -23,7 +24,6 @@ from relay.web.admin.databases.services import Services
 from relay.web.admin.guard import FORM_TOKEN
 from relay.web.admin.local import LocalState
 from relay.web.admin.service import AdminService
-from relay.web.admin.sleep import SleepView
 from relay.web.server import serve
 from tests.integration.endpoints.policy import POLICY
 from tests.support.configuration import SINGLE, referred, serving, write

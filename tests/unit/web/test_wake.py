@@ -6,8 +6,8 @@ from collections.abc import AsyncIterator
 import httpx
 import pytest
 
-from relay.web import databases as wake
 from relay.web import server
+from relay.web.databases import wake
 
 TOKEN = "the-token-that-only-wakes"
 BEARER = {"Authorization": f"Bearer {TOKEN}"}

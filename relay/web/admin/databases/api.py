@@ -2,8 +2,8 @@
 
 from typing import Annotated
 
-from relay.web.admin.database_summary import DatabaseList
 from relay.web.admin.databases.services import Services
+from relay.web.admin.databases.summary import DatabaseList
 from relay.web.admin.inputs import Input, documented
 from relay.web.admin.operation import get
 

@@ -14,8 +14,8 @@ from relay.operator.destinations.registry import no_such_destination
 from relay.operator.status.snapshot import Forecast
 from relay.text.counts import counted
 from relay.web.admin.access import Session
-from relay.web.admin.database_summary import Everywhere, everywhere
 from relay.web.admin.databases.services import Services
+from relay.web.admin.databases.summary import Everywhere, everywhere
 from relay.web.admin.destinations import REASON, Verb
 from relay.web.admin.guard import Guard
 from relay.web.admin.params import duration_s, filters_in, number

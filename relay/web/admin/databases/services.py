@@ -15,13 +15,13 @@ from relay.databases.directory import Directory
 from relay.databases.fan_out import Duplicate, FanOut, Missed, Outcome
 from relay.databases.findings import copies
 from relay.databases.pools import Pools
+from relay.databases.sleep_view import SleepView, asleep
 from relay.errors import DatabaseUnavailableError, SchemaError
 from relay.text.commands import on_database
-from relay.web.admin.database_paths import PARAMETER, in_database
-from relay.web.admin.database_summary import DatabaseList, DatabaseSummary, listed, of_outcome, of_sleeping, summary
+from relay.web.admin.databases.summary import DatabaseList, DatabaseSummary, listed, of_outcome, of_sleeping, summary
 from relay.web.admin.databases.survey import Survey
 from relay.web.admin.service import AdminService
-from relay.web.admin.sleep import SleepView, asleep
+from relay.web.databases.paths import PARAMETER, in_database
 
 
 class Services:

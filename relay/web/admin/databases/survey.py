@@ -14,7 +14,7 @@ from relay.databases.fan_out import FanOut, Outcome
 from relay.errors import RelayError
 from relay.tasks import cancel
 from relay.telemetry import event
-from relay.web.admin.database_summary import DatabaseSummary, of_outcome, troubled_first, unavailable
+from relay.web.admin.databases.summary import DatabaseSummary, of_outcome, troubled_first, unavailable
 
 # Reading a database takes time of the event loop, which deliveries need. So the pause between two rounds is a second
 # for each so many databases, however many browsers refresh the page.

@@ -2,10 +2,10 @@
 
 from dataclasses import dataclass, field
 
+from relay.databases.sleep_view import SleepView
 from relay.maintenance.gauges import cap_of_each
 from relay.model.databases import CachedFindings, Rest
 from relay.telemetry.tally import Gauge
-from relay.web.admin.sleep import SleepView
 
 
 @dataclass

@@ -8,7 +8,7 @@ import httpx
 from jsonschema import Draft202012Validator  # type: ignore[import-untyped]
 from psycopg.conninfo import conninfo_to_dict, make_conninfo
 
-from relay.web.admin.database_summary import DatabaseSummary
+from relay.web.admin.databases.summary import DatabaseSummary
 from relay.web.admin.databases.survey import Survey
 from relay.web.admin.openapi import document
 from tests.conftest import Connection

@@ -8,13 +8,13 @@ from typing import Literal, get_args
 from relay.databases import findings as of_databases
 from relay.databases.directory import Directory
 from relay.databases.fan_out import Done, Outcome
+from relay.databases.sleep_view import Resting, SleepView
 from relay.model.endpoints import ALL_ENDPOINTS
 from relay.model.finding import OF_REPLICAS, Finding, worst_first
 from relay.operator.status.snapshot import DestinationStatus
 from relay.text.commands import on_database
 from relay.web.admin.findings import finding_path
 from relay.web.admin.service import Overview
-from relay.web.admin.sleep import Resting, SleepView
 
 #: In the order of the list.
 State = Literal["unavailable", "awaited", "attention", "ok", "asleep"]
