@@ -125,7 +125,7 @@ def cautions(table: str, found: CaptureCautions) -> Iterator[CaptureProblem]:
 
 
 def omitted(table: str, events: int, why: str | None, *, among: int) -> CaptureProblem:
-    """Returns the warning for events that have a mark in place of their row. `why` is the newest one's reason."""
+    """Returns the warning for events whose payload omits the row. `why` is the reason in the newest event."""
     cause = (
         f"the row was omitted from {counted(events, 'event')} of {table}, among the newest {among:,} jobs of the last "
         "day"

@@ -9,7 +9,8 @@ from relay.databases.queue import SharedQueue
 from relay.databases.server_limits import Permits
 from relay.databases.waitlist import LAPSE_S, Waitlist
 
-# A database whose last claim took longer than this waits in a second line, so that its turns delay no quick one.
+# A database whose last claim took longer than this waits in the `slow` claim order, so that it delays no quick
+# database.
 QUICK_S = 0.1
 _SLOW_S = 0.5
 # While the waitlist is not empty, it is checked when the destination's wait ends, but within these bounds.
@@ -35,7 +36,7 @@ class Backlogs:
         self._permits = permits
         self.waitlist = Waitlist(queue.flow)
         self.quick, self.slow = ClaimOrder(QUICK_S), ClaimOrder(_SLOW_S)
-        #: The quiet databases that have more due retries than may start.
+        #: The databases without a backlog that have more due retries than may start.
         self.retries: dict[str, None] = {}
         self._wake = wake
         self._timer: asyncio.TimerHandle | None = None
@@ -44,11 +45,11 @@ class Backlogs:
         self._call_timer: asyncio.TimerHandle | None = None
 
     def order_of(self, database: str) -> ClaimOrder | None:
-        """The line in which a database waits or has its turn; None if it is quiet."""
+        """The claim order in which a database waits or has its turn; None if it has no backlog."""
         return self.quick if database in self.quick else self.slow if database in self.slow else None
 
     def leave(self, database: str) -> None:
-        """Removes a database from both lines, and from those with due retries. It stays on the waitlist."""
+        """Removes a database from both claim orders, and from `retries`. It stays on the waitlist."""
         self.quick.leave(database)
         self.slow.leave(database)
         self.retries.pop(database, None)
@@ -58,10 +59,10 @@ class Backlogs:
         self.queue.expect(backlog=bool(self.quick or self.slow), retry_backlog=bool(self.retries))
 
     def bars(self, database: str, now_s: float) -> bool:
-        """Whether a database may not claim, since this destination would then keep all places of its server taken.
+        """Whether a database may not claim, since this destination would then hold all permits of its server.
 
-        A request keeps its database awake, and may hang. So the last place is for other destinations, unless this one
-        answers, and has called the database.
+        An open request keeps its database awake, and may hang. So the last permit to be awake is kept for other
+        destinations, unless this destination has answered lately and has called the database from its waitlist.
         """
         if not self._needs_last_permit(database):
             return False
@@ -98,7 +99,7 @@ class Backlogs:
 
     def call_later(self) -> None:
         """Sets a timer for `call`, unless one is set or the waitlist is empty."""
-        if self.waitlist.line and self._call_timer is None:
+        if self.waitlist.databases and self._call_timer is None:
             flow = self.queue.flow
             wait_s = 0.0 if flow.sifts else flow.wait_s(time.monotonic())
             wait_s = _LATEST_CALL_S if self.queue.account.waits else wait_s
@@ -115,7 +116,7 @@ class Backlogs:
         self.call()
 
     def invite(self, asking: str | None = None) -> None:
-        """Gives a turn to the first database of each line. One that is `asking` for its turn need not be woken."""
+        """Gives a turn to the first database of each claim order, and wakes it unless it is the one `asking`."""
         now_s = time.monotonic()
         for order in (self.quick, self.slow):
             if (database := order.next_turn(now_s)) is not None and database != asking:
@@ -125,7 +126,7 @@ class Backlogs:
             self._set_timer(min(lapses_s), now_s)
 
     def invite_retries(self) -> None:
-        """Asks the database whose retries have waited longest for a claim, if one may start."""
+        """Makes the database claim whose retries have waited longest, if a retry may start."""
         if self.retries and self.queue.has_room_for_retries(time.monotonic()):
             database = next(iter(self.retries))
             del self.retries[database]

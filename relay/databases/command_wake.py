@@ -19,12 +19,16 @@ _EVERY_S = 1.0
 
 @dataclass(slots=True)
 class WakeFailures:
-    """What the databases of one command share. `warn` prints a sentence, and `declined` is the user's "no"."""
+    """The failed wake requests of one command, in all its databases.
+
+    `warn` prints a sentence. `declined` is the exception that is raised when the user refuses a confirmation.
+    """
 
     warn: Callable[[str], None]
     declined: type[Exception]
     is_told: bool = False
-    # Otherwise an address that is silent would cost its timeout for each of a thousand databases.
+    # Ends the final requests. Otherwise an address that does not answer would cost its timeout for each of a thousand
+    # databases.
     has_given_up: bool = False
 
 
@@ -32,7 +36,7 @@ class WakeFailures:
 async def wake_during(settings: Settings, failures: WakeFailures, *, changes: bool) -> AsyncIterator[None]:
     """Sends a wake request to `web.wake_url`, if that is set, each second and at the end; none unless it `changes`.
 
-    The first failure of a command causes a remark, and none changes its exit code.
+    The first failure of a command prints a warning, and no failure changes the command's exit code.
     """
     if not (changes and settings.web.wake_url):
         yield

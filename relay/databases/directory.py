@@ -25,8 +25,8 @@ _NONE_LEFT = (
 class Directory:
     """The databases as of the last `refresh`. `settings` returns the current ones.
 
-    A list that cannot be read or has become empty changes nothing. Nor does a faulty row: its database stays as it was.
-    Nor do settings that would leave no database at all.
+    The previous databases stay in use if the list cannot be read or has become empty, and if new settings would leave
+    no database at all. A database whose row has become faulty also stays as it was.
     """
 
     def __init__(self, settings: Callable[[], Settings]) -> None:
@@ -117,7 +117,8 @@ class Directory:
             return {"": settings.database}
         named = databases.named(settings.database, settings.databases)
         rows = [row for row in self._rows.values() if row.name not in named]
-        # Without `base_dsn`, a mistake in `dsn` would move every listed database to where not even the list is.
+        # Without `base_dsn`, listed databases take their address from `dsn`. A new `dsn` may be a mistake, so it is
+        # used for them only after the list has been read with it.
         section = settings.databases.listed if settings.databases.listed.base_dsn else self._read_with
         return named | databases.listed(settings.database, section, rows)
 

@@ -11,7 +11,7 @@ from collections.abc import Callable
 from relay.databases.duplicates import Identities
 
 # How long a name waits for the identity of an earlier name in the list. If the earlier name answers later and is the
-# same database, it takes the database over.
+# same database, the earlier name takes the database over.
 _EARLIER_S = 1.0
 
 

@@ -18,9 +18,9 @@ T = TypeVar("T")
 
 #: How many databases are worked on at a time. Each takes up to three connections, and all may be on one server.
 AT_ONCE = 8
-# A database that has not answered its probe by then makes room for the next, so silent ones wait side by side.
+# A probe that has no answer by then stops counting against AT_ONCE, so the timeouts of silent databases overlap.
 _LAPSE_S = 1.0
-# How long a database that has answered waits for those before it, of which one may be the same database.
+# How long a database that has answered waits for the earlier names in the list, one of which may be its duplicate.
 _PRECEDENCE_S = 3.0
 # A migration may take hours, so work has no time limit. It is given up after this many silent probes in a row.
 _SILENT_PROBES = 3
@@ -28,7 +28,7 @@ _SILENT_PROBES = 3
 
 @dataclass(frozen=True, slots=True)
 class Done(Generic[T]):
-    """The work has returned this."""
+    """The work on a database has ended with `result`."""
 
     result: T
 

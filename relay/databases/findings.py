@@ -1,4 +1,4 @@
-"""The findings that only a reader of several databases can make. No I/O."""
+"""The findings about the list of databases, and those that need a comparison of several databases. No I/O."""
 
 from collections import defaultdict
 from collections.abc import Collection, Mapping
@@ -39,7 +39,7 @@ def copies(sampled_jobs: Mapping[str, Collection[int]]) -> dict[str, Finding]:
             owners[job].append(name)
     remedy = "take the copy out of the list or the configuration, or empty its outbox with `relay disarm-copy DBNAME`"
     found: dict[str, Finding] = {}
-    # A database that is in several groups keeps the largest.
+    # A database that is in several groups gets the finding of the largest group.
     for names in sorted({tuple(sorted(names)) for names in owners.values() if len(names) > 1}, key=len):
         cause = f"{some_of(names)} have the same jobs, so one is a copy, and receivers get its waiting jobs twice"
         found |= {name: finding("database_copy", name, cause, remedy) for name in names}

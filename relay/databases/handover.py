@@ -1,4 +1,4 @@
-"""Tells a running replica of the work that this process will not do, since it is stopping or is `relay portal`."""
+"""Asks a running replica to do the work that this process cannot do, since it is stopping or is `relay portal`."""
 
 import asyncio
 import logging

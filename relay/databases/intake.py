@@ -5,9 +5,10 @@ turn (`relay.databases.claim_order`). A quiet database claims at once, even whil
 its jobs get every second slot that becomes free.
 
 No claim keeps capacity from another. So claims that run at the same time may bring more jobs than the slots can start
-soon. The queue takes one claim's worth too many, and the rest is released.
+soon. The destination's queue accepts a surplus of at most one claim's size, and the other jobs are released.
 
-A database that `Backlogs.bars` waits on the destination's waitlist instead (`relay.databases.waitlist`).
+A database that may not claim at all (`Backlogs.bars`) waits on the destination's waitlist instead
+(`relay.databases.waitlist`).
 """
 
 import math
@@ -34,7 +35,7 @@ class DatabaseIntake:
         self._database = database
         # For each destination with a claim under way: how many jobs it may bring, and whether they go ahead of others.
         self._claims: dict[str, tuple[int, bool]] = {}
-        # The destinations of which that claim brought too many jobs.
+        # The destinations for which the claim under way has brought too many jobs.
         self._overbooked: set[str] = set()
         self._began_s = 0.0
         self._slow = False
@@ -59,7 +60,7 @@ class DatabaseIntake:
             if not order.has_turn(database):
                 return _NOTHING
         capacity = self._dispatcher.capacity(name)
-        ahead = order is None and self._has_company and bool(backlogs.queue.waiting)
+        ahead = order is None and self._shares_dispatcher and bool(backlogs.queue.waiting)
         if ahead:
             capacity = backlogs.queue.capacity_ahead(now_s, capacity)
         if capacity.jobs:
@@ -77,7 +78,7 @@ class DatabaseIntake:
         if not jobs:
             return
         now_s, queues = time.monotonic(), self._dispatcher.queues
-        if self._has_company:
+        if self._shares_dispatcher:
             self._accept_what_fits(jobs, now_s)
         else:
             self._dispatcher.accept(jobs)
@@ -134,7 +135,7 @@ class DatabaseIntake:
             backlogs.invite()
         if not retries:
             backlogs.invite_retries()
-        if database in backlogs.waitlist.line:
+        if database in backlogs.waitlist.databases:
             backlogs.waitlist.leave(database)
             backlogs.call()
 
@@ -143,7 +144,9 @@ class DatabaseIntake:
 
         A database on the waitlist has to poll, since a visit may remove it from that list.
         """
-        return self._database not in self._scheduler.backlogs(name).waitlist.line and self._dispatcher.will_wake(name)
+        return self._database not in self._scheduler.backlogs(name).waitlist.databases and self._dispatcher.will_wake(
+            name
+        )
 
     def bytes_held(self, name: str) -> int:
         """The payload bytes of a destination's jobs from all databases."""
@@ -159,7 +162,7 @@ class DatabaseIntake:
         self._scheduler.stop(self._database)
 
     @property
-    def _has_company(self) -> bool:
+    def _shares_dispatcher(self) -> bool:
         """Whether the claims of another database may overlap with this one's."""
         return len(self._dispatcher.sources) > 1
 

@@ -2,11 +2,15 @@
 
 docs/design/databases.md has the table of its states and transitions.
 
-A database that never sleeps has an infinite `sleep_after_s`, and always has work. Its places only limit how many
-databases connect at a time.
+A *visit* is a short connection that asks a sleeping database whether it has work. That query is the *question*, and
+`Work` is its answer. To visit a database or to keep it awake, the replica needs a permit from `server_limits`. A *turn*
+is the time for which a database is awake.
 
-A wake request is a need, which stays until a question for work *begins* after it. The request follows its commit, so
-either that question sees the job, or the need causes another one.
+A database that never sleeps has an infinite `sleep_after_s`, and always has work. For such databases, the permits only
+limit how many connect at a time.
+
+A wake request is recorded as a `Need`, which stays until a question *begins* after it. An application sends the request
+after its commit, so either the question under way sees the job, or the need causes another question.
 """
 
 import math
@@ -28,7 +32,7 @@ CHECK_S = 0.1
 ANSWER_S = 1.0
 # How often an awake database is asked for its identity, which changes when its server restarts.
 _IDENTITY_S = 60.0
-_LOOK_AGAIN_S = 0.5
+_ASK_AGAIN_S = 0.5
 # The pauses after failures. Each try starts a serverless database, or takes one of a full server's last connections.
 _FIRST_PAUSE_S, _SHORT_PAUSE_S, _USUAL_PAUSE_S, _LONG_PAUSE_S = 0.25, 2.0, 5.0, 60.0
 
@@ -42,7 +46,7 @@ class Work(NamedTuple):
     visit_in_s: float
     #: Whether it has jobs that a destination holds back.
     held: bool = False
-    #: Whether maintenance is due, and whether another replica that is awake will do that.
+    #: `untidy` says that maintenance is due, and `attended` that another replica is connected and will do it.
     untidy: bool = False
     attended: bool = False
 
@@ -60,7 +64,7 @@ class Load(NamedTuple):
     is_held_back: Callable[[], bool] = bool
     has_waiting: Callable[[], bool] = bool
     #: Whether maintenance has done what it can for now.
-    is_tidy: bool = True
+    maintenance_done: bool = True
     #: How much longer its turn may last, because an outcome cannot be written now.
     respite_s: float = 0.0
 
@@ -69,7 +73,7 @@ class Serving:
     """The state machine of one database. `now_s` is any monotonic clock in seconds, and never decreases.
 
     For `grace_s` seconds, a database that does not answer may be starting, as a serverless one does. Maintenance
-    alone keeps it awake for at most `tidying_s`.
+    alone keeps it awake for at most `maintenance_s`.
     """
 
     def __init__(
@@ -80,7 +84,7 @@ class Serving:
         sleep_after_s: float,
         visit_s: float,
         grace_s: float,
-        tidying_s: float = math.inf,
+        maintenance_s: float = math.inf,
     ) -> None:
         self.state: State = "asleep"
         #: Why the database is not served. It stays through further tries, until one succeeds.
@@ -92,7 +96,7 @@ class Serving:
         #: The time up to which no check for work is overdue. While the database sleeps, it is that of the next visit.
         self.looked_s = -math.inf
         self._name, self._server = name, server
-        self._visit_s, self._grace_s, self._tidying_s = visit_s, grace_s, tidying_s
+        self._visit_s, self._grace_s, self._maintenance_s = visit_s, grace_s, maintenance_s
         # The need that no question has begun to serve, and that of the question under way.
         self._need = self._asking = Need.NONE
         self._needs_recheck = False
@@ -102,12 +106,12 @@ class Serving:
         self._failing_since_s: float | None = None
         self._has_failed = False
         self._pause_s = 0.0
-        self._paused_s = self._look_s = self._identified_s = -math.inf
-        # Any work, and work that no destination holds back.
+        self._paused_s = self._next_question_s = self._identified_s = -math.inf
+        # When the database last had any work, and when it last had work that no destination holds back.
         self._activity, self._advance = Activity(sleep_after_s), Activity(sleep_after_s)
         self._need_after_turn = Need.DUE
 
-    # What may happen in any state
+    # Events that may come in any state
 
     def ask(self, now_s: float) -> None:
         """Records a wake request."""
@@ -172,7 +176,7 @@ class Serving:
     # Without a connection
 
     def advance(self, now_s: float) -> State:
-        """Makes the transitions that time, a need or a free place allows, and returns the state."""
+        """Makes the transitions that time, a need or a free permit allows, and returns the state."""
         if self.stopped:
             self._server.release(self._name, now_s)
             self.state = "ended"
@@ -220,7 +224,7 @@ class Serving:
             self._server.awake.leave_soon(self._name, now_s)
 
     def is_late(self, now_s: float) -> bool:
-        """Whether to give up a question that has no answer yet, because others wait for the place."""
+        """Whether to give up a question that has no answer yet, because other databases wait for the permit."""
         if not self.sleeps:
             self._server.release(self._name, now_s)
             return False
@@ -237,10 +241,11 @@ class Serving:
 
         After True, the caller must call `opened` or `fail`.
         """
-        # Requests tend to repeat, and each would need a new connection if the database were left to another replica.
+        # Wake requests tend to repeat, and each would need a new connection if the database were left to another
+        # replica.
         untidy = work.untidy and (self._asking is Need.ASKED or not work.attended)
-        may_tidy = self._asking is Need.SPARE or not self._server.awake.pressed(now_s)
-        if work.due_in_s <= SOON_S or (untidy and may_tidy):
+        may_maintain = self._asking is Need.SPARE or not self._server.awake.pressed(now_s)
+        if work.due_in_s <= SOON_S or (untidy and may_maintain):
             self._answer, self._has_just_answered = work, True
             return True
         self._keep_need(now_s, work)
@@ -248,7 +253,7 @@ class Serving:
         return False
 
     def drained(self, now_s: float, work: Work) -> None:
-        """Records the last answer before the database sleeps. It follows the last outcome, so it has every retry."""
+        """Records the last answer before the database sleeps. It follows the last settle, so it sees every retry."""
         if work.due_in_s <= 0:
             self._need = min(self._need, self._asking, self._need_after_turn)
         self._plan(now_s, work)
@@ -257,7 +262,7 @@ class Serving:
     def closed(self, now_s: float) -> None:
         """Records that no connection is left."""
         if self.state == "opening":
-            # The database did not answer in time, so it lines up again only after a visit has succeeded.
+            # The database did not answer in time, so it waits for a permit again only after a visit has succeeded.
             self._need, self._asking = min(self._need, self._asking), Need.NONE
             self._answer, self._needs_recheck = None, True
         self._server.release(self._name, now_s)
@@ -281,7 +286,7 @@ class Serving:
 
     def _plan(self, now_s: float, work: Work) -> None:
         self._answer, self._asking, self.next_s = work, Need.NONE, now_s + work.visit_in_s
-        # A database that is refused only when it wakes must not seem to be read because it answers visits.
+        # A database that is refused only when it wakes still answers visits. It must count as overdue all the same.
         if self._need is Need.NONE or (self._need is Need.SPARE and self._failing_since_s is None):
             self.looked_s = self.next_s
         else:
@@ -320,9 +325,9 @@ class Serving:
             return False
         self._activity.note(now_s if self._need is Need.ASKED or load.has_jobs else load.settled_s)
         self._advance.note(load.advanced_s)
-        # The claims serve the need, and a last question follows them.
+        # The claims of an awake database serve the need, and a last question follows before it sleeps.
         self._need = Need.NONE
-        return now_s >= self._look_s and (self._is_idle(now_s, load) or self._should_yield(now_s, load))
+        return now_s >= self._next_question_s and (self._is_idle(now_s, load) or self._should_yield(now_s, load))
 
     def checked(self, now_s: float, work: Work, load: Load) -> bool:
         """Records the answer that `check` has asked for, and may end the turn. Returns whether there is work."""
@@ -336,12 +341,12 @@ class Serving:
         if self._need is not Need.ASKED and not load.has_jobs and self._is_idle(now_s, load):
             self._drain(now_s)
         elif self._should_yield(now_s, load) and (work.held or load.has_waiting()):
-            # An open request may hang, so the line cannot count on this place yet.
+            # An open request may hang, so the waiting databases cannot count on this permit yet.
             self.state, self._need_after_turn = "draining", Need.SPARE
             if not load.has_jobs:
                 self._drain(now_s)
         elif not self._is_idle(now_s, load):
-            self._look_s = now_s + _LOOK_AGAIN_S
+            self._next_question_s = now_s + _ASK_AGAIN_S
         return False
 
     @property
@@ -350,8 +355,8 @@ class Serving:
         return self.state == "draining" and not (self.stopped or self._has_failed)
 
     def _is_idle(self, now_s: float, load: Load) -> bool:
-        is_tidy = load.is_tidy or self._activity.quiet_s(now_s) >= self._tidying_s
-        return is_tidy and self._activity.has_ended(now_s, wanted=self._server.awake.wanted(now_s))
+        maintenance_done = load.maintenance_done or self._activity.quiet_s(now_s) >= self._maintenance_s
+        return maintenance_done and self._activity.has_ended(now_s, wanted=self._server.awake.wanted(now_s))
 
     def _should_yield(self, now_s: float, load: Load) -> bool:
         """Whether the database may only be waiting for a destination, while another database could send."""

@@ -1,4 +1,4 @@
-"""Connections for the pages of a process, to whichever database a request names."""
+"""Connection pools for the dashboard and the portal, one for each database that a request names."""
 
 import asyncio
 import contextlib
@@ -76,7 +76,7 @@ class Pools:
         while True:
             await asyncio.sleep(_PRUNE_S)
             members = self.directory.members
-            # They are taken out in one step, so that no request gets a pool that is about to close.
+            # The pools are removed without an await, so that no request gets a pool that is about to close.
             ending = [self._pools.pop(k) for k, each in list(self._pools.items()) if k not in members or each.is_spare]
             await asyncio.gather(*(each.pool.__aexit__() for each in ending))
 

@@ -15,7 +15,8 @@ class _DatabaseLog(BreakerLog):
 
     def __init__(self, destination: str) -> None:
         super().__init__(destination)
-        # The errors in a row of each database, and the databases beside whose errors another has had a success.
+        # The consecutive errors of each database, and the failing databases during whose errors another has had a
+        # success.
         self._errors: dict[str, int] = {}
         self._passed: set[str] = set()
         self._logged: set[str] = set()
@@ -58,7 +59,7 @@ class _DatabaseLog(BreakerLog):
 
 
 class SharedQueue(DestinationQueue):
-    """Answers what the databases ask in order to take turns, and to decide whether they may sleep."""
+    """A queue that also tells the databases whether a claim is worthwhile, and whether they may sleep."""
 
     def __init__(self, destination: Destination) -> None:
         self._database_log = _DatabaseLog(destination.name)
@@ -88,7 +89,7 @@ class SharedQueue(DestinationQueue):
         """How many jobs may be claimed for `put_ahead`: up to a second prefetch, and at least `usual`."""
         prefetch = self._prefetch(now_s)
         jobs = max(usual.jobs, min(prefetch, prefetch + self.room(now_s)))
-        return Capacity(jobs, max(usual.retries, min(jobs, self._retry_room(now_s, prefetch))))
+        return Capacity(jobs, max(usual.retries, min(jobs, self._retry_capacity(now_s, prefetch))))
 
     def room(self, now_s: float) -> int:
         """How many more jobs may wait or start; negative if too many were claimed."""
@@ -96,7 +97,7 @@ class SharedQueue(DestinationQueue):
 
     def has_room_for_retries(self, now_s: float) -> bool:
         """Whether a retry may be claimed."""
-        return self.room(now_s) > 0 and self._retry_room(now_s, self._prefetch(now_s)) > 0
+        return self.room(now_s) > 0 and self._retry_capacity(now_s, self._prefetch(now_s)) > 0
 
     def wants_claim(self, now_s: float) -> bool:
         """Whether a claim is worth its statement: it may bring jobs, and half of those claimed ahead have started."""

@@ -20,7 +20,7 @@ from relay.model.served import ServedDestinations
 
 
 class DatabaseScheduler:
-    """The dispatcher of the configured destinations. Each database that is awake has an `DatabaseIntake` to it."""
+    """The dispatcher of the configured destinations. Each database that is awake uses it through a `DatabaseIntake`."""
 
     def __init__(
         self,
@@ -68,7 +68,7 @@ class DatabaseScheduler:
         self._wakes[database] = wake
 
     def leave_turns(self, database: str, backlogs: Backlogs) -> None:
-        """Removes a database from a destination's lines. If it had the turn, the next database gets it."""
+        """Removes a database from a destination's claim orders. If it had the turn, the next database gets it."""
         had_turn = backlogs.quick.has_turn(database) or backlogs.slow.has_turn(database)
         backlogs.leave(database)
         backlogs.publish()
@@ -76,7 +76,7 @@ class DatabaseScheduler:
             backlogs.invite()
 
     def stop(self, database: str) -> None:
-        """Removes a database from the lines of all destinations, and releases its waiting jobs."""
+        """Removes a database from the claim orders of all destinations, and releases its waiting jobs."""
         if self._wakes.pop(database, None) is not None:
             for each in self._backlogs.values():
                 self.leave_turns(database, each)
@@ -101,7 +101,7 @@ class DatabaseScheduler:
             if not (waking and database in each.waitlist.called) and each.holds_back(database, now_s, retry=retry)
         ]
 
-    def line_up(self, database: str, held: Mapping[str, bool]) -> None:
+    def set_waitlists(self, database: str, held: Mapping[str, bool]) -> None:
         """Puts a database on the waitlists of the destinations in `held`, and removes it from all others.
 
         A value of True means that the database has only retries for that destination.
@@ -110,7 +110,7 @@ class DatabaseScheduler:
             if name in held:
                 each.waitlist.join(database, retries=held[name])
                 each.call()
-            elif database in each.waitlist.line:
+            elif database in each.waitlist.databases:
                 each.waitlist.leave(database)
                 each.call()
 
@@ -124,7 +124,7 @@ class DatabaseScheduler:
         now_s, found = time.monotonic(), dict[str, tuple[State, float]]()
         for name, each in self._backlogs.items():
             flow = each.queue.flow
-            if database in each.waitlist.line and (state := flow.state(now_s)) != "closed":
+            if database in each.waitlist.databases and (state := flow.state(now_s)) != "closed":
                 # The probe is for another database, and this one may sleep through its failure.
                 found[name] = ("open" if state == "half_open" and flow.has_opened else state, flow.wait_s(now_s))
         return found
@@ -157,7 +157,7 @@ class DatabaseScheduler:
 
     def forget(self, database: str) -> None:
         """Forgets a database that has left the list."""
-        self.line_up(database, {})
+        self.set_waitlists(database, {})
         del self.on_call[database]
         self.permits.pop(database, None)
         for queue in self.dispatcher.queues.values():

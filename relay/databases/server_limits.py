@@ -3,12 +3,13 @@
 import enum
 from collections.abc import Callable
 
-# A database with work gives up its place only if the line has stood still for so long, and it has had this much time.
+# A database with work gives up its permit only if no permit has been passed on for STALLED_S, and it has had its own
+# for TURN_S.
 STALLED_S = 1.0
 TURN_S = 5.0
-# A holder that has not left after so long may be locked or silent, so the line no longer counts on its place.
+# A holder that has not left after so long may be locked or silent, so the waiters no longer count on its permit.
 _LEAVING_S = 5.0
-# The line of Need.SPARE gets one place after the other two lines have been preferred for this many seconds.
+# The wait queue of Need.SPARE gets one permit after the other two queues have been preferred for this many seconds.
 PASSED_S = 1.0
 
 Shuffle = Callable[[list[str]], None]
@@ -27,28 +28,29 @@ class Need(enum.IntEnum):
 
 
 class Permits:
-    """A semaphore with a line for each need. `now_s` is any monotonic clock in seconds.
+    """A semaphore with a wait queue for each need. `now_s` is any monotonic clock in seconds.
 
-    The first two lines alternate, so neither can starve the other. With `shuffle`, the second and third are served in
-    rounds: all that wait when a round begins, in a random order. `on_permit` gets each database that is given a place.
+    The queues of ASKED and DUE alternate, so neither can starve the other. With `shuffle`, those of DUE and SPARE are
+    served in rounds: all databases that wait when a round begins, in a random order. `on_permit` is called with each
+    waiting database that gets a permit.
     """
 
     def __init__(self, size: int, on_permit: Callable[[str], None], shuffle: Shuffle | None = None) -> None:
         self.size = size
         self._on_permit = on_permit
         self._shuffle = shuffle
-        self._lines: dict[Need, list[str]] = {Need.ASKED: [], Need.DUE: [], Need.SPARE: []}
-        self._left_in_round = dict.fromkeys(self._lines, 0)
+        self._queues: dict[Need, list[str]] = {Need.ASKED: [], Need.DUE: [], Need.SPARE: []}
+        self._left_in_round = dict.fromkeys(self._queues, 0)
         self._needs: dict[str, Need] = {}
         self._asked_next = True
         self._passed_s: float | None = None
-        # Since when each holder has its place, the earliest first. One that has agreed to leave is in `_leaving`.
+        # Since when each holder has its permit, the earliest first. One that has agreed to leave is in `_leaving`.
         self._since_s: dict[str, float] = {}
         self._leaving: dict[str, float] = {}
         self._moved_s = 0.0
 
     def request(self, name: str, need: Need, now_s: float) -> bool:
-        """Returns whether the database has a place. Otherwise it waits in the line of its most urgent need so far."""
+        """Returns whether the database has a permit. If not, it waits in the queue of its most urgent need so far."""
         if name in self._since_s:
             return True
         if len(self._since_s) + len(self._leaving) < self.size:
@@ -57,33 +59,33 @@ class Permits:
         if not self._needs:
             self._moved_s = now_s
         if need < self._needs.get(name, Need.NONE):
-            self._leave_line(name)
+            self._leave_queue(name)
             self._needs[name] = need
-            self._lines[need].append(name)
+            self._queues[need].append(name)
         return False
 
     def release(self, name: str, now_s: float) -> None:
-        """Takes a database out of the line, or passes its place on."""
-        self._leave_line(name)
+        """Takes a database out of its wait queue, or passes its permit on."""
+        self._leave_queue(name)
         self._since_s.pop(name, None)
         self._leaving.pop(name, None)
         if self._needs and len(self._since_s) + len(self._leaving) < self.size:
-            following = self._next(self._next_line(now_s))
+            following = self._next(self._next_queue(now_s))
             self._since_s[following] = self._moved_s = now_s
             self._on_permit(following)
 
     def wanted(self, now_s: float) -> bool:
-        """Whether more databases wait for a place than are about to give one up."""
+        """Whether more databases wait for a permit than are about to give one up."""
         return len(self._needs) > self._soon_free(now_s)
 
     def pressed(self, now_s: float) -> bool:
         """Like `wanted`, but counts only the databases that have a due job or a wake request."""
-        return len(self._needs) - len(self._lines[Need.SPARE]) > self._soon_free(now_s)
+        return len(self._needs) - len(self._queues[Need.SPARE]) > self._soon_free(now_s)
 
     def is_over(self, name: str, now_s: float, *, respite_s: float = 0.0) -> bool:
-        """Whether a database must give up its place although it has work, because the line has stood still.
+        """Whether a database must give up its permit although it has work, because the wait queues have stalled.
 
-        The line may stand still for `respite_s` seconds longer. The holders are asked one after another, the earliest
+        The queues may stall for `respite_s` seconds longer. The holders are asked one after another, the earliest
         first, since one of them may be unable to leave.
         """
         if not self.wanted(now_s) or now_s - self._since_s[name] < TURN_S:
@@ -99,12 +101,12 @@ class Permits:
     def _soon_free(self, now_s: float) -> int:
         return sum(now_s - since_s < _LEAVING_S for since_s in self._leaving.values())
 
-    def _leave_line(self, name: str) -> None:
+    def _leave_queue(self, name: str) -> None:
         if (need := self._needs.pop(name, None)) is not None:
-            self._lines[need].remove(name)
+            self._queues[need].remove(name)
 
-    def _next_line(self, now_s: float) -> Need:
-        asked, due, spare = self._lines.values()
+    def _next_queue(self, now_s: float) -> Need:
+        asked, due, spare = self._queues.values()
         if not spare:
             self._passed_s = None
         elif self._passed_s is None and (asked or due):
@@ -117,19 +119,19 @@ class Permits:
         return Need.ASKED if takes_asked else Need.DUE
 
     def _next(self, need: Need) -> str:
-        line = self._lines[need]
+        queue = self._queues[need]
         if need is not Need.ASKED and self._shuffle is not None:
             if not self._left_in_round[need]:
-                self._shuffle(line)
-                self._left_in_round[need] = len(line)
+                self._shuffle(queue)
+                self._left_in_round[need] = len(queue)
             self._left_in_round[need] -= 1
-        name = line.pop(0)
+        name = queue.pop(0)
         del self._needs[name]
         return name
 
 
 class Server:
-    """The places at one server. Databases whose last visit failed have their own, since each may time out."""
+    """The permits of one server. Visits after a failure have separate ones, `retries`, since each may time out."""
 
     def __init__(
         self, *, visits: int, retries: int, awake: int, on_permit: Callable[[str], None], shuffle: Shuffle
@@ -140,6 +142,6 @@ class Server:
         self.awake = Permits(awake, on_permit, shuffle)
 
     def release(self, name: str, now_s: float) -> None:
-        """Takes a database out of every line, and passes its place on."""
+        """Takes a database out of every wait queue, and passes its permit on."""
         for permits in (self.visits, self.retries, self.awake):
             permits.release(name, now_s)

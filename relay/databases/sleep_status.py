@@ -13,7 +13,7 @@ from relay.rules.diagnosis.destination_condition import Condition, summarise
 class Asleep:
     """A database to which no replica is connected, but which is still visited `every_s` seconds.
 
-    The replica `seen_by`, of this `version`, was the last to look at it, `seen_age_s` seconds ago. It serves the
+    The replica `seen_by`, of this `version`, was the last to visit it, `seen_age_s` seconds ago. It serves the
     `destinations`, and with `endpoints` those of tenants.
     """
 
@@ -37,7 +37,7 @@ def asleep(visits: Sequence[Row], replicas: Sequence[Row]) -> Asleep | None:
 def visited_every_s(visits: Sequence[Row]) -> dict[str, float]:
     """Returns the time between two visits or runs for each destination that has any; `ep.*` stands for the endpoints.
 
-    It also holds while a visitor is connected, since its jobs have waited for it.
+    The result also applies while a visiting replica is connected, since the jobs have waited for its visit.
     """
     if not visits:
         return {}

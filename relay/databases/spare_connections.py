@@ -3,11 +3,11 @@
 from typing import NamedTuple
 
 _RESERVED_SHARE = 10
-# So few databases take too few connections to be the cause of a full server.
+# Up to this many databases take too few connections to be the cause of a full server.
 _FEW = 3
 
 
-class Room(NamedTuple):
+class ConnectionCounts(NamedTuple):
     """The connections of a server; see room.sql."""
 
     most: int
@@ -24,19 +24,19 @@ def is_exempt(databases: int, reserve: int | None) -> bool:
     return reserve == 0 or databases <= (_FEW if reserve is None else 1)
 
 
-def lack_of(room: Room, *, databases: int, each: int, reserve: int | None, sleeps: bool) -> str | None:
+def lack_of(counts: ConnectionCounts, *, databases: int, each: int, reserve: int | None, sleeps: bool) -> str | None:
     """Returns why the server has no room for this number of open `databases`; None if it has.
 
     Each of them needs `each` connections. The replica counts with at least that sum, since a database that was just
     opened still lacks some.
     """
-    reserve = room.most // _RESERVED_SHARE if reserve is None else reserve
-    free = room.allowed - (room.used - room.own) - max(room.own, databases * each)
+    reserve = counts.most // _RESERVED_SHARE if reserve is None else reserve
+    free = counts.allowed - (counts.used - counts.own) - max(counts.own, databases * each)
     if free >= reserve:
         return None
     return (
-        f"its server would have {max(0, free)} of {room.most} connections free, and database.connection_reserve keeps "
-        f"{reserve} for applications: {remedy(sleeps=sleeps)}"
+        f"its server would have {max(0, free)} of {counts.most} connections free, and database.connection_reserve "
+        f"keeps {reserve} for applications: {remedy(sleeps=sleeps)}"
     )
 
 

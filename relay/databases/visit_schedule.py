@@ -8,14 +8,14 @@ from collections.abc import Iterable, Sequence
 from relay.model.databases import Visited
 from relay.model.destination import Destination
 
-_LONGEST_TIDY_S = 3_600.0
+_LONGEST_MAINTENANCE_INTERVAL_S = 3_600.0
 # Replicas visit a database within this many seconds of each other, and within a tenth of the interval.
 _SPREAD_S = 5.0
 # A visit that comes this much before a regular one replaces it, since a timer may be early.
 _EARLY_S = 0.05
 # 2**32 divided by the golden ratio.
 _GOLDEN = 0x9E3779B9
-# While others wait for its place, a database falls asleep after a time without work that lies between these.
+# While others wait for its permit, a database falls asleep after an idle time between these two bounds.
 _YIELD_S, _LONGEST_YIELD_S = 0.5, 3.0
 
 
@@ -37,9 +37,9 @@ class Activity:
         return now_s - self._last_s
 
     def has_ended(self, now_s: float, *, wanted: bool) -> bool:
-        """Whether the database may fall asleep. `wanted` says that others wait for its place.
+        """Whether the database may fall asleep. `wanted` says that other databases wait for its permit.
 
-        One with steady work keeps its place through short pauses, since it would need another waking at once.
+        A database with steady work keeps its permit through short pauses, since it would have to wake again at once.
         """
         yield_s = min(_LONGEST_YIELD_S, _YIELD_S + self._last_s - self._first_s) if wanted else math.inf
         return now_s - self._last_s >= min(self.sleep_after_s, yield_s)
@@ -63,9 +63,9 @@ def _phase(name: str) -> float:
     return (start + int(digits or 0) * _GOLDEN) % 2**32 / 2**32
 
 
-def tidy_s(ages_s: Iterable[float | None]) -> float:
+def maintenance_interval_s(ages_s: Iterable[float | None]) -> float:
     """How often maintenance must run, if rows are deleted or ended at these ages."""
-    return min([_LONGEST_TIDY_S, *filter(None, ages_s)])
+    return min([_LONGEST_MAINTENANCE_INTERVAL_S, *filter(None, ages_s)])
 
 
 def lacks_sync(found: Visited, destinations: Sequence[Destination], *, endpoints: bool, generation: int) -> bool:

@@ -9,7 +9,7 @@ from collections.abc import Callable
 
 from relay.engine.flow.flow_control import FlowControl
 
-#: A called database may be silent, or wait for a place. After so long, the next one is called as well.
+#: A called database may not answer, or may wait for a permit. After this time, the next one is called as well.
 LAPSE_S = 2.0
 
 
@@ -19,18 +19,17 @@ class Waitlist:
     def __init__(self, flow: FlowControl) -> None:
         self._flow = flow
         #: Each database, and whether it has only retries.
-        self.line: dict[str, bool] = {}
-        #: Those of them that were called, and when.
+        self.databases: dict[str, bool] = {}
+        #: The waiting databases that were called, and when.
         self.called: dict[str, float] = {}
 
     def join(self, database: str, *, retries: bool = False) -> None:
         """Puts a database on the waitlist. With `retries`, it has only retries for the destination."""
-        self.line[database] = retries
+        self.databases[database] = retries
         self.called.pop(database, None)
 
     def leave(self, database: str) -> None:
-        """Takes a database out of the line."""
-        self.line.pop(database, None)
+        self.databases.pop(database, None)
         self.called.pop(database, None)
 
     def has_probe_for_other(self, database: str, now_s: float, *, retry: bool) -> bool:
@@ -39,7 +38,7 @@ class Waitlist:
         Without this test, every database that is visited before the probe is sent would wake for it.
         """
         needs_probe = self._flow.state(now_s) != "closed" and (retry or not self._flow.sifts)
-        return needs_probe and any(each != database for each in self.line)
+        return needs_probe and any(each != database for each in self.databases)
 
     def call(self, now_s: float, *, has_rivals: bool, may_send: Callable[[str], bool]) -> list[str]:
         """Returns the databases to call now. Rivals are databases that are awake, and take turns to claim."""
@@ -53,19 +52,19 @@ class Waitlist:
         if expected >= free[False]:
             return []
         calls: list[str] = []
-        for database, retries in self.line.items():
+        for database, retries in self.databases.items():
             if database not in self.called and expected + len(calls) < free[retries] and may_send(database):
                 calls.append(database)
         self.called |= dict.fromkeys(calls, now_s)
         return calls
 
     def expects_call(self, now_s: float) -> bool:
-        """Whether a database in the line waits only for its turn or for a full receiver, and not for an outage."""
+        """Whether a database on the waitlist waits only for its turn or for a full receiver, and not for an outage."""
         flow = self._flow
         if flow.sifts and flow.wait_s(now_s):
-            return not all(self.line.values())
+            return not all(self.databases.values())
         wait_s = flow.wait_s(now_s)
-        return bool(self.line) and (not wait_s or flow.has_answered_lately(now_s + wait_s))
+        return bool(self.databases) and (not wait_s or flow.has_answered_lately(now_s + wait_s))
 
     def is_expected(self, database: str, now_s: float) -> bool:
         """Whether a database was called, and may still come."""

@@ -46,7 +46,10 @@ class WakeClient:
         self._sender = Sender(AT_ONCE)
 
     async def wake(self, name: str) -> Unwoken | None:
-        """Asks a replica to look at a database; a single one has the name "". Takes at most 2 s, and raises nothing."""
+        """Asks a replica to check a database for work. Takes at most 2 s, and raises nothing.
+
+        A single database has the name "".
+        """
         try:
             async with asyncio.timeout(_DEADLINE_S):
                 result = await self._send(Destination("wake", f"{self._url}/wake/{name}".removesuffix("/")))
@@ -59,7 +62,6 @@ class WakeClient:
         return None if result.status == HTTPStatus.ACCEPTED else self._refused(result)
 
     def close(self) -> None:
-        """Closes its connections."""
         self._sender.configure([])
 
     async def _send(self, destination: Destination) -> Answer | Fault:

@@ -3,7 +3,7 @@
 from relay.model.loop import LoopName
 
 #: A database falls asleep only when each of these loops has had a step, and has nothing more to do.
-CHORES = (
+MAINTENANCE_LOOPS = (
     LoopName.RECLAIM,
     LoopName.HEAL,
     LoopName.EXPIRE,
@@ -21,14 +21,14 @@ CHORES = (
 # The first job must not wait behind statements that deliver nothing.
 _FIRST_JOB_S = 0.3
 #: The maintenance loops start one by one, because several waiting statements would make the pool open a second
-#: connection. A database that is awake only briefly takes just the sample at its end.
+#: connection. A database that is awake only briefly takes no sample of the gauges until it falls asleep.
 LOOPS_AFTER_S: dict[str, float] = {
-    **{name: _FIRST_JOB_S + 0.02 * place for place, name in enumerate(CHORES)},
+    **{name: _FIRST_JOB_S + 0.02 * position for position, name in enumerate(MAINTENANCE_LOOPS)},
     LoopName.SAMPLE: 5.0,
 }
 #: The delay of LISTEN, which needs a second connection. A database that wakes for one job while others wait to wake is
 #: asleep again by then.
 LISTEN_AFTER_S = 1.0
-#: The delay of the fingerprints. They cost more than the rest of a waking, and a disagreement is only reported after
-#: ten minutes.
+#: The delay of the fingerprints, by which replicas compare their configurations. They cost more than the rest of a
+#: waking, and a disagreement is only reported after ten minutes.
 FINGERPRINT_AFTER_S = 60.0

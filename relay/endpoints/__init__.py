@@ -1,5 +1,18 @@
-"""Decides which endpoints a replica serves for now. Claim, dispatch, deliver and settle treat them as destinations.
+"""Endpoints: the webhooks that tenants register as rows of outbox.endpoint. The engine treats them as destinations.
 
-`poller.EndpointPoller` finds those with due jobs, and `cache.EndpointCache` holds them. docs/design/endpoints.md gives
-the reasons.
+The feature enters the engine with `group.EndpointGroup`, a destination group whose dispatcher uses
+`queue.EndpointQueue`. `relay.runtime.outbox` adds that group, and the loops of `maintenance`.
+
+| files                               | for                                                                |
+|-------------------------------------|--------------------------------------------------------------------|
+| poller, store, cache, destination   | finding the endpoints with due jobs, and loading them              |
+| group, queue, outcome               | sending to an endpoint, and recording its health                   |
+| budgets, tenant_slots               | how tenants share connections and memory                           |
+| input, sealing                      | checking what a tenant enters, and encrypting credentials          |
+| maintenance, backlog, erasure       | cleaning up, retrying an endpoint's jobs, and erasing a tenant     |
+| scope, rows, labels, explanation    | acting for one tenant, and describing its endpoints                |
+| counts, summary                     | all endpoints together, for the status and the gauges              |
+
+Its other parts are named `endpoints` too, in cli, config, database.schema, demo, http, model, operator, testing and
+web.admin. The tenants' own pages are in web.portal. docs/design/endpoints.md gives the reasons.
 """

@@ -1,6 +1,6 @@
 """Ends the backoff of an endpoint's jobs in batches, with the statements of `relay job retry`.
 
-Only the time of a job changes. It keeps its place in its entity's order, and the attempts that it has used.
+Only the time of a job changes. It keeps its position in its entity's order, and the attempts that it has used.
 """
 
 from collections.abc import Sequence
@@ -16,7 +16,7 @@ _NO_FILTERS = dict.fromkeys(("tenant", "topic", "entity_key", "since", "until", 
 
 
 class Walk(NamedTuple):
-    """The jobs of an endpoint that had failed when a retry `began`, behind a position in the index job_due.
+    """A scan of the index job_due, and its position. It finds the jobs that had failed when a retry `began`.
 
     A job that fails again during the walk is passed over, so one retry uses at most one of its attempts.
     """

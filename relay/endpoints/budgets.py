@@ -6,12 +6,13 @@ from relay.endpoints.tenant_slots import TenantSlots
 from relay.engine.dispatch.budgets import PayloadBudget, SharedSlots
 from relay.engine.flow.fair_slots import CROWD_ABOVE
 
-# Endpoints leave the cache when they are part of a crowd, so it would seem to be gone at once.
+# A crowd is so many failing endpoints that none of them sifts, which means to get first attempts between its probes.
+# Its endpoints leave the cache, so without this delay the crowd would seem to have ended at once.
 _CROWD_LASTS_S = 10.0
 
 
 class EndpointBudgets:
-    """Has so many `connections`, of which a tenant may use `per_tenant`."""
+    """The slots and payload bytes of all endpoints. Of the `connections`, one tenant may use `per_tenant`."""
 
     def __init__(self, *, connections: int, per_tenant: int, payload_bytes: int) -> None:
         self.slots = SharedSlots(TenantSlots(connections, per_tenant))

@@ -23,11 +23,13 @@ from relay.telemetry import event
 # Endpoints without work are dropped beyond this number, or after this time.
 _MOST_KEPT = 2_048
 _KEPT_S = 60.0
-# Thousands may be busy. One trim passes over so many of them, and the next one continues behind these.
+# Thousands of endpoints may be busy. One call of `trim` skips at most this many, and the next call continues after
+# them.
 _BUSY_IN_A_TRIM = 200
 # Thousands of endpoints may lack the same key, so the log names only one of them in this time.
 _LOGGED_EVERY_S = 60.0
-# The scout comes back to an endpoint with due jobs within this time, so after it the last failure counts no more.
+# The poller comes back to an endpoint with due jobs within this time, so an older failure to load one is no longer
+# reported.
 _UNUSABLE_S = 60.0
 
 _filter = functools.lru_cache(maxsize=256)(functools.partial(checked_filter, in_force=True))
@@ -65,7 +67,8 @@ class EndpointCache:
         # When each endpoint last had work, the earliest first.
         self._used_s: OrderedDict[str, float] = OrderedDict()
         self._probing: set[str] = set()
-        #: The endpoints that get extra first attempts. Their rows change without a new version.
+        #: The failing endpoints that sift: they get first attempts between their probes. Their rows change without a
+        #: new version.
         self.sifting: set[str] = set()
         self._logged_s = -math.inf
         self._last_unusable = -math.inf, ""
@@ -107,7 +110,7 @@ class EndpointCache:
     def screen(self, jobs: Iterable[Job]) -> Screened:
         """Compares each job with its endpoint as it is cached, and drops an endpoint that has changed.
 
-        Such a job is released, and then found again as every due job is.
+        The jobs of a changed endpoint are released, and the poller then finds them again like any due job.
         """
         now_s, now_epoch_s = time.monotonic(), self._epoch_s()
         screened, outdated = Screened([], []), set[str]()
@@ -134,7 +137,7 @@ class EndpointCache:
             self._served.update([replace(self._served[name], tenancy=answering)], removed=())
 
     def drop(self, names: Sequence[str]) -> None:
-        """Serves these endpoints no more. Their waiting jobs are released, and their open requests finish."""
+        """Removes these endpoints from the cache. Their waiting jobs are released, and their open requests finish."""
         if cached := [name for name in names if self._used_s.pop(name, None) is not None]:
             self._probing.difference_update(cached)
             self.sifting.difference_update(cached)

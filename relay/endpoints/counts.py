@@ -55,7 +55,7 @@ def summed(several: Sequence[Census]) -> Census:
 
 
 class Part(NamedTuple):
-    """A part of the line, and the field of the census that it counts."""
+    """A part of the summary line, and the field of the census that it counts."""
 
     field: str
     text: str

@@ -1,4 +1,4 @@
-"""Makes the destination to which the jobs of an endpoint are sent."""
+"""Converts a stored endpoint to the `Destination` that the engine sends its jobs to."""
 
 import math
 from dataclasses import replace

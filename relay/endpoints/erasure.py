@@ -72,7 +72,7 @@ async def erase_tenant(scope: Scope, *, cursor: str | None = None, dry_run: bool
 
 
 async def erase_rest(scope: Scope, erased_at: datetime, cursor: str | None) -> ErasedTenant:
-    """One step over the jobs that the erasure of `erased_at` has missed or left. Those of a later tenant stay."""
+    """Erases the next jobs that the erasure of `erased_at` has left. Those of a new tenant with the same name stay."""
     return await _erase_jobs(scope, position(cursor, 0), erased_at=erased_at)
 
 

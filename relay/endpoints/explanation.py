@@ -69,7 +69,7 @@ def obstacle(endpoint: EndpointCondition) -> str | None:
 
 
 def is_full(endpoint: EndpointCondition) -> bool:
-    """Whether jobs wait for a learned limit. Tries to send more then fail at times, which is no outage."""
+    """Whether jobs wait for a learned limit. Requests that test a higher limit may fail, which is no outage."""
     sends = endpoint.state == "active" and endpoint.sealed and not endpoint.fault and not endpoint.sifts
     is_brief = endpoint.failing_since is None or (endpoint.now - endpoint.failing_since).total_seconds() < _BRIEF_S
     return sends and is_brief and endpoint.learned is not None and endpoint.first_run_at is not None

@@ -1,6 +1,6 @@
-"""The endpoints as a group of the engine: a second dispatcher and claim policy, of the same classes as the first.
+"""The destination group of the endpoints: a dispatcher and a claim policy beside those of configured destinations.
 
-They have slots, connections and payload bytes of their own, so that no number of endpoints delays a configured
+Endpoints have slots, connections and payload bytes of their own, so that no number of endpoints delays a configured
 destination. The endpoints of all databases share those. The leases, the settler and all statements of the lane
 protocol are shared with the configured destinations.
 """
@@ -34,12 +34,12 @@ from relay.model.endpoints import PREFIX, EndpointPolicy, is_endpoint
 from relay.model.loop import LoopName
 from relay.model.served import ServedDestinations
 
-# How often the loops look whether the proxy is back.
+# How often the loops check whether the proxy is back.
 _WITHOUT_PROXY_S = 0.25
 
 
 class EndpointGroup:
-    """The `DestinationGroup` of the endpoints that its scout has loaded into `cache`. `tasks` owns their deliveries."""
+    """The `DestinationGroup` of the endpoints that the poller has loaded into `cache`. `tasks` owns the deliveries."""
 
     # A customer's broken receiver is nothing that the operator has to mend.
     warns_of_dead = False
@@ -99,7 +99,7 @@ class EndpointGroup:
             self._claims,
             replica,
             seal=self._seal,
-            on_chores=lambda: loops.wake(LoopName.ENDPOINT_CHORES),
+            on_maintenance=lambda: loops.wake(LoopName.ENDPOINT_CHORES),
             congested=lambda: sender.handshakes.waiting > 0,
             in_crowd=lambda sifting: budgets.in_crowd(time.monotonic(), sifting),
         )
@@ -113,7 +113,7 @@ class EndpointGroup:
     def _following_proxy(self, sender: EndpointSender, claim: Step, poller: Step) -> tuple[Step, Step]:
         """Returns steps that claim nothing while the proxy is certainly down, since each job would only be released.
 
-        The scout goes on slowly, because it also seals endpoints.
+        The poller goes on slowly, because it also seals endpoints.
         """
         failed = stopped = False
 

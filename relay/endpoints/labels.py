@@ -1,4 +1,4 @@
-"""Adds to the rows of a list what people recognise their endpoints by."""
+"""Adds an `EndpointLabel` to the rows of a list, since people do not recognise an endpoint by its generated name."""
 
 from collections.abc import Sequence
 from dataclasses import Field, replace

@@ -1,4 +1,4 @@
-"""Ends what tenants leave behind, so that nothing grows for ever. Any replica may do it for all."""
+"""The loops that clean up after tenants, so that nothing grows for ever. Any replica may do their work for all."""
 
 import math
 import random
@@ -25,7 +25,7 @@ _BATCH = 500
 _LANES_AT_ONCE = 1000
 # The repair of lanes pauses at least so many times as long as its last step took.
 _REPAIR_PAUSE_FACTOR = 20
-# The pause between two looks for what has lapsed is this many times `sweep_s`.
+# The pause between two checks for long pauses and old jobs is this many times `sweep_s`.
 _IDLE_FACTOR = 12
 # Old jobs that were running, locked or scheduled are passed over until the search starts again at the oldest job.
 _RESTART_S = 3_600.0
@@ -33,7 +33,10 @@ _WHY_RETRIED = "its endpoint was retried or changed"
 
 
 class EndpointKeeper:
-    """Two loops. The audit log names `actor` for an endpoint that they disable, and for a job that they retry."""
+    """The steps of the loops "endpoint_chores" and "endpoint_lapse".
+
+    The audit log names `actor` for an endpoint that they disable, and for a job that they retry.
+    """
 
     def __init__(
         self,
@@ -59,7 +62,7 @@ class EndpointKeeper:
     async def do_chores(self) -> float:
         """Discards jobs of a deleted endpoint, retries jobs, or unblocks lanes after `on_dead` has become `skip`.
 
-        Its loop sleeps until a poll finds a chore.
+        Each of these maintenance tasks is a row of outbox.endpoint_chore. The loop sleeps until a poll finds one.
         """
         [found] = await self._database.transact(("endpoint_chore", {"after": self._chores_up_to}))
         if not found:
@@ -71,7 +74,7 @@ class EndpointKeeper:
                 if await self._retry(name, retry_asked_at):
                     return 0.0
             except CONFLICTS:
-                # The chore stays, and those of other endpoints do not wait for the locked job.
+                # The task stays, and the tasks of other endpoints do not wait for the locked job.
                 self._chores_up_to = name
                 return 0.0
         if on_dead is None:
@@ -111,7 +114,7 @@ class EndpointKeeper:
         return _IDLE_FACTOR * self._retention().sweep_s * self._rng.uniform(0.8, 1.2)
 
     async def _discard_old(self) -> bool:
-        """Returns whether the search has moved on."""
+        """Discards the next batch of expired jobs. Returns whether more may follow."""
         parameters = {"after": self._read_up_to, "age_s": self._policy.discard_after_s, "limit": _BATCH}
         [old] = await self._database.transact(("endpoint_old_jobs", parameters))
         await self._discards.end([Discard(r.id, r.destination, r.entity_key, "expired") for r in old if r.expired])
@@ -127,7 +130,7 @@ class Eraser:
         self._policy = policy
         self._idle_s = idle_s
         self._actor = actor
-        # The erasure that was taken last. It has a time until its last step.
+        # The erasure that was taken last. `_erased_at` becomes None after its last step.
         self._tenant = ""
         self._erased_at: datetime | None = None
         self._total = ErasedTenant()
@@ -159,7 +162,10 @@ class Eraser:
 
 
 class LaneRepair:
-    """Advances stranded lanes of endpoints. It never hurries, since endpoints in an outage may have millions."""
+    """Advances the stranded lanes of endpoints, whose next job is blocked although no job runs before it.
+
+    It never hurries, since endpoints in an outage may have millions of lanes.
+    """
 
     def __init__(self, engine: Engine) -> None:
         self._engine = engine

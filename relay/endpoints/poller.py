@@ -1,6 +1,8 @@
 """Finds the endpoints that have due jobs, at a cost that depends on neither the idle nor the broken ones.
 
-| source   | finds                                                              | when                                |
+The *poll* reads the newest due jobs. The *walk* is a slow scan over all endpoints that have pending jobs.
+
+| trigger  | finds                                                              | when                                |
 |----------|--------------------------------------------------------------------|-------------------------------------|
 | a NOTIFY | an endpoint with a new job                                         | at once, while the idle flag is up  |
 | the poll | jobs that have just become due, changed endpoints, and due probes  | every 25 ms to poll_s without NOTIFY|
@@ -26,21 +28,22 @@ _PAUSE_FACTOR = 3
 _LONG_OVERLAP_EVERY_S = 0.5
 _POLLED_JOBS = 1_000
 _WALKED = 1_000
-# No endpoint is loaded while so many wait for their claim, and no probe taken while so many wait for its end.
+# No endpoint is loaded while `_AT_ONCE` wait for their claim, and no probe is taken while `_MOST_PROBES` are under way.
 _AT_ONCE = 200
 _MOST_PROBES = 200
 # To load and claim for 200 endpoints stops the event loop for tens of milliseconds. That gains nothing while requests
 # already wait for handshakes, and one event for all tenants would do it many times in a row.
 _AT_ONCE_IF_CONGESTED = 20
-_NO_ROOM_S = 0.005
-# The walk finds those that do not fit.
+_FULL_PAUSE_S = 0.005
+# How many endpoints may wait to be loaded. The walk finds those that do not fit.
 _MOST_WANTED = 2_000
-# An endpoint that sifts is loaded again so often, since another replica may have had a success.
+# A failing endpoint that sifts (gets first attempts between its probes) is loaded again at this interval, since another
+# replica may have had a success.
 _RELOAD_S = 1.0
 
 
 class Claims(Protocol):
-    """The part of the claim stage that the scout uses; see `relay.engine.claim.policy`."""
+    """The part of the claim stage that the poller uses; see `relay.engine.claim.policy`."""
 
     @property
     def announced(self) -> bool: ...
@@ -56,9 +59,9 @@ class Claims(Protocol):
 class EndpointPoller:
     """The loop "endpoint_scout": it loads the endpoints that it finds into `cache`, and wakes their `claims`.
 
-    `seal` encrypts endpoints that were written in SQL, and `on_chores` is called when a replica has to look after the
-    jobs of an endpoint. `congested` returns whether requests wait for their turn to open a connection.
-    `in_crowd` returns whether too many endpoints fail for any to sift, given how many a load has counted.
+    `seal` encrypts endpoints that were written in SQL, and `on_maintenance` is called when an endpoint has a
+    maintenance task. `congested` returns whether requests wait for their turn to open a connection. `in_crowd` returns
+    whether too many endpoints fail for any to sift, given how many a load has counted.
     """
 
     def __init__(
@@ -69,7 +72,7 @@ class EndpointPoller:
         replica: ReplicaSection,
         *,
         seal: Callable[[Sequence[str]], Awaitable[int]],
-        on_chores: Callable[[], None],
+        on_maintenance: Callable[[], None],
         congested: Callable[[], bool],
         in_crowd: Callable[[int], bool],
     ) -> None:
@@ -79,7 +82,7 @@ class EndpointPoller:
         self._poll_s = replica.poll_s
         self._idle_poll_s = max(replica.poll_s, replica.idle_poll_s)
         self._seal = seal
-        self._on_chores = on_chores
+        self._on_maintenance = on_maintenance
         self._congested = congested
         self._in_crowd = in_crowd
         self._next_reload_s = math.inf
@@ -132,7 +135,7 @@ class EndpointPoller:
         await self._reload_sifting()
         self._cache.trim()
         if self._wanted or self._walked:
-            return _NO_ROOM_S
+            return _FULL_PAUSE_S
         next_s = min(max(self._next_poll_s, self._earliest_poll_s), self._next_walk_s, self._next_reload_s)
         return max(0.0, next_s - time.monotonic())
 
@@ -167,7 +170,7 @@ class EndpointPoller:
         if polled.more:
             self.hurry()
         if polled.chores:
-            self._on_chores()
+            self._on_maintenance()
         more = polled.changed and await self._take_changed()
         probe_in_s = polled.probe_in_s if polled.probe_in_s > 0 else await self._take_probes()
         return 0.0 if more else min(self._next_pause_s(found=bool(polled.names)), polled.next_due_s, probe_in_s)
@@ -205,8 +208,9 @@ class EndpointPoller:
         self._next_walk_s = time.monotonic() + (_PAUSE_FACTOR * took_s if self._hurried_ends else usual_s)
 
     async def _load_found(self, room: int) -> None:
-        """Half of the room is for the latest new jobs and half for the walk, so that neither waits for the other."""
-        # Taken first, since a NOTIFY during the statement needs a newer look. If it fails, the walk finds them.
+        """Loads up to `room` endpoints: half for the latest new jobs and half for the walk, so neither starves."""
+        # The names are removed first, since a NOTIFY during the statement needs another load. If the statement fails,
+        # the walk finds these endpoints.
         latest = min(len(self._wanted), max(room // 2, room - len(self._walked)))
         names = [self._wanted.popitem()[0] for _ in range(latest)]
         walked = dict(self._walked.popitem() for _ in range(min(len(self._walked), room - latest)))

@@ -65,11 +65,11 @@ class EndpointQueue(DestinationQueue):
             if len(self._kept_flows) > _MOST_KEPT_FLOWS:
                 del self._kept_flows[next(iter(self._kept_flows))]
 
-    def _look_for_newest(self, now_s: float, *, probe: bool) -> float:
+    def _newest_within_s(self, now_s: float, *, probe: bool) -> float:
         """Every second probe is the newest job. The row counts the probes, since any replica may send the next."""
         if probe and self.tenancy.probing:
             return math.inf if self.tenancy.failures % 2 else 0.0
-        return super()._look_for_newest(now_s, probe=probe)
+        return super()._newest_within_s(now_s, probe=probe)
 
     def finish(self, job: Job, result: AttemptResult, now_s: float, rng: float) -> Settlement:
         """Also adds what flow control knows to the `health` that the attempt writes to the endpoint's row."""

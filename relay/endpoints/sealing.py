@@ -45,7 +45,8 @@ async def store(transaction: Transaction, keyring: Keyring, changes: Sequence[Ch
 async def seal(transaction: Transaction, keyring: Keyring, policy: EndpointPolicy, names: Sequence[str]) -> int:
     """Seals those of these endpoints that need it, and that no other session has locked. Returns their number.
 
-    Nothing is sent between a change and its seal, so this is when a chore begins to retry what has failed before.
+    Nothing is sent between a change and its seal, so this is when a maintenance task is added that retries the jobs
+    which have failed before the change.
     """
     changes, repaired = [], []
     for row in await transaction.fetch("endpoint_unsealed", {"names": list(names), "key_ids": keyring.ids}):
@@ -76,7 +77,7 @@ def may_repair(before: Credentials, change: Change) -> bool:
 def judged(change: Change, filter_text: str | None, policy: EndpointPolicy, changed: Collection[str]) -> Change:
     """Returns what to store, with the first fault of the `changed` values: url, headers, secret and filter.
 
-    The others were accepted when they were stored, and a rule that has become stricter since must not stop their
+    The other values were accepted when they were stored, and a rule that has become stricter since must not stop their
     endpoint. But `change.fault`, the one that the endpoint had before, may lie in any value, so all are checked then.
     """
     credentials, fields = change.credentials, _FIELDS if change.fault else changed

@@ -27,7 +27,7 @@ class Polled(NamedTuple):
 
 
 class Walked(NamedTuple):
-    """The endpoints with `due` jobs in one step of the walk, those of them that are `overdue`, and where it goes on."""
+    """The endpoints with `due` jobs in one step of the walk, those of them that are `overdue`, and where to resume."""
 
     due: Sequence[str]
     overdue: Sequence[str]

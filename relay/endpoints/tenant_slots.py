@@ -3,32 +3,34 @@
 This is `relay.engine.flow.fair_slots` with two additions.
 
 **A tenant has a limit** for all its endpoints together. While less than a quarter of the slots is free, the limit is no
-more than an equal share for each tenant that holds slots or waits for one. Slow endpoints of other tenants do not
-bring that share below a part of the eighth that they leave.
+more than an equal share for each tenant that holds slots or waits for one. Slow endpoints leave an eighth of the slots
+to the others, so the slow endpoints of other tenants cannot push that share below the tenant's part of this eighth.
 
-**A tenant has one place in line**, however many endpoints it has. Its other endpoints wait behind that one, and get no
-further slots meanwhile. Endpoints that fail have a second place and slow ones a third, since their lines move slowly.
+**A tenant has one position in the wait queues**, however many endpoints it has. Its other endpoints wait behind the one
+in that position, and get no further slots meanwhile. Its failing endpoints have a second position and its slow ones a
+third, since their queues move slowly.
 """
 
 from relay.engine.flow.fair_slots import Account, FairSlots
 
-# The probes of a crowd become due together. At the same rate, larger rounds let them share more claims and settles.
+# The probes of a crowd (very many failing endpoints) become due together. At the same rate, larger rounds let them
+# share more claims and settles.
 _ROUNDS_AT_ONCE = 10
 
 
-def _place(account: Account) -> tuple[bool, bool]:
-    """Returns the key of the place in line that an endpoint needs among those of its tenant."""
+def _position(account: Account) -> tuple[bool, bool]:
+    """Returns which of its tenant's positions in the wait queues an endpoint needs."""
     return account.fails, account.slow
 
 
 class _Tenant:
-    __slots__ = ("behind", "held", "in_line")
+    __slots__ = ("behind", "held", "queued")
 
     def __init__(self) -> None:
         self.held = 0
-        # The endpoints that have the tenant's places in the lines of all tenants, by `_place`.
-        self.in_line: dict[tuple[bool, bool], Account] = {}
-        # Those that wait for such a place, or for the tenant to be below its limit.
+        # The endpoints that have the tenant's positions in the shared wait queues, by `_position`.
+        self.queued: dict[tuple[bool, bool], Account] = {}
+        # The endpoints that wait for such a position, or for the tenant to be below its limit.
         self.behind: dict[Account, None] = {}
 
 
@@ -39,7 +41,7 @@ class TenantSlots(FairSlots):
         super().__init__(size, rounds_at_once=_ROUNDS_AT_ONCE)
         self._limit = limit
         self._tenants: dict[str, _Tenant] = {}
-        # The tenants of which an endpoint may be able to move up.
+        # The tenants of which an endpoint may be able to move from `behind` to a wait queue.
         self._moving: dict[_Tenant, None] = {}
 
     def available(self, account: Account, now_s: float) -> int:
@@ -47,13 +49,13 @@ class TenantSlots(FairSlots):
         return min(super().available(account, now_s), self._room(account))
 
     def take(self, account: Account, wanted: int, now_s: float) -> int:
-        """Gives the endpoint up to `wanted` more slots, and returns how many. Without any slot it waits in line."""
+        """Gives the endpoint up to `wanted` more slots, and returns how many. Without any slot it has to wait."""
         if account.waits or not wanted:
             return 0
         if room := self._room(account):
             granted = super().take(account, min(wanted, room), now_s)
             if account.waits:
-                self._tenant(account).in_line[_place(account)] = account
+                self._tenant(account).queued[_position(account)] = account
             return granted
         if not account.held:
             account.waits, self._tenant(account).behind[account] = True, None
@@ -61,7 +63,7 @@ class TenantSlots(FairSlots):
         return 0
 
     def admit(self, now_s: float) -> list[Account]:
-        """Gives free slots to the endpoints in line, one to each, and returns these endpoints."""
+        """Gives free slots to the waiting endpoints, one to each, and returns these endpoints."""
         admitted: list[Account] = []
         while True:
             self._move_up()
@@ -74,18 +76,18 @@ class TenantSlots(FairSlots):
             for account in list(tenant.behind):
                 if self._room(account):
                     del tenant.behind[account]
-                    tenant.in_line[_place(account)] = account
-                    self._lines[account.standing][account] = None
+                    tenant.queued[_position(account)] = account
+                    self._wait_queues[account.standing][account] = None
         self._moving.clear()
 
     def _room(self, account: Account) -> int:
-        """How many more slots the tenant may take for this endpoint. A place in line counts as a slot."""
+        """How many more slots the tenant may take for this endpoint. A position in a wait queue counts as a slot."""
         most = self._limit
         if self.held > self._three_quarters:
             most = min(most, max(1, self._most // len(self._tenants), self._share_beside_slow(account)))
         if (tenant := self._tenants.get(account.owner)) is None:
             return most
-        return 0 if _place(account) in tenant.in_line else max(0, most - tenant.held - len(tenant.in_line))
+        return 0 if _position(account) in tenant.queued else max(0, most - tenant.held - len(tenant.queued))
 
     def _count(self, account: Account, change: int) -> None:
         super()._count(account, change)
@@ -93,15 +95,15 @@ class TenantSlots(FairSlots):
         tenant.held += change
         self._review(account.owner, tenant)
 
-    def _leave_line(self, account: Account) -> None:
+    def _leave_wait_queue(self, account: Account) -> None:
         tenant = self._tenant(account)
         if account in tenant.behind:
             del tenant.behind[account]
             account.waits = False
             self.waiting -= 1
         else:
-            del tenant.in_line[_place(account)]
-            super()._leave_line(account)
+            del tenant.queued[_position(account)]
+            super()._leave_wait_queue(account)
         self._review(account.owner, tenant)
 
     def _tenant(self, account: Account) -> _Tenant:
@@ -110,5 +112,5 @@ class TenantSlots(FairSlots):
     def _review(self, name: str, tenant: _Tenant) -> None:
         if tenant.behind:
             self._moving[tenant] = None
-        elif not tenant.held and not tenant.in_line:
+        elif not tenant.held and not tenant.queued:
             del self._tenants[name]

@@ -11,8 +11,8 @@ from relay.rules.diagnosis.backlog import Count
 async def current_count(database: Database, *, every_s: float) -> Count | None:
     """Returns the shared count, or None if there is no recent one.
 
-    Replaces it first if it is `every_s` old, its duration allows that, and no other replica is counting. The duration
-    is stored with it, so the limit holds for all replicas together and after a restart.
+    Counts again first if the last count is `every_s` old, the limit of 2 % allows it, and no other replica is counting.
+    Each count is stored with its duration, so that limit holds for all replicas together and after a restart.
     """
     began_s = time.monotonic()
     try:

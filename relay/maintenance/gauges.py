@@ -63,13 +63,13 @@ class Sampler:
     If no job waits and none was settled since the latest sample, a new one is taken only when that is six times as old;
     four times if only jobs of endpoints wait.
 
-    Samples are also rarer while they are slow (`relay.rules.cooldown`). While vacuum is held back, each sample
-    leaves a mark, from which the next one continues.
+    Samples are also rarer while they are slow (`relay.rules.cooldown`). While a long transaction holds vacuum back,
+    each sample stores a mark (see `relay.maintenance.marker`), so that the next one can skip the dead rows.
 
     While there are jobs to count, a full count precedes the sample, as often as its duration allows.
 
-    A lock lets only one replica take it. So the database does this work once an interval, however many replicas there
-    are and however often their metrics are read. Each step also writes the attempts in `tally` to outbox.traffic.
+    A lock lets only one replica take a sample. So the database does this work once an interval, however many replicas
+    there are and however often their metrics are read. Each step also writes the attempts in `tally` to outbox.traffic.
     """
 
     def __init__(
@@ -131,7 +131,10 @@ class Sampler:
             await self._sample()
 
     async def _count_and_sample(self, *, renew: bool = False) -> None:
-        """A database without jobs is not counted. So a sample that is surprised by many is taken a second time."""
+        """Takes a full count if the last sample had jobs, and then a sample.
+
+        If the last sample had no jobs and the new one has too many to count, the count and a second sample follow.
+        """
         had_jobs = _has_jobs(self.gauges)
         if had_jobs and (renew or self.age_s >= self._every_s()):
             self._count = await current_count(self._database, every_s=0.0 if renew else self._every_s())
@@ -144,7 +147,7 @@ class Sampler:
             await self._sample(renew=True)
 
     def _rest_factor(self) -> int:
-        """At how many times `every_s` the sample is read again; 0 unless there is one and no job was settled since."""
+        """The multiple of `every_s` after which an idle database's sample is read again; 0 if it is not idle."""
         usable = self.schema is not None and self.schema.usable and bool(self.gauges)
         waiting = _backlog(self.gauges).keys()
         if not usable or self._tally.settled_s >= self._taken_s or waiting - {ALL_ENDPOINTS}:

@@ -1,4 +1,8 @@
-"""Moves the mark of the sample, from which the gauges, the sweep and `relay status` find the unfinished jobs."""
+"""Moves the mark of the sample, from which the gauges, the sweep and `relay status` find the unfinished jobs.
+
+A mark has the ids of the unfinished jobs, and the id after which newer jobs begin. While a long transaction holds
+vacuum back, it saves readers a scan over the dead rows.
+"""
 
 import time
 from dataclasses import replace
@@ -20,11 +24,11 @@ class Marker:
         [(last_id,)] = await transaction.fetch("last_id", {})
         # A sequence that has given no id yet shows its first one.
         position = last_id - 1
-        look = await marks.look(transaction)
-        new = moved(mark, look, position)
-        if look.era is None:
+        sessions = await marks.read_sessions(transaction)
+        new = moved(mark, sessions, position)
+        if sessions.era is None:
             return new, None
-        ids, after = mark.ids if mark else None, start(mark, look)
+        ids, after = mark.ids if mark else None, start(mark, sessions)
         if ids is None or after is None or self._full_passes.is_due(time.monotonic()):
             ids = await self._full_pass(transaction)
             after = position if len(ids) < marks.MOST_UNFINISHED else min(position, ids[-1])

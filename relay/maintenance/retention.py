@@ -93,7 +93,7 @@ class Retainer:
         self._deletions = (
             _Deletion(delete_jobs, retention.done_s, retention.batch),
             _Deletion(partial(retain_attempts, self._database), retention.attempt_s, retention.batch),
-            # These also read the jobs that other destinations keep, so they do it once.
+            # These deletions also read the jobs that other destinations keep, so they never restart.
             *(
                 _Deletion(partial(delete_jobs, destinations=names), age_s, retention.batch, restarts=False)
                 for age_s, names in shorter.items()

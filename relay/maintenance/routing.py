@@ -14,12 +14,12 @@ _WIDTH = 200
 # their INSERT again only when none waits any more, so the loop keeps looking for this long, and this often.
 _WATCH_S = 5.0
 _WATCH_POLL_S = 0.1
-# Between two looks at jobs that a lock or a backfill holds.
+# The pause between two checks of jobs that a lock or a backfill holds.
 _HELD_POLL_S = 1.0
 
 
 class Router:
-    """Its loop sleeps until a beat sees such jobs, so an idle replica sends no statement for them."""
+    """The loop "route". It sleeps until a heartbeat sees such jobs, so an idle replica sends no statement for them."""
 
     def __init__(self, database: Database, *, actor: str) -> None:
         self._database = database

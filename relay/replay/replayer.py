@@ -12,7 +12,7 @@ from relay.database.wake import wake
 from relay.engine.lanes import locking as lanes
 from relay.model.notification import Command
 
-# How often a replica looks for new replays. NOTIFY tells it at once, and without that the next beat does.
+# How often a replica looks for new replays. A NOTIFY reports one at once, and without NOTIFY the next heartbeat does.
 _IDLE_S = 60.0
 # The pause between two steps of a replay, so that it leaves most of the database's time to deliveries.
 _PAUSE_S = 0.05
@@ -26,15 +26,15 @@ _AHEAD_S = 1.0
 # No more jobs are made due while this many are due: the receiver is slower than the replay's rate, or the destination
 # is paused.
 _MOST_WAITING = 1_000
-# For how long the first job of an entity is held at most. A transaction that does not see the job takes no longer; see
-# replay_due.sql.
+# The first job of an entity is held back until every transaction that cannot see it has ended, but at most this long;
+# see replay_due.sql.
 _HOLD_S = 60.0
 
 
 _START = ("", -(2**63))
 _NO_PROGRESS = {"jobs": 0, "delivered": 0, "dead": 0, "collected": False, "collected_up_to": None, "due_up_to": None}
-# The scouts learn when the next job becomes due.
-_SCOUT = [Command.SCOUT.value]
+# The NOTIFY that makes all replicas poll, so that they learn when the next job becomes due.
+_POLL_NOW = [Command.SCOUT.value]
 
 
 class _Replay(NamedTuple):
@@ -85,7 +85,7 @@ class _Held:
 
 
 class Replayer:
-    """Advances the replays that run."""
+    """The loop "replay". A replay first collects its delivered jobs, and then makes them due at its rate."""
 
     def __init__(self, database: Database) -> None:
         self._database = database
@@ -120,7 +120,7 @@ class Replayer:
         if held_ids := set(step.held_ids).difference(*(held.ids for held in self._held)):
             self._held.append(_Held(held_ids))
         if step.scheduled:
-            await wake(self._database, _SCOUT)
+            await wake(self._database, _POLL_NOW)
         await self._restore(replay, step.waiting)
         return replay.id, _PAUSE_S if step.busy else _AHEAD_S
 
@@ -196,7 +196,7 @@ class Replayer:
         if ids := [job_id for held in self._held if not held.older for job_id in held.ids]:
             await self._database.fetch("replay_release", {"ids": ids})
             self._held = [held for held in self._held if held.older]
-            await wake(self._database, _SCOUT)
+            await wake(self._database, _POLL_NOW)
 
     async def _restore(self, replay: _Replay, waiting: Sequence[_Waiting]) -> None:
         """Returns jobs to what they were before the replay, and advances their lanes. Leaves out locked ones."""

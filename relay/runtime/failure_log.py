@@ -11,8 +11,8 @@ from relay.model.delivery import Failure, Job, Settlement
 from relay.model.endpoints import is_endpoint
 from relay.telemetry import event
 
-# A failure is logged once nothing was delivered for so long. So one among deliveries gets no line, and the first
-# failure of a new installation gets it at once.
+# A failure is logged once nothing was delivered for so long. So a single failure between deliveries is not logged, and
+# the first failure of a new installation is logged at once.
 _QUIET_S = 10.0
 _REMIND_S = 300.0
 
@@ -28,7 +28,7 @@ class _Outage:
     #: The databases whose jobs have failed. Only a delivery from one of them ends the outage, since a receiver may
     #: refuse the jobs of a single database.
     databases: set[str] = field(default_factory=set)
-    # Of the last attempt.
+    # The following fields describe the last attempt.
     job: int = 0
     database: str = ""
     why: str = ""
@@ -67,7 +67,7 @@ class FailureLog:
         first_s = self._delivered_s.get((name, job.source), -math.inf) + self._quiet_s
         is_quiet = first_s <= time.monotonic()
         if is_quiet and outage.logged_s is None and outage.timer is not None:
-            # The timer waits for a database whose other jobs arrive.
+            # The timer was set for a database whose other jobs are delivered, and this failure must not wait for it.
             outage.timer.cancel()
             outage.timer, outage.databases = None, set()
         if is_quiet or outage.logged_s is None:

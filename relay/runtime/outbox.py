@@ -210,12 +210,12 @@ class Outbox:
 
     @property
     def looked_s(self) -> float:
-        """When the scout last looked for jobs, or since when a claim or a settle is overdue (monotonic)."""
+        """When the replica last polled for jobs, or since when a claim or a settle is overdue (monotonic)."""
         behind_s = max(each.behind_s for each in self.loops if each.name in _DELIVERING)
         return min(self.loops[LoopName.SCOUT].succeeded_s, time.monotonic() - behind_s)
 
     def load(self) -> Load:
-        """Returns the activity that decides whether the database falls asleep, or gives up its place to another."""
+        """Returns the activity that decides whether the database falls asleep, or gives its permit to another."""
         engine, scheduler = self.engine, self._process.scheduler
         has_jobs = engine.leases.held > 0 or not engine.settler.empty
         has_fault = any(each.fault is not None for each in self.loops)
@@ -229,7 +229,8 @@ class Outbox:
             advanced_s=max(each.advanced_s for each in (self._intake, self.endpoints) if each is not None),
             is_held_back=lambda: bool(scheduler.held(self._name, retry=True)),
             has_waiting=lambda: scheduler.has_waiting(self._name),
-            is_tidy=has_fault or all(each.waits_s >= done_s for each in self.loops if each.name in waking.CHORES),
+            maintenance_done=has_fault
+            or all(each.waits_s >= done_s for each in self.loops if each.name in waking.MAINTENANCE_LOOPS),
             respite_s=math.inf if has_fault and has_jobs else respite_s,
         )
 
@@ -249,12 +250,12 @@ class Outbox:
         )
 
     def wake(self) -> None:
-        """Looks for the job that an application has just committed, unless its NOTIFY does that."""
+        """Looks for the job that an application has just committed, unless the listener will get its NOTIFY."""
         if not self.listener.hears:
             self.engine.on_gap()
 
     def look_for_work(self) -> None:
-        """Makes the scouts and the replay loop run now, because a visit has found work for them."""
+        """Makes the pollers and the replay loop run now, because a visit has found work for them."""
         self.engine.on_gap()
         self.loops.wake(LoopName.REPLAY)
 
@@ -330,7 +331,7 @@ class Outbox:
         self.loops.wake(LoopName.FLAG)
 
     async def _claim(self) -> None:
-        """Runs the claims, the beat and the flag; then tells the others that this replica starts no more jobs."""
+        """Runs the claims, the heartbeat and the idle flag; then tells the fleet that this replica starts no jobs."""
         await asyncio.gather(*(each.run() for each in self.loops if each.name in _CLAIMING))
         # A failure is harmless here: this replica's row and the idle flag both expire by themselves.
         with contextlib.suppress(*ERRORS):

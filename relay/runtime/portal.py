@@ -107,7 +107,7 @@ async def _forget(pools: Pools) -> None:
 
 
 class _ForgetOnUse:
-    """Forgets old sessions only when a customer uses their database, since a timer would keep it from sleeping."""
+    """Deletes old sessions only when a customer uses their database, since a timer would keep it from sleeping."""
 
     def __init__(self, pools: Pools) -> None:
         self._pools = pools

@@ -33,7 +33,7 @@ class Process:
     def __init__(
         self, settings: Settings, destinations: Sequence[Destination], senders: Senders, *, until_idle: bool = False
     ) -> None:
-        #: Whether it is one of a series of runs, each of which ends when its databases sleep.
+        #: Whether the process runs with `--until-idle`, and so ends when all its databases sleep.
         self.until_idle = until_idle
         #: With `--until-idle`, set once the databases have reported their failing destinations. No database wakes
         #: before that.

@@ -129,7 +129,7 @@ class Replica:
             served.wake()
         return True
 
-    # What a run reads
+    # What `--until-idle` reads
 
     @property
     def served(self) -> Collection[ServedDatabase]:

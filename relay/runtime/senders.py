@@ -46,7 +46,7 @@ class Senders:
             each.authenticators.stop()
 
     def connections(self, *, waiting: int) -> Connections:
-        """Returns the connection counts summed over all senders. `waiting` destinations are in line for a slot."""
+        """Returns the connection counts summed over all senders. `waiting` destinations lack a slot."""
         return Connections(
             budget=sum(each.pool.size for each in self),
             busy=sum(each.pool.busy for each in self),

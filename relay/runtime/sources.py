@@ -62,8 +62,8 @@ def _of_database(process: Process, served: ServedDatabase, *, several: bool) -> 
     def behind_s() -> list[tuple[str, float]]:
         if outbox := served.outbox:
             return _behind_s(outbox.loops)
-        # The alert RelayDatabaseUnread does not cover a single database that never sleeps. So its scout is reported as
-        # late, which fires RelayNoProgress.
+        # The alert RelayDatabaseUnread does not cover a single database that never sleeps. So its loop "scout" is
+        # reported as late, which fires RelayNoProgress.
         return [] if several or served.section.sleeps else [(LoopName.SCOUT.value, overdue_s())]
 
     return OutboxSources(

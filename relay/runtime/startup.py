@@ -1,4 +1,4 @@
-"""How a process that runs for long connects to the database when it starts."""
+"""How a long-running process connects to the database when it starts."""
 
 import asyncio
 import logging
@@ -22,8 +22,9 @@ T = TypeVar("T")
 
 STARTUP_S = 30.0
 _LONGEST_PAUSE_S = 2.0
-# A database that has woken is mostly asleep again after this time, so a second connection would not pay. And the
-# first statements of many databases are slow together, so each would fill its pool while the others are being opened.
+# For this long, a new pool avoids a second connection. A database that has woken is mostly asleep again by then, so a
+# second connection would not pay. And the first statements of many databases are slow together, so each would fill its
+# pool while the others are being opened.
 _WARM_UP_S = 15.0
 
 

@@ -88,7 +88,8 @@ class UntilIdle:
 
     async def _watch(self) -> None:
         replica, process = self._replica, self._replica.process
-        # One database may know of a Retry-After that concerns all. A silent one must not hold up the others for long.
+        # One database may have recorded a Retry-After that concerns all, so none wakes before all were visited. But a
+        # database that does not answer delays the others only until this time.
         recalled_s = time.monotonic() + process.settings.database.connect_timeout_s
         while not replica.stopping:
             now_s, served = time.monotonic(), replica.served

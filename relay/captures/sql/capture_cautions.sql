@@ -1,10 +1,11 @@
--- What the catalog says against each capture, short of a fault.
+-- The warnings about each capture that follow from the catalog. captures.sql has the faults.
 --
 --   renamed      the table has another name than at its definition, and no other table has taken its place
 --   parent       the table of which it has become a partition under its own name
 --   children     the tables that inherit from it and make no events
 --   subscribed   logical replication writes the table but not outbox.job, and the triggers do not fire for that
---   unsorted     no B-tree has the key's order, which the index of WITHOUT OVERLAPS lacks; then the key, as SQL needs it
+--   unsorted     no B-tree has the key's order, which the index of WITHOUT OVERLAPS lacks; then the key, as SQL needs
+-- it
 --
 -- locks   none that lasts; see outbox.capture_size_warning.
 SELECT c.tbl::text AS "table", outbox.capture_size_warning(c.tbl) AS size_warning,

@@ -1,8 +1,8 @@
--- Counts by topic the events of the last day that have a mark in place of their row, among the newest `jobs` jobs, with
--- the reason of the newest as JSON. The copies of an event share its idempotency key.
+-- Counts by topic the events of the last day whose payload is marked as omitted instead of containing the row, among
+-- the newest `jobs` jobs, with the reason of the newest as JSON. The copies of an event share its idempotency key.
 --
--- The payload is matched as text, since a producer's job of the same topic may have \u0000, which no JSON operator reads.
--- A marked payload is small unless its key is large, so larger ones are not read.
+-- The payload is matched as text, since a producer's job of the same topic may have \u0000, which no JSON operator
+-- reads. A marked payload is small unless its key is large, so larger ones are not read.
 --
 -- locks   none.
 -- index   job_pkey, backwards: at most `jobs` rows.

@@ -1,12 +1,13 @@
 -- Records a visit, and says whether the last answer of visit_work.sql may have changed. On a new connection that
 -- statement costs much more than this one, nearly all of it for planning.
 --
--- `change_token` is null while a job is pending or running, or other work exists. Otherwise it is a text that changes with the
--- newest job, operation and sample, when the sample becomes `tidy_s` old, and when another database answers.
+-- `change_token` is null while a job is pending or running, or other work exists. Otherwise it is a text that changes
+-- with the newest job, operation and sample, when the sample becomes `tidy_s` old (the interval of maintenance), and
+-- when another database answers.
 --
--- `findings` are those of this replica about itself, or null. They count for as long as its visit does (last_visit.sql).
--- The column also remembers a visitor of another version for that long, for visitors.sql.
--- And it remembers what another visitor serves and this one does not, for last_visit.sql.
+-- `findings` are those of this replica about itself, or null. They count for as long as its visit does
+-- (last_visit.sql). The column also remembers a visitor of another version for that long, for visitors.sql. And it
+-- remembers what another visitor serves and this one does not, for last_visit.sql.
 --
 -- The commit does not wait for the disk, since the next visit replaces a row that a crash has lost.
 --

@@ -1,5 +1,6 @@
--- Records the circuit breakers and Retry-After waits that hold back this database's due jobs while it sleeps. Commands have
--- only the database to ask, and no replica beats in it then. It follows visit.sql, if there are any.
+-- Records the circuit breakers and Retry-After waits that hold back this database's due jobs while it sleeps. Commands
+-- have only the database to ask, and no replica writes a heartbeat to it then. This statement follows visit.sql, if
+-- there are any such waits.
 --
 -- `breakers` has the state and the remaining seconds by destination. The entry has no `until`, so the next visit.sql of
 -- any release removes it.

@@ -2,17 +2,18 @@
 --
 -- `due_in_s` is the time until the earliest of: a pending job of the `destinations`, or of an endpoint that can be sent
 -- to; the end of a lease or of a pause; an expiry. It is 0 for other work, such as a replay, and null without any.
--- If the replica `sifts`, the first attempts of an endpoint that does so too need no probe.
+-- A failing endpoint that sifts gets first attempts between its probes. These count as work if the parameter `sifts` is
+-- true.
 --
 -- That leaves out the first attempts of the destinations in `held`, and the retries of those in `held_retries`. Unless
 -- other work is due, the column `held` has these jobs: for each range its destination, whether it has retries, and the
 -- seconds until its first job is due. `resumed` is that of heartbeat.sql, and `paused` has the paused destinations.
 --
 -- `untidy` asks for a round of maintenance, which ends with a sample. It is true if a job or an operation is newer than
--- the sample, or if the sample is missing or `tidy_s` old and a row exists that may have reached an age. So a new database
--- without a job or a pause never wakes. It is also true while a dead letter blocks a lane of the destinations that are
--- `skipping`. `attended` says that another replica with the same `destinations` is connected, and so will do that
--- maintenance.
+-- the sample, or if the sample is missing or `tidy_s` old and a row exists that may have reached an age. So a new
+-- database without a job or a pause never wakes. It is also true while a dead letter blocks a lane of the destinations
+-- that are `skipping`. `attended` says that another replica with the same `destinations` is connected, and so will do
+-- that maintenance.
 --
 -- locks   none.
 -- index   job_due, in steps from range to range as in first_due.sql, until a job is due; job_running; job_pkey,
@@ -60,8 +61,8 @@ registry AS MATERIALIZED (
            jsonb_object_agg(d.name, extract(epoch FROM now() - d.resumed_at)) FILTER (WHERE d.resumed_at <= now()) AS resumed
       FROM outbox.destination d
 ),
--- A replay is no work while it only waits for its own jobs: for their retries, or for a destination that cannot send. Its
--- first attempts have the lowest priority, and are scheduled at most a minute and a second ahead.
+-- A replay is no work while it only waits for its own jobs: for their retries, or for a destination that cannot send.
+-- Its first attempts have the lowest priority, and are scheduled at most a minute and a second ahead.
 replaying AS (
     SELECT
       FROM outbox.replay r

@@ -1,5 +1,5 @@
--- Ends a backfill. Unless it had ended or was aborted, returns the reason and the end of the pause that it kept and that
--- still holds. Then pause_restore.sql follows in the same transaction, or without such a pause resume.sql.
+-- Ends a backfill. Unless it had ended or was aborted, returns the reason and the end of the pause that it kept and
+-- that still holds. Then pause_restore.sql follows in the same transaction, or without such a pause resume.sql.
 --
 -- locks   the backfill's row, after destination_lock.sql.
 -- index   backfill_pkey.

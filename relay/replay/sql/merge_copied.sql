@@ -1,5 +1,5 @@
--- Records that a merge has copied the jobs up to an id, except `lacking` of them. Without an id no job was left, and its
--- phase `move` begins.
+-- Records that a merge has copied the jobs up to an id, except `lacking` of them. Without an id no job was left, and
+-- its phase `move` begins.
 --
 -- locks   the backfill's row, after merge_lock.sql.
 -- index   backfill_pkey.

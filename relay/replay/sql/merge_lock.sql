@@ -1,4 +1,5 @@
--- Locks a merge that is in this phase. Returns the id up to which it has copied, and the last id before the reserved ones.
+-- Locks a merge that is in this phase. Returns the id up to which it has copied, and the last id before the reserved
+-- ones.
 --
 -- locks   the backfill's row, so two processes take turns.
 -- index   backfill_pkey.

@@ -1,5 +1,5 @@
--- Takes the last `width` notes of a merge before the id `before`, and moves each of their jobs that has to follow a copy
--- in its lane. Returns the lowest id taken; null if there was none. It takes fewer after 32 MB of content.
+-- Takes the last `width` notes of a merge before the id `before`, and moves each of their jobs that has to follow a
+-- copy in its lane. Returns the lowest id taken; null if there was none. It takes fewer after 32 MB of content.
 --
 -- Later jobs move first. So the destination's own jobs are in order after every step, and no lane gets a blocked job as
 -- its holder.

@@ -1,5 +1,6 @@
--- Begins the backfill of a registered destination: pauses it, registers it as configured, and records the operation.
--- The backfill keeps an earlier pause for its end. Changes nothing if another process has begun it.
+-- Begins a merge, which is the backfill of a registered destination: pauses the destination, registers it as
+-- configured, and records the operation. The backfill keeps an earlier pause for its end. Changes nothing if another
+-- process has begun it.
 --
 -- locks   the destination's row, after registry_lock.sql and destination_lock.sql. Producers do not wait.
 -- index   destination_pkey; backfill_pkey.

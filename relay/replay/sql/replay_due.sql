@@ -1,12 +1,12 @@
 -- Makes the next jobs of a replay due: `width` of them, and the others of the last one's entity. They get the lowest
--- priority, a new budget of attempts and the mark of a redrive, and become due one after the other at the replay's rate,
--- in tenths of a second. They are `revived`, so no rule discards them. Their deliveries are kept in
+-- priority, a new budget of attempts and the mark of a redrive, and become due one after the other at the replay's
+-- rate, in tenths of a second. They are `revived`, so no rule discards them. Their deliveries are kept in
 -- outbox.delivery.
 --
--- All jobs of an entity become pending in one transaction. They have lower ids than its waiting jobs, so each of them is
--- the lane's holder before any of those. But a claim or a settle that began earlier does not see them, and could start a
--- waiting job between two of them. So the first job of each entity becomes due `hold_s` later than planned, unless
--- replay_release.sql finds earlier that all such transactions have ended.
+-- All jobs of an entity become pending in one transaction. They have lower ids than its waiting jobs, so each of them
+-- is the lane's holder before any of those. But a claim or a settle that began earlier does not see them, and could
+-- start a waiting job between two of them. So the first job of each entity becomes due `hold_s` later than planned,
+-- unless replay_release.sql finds earlier that all such transactions have ended.
 --
 -- Like a redrive (redrive.sql), this needs no lock of the lanes: the jobs are due and never blocked, so the next claim
 -- finds them.

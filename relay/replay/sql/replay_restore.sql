@@ -1,7 +1,7 @@
 -- Restores the waiting jobs of a stopped replay: they are delivered jobs again, with their original times and answers.
 --
--- Runs between lock_lanes.sql and settle_lanes.sql in one transaction, for the reason in discard.sql. Jobs that run are left
--- alone.
+-- Runs between lock_lanes.sql and settle_lanes.sql in one transaction, for the reason in discard.sql. Running jobs are
+-- left alone.
 --
 -- locks   the rows, after their lanes' holders. It waits for a claim that has a row locked, and then checks the status
 --         again.

@@ -1,5 +1,6 @@
--- Delivered jobs that a replay would send: scans `width` finished jobs after the time `after`, and those that finished at
--- the same time as the last of them. With a `replay_id` it adds the matching ones to the replay, at most `left`.
+-- The delivered jobs that a replay would send: scans `width` finished jobs after the time `after`, and those that
+-- finished at the same time as the last of them. With a `replay_id` it adds the matching ones to the replay, at most
+-- `left`.
 --
 -- Returns their number, how many are past their `expires_at` or `max_age_s`, and the first and last time of delivery;
 -- without a `replay_id` one row for each entity key. The last row, whose `jobs` is null, has the number of rows scanned

@@ -1,5 +1,5 @@
 -- The open transactions that may be starting a job: claims and settles both read and write outbox.job. Producers only
--- write it, and may keep their transactions open for long.
+-- write that table, and may keep their transactions open for long.
 --
 -- A statement locks its tables before it takes its snapshot. So a transaction that is not listed here sees everything
 -- that was committed before.

@@ -23,7 +23,7 @@ from relay.databases.duplicate_check import DuplicateCheck
 from relay.databases.duplicates import oid_of
 from relay.databases.lifecycle import ANSWER_S, SOON_S, Refusal, Serving, Work
 from relay.databases.server_limits import Server
-from relay.databases.spare_connections import Room, is_exempt, lack_of, remedy
+from relay.databases.spare_connections import ConnectionCounts, is_exempt, lack_of, remedy
 from relay.databases.visit_schedule import lacks_sync
 from relay.errors import RelayError, SchemaError
 from relay.model.databases import CachedFindings, Rest
@@ -42,8 +42,8 @@ from relay.telemetry.tally import Gauge, Tally
 
 Condition = Literal["connecting", "served", "unreachable", "unusable", "duplicate", "no_room", "leaving", "asleep"]
 
-# How long maintenance may keep a run from ending. It also goes on while jobs are sent, and in later runs.
-_TIDYING_S = 10.0
+# How long maintenance may keep `--until-idle` from ending. It also goes on while jobs are sent, and in later runs.
+_MAINTENANCE_S = 10.0
 
 
 class Terms(NamedTuple):
@@ -54,7 +54,7 @@ class Terms(NamedTuple):
     syncs: bool
     #: The settings with which the registry has been compared already.
     compared: Settings | None
-    #: Whether the log says when it is served, and has its waking and falling asleep only at the level debug.
+    #: Whether the log says when the database is served, and has its waking and falling asleep only at the level debug.
     logs_as_listed: bool
 
 
@@ -80,7 +80,7 @@ class ServedDatabase:
             sleep_after_s=section.sleep_after_s or math.inf,
             visit_s=section.visit_s if section.sleeps else math.inf,
             grace_s=max(STARTUP_S, 2 * section.connect_timeout_s) if section.sleeps else 0.0,
-            tidying_s=_TIDYING_S if process.until_idle else math.inf,
+            maintenance_s=_MAINTENANCE_S if process.until_idle else math.inf,
         )
         self._process, self._terms, self._server, self._duplicates = process, terms, server, duplicates
         self._visitor = Visitor(process, section)
@@ -91,7 +91,7 @@ class ServedDatabase:
         self._logged: tuple[Refusal, str] | None = None
         #: Why the last try has failed, even if the log does not show it yet; None after a success.
         self.failure: tuple[Refusal, str] | None = None
-        # By loop, from the last time awake in which it had a step.
+        # Why each loop could not do its work, or None, as of the last time that the loop ran.
         self._undone: dict[str, str | None] = {}
         self._changed, self._stopped = asyncio.Event(), asyncio.Event()
 
@@ -143,7 +143,7 @@ class ServedDatabase:
             return CachedFindings(duplicate_of=identities.duplicate_of(self.name))
         return findings_cache.cached_findings if findings_cache else CachedFindings()
 
-    # What a run reads
+    # What `--until-idle` reads
 
     @property
     def was_visited(self) -> bool:
@@ -167,7 +167,7 @@ class ServedDatabase:
         """Whether the database has no more work, or cannot be served."""
         return self.machine.is_at_rest or (self.machine.refusal is not None and self.outbox is None)
 
-    # What happens to it
+    # Events from outside
 
     def wake(self) -> None:
         """Looks for jobs at once, since an application has committed one."""
@@ -189,7 +189,7 @@ class ServedDatabase:
             self.recheck()
 
     def go_on(self) -> None:
-        """Wakes `run`, so that it advances the state machine, for example after the database was given a place."""
+        """Wakes `run`, so that it advances the state machine, for example after the database was given a permit."""
         self._changed.set()
 
     def stop(self, *, cut_off: bool = False) -> None:
@@ -257,7 +257,7 @@ class ServedDatabase:
         database = await stack.enter_async_context(outbox_pool(self._process, self.section))
         schema = judge(list(await database.fetch("migrations", {})), known_migrations())
         refuse_unusable(schema, self.name)
-        answer = await self._visitor.look(database, waking=True)
+        answer = await self._visitor.ask(database, waking=True)
         if not await self._has_right_name(answer.identity):
             return
         if self.machine.should_wake(time.monotonic(), self._work(answer)):
@@ -318,7 +318,7 @@ class ServedDatabase:
             elif machine.sleeps:
                 await asyncio.sleep(machine.wait_s(time.monotonic()))
                 if machine.state == "awake" and machine.check(time.monotonic(), outbox.load()):
-                    answer = await self._visitor.look(outbox.database)
+                    answer = await self._visitor.ask(outbox.database)
                     if machine.checked(time.monotonic(), answer.work, outbox.load()):
                         outbox.look_for_work()
             else:
@@ -346,13 +346,13 @@ class ServedDatabase:
             await outbox.configured.heartbeat.leave_breakers()
         await outbox.sampler.renew()
         self.machine.begin_question(time.monotonic())
-        answer = await self._visitor.look(outbox.database)
+        answer = await self._visitor.ask(outbox.database)
         self.machine.drained(time.monotonic(), answer.work)
         await self._cache_findings(outbox.database, answer)
         self._report_asleep()
 
     async def _cache_findings(self, database: Database, answer: Answer) -> None:
-        """Reads the findings before the database sleeps, unless it wakes again soon or another one needs its place."""
+        """Reads the findings before the database sleeps, unless it wakes again soon or another one needs its permit."""
         if (findings_cache := self._visitor.findings_cache) is None:
             return
         if answer.work.due_in_s <= SOON_S or self._server.awake.wanted(time.monotonic()):
@@ -390,7 +390,7 @@ class ServedDatabase:
                 "duplicate", f"it is the same database as {duplicate_of}, which is served; remove one of the two names"
             )
         else:
-            self._fail(None)  # the other name is letting go
+            self._fail(None)  # the other name is about to disconnect
         return False
 
     async def _has_room(self, database: Database, databases: int) -> bool:
@@ -400,7 +400,9 @@ class ServedDatabase:
             return True
         [row] = await database.fetch("room", {"name": process.connection_name})
         each, reserve = 1 + process.settings.replica.notify, section.connection_reserve
-        if why := lack_of(row.into(Room), databases=databases, each=each, reserve=reserve, sleeps=section.sleeps):
+        if why := lack_of(
+            row.into(ConnectionCounts), databases=databases, each=each, reserve=reserve, sleeps=section.sleeps
+        ):
             self._fail("no_room", why)
         return why is None
 
@@ -445,7 +447,7 @@ class ServedDatabase:
     def _fail(self, refusal: Refusal | None, why: str = "", *, may_be_starting: bool = False) -> None:
         self.machine.fail(time.monotonic(), refusal, self._process.rng.random(), may_be_starting=may_be_starting)
         self._duplicates.miss(self.name)
-        self._process.scheduler.line_up(self.name, {})
+        self._process.scheduler.set_waitlists(self.name, {})
         self.failure = (refusal, why) if refusal else self.failure
         if refusal is None or refusal != self.machine.refusal:
             return

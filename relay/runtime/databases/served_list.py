@@ -28,11 +28,12 @@ _FAULTY = "the list of databases is empty, cannot be read or has invalid rows, s
 class ServedDatabases:
     """Runs a `ServedDatabase` for each database of the list, with new `terms`. Adds the loop "databases".
 
-    `on_stopped` gets the name of each one for which the replica knew of work when it stopped.
+    `on_stopped` gets the name of each database for which the replica knew of work when it stopped.
     """
 
     def __init__(self, process: Process, terms: Callable[[], Terms], *, on_stopped: Callable[[str], None]) -> None:
-        #: Those that are still leaving are included. The mapping is replaced, so any thread may read it.
+        #: The served databases, including those that are still leaving. The mapping is replaced, so any thread may read
+        #: it.
         self.by_name: Mapping[str, ServedDatabase] = {}
         #: How many databases have left with jobs that were unfinished, or could not be counted.
         self.left_unfinished = 0

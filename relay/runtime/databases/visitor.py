@@ -1,4 +1,4 @@
-"""Asks a database which one it is, and whether it has work."""
+"""Asks a database for its identity, and whether it has work."""
 
 import contextlib
 import math
@@ -39,12 +39,12 @@ _ALWAYS = Work(due_in_s=0.0, visit_in_s=math.inf)
 
 
 class _Known(NamedTuple):
-    """A cached answer that found no work. It is valid until `until_s`, while visit.sql returns the same `change_token`."""
+    """A cached answer without work. It is valid until `until_s`, while visit.sql returns the same `change_token`."""
 
     change_token: str
     found: Visited
     until_s: float
-    #: The parameter of that name with which it was asked.
+    #: The parameter `skipping` of the query that gave this answer.
     skipping: object
 
 
@@ -55,7 +55,7 @@ def refuse_unusable(schema: Comparison, name: str) -> None:
 
 
 class Visitor:
-    """Runs visit.sql and visit_work.sql, and tells the junction which destinations the database waits for.
+    """Runs visit.sql and visit_work.sql, and tells the scheduler which destinations the database waits for.
 
     All its times are on the monotonic clock.
     """
@@ -87,7 +87,7 @@ class Visitor:
             if self._process.until_idle and self.seen_s == -math.inf:
                 [outages] = await session.transact(("outages", {}))
                 self._process.scheduler.recall(row.into(Outage) for row in outages)
-            answer = await self._ask(session)
+            answer = await self._ask_on_visit(session)
             answered_s = time.monotonic()
             # A database with work is about to wake, and must not wait for this.
             findings_cache = (
@@ -103,7 +103,7 @@ class Visitor:
         work, took_s = answer.work, time.monotonic() - answered_s
         return answer._replace(work=work._replace(due_in_s=work.due_in_s - took_s, visit_in_s=work.visit_in_s - took_s))
 
-    async def _ask(self, session: Session) -> Answer:
+    async def _ask_on_visit(self, session: Session) -> Answer:
         began_s, known, parameters = time.monotonic(), self._known, self._parameters(waking=True)
         if known is None or began_s >= known.until_s or known.skipping != self._process.skipping:
             visit, work = await self._ask_whole(session, parameters)
@@ -116,8 +116,8 @@ class Visitor:
             await self._compare()
         return await self._remember(session, visit, work, began_s, parameters)
 
-    async def look(self, database: Database, *, waking: bool = False) -> Answer:
-        """Asks the database for its identity and its work through the pool. `waking` is passed to `DatabaseScheduler.held`."""
+    async def ask(self, database: Database, *, waking: bool = False) -> Answer:
+        """Asks the database for its identity and its work through a pool. `DatabaseScheduler.held` gets `waking`."""
         if not self._section.sleeps:
             return Answer(_ALWAYS, await identity(database))
         began_s, parameters = time.monotonic(), self._parameters(waking=waking)
@@ -159,12 +159,16 @@ class Visitor:
         found, scheduler = work.into(Visited), self._process.scheduler
         self.paused = found.paused or ()
         lasts = visit.change_token is not None and found.due_in_s is None and not found.untidy
-        self._known = _Known(visit.change_token, found, began_s + self._tidy_s(), asked["skipping"]) if lasts else None
+        self._known = (
+            _Known(visit.change_token, found, began_s + self._maintenance_interval_s(), asked["skipping"])
+            if lasts
+            else None
+        )
         scheduler.resume(found.resumed or {}, began_s)
         if found.held is not None:
             due = [(name, retries) for name, retries, in_s in found.held if in_s <= SOON_S]
             # Sorted, so that first attempts replace the retries of the same destination.
-            scheduler.line_up(self._section.name, dict(sorted(due, reverse=True)))
+            scheduler.set_waitlists(self._section.name, dict(sorted(due, reverse=True)))
             if (breakers := scheduler.breakers(self._section.name)).keys() != self._recorded:
                 await source.transact(("visit_breakers", {"breakers": as_jsonb(breakers)}))
         return self._answer(found, began_s)
@@ -203,13 +207,13 @@ class Visitor:
             "held_retries": process.scheduler.held(name, retry=True, waking=waking),
             "endpoints": process.endpoint_policy is not None,
             "sifts": (budgets := process.endpoint_budgets) is not None and not budgets.in_crowd(time.monotonic()),
-            "tidy_s": self._tidy_s(),
+            "tidy_s": self._maintenance_interval_s(),
             "findings": as_jsonb(findings) if findings else None,
         }
 
-    def _tidy_s(self) -> float:
+    def _maintenance_interval_s(self) -> float:
         process, retention, policy = self._process, self._process.retention(), self._process.endpoint_policy
         ages_s = [retention.done_s, retention.dead_s, retention.attempt_s]
         ages_s += [age_s for each in process.destinations.values() for age_s in (each.retention.done_s, each.max_age_s)]
         ages_s += [policy.disable_after_s, policy.discard_after_s] if policy else []
-        return visit_schedule.tidy_s(ages_s)
+        return visit_schedule.maintenance_interval_s(ages_s)

@@ -165,7 +165,7 @@ class World:
             each.name
             for each in self.databases.values()
             if each.machine.state == "awake"
-            and (each.name not in receiver.waitlist.line or each.name in receiver.waitlist.called)
+            and (each.name not in receiver.waitlist.databases or each.name in receiver.waitlist.called)
             and any(job.receiver is receiver and job.ends_s is None for job in each.jobs)
         ]
 
@@ -273,8 +273,8 @@ def test_the_design_page_has_a_row_for_each_state():
 
 def test_maintenance_keeps_a_database_awake_for_a_limited_time() -> None:
     server = Server(visits=1, retries=1, awake=1, on_permit=lambda _name: None, shuffle=lambda _names: None)
-    machine = Serving("", server, sleep_after_s=0.5, visit_s=NEVER_S, grace_s=0, tidying_s=10)
-    untidy, busy = Work(math.inf, NEVER_S, untidy=True), Load(is_tidy=False)
+    machine = Serving("", server, sleep_after_s=0.5, visit_s=NEVER_S, grace_s=0, maintenance_s=10)
+    untidy, busy = Work(math.inf, NEVER_S, untidy=True), Load(maintenance_done=False)
     machine.advance(0)
     machine.visited(0, untidy)
     assert (machine.advance(0), machine.should_wake(0, untidy)) == ("opening", True)

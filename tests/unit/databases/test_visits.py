@@ -6,7 +6,7 @@ from itertools import product
 
 import pytest
 
-from relay.databases.visit_schedule import Activity, lacks_sync, next_visit_in_s, tidy_s
+from relay.databases.visit_schedule import Activity, lacks_sync, maintenance_interval_s, next_visit_in_s
 from relay.model.databases import Visited
 from relay.model.destination import Destination
 
@@ -54,7 +54,7 @@ def test_replicas_visit_a_database_within_seconds_of_each_other():
 
 @pytest.mark.parametrize(("ages_s", "expected_s"), [([86_400, None], 3_600), ([0, 600, 30], 30)])
 def test_maintenance_runs_at_the_shortest_age_and_at_least_hourly(ages_s, expected_s):
-    assert tidy_s(ages_s) == expected_s
+    assert maintenance_interval_s(ages_s) == expected_s
 
 
 def active_at(*times_s, sleep_after_s=30):

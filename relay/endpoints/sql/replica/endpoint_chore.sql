@@ -1,8 +1,8 @@
--- The first endpoint with a chore after the name `after`; `on_dead` is null if it is deleted. `added` has the chores
--- that this statement has seen, for endpoint_chore_done.sql. The latest of them that asks for a retry was added at
--- `retry_asked_at`.
+-- The first endpoint with a maintenance task (a row of outbox.endpoint_chore) after the name `after`; `on_dead` is null
+-- if it is deleted. `added` has the tasks that this statement has seen, for endpoint_chore_done.sql. The latest of them
+-- that asks for a retry was added at `retry_asked_at`.
 --
--- locks   none. Two replicas may do the same chore, which is harmless.
+-- locks   none. Two replicas may do the same task, which is harmless.
 -- index   endpoint_chore_pkey; endpoint_pkey.
 SELECT c.name, (SELECT e.on_dead FROM outbox.endpoint e WHERE e.name = c.name) AS on_dead,
        ARRAY(SELECT k.added_at FROM outbox.endpoint_chore k WHERE k.name = c.name) AS added,

@@ -1,9 +1,9 @@
--- Deletes the chores of an endpoint, unless work is left: an unfinished or dead job of a deleted endpoint, or a dead job
--- that blocks its lane although `on_dead` is `skip`.
+-- Deletes the maintenance tasks of an endpoint, unless work is left: an unfinished or dead job of a deleted endpoint,
+-- or a dead job that blocks its lane although `on_dead` is `skip`.
 --
 -- locks   the rows, which only another replica with the same statement locks.
--- index   endpoint_chore_pkey; endpoint_pkey; job_due, job_running, job_dead and job_standing. A blocked job stands behind
---         one of these.
+-- index   endpoint_chore_pkey; endpoint_pkey; job_due, job_running, job_dead and job_standing. A blocked job stands
+--         behind one of these.
 DELETE FROM outbox.endpoint_chore c
  WHERE c.name = %(name)s::text AND c.added_at = ANY (%(added)s::timestamptz[])
    AND CASE (SELECT e.on_dead FROM outbox.endpoint e WHERE e.name = %(name)s::text)

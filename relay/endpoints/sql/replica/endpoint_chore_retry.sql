@@ -1,4 +1,5 @@
--- Has a replica make the jobs of these endpoints due that have failed so far, and wait for a retry.
+-- Adds a maintenance task for each of these endpoints: a replica then ends the backoff of the jobs that have failed so
+-- far.
 --
 -- locks   none that anybody waits for; see outbox.endpoint_chore.
 INSERT INTO outbox.endpoint_chore (name, retry)

@@ -1,16 +1,16 @@
 -- Returns those of these endpoints to which jobs can be sent now, and at most `probes` others whose probe is due.
 --
--- An endpoint that `sifts` goes to any replica, but a probe goes to one: this statement moves its `probe_at` a lease
--- ahead, and the probe's settle sets the next time. If no job is due, `probe_at` becomes null, so that the endpoint
--- costs nothing until one is.
+-- A failing endpoint that `sifts` gets first attempts between its probes, from any replica. But only one replica gets a
+-- probe: this statement moves its `probe_at` a lease ahead, and the probe's settle sets the next time. If no job is
+-- due, `probe_at` becomes null, so that the endpoint costs nothing until one is.
 --
--- A name without a row belongs to a deleted endpoint, whose late jobs become a chore.
+-- A name without a row belongs to a deleted endpoint, so a maintenance task is added to discard its late jobs.
 --
--- `sifting` tells whether an endpoint that sifts is one of a crowd: it counts those that do, among the next 2,000 probes.
--- None of theirs is more than a quarter of an hour away.
+-- `sifting` tells whether an endpoint that sifts is one of a crowd, in which none may. It counts the sifting endpoints
+-- among the next 2,000 probes. No probe of a sifting endpoint is more than a quarter of an hour away.
 --
--- `usual` says that all pending jobs are first attempts of the default priority. It costs two index steps, and saves the
--- claim seven of its eight ranges.
+-- `usual` says that all pending jobs are first attempts of the default priority. It costs two index steps, and saves
+-- the claim seven of its eight ranges.
 --
 -- locks   the endpoints that are probing, SKIP LOCKED.
 -- index   endpoint_pkey; endpoint_probe; endpoint_chore_pkey; job_due.

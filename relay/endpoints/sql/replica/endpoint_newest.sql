@@ -1,6 +1,6 @@
 -- The poll for endpoints. Returns one row. `names` are the endpoints of the newest `limit` jobs that became due in the
--- last `lookback_s` seconds, and `more` says that there may be other such jobs. The next job becomes due in `next_due_s`
--- seconds, and the next probe in `probe_in_s`. `changed` and `chores` say that endpoint_changed.sql and
+-- last `lookback_s` seconds, and `more` says that there may be other such jobs. The next job becomes due in
+-- `next_due_s` seconds, and the next probe in `probe_in_s`. `changed` and `chores` say that endpoint_changed.sql and
 -- endpoint_chore.sql have work.
 --
 -- Its cost depends on how many jobs arrive, and neither on the number of endpoints nor on their backlogs.

@@ -1,8 +1,8 @@
--- Reads the next `limit` jobs after the id `after`, and returns those that were created more than `age_s` ago. `expired`
--- says that one belongs to an endpoint, and waits or is dead. A scheduled job counts from its time, and one that a
--- person has sent again from its last attempt.
+-- Reads the next `limit` jobs after the id `after`, and returns those that were created more than `age_s` ago.
+-- `expired` says that one belongs to an endpoint, and waits or is dead. A scheduled job counts from its time, and one
+-- that a person has sent again from its last attempt.
 --
--- Old jobs have low ids, and retention deletes those that are finished. So this finds them without a look at each of
+-- Old jobs have low ids, and retention deletes those that are finished. So this finds them without a query for each of
 -- the endpoints that have a backlog.
 --
 -- locks   none; discard_waiting.sql checks the status again.

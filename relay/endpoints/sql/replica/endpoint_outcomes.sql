@@ -1,12 +1,13 @@
 -- Writes what the attempts of a settle say about their endpoints; see relay/endpoints/outcome.py. A healthy endpoint
 -- is only read. Triggers write the events. Returns one row with the seconds until the next probe among these, if any.
 --
--- After `failures_to_probe` failures in a row, or a Retry-After, an endpoint is probing until it answers. Its next probe
--- comes after a quarter of the time for which it has failed, within 1 s and `probe_cap_s`. A probe that is far off is
--- rounded to 30 s, so that those of many endpoints share their statements.
+-- After `failures_to_probe` failures in a row, or a Retry-After, an endpoint is probing until it answers. Its next
+-- probe comes after a quarter of the time for which it has failed, within 1 s and `probe_cap_s`. A probe that is far
+-- off is rounded to 30 s, so that those of many endpoints share their statements.
 --
--- If it has `erred`, it may take other jobs. So it sifts beside its probes, until it has failed for an hour; see
--- relay/engine/flow/flow_control.py. A learned limit is written at most every ten seconds for its own sake.
+-- If the endpoint has `erred`, it may still accept other jobs. So it sifts, which means that it gets first attempts
+-- between its probes, until it has failed for an hour; see relay/engine/flow/flow_control.py. A learned limit is
+-- written at most every ten seconds for its own sake.
 --
 -- The time for which it has failed grows only up to `retry_at`, when the next attempt was planned. So an outage of the
 -- relay, or a missing key, brings no endpoint closer to being disabled.

@@ -4,8 +4,8 @@
 -- with `more`.
 --
 -- An endpoint that waits for a probe, is paused or is disabled costs two index steps, however long its backlog is. One
--- that is deleted is returned, so that endpoint_load.sql has its jobs discarded. If the replica `sifts`, an endpoint that
--- does so too can be sent its first attempts.
+-- that is deleted is returned, so that endpoint_load.sql has its jobs discarded. If the parameter `sifts` is true, a
+-- failing endpoint that sifts can be sent its first attempts between its probes.
 --
 -- locks   none.
 -- index   job_due, from one destination to the next; endpoint_pkey. outbox.after_endpoints explains the bound.

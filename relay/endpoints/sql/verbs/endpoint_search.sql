@@ -2,7 +2,8 @@
 -- returned too, as the position for the next page.
 --
 -- An active endpoint whose last attempt has failed has the condition `failing`, and any other has its state. Unless the
--- search is `exact`, `active` also matches those that fail, and `failing` those that were paused or disabled afterwards.
+-- search is `exact`, `active` also matches those that fail, and `failing` those that were paused or disabled
+-- afterwards.
 --
 -- locks   none.
 -- index   endpoint_slot.

@@ -1,5 +1,5 @@
--- For each of these jobs, the endpoints of its tenant that subscribe to its topic, but were disabled at its INSERT and so
--- did not get it. An endpoint remembers only the current and the last such period.
+-- For each of these jobs, the endpoints of its tenant that subscribe to its topic, but were disabled at its INSERT and
+-- so did not get it. An endpoint remembers only the current and the last such period.
 --
 -- locks   none.
 -- index   job_pkey; topic_pkey; endpoint_slot.

@@ -1,4 +1,5 @@
--- The live replicas at which the proxy of the endpoints has failed its last test, and why; see relay/engine/fleet/heartbeat.py.
+-- The live replicas at which the proxy of the endpoints has failed its last test, and why. Each replica publishes that
+-- with its heartbeat.
 --
 -- locks   none.
 -- index   replica_pkey: one row for each replica.

@@ -1,8 +1,8 @@
 -- The ids of up to `width` jobs of a tenant's endpoints, or of one `endpoint`, however many newer jobs the tenant has.
 --
 -- It returns only ids below `before` and above `after`, either of which can be null. For the `status` `dead`, these are
--- the next dead jobs: down from `before`, or else up from `after`. No index has the unfinished jobs by id, so of those it
--- returns any. For `blocked`, and for an `entity_key`, it returns all that are in lanes.
+-- the next dead jobs: down from `before`, or else up from `after`. No index has the unfinished jobs by id, so of those
+-- it returns any. For `blocked`, and for an `entity_key`, it returns all that are in lanes.
 --
 -- The indexes are read from their ends, where new jobs tend to be. They compare the ids without a visit to the table.
 -- A comparison of rows keeps job_pkey out of the plan.

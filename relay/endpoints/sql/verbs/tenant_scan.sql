@@ -1,5 +1,5 @@
--- The next `width` jobs of a tenant after the id `after`, for an erasure. If that was made at `erased_at`, the jobs of a
--- later tenant of the same name are `spared`.
+-- The next `width` jobs of a tenant after the id `after`, for an erasure. If that was made at `erased_at`, the jobs of
+-- a later tenant of the same name are `spared`.
 --
 -- locks   none.
 -- index   job_tenant, since a comparison of rows can only be read from that index; endpoint_pkey.
