@@ -18,7 +18,7 @@ _REMEDIES: dict[Resource, str] = {
 
 
 class FieldCode(enum.Enum):
-    """Why the value of a field is refused. With `NO_ROOM`, the tenant has as many endpoints as it may."""
+    """Why the value of a field is refused. `NO_ROOM` means that the tenant already has as many endpoints as it may."""
 
     INVALID = enum.auto()
     NO_ROOM = enum.auto()

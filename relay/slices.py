@@ -6,7 +6,7 @@ from typing import TypeVar, cast
 
 _T = TypeVar("_T")
 
-# About a millisecond of work. A delivery takes some ten turns of the event loop, and waits for a slice in each.
+# About a millisecond of work. A delivery takes some ten iterations of the event loop, and waits for a slice in each.
 _SIZE = 100
 
 

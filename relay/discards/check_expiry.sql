@@ -1,4 +1,4 @@
--- Takes the next `width` rows of outbox.expiry whose time has come, and looks at their jobs. Returns a row for each:
+-- Takes the next `width` rows of outbox.expiry whose time has come, and checks their jobs. Returns a row for each:
 -- `expired` says that the job waits and is past its `expires_at`.
 --
 -- A job that may still wait gets another row: for its `expires_at`, but in an hour at the latest. If it has expired,

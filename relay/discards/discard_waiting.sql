@@ -1,10 +1,10 @@
 -- Discards waiting jobs by a rule, and returns them. A job is left alone if it has been started, ended or revived since
 -- it was read, or if the job that supersedes it has ended. So are the jobs of a destination that is being backfilled:
--- the backfill relies on finding them as they were inserted. The jobs of an endpoint end even if they are dead or revived,
--- since nobody else would end them once it is deleted or abandoned.
+-- the backfill relies on finding them as they were inserted. The jobs of an endpoint end even if they are dead or
+-- revived, since nobody else would end them once it is deleted or abandoned.
 --
--- A job whose request a stop has cut off keeps its lane until it is due, since the receiver may still be at work. Only
--- such a job waits after a claim that was neither charged nor recorded as a failure.
+-- A job whose request was cut off by a replica's shutdown keeps its lane until it is due, since the receiver may still
+-- be at work. Only such a job waits after a claim that was neither charged nor recorded as a failure.
 --
 -- Runs between lock_lanes.sql and settle_lanes.sql in one transaction, for the reason in discard.sql. Its snapshot is
 -- therefore newer than the lock of each lane, and no successor can end before the commit.

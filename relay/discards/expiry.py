@@ -1,4 +1,4 @@
-"""Applies the rules to jobs that wait, and that no claim may reach for a long time. Any replica may do it for all."""
+"""Applies the discard rules to waiting jobs, which no claim may reach for a long time. Any replica may do it."""
 
 import contextlib
 import math
@@ -18,7 +18,7 @@ _LONGEST_PAUSE_S = 25.0
 
 
 class Discarder:
-    """Two loops, of which neither sends a statement while no rule is used."""
+    """The steps of the loops "expire" and "scan". Neither sends a statement while no discard rule is in use."""
 
     def __init__(
         self,
@@ -38,7 +38,10 @@ class Discarder:
         self._cooldown = Cooldown()
 
     async def expire(self) -> float:
-        """Discards jobs that are past their `expires_at`. Its loop sleeps until a beat finds that a job has one."""
+        """Discards jobs that are past their `expires_at`.
+
+        Its loop sleeps until a heartbeat finds that a job has one.
+        """
         return 0.0 if await self._discards.check_expiry(width=_WIDTH) else math.inf
 
     async def scan(self) -> float:

@@ -1,4 +1,4 @@
-"""Finds waiting jobs that a rule discards, and discards them through the operators' lane protocol.
+"""Finds waiting jobs that a rule discards, and discards them under the locks of `relay.engine.lanes.locking`.
 
 Jobs are read and judged without a lock. Only lanes with a job to discard are locked, and only for the update.
 """
@@ -18,11 +18,11 @@ from relay.model.destination import Destination
 from relay.model.discard import Discard, Discarded, LaneJob
 from relay.rules.matching.discard import lane_discards
 
-# A settle waits for the lanes that a transaction has locked.
+# One transaction locks at most this many lanes, since their settles have to wait for it.
 _LANES_AT_ONCE = 100
 
 
-class Look(NamedTuple):
+class LaneRead(NamedTuple):
     """A claimed job that is not sent yet, and the id from which the later jobs of its lane are still to be read."""
 
     job: Job
@@ -30,7 +30,7 @@ class Look(NamedTuple):
 
 
 class Seen(NamedTuple):
-    """The result of a look: the claimed job's `discard`, if any. With a `from_id` the lane has to be read further."""
+    """The result of a `LaneRead`: the claimed job's `discard`, if any. With a `from_id`, the lane is read further."""
 
     discard: Discard | None
     from_id: int | None
@@ -43,24 +43,24 @@ class Discards:
         self._database = database
         self._on_discarded = on_discarded
 
-    async def look_ahead(self, destination: Destination, looks: Sequence[Look], *, width: int) -> list[Seen]:
+    async def look_ahead(self, destination: Destination, reads: Sequence[LaneRead], *, width: int) -> list[Seen]:
         """Reads `width` later jobs in the lane of each claimed job, and discards those that need not be sent.
 
         The claimed jobs themselves are left to their settle.
         """
         parameters = {
             "destination": destination.name,
-            "ids": [each.job.id for each in looks],
-            "entity_keys": [each.job.entity_key for each in looks],
-            "from_ids": [each.from_id for each in looks],
+            "ids": [each.job.id for each in reads],
+            "entity_keys": [each.job.entity_key for each in reads],
+            "from_ids": [each.from_id for each in reads],
             "width": width,
         }
         [found] = await self._database.transact(("look_ahead", parameters))
-        read = [list[LaneJob]() for _ in looks]
+        lane_jobs = [list[LaneJob]() for _ in reads]
         for ordinal, *columns in found:
-            read[ordinal - 1].append(LaneJob(*columns))
-        decided = await self._decide(destination, read)
-        claimed = {each.job.id for each in looks}
+            lane_jobs[ordinal - 1].append(LaneJob(*columns))
+        decided = await self._decide(destination, lane_jobs)
+        claimed = {each.job.id for each in reads}
         ended = await self.end([each for each in decided.values() if each.id not in claimed])
 
         def seen(job: Job, from_id: int, lane: Sequence[LaneJob]) -> Seen:
@@ -69,12 +69,12 @@ class Discards:
             # The job that the claimed one has to be compared with may lie beyond those that were read.
             if len(later) == width and len(staying) <= (1 if job.id in decided else 0):
                 next_id = min(staying, default=later[-1])
-                # Otherwise the next look would read the same jobs, which another session has locked.
+                # Otherwise the next read would read the same jobs, which another session has locked.
                 if next_id > from_id or not ended.isdisjoint(later):
                     return Seen(None, next_id)
             return Seen(decided.get(job.id), None)
 
-        return [seen(*look, lane) for look, lane in zip(looks, read, strict=True)]
+        return [seen(*each, lane) for each, lane in zip(reads, lane_jobs, strict=True)]
 
     async def check_expiry(self, *, width: int) -> bool:
         """Checks at most `width` jobs whose `expires_at` has come, and discards those that wait.
@@ -93,8 +93,8 @@ class Discards:
             lane_scan = {**scan, **position, "latest_only": list(destination.latest_only)}
             [found] = await self._database.transact(("scan_lanes", lane_scan))
             jobs = [LaneJob(*columns) for *columns, _more in found]
-            read = [list(lane) for _, lane in groupby(jobs, key=lambda job: job.entity_key)]
-            await self.end(list((await self._decide(destination, read)).values()))
+            lane_jobs = [list(lane) for _, lane in groupby(jobs, key=lambda job: job.entity_key)]
+            await self.end(list((await self._decide(destination, lane_jobs)).values()))
             position = next(({"from_entity_key": row.entity_key, "from_id": row.id} for row in found if row.more), {})
             yield
 
@@ -106,7 +106,7 @@ class Discards:
             position = {name: getattr(row, name) for row in found if row.more for name in position}
             yield
 
-    async def _decide(self, destination: Destination, read: Sequence[Sequence[LaneJob]]) -> dict[int, Discard]:
+    async def _decide(self, destination: Destination, lane_jobs: Sequence[Sequence[LaneJob]]) -> dict[int, Discard]:
         """Returns the discards in these lanes by id.
 
         The filter is evaluated first only for the jobs that would supersede others, which is one for a thousand
@@ -114,7 +114,7 @@ class Discards:
         """
         evaluated, rejected = set[int](), set[int]()
         while True:
-            decided = {each.id: each for lane in read for each in lane_discards(lane, destination, rejected)}
+            decided = {each.id: each for lane in lane_jobs for each in lane_discards(lane, destination, rejected)}
             superseded = {each.id: each.superseded_by for each in decided.values() if each.superseded_by is not None}
             unknown = set(superseded.values()) - evaluated
             if destination.filter is None or not unknown:

@@ -1,10 +1,10 @@
-"""Looks at the later jobs in the lane of a claimed job, before a job with a topic of `latest_only` is sent."""
+"""Reads the later jobs in the lane of a claimed job, before a job with a topic of `latest_only` is sent."""
 
 import math
 from collections import deque
 from collections.abc import Callable
 
-from relay.discards.store import Discards, Look, Seen
+from relay.discards.store import Discards, LaneRead, Seen
 from relay.model.delivery import Job
 from relay.model.destination import Destination
 from relay.model.discard import Discard
@@ -24,26 +24,26 @@ class Superseder:
     def __init__(self, discards: Discards, *, on_seen: Callable[[Job, Discard | None], None]) -> None:
         self._discards = discards
         self._on_seen = on_seen
-        self._waiting: dict[str, tuple[Destination, deque[Look]]] = {}
+        self._waiting: dict[str, tuple[Destination, deque[LaneRead]]] = {}
 
     def put(self, job: Job, destination: Destination) -> None:
         """Queues a claimed job for the next step."""
-        self._queue(destination, Look(job, job.id + 1))
+        self._queue(destination, LaneRead(job, job.id + 1))
 
-    def _queue(self, destination: Destination, look: Look) -> None:
-        _, looks = self._waiting.get(destination.name, (destination, deque[Look]()))
-        looks.append(look)
-        self._waiting[destination.name] = destination, looks
+    def _queue(self, destination: Destination, read: LaneRead) -> None:
+        _, reads = self._waiting.get(destination.name, (destination, deque[LaneRead]()))
+        reads.append(read)
+        self._waiting[destination.name] = destination, reads
 
     async def step(self) -> float:
-        """Looks into some lanes of one destination; returns the seconds until the next step."""
+        """Reads ahead in some lanes of one destination; returns the seconds until the next step."""
         if not self._waiting:
             return math.inf
-        destination, looks = self._waiting.pop(next(iter(self._waiting)))
-        batch = [looks.popleft() for _ in range(min(_LANES_AT_ONCE, len(looks)))]
-        if looks:
-            self._waiting[destination.name] = destination, looks
-        # If the look fails, the jobs are sent: an outdated version does less harm than a lane that stands still.
+        destination, reads = self._waiting.pop(next(iter(self._waiting)))
+        batch = [reads.popleft() for _ in range(min(_LANES_AT_ONCE, len(reads)))]
+        if reads:
+            self._waiting[destination.name] = destination, reads
+        # If the read fails, the jobs are sent: an outdated version does less harm than a lane that stands still.
         seen = [Seen(None, None)] * len(batch)
         try:
             seen = await self._discards.look_ahead(destination, batch, width=_JOBS_AT_ONCE // len(batch))
@@ -52,5 +52,5 @@ class Superseder:
                 if from_id is None:
                     self._on_seen(job, discard)
                 else:
-                    self._queue(destination, Look(job, from_id))
+                    self._queue(destination, LaneRead(job, from_id))
         return 0.0 if self._waiting else math.inf

@@ -1,4 +1,4 @@
-"""The group of the destinations in the configuration: their claims, polls and heartbeat at one source."""
+"""The destination group for the destinations in the configuration: their claims, polls and heartbeat at one source."""
 
 import time
 from collections.abc import Callable, Mapping, Sequence
@@ -19,9 +19,10 @@ from relay.model.loop import LoopName
 
 
 class Intake(Capacities, Protocol):
-    """Where a source's claims learn the free capacity, and hand in their jobs.
+    """The dispatcher as one source sees it: claims ask the intake for free capacity, and hand their jobs to it.
 
-    A `Dispatcher` can be the intake of its only source. Several sources each need one that makes them take turns.
+    A `Dispatcher` can be the intake of its only source. If several sources share a dispatcher, each needs an intake of
+    its own that makes the sources take turns.
     """
 
     def accept(self, jobs: Sequence[Job]) -> None:
@@ -31,7 +32,7 @@ class Intake(Capacities, Protocol):
 class ConfiguredGroup:
     """The `DestinationGroup` of `engine.destinations`. It adds its loops to the engine, and a source to `dispatcher`.
 
-    `look_ahead` becomes part of that source. `held_rows` returns how many dead rows vacuum cannot remove. `reported`,
+    `look_ahead` becomes `Source.look_ahead`. `held_rows` returns how many dead rows vacuum cannot remove. `reported`,
     `other_state` and `fingerprint_after_s` are for the heartbeat.
     """
 
@@ -93,7 +94,7 @@ class ConfiguredGroup:
         loops.add(LoopName.BEAT, self.heartbeat.step)
 
     def serves(self, name: str) -> bool:  # noqa: ARG002
-        """Always true: it gets every name that no other group has, and ignores those that are not configured."""
+        """Always true: this group gets every name that no other group serves, and ignores the unknown ones."""
         return True
 
     def wake(self, name: str) -> None:

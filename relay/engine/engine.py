@@ -1,6 +1,6 @@
 """Connects the stages for one source of jobs, and hands each job from one stage to the next.
 
-The stages do not import each other: each gets what it needs of another as a function.
+The stages do not call each other directly: each gets what it needs of another as a function or a protocol.
 """
 
 import random
@@ -68,8 +68,8 @@ class DestinationGroup(Protocol):
 
     #: Whether a dead letter is a warning for the operator, and not only a line in the log.
     warns_of_dead: bool
-    #: Each stands for the group's destinations whose name begins with its own, and has their retry policy. The sweep
-    #: needs that for those which are not in `Engine.destinations`.
+    #: Templates for the group's destinations that are not in `Engine.destinations`. A template's name is a prefix of
+    #: their names, and the sweep takes their retry policy from it.
     prefixes: Sequence[Destination]
 
     def serves(self, name: str) -> bool:
@@ -88,7 +88,7 @@ class DestinationGroup(Protocol):
         """Takes leased jobs of its destinations, and calls `Engine.settle` for each of them sooner or later."""
 
     def health(self, settlements: Sequence[Settlement]) -> Sequence[Statement]:
-        """Returns what it adds to the transaction of a settle; see `SettleStore`."""
+        """Returns the statements that the group adds to the transaction of a settle; see `SettleStore`."""
 
 
 class Engine:
@@ -184,7 +184,7 @@ class Engine:
         )
         return deliverer.deliver
 
-    # What makes a group look for jobs
+    # What makes a group claim or poll
 
     def wake(self, name: str) -> None:
         """Claims for a destination at once, since a job may be due."""

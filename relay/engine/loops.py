@@ -25,7 +25,7 @@ from relay.telemetry import event, shortages
 
 _BUG_PAUSE_S = _SHORTAGE_PAUSE_S = 1.0
 _LONGEST_PAUSE_S = 5.0
-# A conflict that passes, or a step that is merely under way, ends sooner than this.
+# A transient lock conflict, or a step that does not hang, ends sooner than this.
 _LASTING_S = 10.0
 _CLAIMS = frozenset({LoopName.CLAIM, LoopName.ENDPOINT_CLAIM})
 
@@ -198,7 +198,6 @@ class Loops:
         return self._by_name[name]
 
     def add(self, name: LoopName, step: Step) -> None:
-        """Adds a loop that calls `step` once it is started."""
         self._by_name[name] = Loop(name.value, step, self._rng)
 
     def wake(self, name: LoopName) -> None:

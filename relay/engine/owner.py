@@ -27,7 +27,8 @@ class LeaseOwner:
     lease_s: float
     #: The name of the source; empty if the replica has only one.
     source: str = ""
-    #: Gets the `locked_by` of a statement that may have started jobs, if there was no memory to read its result.
+    #: Is called with the `locked_by` of a statement that may have started jobs, if the replica ran out of memory while
+    #: it read the result.
     on_unread: Callable[[str], None] = lambda _locked_by: None
 
     @contextlib.contextmanager
@@ -76,7 +77,7 @@ def leased_job(row: Row, locked_by: str, sent_s: float, source: str, chained: in
 
 
 def token_parameters(tokens: Sequence[Token]) -> Parameters:
-    """Returns the fencing tokens of the claims that a statement is about."""
+    """Returns fencing tokens as parameters. A statement changes a job only if its row still has that token."""
     return {
         "ids": [id_ for id_, _, _ in tokens],
         "claims": [claims for _, claims, _ in tokens],

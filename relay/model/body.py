@@ -11,7 +11,7 @@ PathTree = dict[str | int, Any]
 
 @dataclass(frozen=True, slots=True)
 class BodyField:
-    """A place for a value of the job. `name` is as written; if it begins with `$`, the value is at `path`.
+    """A placeholder for a value of the job. `name` is as written; if it begins with `$`, the value is at `path`.
 
     `default` is JSON text. A field `in_text` stands between the quotes of a string, and any other for a whole value.
     """

@@ -12,7 +12,7 @@ from relay.model.discard import Discarded
 class Capacity(NamedTuple):
     """How many jobs of a destination may be claimed, and how many of these may be retries.
 
-    The newest due job goes first if it has become due within the last `newest_s` seconds.
+    The newest due job is claimed first if it has become due within the last `newest_s` seconds.
     """
 
     jobs: int

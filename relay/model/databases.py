@@ -25,7 +25,7 @@ class Rest:
 class CachedFindings(NamedTuple):
     """What a visit has read for the dashboard: the database's findings, and the result of sampled_jobs.sql.
 
-    A duplicate has only `duplicate_of`, the name under which its database is served.
+    If the database is already served under another name, only `duplicate_of` is set, and has that name.
     """
 
     findings: Sequence[Finding] = ()

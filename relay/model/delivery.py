@@ -25,7 +25,7 @@ Signal = Literal["success", "error", "failure", "outage", "neutral", "shortage"]
 
 @dataclass_transform(frozen_default=True, field_specifiers=(field,))
 def _value(cls: type[_T]) -> type[_T]:
-    """Like `dataclass(frozen=True, slots=True)`, but only the type checker refuses changes: each job needs several."""
+    """Like `dataclass(frozen=True, slots=True)`, but faster to create: only the type checker refuses changes."""
     return dataclass(slots=True)(cls)
 
 
@@ -57,8 +57,8 @@ class Job:
     `due_s` is when it was first due, on this process's monotonic clock. It is the job's age according to the database,
     subtracted from the time when the claim was sent. `expires_s` is its `expires_at` on the same clock. A `revived` job
     was replayed or redriven, so no rule discards it. `endpoint_version` is what outbox.endpoint_version has returned.
-    `source` is the name of its database, and empty if there is a single one. An `extra` attempt is one that sifts;
-    see `relay.engine.flow.flow_control`.
+    `source` is the name of its database, and empty if there is a single one. An `extra` attempt is one that is made
+    although the breaker is open; see sifting in `relay.engine.flow.flow_control`.
     """
 
     id: int
@@ -183,8 +183,8 @@ class Failure:
 class Health:
     """What an attempt says about this `version` of an endpoint; see `relay.endpoints.outcome`.
 
-    It has `erred` if it has answered, but failed the job, and it `reopens` if it has answered while it was probing.
-    `learned` is the replica's limit for it, if there is one.
+    `erred` says that the endpoint answered, but failed the job. `reopens` says that it answered while it only got
+    probes. `learned` is the limit that the replica has learned for the endpoint, if there is one.
     """
 
     version: int
@@ -204,9 +204,9 @@ class Settlement:
     A `dead` job with `holds_lane` blocks its lane. `pauses` pauses the destination for all replicas. `chain` lets the
     lane's next job start at once on this replica. `duration_s` is None if nothing was sent. A `done` job has the HTTP
     status of the `answer`, and a `discarded` one the `discard` that a rule has decided. An attempt at an
-    endpoint has its `health`. It may wait `linger_s` seconds for others, with which it then shares a statement.
-    A released job that `keeps_run_at` stays where it was among the due ones. Only a job of an endpoint may, since a
-    reader with a mark would miss it.
+    endpoint has its `health`. The settlement may wait `linger_s` seconds for others, with which it then shares a
+    statement. A released job that `keeps_run_at` stays where it was among the due ones. Only a job of an endpoint may
+    do that, since a poll from a mark (`relay.engine.vacuum`) would miss the job.
     """
 
     job: Job

@@ -181,8 +181,8 @@ class Tenancy:
     """What a destination has in addition if it is a tenant's endpoint, as of this `version` of its row.
 
     Its last `failures` attempts have failed. While it is `probing`, it gets a request only if this replica
-    `has_probe`, or if it `sifts`. It gets only those headers about the operator that are in `reveal`. One of its
-    secrets stops signing at `until_epoch_s`.
+    `has_probe`, or if it `sifts`, which means that untried jobs are still sent. It gets only those headers about the
+    operator that are in `reveal`. One of its secrets stops signing at `until_epoch_s`.
     """
 
     tenant: str

@@ -17,7 +17,7 @@ class LaneJob(NamedTuple):
     """A job that counts for the order of its lane, as the rules see it. Times are by the database's clock.
 
     A job `waits` if it is neither dead nor being sent. It is `due` if it could be sent as the lane's holder. A
-    `revived` job was replayed or redriven. A job that `keeps_turn` is the lane's place among the due jobs of its
+    `revived` job was replayed or redriven. A job that `keeps_turn` holds the lane's position among the due jobs of its
     destination. `expires_in_s` is infinite without `expires_at`.
     """
 

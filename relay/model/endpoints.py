@@ -62,8 +62,8 @@ class StoredEndpoint(NamedTuple):
     """The columns of outbox.endpoint that a delivery needs. `filter` is JSON text.
 
     While it is `probing`, the replica that has loaded it `has_probe`, or may send extra first attempts if it `sifts`.
-    `sifting` counts the endpoints that do then. `usual` says that all its pending jobs are first attempts of the
-    default priority.
+    `sifting` counts the endpoints that sift at that time. `usual` says that all its pending jobs are first attempts of
+    the default priority.
     """
 
     name: str

@@ -50,7 +50,7 @@ OF_DESTINATION: frozenset[Code] = frozenset(get_args(Literal[_CriticalOfDestinat
 STOP_ALL: frozenset[Code] = frozenset({"tables_unusable", "no_replica", "replica_failing"})
 #: The codes that replicas report about themselves, in each database that they serve.
 OF_REPLICAS: frozenset[Code] = frozenset({"configuration_refused", "database_list_faulty"})
-_PLACES = {code: place for place, code in enumerate(LEVELS)}
+_POSITIONS = {code: position for position, code in enumerate(LEVELS)}
 
 
 @dataclass(frozen=True, slots=True)
@@ -90,4 +90,4 @@ def finding(code: Code, subject: str, cause: str, remedy: str, since: datetime |
 
 def worst_first(findings: Iterable[Finding]) -> list[Finding]:
     """Returns the findings in the order of `LEVELS`, and then by subject."""
-    return sorted(findings, key=lambda each: (_PLACES[each.code], each.subject))
+    return sorted(findings, key=lambda each: (_POSITIONS[each.code], each.subject))

@@ -10,7 +10,7 @@ from relay.model.destination import Destination
 
 @dataclass(frozen=True, slots=True)
 class Peer:
-    """A live replica, as a beat found it.
+    """A live replica, as a heartbeat found it.
 
     `knows` is whether it has read the row of the replica that asks. `rate_totals` has the `rate_per_s_total` of each
     destination that has one, and `held` the end of each wait that a receiver requested from it, in seconds since the

@@ -34,7 +34,6 @@ class IdentityDsn(str):
     identity: DatabaseIdentity
 
     def __new__(cls, text: str, identity: DatabaseIdentity) -> Self:
-        """Marks `text`."""
         dsn = super().__new__(cls, text)
         dsn.identity = identity
         return dsn

@@ -6,7 +6,7 @@ import enum
 class LoopName(enum.StrEnum):
     """The log, the metrics and the health probes show a loop's name in lower case, and list loops in this order."""
 
-    # The pipeline
+    # The engine. SCOUT is the poller, GLANCE the poll for recent jobs, and BEAT the heartbeat.
     CLAIM = enum.auto()
     SCOUT = enum.auto()
     GLANCE = enum.auto()

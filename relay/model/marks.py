@@ -1,4 +1,4 @@
-"""The values with which a reader skips dead index entries while vacuum is held back; see `relay.engine.vacuum.positions`."""
+"""The values with which a reader skips dead index entries while vacuum is held back; see `relay.engine.vacuum`."""
 
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
@@ -7,7 +7,7 @@ from typing import NamedTuple
 from relay.model.claim import FirstDue
 
 
-class Look(NamedTuple):
+class Sessions(NamedTuple):
     """What a reader learns just before it reads jobs: the database's time, its era (era.sql), and who may write.
 
     `transactions` has the open transactions, each with whether it is prepared.
@@ -22,8 +22,9 @@ class Look(NamedTuple):
 class Mark:
     """How far a reader has come. A position is a `run_at` in seconds since the epoch, or a job id.
 
-    Transactions that begin later write behind `position`. `open` has those that were open already, each with a position
-    from before it began, or None if none is known. `ids` are the jobs that were unfinished, if the reader keeps them.
+    Transactions that begin later write only after `position`. `open` has those that were open already, each with a
+    position from before it began, or None if none is known. `ids` are the jobs that were unfinished, if the reader
+    keeps them.
     """
 
     at_s: float

@@ -11,9 +11,9 @@ class Command(enum.StrEnum):
     statement, because psycopg sends the name of an enum's member.
     """
 
-    #: A job becomes due within seconds, and the scout has to find out when. The trigger of outbox.job sends it too.
+    #: A job becomes due within seconds, and the poller has to find out when. The trigger of outbox.job sends it too.
     SCOUT = ""
-    #: An operator has ended the waits of a destination, which the next beat reads.
+    #: An operator has ended the waits of a destination, which the next heartbeat reads.
     RESUME = "resume now"
     #: A replay was started or stopped.
     REPLAY = "replay now"

@@ -22,7 +22,7 @@ class Look(NamedTuple):
 
     @classmethod
     def read(cls, text: str) -> Self:
-        """Returns the look of a `text`. Unknown words are ignored."""
+        """Parses the form that the property `text` returns. Unknown words are ignored."""
         words = text.split("-")
         return cls(next((each for each in words if each in THEMES), "auto"), "bare" in words)
 

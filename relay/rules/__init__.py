@@ -1,1 +1,1 @@
-"""The decisions that need no database, as pure functions and state machines."""
+"""The decisions that the engine and the features share, as pure functions and state machines without I/O."""

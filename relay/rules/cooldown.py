@@ -2,7 +2,7 @@
 
 _FACTOR = 20
 _LONGEST_S = 30.0
-# Deletion pauses nine times as long as it works, or as long as it takes to be a tenth faster than the deliveries were.
+# Deletion pauses nine times as long as it works, but less if it needs that to stay a tenth faster than the deliveries.
 _REST_FACTOR = 9
 _PACE = 0.9
 

@@ -6,9 +6,10 @@ _ROUNDING = 1e-6  # of a token; without it, a wait that was computed exactly cou
 
 
 class TokenBucket:
-    """Gets `rate_per_s` tokens a second, at most `burst`; each request takes one. It starts full, or `empty` at a time.
+    """Gets `rate_per_s` tokens a second, at most `burst`; each request takes one.
 
-    `now_s` is any monotonic clock in seconds, and never decreases.
+    The bucket starts full, or empty at the time `empty_s`. `now_s` is any monotonic clock in seconds, and never
+    decreases.
     """
 
     __slots__ = ("_burst", "_rate_per_s", "_refilled_s", "_tokens", "_until_s")

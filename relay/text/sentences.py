@@ -25,7 +25,6 @@ class Sentence(str):
     parts: tuple[str | Code, ...]
 
     def __new__(cls, *parts: str | Code) -> Self:
-        """Joins the parts."""
         flat = tuple(each for part in parts for each in (part.parts if isinstance(part, Sentence) else [part]))
         made = super().__new__(cls, "".join(f"`{each.text}`" if isinstance(each, Code) else each for each in flat))
         made.parts = flat

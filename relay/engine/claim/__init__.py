@@ -1,6 +1,7 @@
-"""The first stage: when to claim for which destinations, how many jobs, and from where in the due index.
+"""Claim: finds due jobs, and marks them as running under a lease of this replica.
 
-`policy.ClaimPolicy` makes all these decisions and does no I/O. `claimer.Claimer` and `poller.Poller` send the statements
-that it asks for, and tell it their results. `flag.IdleFlag` decides whether producers announce their jobs, and
-`flag_keeper.FlagKeeper` sends its statements. docs/design/claims.md gives the reasons for these rules.
+policy.py decides, without I/O, when to claim for which destinations and how many jobs; it takes its times from
+schedule.py and its ranges of the due index from search.py. loops.py runs the claims and polls, through the statements
+in store.py. notify.py listens for the producers' NOTIFYs, and idle_flag.py decides whether producers should send any.
+docs/design/claims.md gives the reasons for these rules.
 """

@@ -1,4 +1,4 @@
--- Claims due jobs for the free slots of each destination: of each lane at most one, and only its holder.
+-- Claims due jobs for the free slots of each destination. Of each lane it starts at most one job, the lane's holder.
 --
 -- A lane is (destination, entity_key). Its holder is its running job, otherwise the lowest id with `holds_lane`, which
 -- is true for unfinished jobs and for dead ones that block their lane.
@@ -16,7 +16,7 @@
 -- The holder's row lock is the lane's mutex. A settle takes it by updating the job that ran, a claim by SKIP LOCKED. If
 -- the claim is first, the settle waits for its commit, and then the settle's second statement sees the jobs blocked
 -- here. If the settle is first, the claim changes nothing in the lane, and the lane's due rows stay in the due index
--- for the next claim. So no job is stranded.
+-- for the next claim. So no job is stranded, which means left `blocked` with no holder whose settle would unblock it.
 --
 -- locks   due rows and holders, FOR UPDATE SKIP LOCKED, so a claim waits for no row. It can only wait for the unique
 --         index job_running, if a lower id of the lane was committed late and another claim is starting the lane's
@@ -35,7 +35,7 @@
 -- these columns the first result is a valid row too, for a CHECK or a BEFORE trigger that a user has added.
 --
 -- Returns a row for each started job, and a row with a null id for each range that had due rows: the number of rows
--- `scanned`, and the last of them, after which a wider window continues.
+-- `scanned`, and the last of them, after which the next claim can continue.
 WITH settings AS MATERIALIZED (
     SELECT set_config('lock_timeout', '100ms', true), set_config('synchronous_commit', 'off', true)
 ),
@@ -76,11 +76,13 @@ lane AS MATERIALIZED (
      GROUP BY d.destination, d.entity_key
 ),
 holder AS MATERIALIZED (
-    -- While vacuum is held back, a look-up passes a dead entry for each earlier job of the lane, unless it starts at the
-    -- lane's end and finds a row there. So the first two read backwards, and each runs only if it is needed.
+    -- While vacuum is held back, a look-up passes a dead entry for each earlier job of the lane, unless it starts at
+    -- the lane's end and finds a row there. So the look-ups `sole` and `r` read backwards, and each look-up runs only
+    -- if it is needed.
     --
     -- With an equality instead of BETWEEN, a planner that misjudges the lane would walk job_pkey, and any planner would
-    -- ignore the direction. Without both bounds, PostgreSQL would compare every further entry of the index page.
+    -- ignore the direction of the ORDER BY. Without both bounds, PostgreSQL would compare every further entry of the
+    -- index page.
     SELECT l.*, r.id IS NOT NULL AS was_running,
            coalesce(sole.id, r.id,
                     (SELECT j.id

@@ -1,20 +1,21 @@
 -- Claims the few jobs of one destination that became due on an idle system: the common case of claim.sql. It starts
--- due jobs without an entity key and due holders of lanes, at most `width` in each of the destination's eight ranges,
--- and changes no other row. The caller has a free slot for each of them.
+-- due jobs without an entity key and due holders of lanes, at most `width` in each of the destination's eight ranges
+-- (four priorities, each with first attempts and retries), and changes no other row. The caller has a free slot for
+-- each of them.
 --
 -- This second copy of the claim exists for the latency from commit to receiver, and is worth keeping only while it
 -- saves a tenth of that. For a single job it executes in half the time of claim.sql, 0.46 instead of 0.89 ms, and the
--- median latency is 3.0 instead of 5.2 ms. The job costs PostgreSQL 22 %% and the replica 14 %% less CPU time. These are
--- 500 jobs with each statement, by turns, on two busy cores and PostgreSQL 18.
+-- median latency is 3.0 instead of 5.2 ms. The job costs PostgreSQL 22 %% and the replica 14 %% less CPU time. That was
+-- measured with 500 jobs for each statement, alternating, on two busy cores and PostgreSQL 18.
 --
--- If there are more `due` rows than started jobs, or at least `width`, claim.sql has to follow. A job behind the holder of
--- its lane stays due, as it does in claim.sql while another session has locked the holder. So the lane protocol is the
--- one described there.
+-- If there are more `due` rows than started jobs, or at least `width`, claim.sql has to follow. A job behind the holder
+-- of its lane stays due, as it does in claim.sql while another session has locked the holder. So the lane protocol is
+-- the one described there.
 --
--- locks   due rows, FOR UPDATE SKIP LOCKED. A holder that may start is one of them. It can only wait for the unique index
---         job_running, as claim.sql can.
--- index   job_due, one range for each priority, and first attempts or retries; job_running and job_lane to find holders;
---         then job_pkey by an array.
+-- locks   due rows, FOR UPDATE SKIP LOCKED. A holder that may start is one of them. It can only wait for the unique
+--         index job_running, as claim.sql can.
+-- index   job_due, one range for each priority, and first attempts or retries; job_running and job_lane to find
+--         holders; then job_pkey by an array.
 -- order   none, since all of them start.
 -- commit  waits for the disk only if a job with an entity key was started; see claim.sql.
 --

@@ -1,6 +1,6 @@
--- The first due row of each range that has one, and a last row that only has the seconds until the next job becomes due.
--- A range is a destination that is not paused, a priority, and first attempts or retries. The cost is one index step for
--- each range with pending rows, however many other destinations exist. One step skips all endpoints.
+-- The first due row of each range that has one, and a last row that only has the seconds until the next job becomes
+-- due. A range is a destination that is not paused, a priority, and first attempts or retries. The cost is one index
+-- step for each range with pending rows, however many other destinations exist. One step skips all endpoints.
 --
 -- A range whose first row is due may have later ones, which only the next query finds. The due rows of the
 -- destinations in `known` are left out: thousands of rows would stop the replica's event loop for tens of milliseconds.

@@ -1,8 +1,9 @@
 """When to raise and lower the idle flag. While it is raised, producers send a NOTIFY with each insert. No I/O.
 
-A transaction with a NOTIFY holds a lock of the whole server while it commits. So that lock is busy for the time of a
-commit multiplied by the rate of commits, and commits wait for each other as that share approaches one. The flag is
-lowered before that happens. `now_s` is any monotonic clock in seconds.
+A transaction with a NOTIFY holds a lock of the whole server while it commits. The share of the time for which that lock
+is busy is the duration of a commit multiplied by the rate of commits. As that share approaches one, commits wait for
+each other, and the lock is called *crowded*. The flag is lowered before that happens, and polls then find the new jobs.
+A job for which a NOTIFY is sent is *announced*. `now_s` is any monotonic clock in seconds.
 """
 
 import math
@@ -13,13 +14,13 @@ from weakref import WeakSet, WeakValueDictionary
 from relay.engine.flow.fleet_rate_limit import HEARTBEAT_S
 from relay.model.notification import CommitTime, Producers
 
-# At this share of the time, a commit waits for a sixth of its own duration on average.
+# If the lock is busy for this share of the time, a commit waits for a sixth of its own duration on average.
 _BUSY_SHARE = 0.25
 #: The seconds for which a burst in one database may hold the lock beyond that share. All databases together get more,
 #: so that a single busy one is noticed first, and the others keep their NOTIFYs.
 DATABASE_BURST_S, _SERVER_BURST_S = 0.1, 0.2
 _CROWDED_S = 5.0
-# Even the fastest commit counts for so long, since a NOTIFY also costs CPU time: for the producer and for each replica.
+# Every commit counts as taking at least this long, since a NOTIFY also costs the producer and each replica CPU time.
 _SHORTEST_COMMIT_S = 0.0005
 _MEASUREMENTS = 5
 
@@ -43,7 +44,7 @@ class LockTime:
         return overflows
 
     def crowd(self, now_s: float) -> None:
-        """Makes the lock count as crowded from now on."""
+        """Makes the lock count as crowded for the next 5 s."""
         self._level_s, self._crowded_s = 0.0, now_s
 
     def is_crowded(self, now_s: float) -> bool:
@@ -58,15 +59,15 @@ class NotifyLock:
         self.commit_s = _SHORTEST_COMMIT_S
         self._commits_s = deque[float](maxlen=_MEASUREMENTS)
         self._time = LockTime(_SERVER_BURST_S)
-        #: These functions are called when the lock becomes crowded, for as long as somebody else refers to them.
+        #: These functions are called when the lock becomes crowded, until they are garbage-collected.
         self.watchers = WeakSet[Callable[[], None]]()
 
     def record(self, commit_s: float, *, is_first: bool) -> None:
         """Records how long a commit took.
 
         The second longest of the last five counts. One stall then changes nothing, and neither do the commits that
-        were quick because they joined another one's flush. If it `is_first` after an idle time, it counts twice, since
-        the server may have become slower meanwhile.
+        were quick because they joined another one's flush. A commit that `is_first` after an idle time counts twice,
+        since the server may have become slower meanwhile.
         """
         self._commits_s.extend([commit_s, commit_s] if is_first else [commit_s])
         self.commit_s = max(_SHORTEST_COMMIT_S, sorted(self._commits_s)[-2:][0])
@@ -89,17 +90,18 @@ class NotifyLock:
 NotifyLocks = WeakValueDictionary[float, NotifyLock]
 
 
-# While jobs come, every beat measures a commit.
+# While jobs arrive, every heartbeat measures a commit. So this long without a measurement means an idle time.
 _IDLE_S = 2 * HEARTBEAT_S
-# After an idle time, so many commits are worth an early beat. A single job would only have to wait for that beat.
+# After an idle time, this many commits cause an early heartbeat, to measure again. After a single commit, that
+# heartbeat would only delay the job.
 _COMMITS_TO_MEASURE = 5
 
 
 class IdleFlag:
-    """Wants the flag of one database raised, unless its producers crowd the lock for NOTIFY, alone or with others'.
+    """Decides on the flag of one database: raised, unless commits with a NOTIFY would wait for the server's lock.
 
     A replica that does not hear the NOTIFYs could not count them, so it never raises the flag. Neither does one without
-    `notify`. While the flag is raised, every beat refreshes it (`relay.engine.fleet.heartbeat`).
+    `notify`. While the flag is raised, every heartbeat refreshes it (`relay.engine.fleet.heartbeat`).
 
     `hears` returns whether NOTIFYs reach this replica now. `wake` is called when `to_write` may have changed, and
     `wake_heartbeat` when a commit should be measured at once.
@@ -128,7 +130,7 @@ class IdleFlag:
         self.raised = False
         # Whether the flag has to be lowered although this replica has not raised it.
         self._must_lower = not notify
-        #: The highest job id at the last look since the flag was written; None before the first.
+        #: The highest job id when producers.sql last ran; None if it has not run since the flag was written.
         self.last_id: int | None = None
         # The transactions below this id may have inserted a job before the flag was raised; None if that is not known.
         self._silent_below: int | None = None
@@ -145,14 +147,14 @@ class IdleFlag:
         return self.raised and self._silent_have_ended and self._hears()
 
     @property
-    def needs_look(self) -> bool:
-        """Whether `on_looked` should be called once a second: from the lowering until every job is announced again."""
+    def needs_producers(self) -> bool:
+        """Whether to run producers.sql once a second: from the lowering of the flag until every job is announced."""
         return self._can_raise and not self.announces
 
     @property
     def needs_measurement(self) -> bool:
-        """Whether the next beat should time its commit. An idle replica saves those statements."""
-        return self._notify and (self._lock is None or self._unmeasured > 0 or self.needs_look)
+        """Whether the next heartbeat should time its commit. An idle replica saves those statements."""
+        return self._notify and (self._lock is None or self._unmeasured > 0 or self.needs_producers)
 
     @property
     def _can_raise(self) -> bool:
@@ -178,19 +180,19 @@ class IdleFlag:
         if self._unmeasured == _COMMITS_TO_MEASURE and now_s - self._measured_s > _IDLE_S:
             self._wake_heartbeat()
         alone = self._own_time.add(now_s, 1, lock.commit_s)
-        # The commits that still wait for the lock after the flag has fallen are no reason to lower other flags.
+        # The commits that still wait for the lock after the flag was lowered are no reason to lower other flags.
         if alone or (not self._own_time.is_crowded(now_s) and lock.add(now_s, 1)):
             # The NOTIFY shows that the flag is raised, perhaps by another replica.
             self._must_lower = True
             self._wake()
 
     def on_lowered_elsewhere(self, now_s: float) -> None:
-        """Follows a replica that has lowered the flag, so that no beat of this one raises it again."""
+        """Follows a replica that has lowered the flag, so that no heartbeat of this one raises it again."""
         self._own_time.crowd(now_s)
         self._wake()
 
-    def on_looked(self, now_s: float, producers: Producers) -> None:
-        """Records what producers have done since the last look.
+    def on_producers(self, now_s: float, producers: Producers) -> None:
+        """Records what producers have done since producers.sql last ran.
 
         The commits of a whole second count as one burst. So a lowered flag stays down until the lock would be busy for
         a tenth of the time only, and busy producers are not slowed again and again to find that out.
@@ -200,16 +202,17 @@ class IdleFlag:
             self._silent_below = self._silent_below or producers.next_transaction
             self._silent_have_ended = producers.oldest_transaction >= self._silent_below
         elif (lock := self._lock) is not None and not self._own_time.add(now_s, producers.commits, lock.commit_s):
-            # A database that is busy by itself stays down, so only the others count for the server.
+            # A database that crowds the lock by itself keeps its flag lowered, so only the others count for the server.
             lock.add(now_s, producers.commits)
 
-    # What it writes
+    # What the replica writes
 
     def to_write(self, now_s: float) -> bool | None:
         """Returns True to raise the flag, False to lower it, and None to leave it as it is."""
         is_crowded = self._own_time.is_crowded(now_s) or (self._lock is not None and self._lock.is_crowded(now_s))
         if self._can_raise and not is_crowded:
-            # A replica that has just started must look first, since it has heard nothing of busy producers.
+            # A replica that has just started must run producers.sql first, since it does not know yet whether the
+            # producers are busy.
             return None if self.raised or self.last_id is None else True
         return False if self.raised or self._must_lower else None
 

@@ -1,5 +1,5 @@
--- The newest due job of each of these destinations, if it has become due within the last `within_s` seconds. It is a
--- first attempt, or with `retries` any job. Returns its range, and the position before it.
+-- The newest due job of each of these destinations, if it has become due within the last `within_s` seconds. Only first
+-- attempts count, unless `retries` is set. Returns its range, and the position before it.
 --
 -- A job that is released, or whose probe has failed, moves to the end of its range. So the newest job is the one with
 -- the highest id among the last 16 of each range.

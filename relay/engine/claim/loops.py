@@ -34,7 +34,8 @@ class Claimer:
     async def _send(self, claim: ShortClaim | LongClaim) -> None:
         """Runs one claim.
 
-        The dispatcher gets the jobs before the policy ends their turn, since that gives back the slots kept for them.
+        The dispatcher must get the jobs before the policy gets the result, because the policy then gives back the slots
+        that were reserved for these jobs.
         """
         if isinstance(claim, ShortClaim):
             jobs, more = await self._store.claim_few(claim.turn.name, width=claim.width)
@@ -52,14 +53,17 @@ class Claimer:
         self._policy.on_long_claim(claim, without_newest(claimed, newest))
 
 
-# A poll from marks makes eight index steps for each destination. They cost about as much as so many dead rows.
+# A poll from marks makes eight index steps for each destination. They cost as much as passing this many dead rows.
 _DEAD_ROWS_OF_EACH = 200
-# A transaction takes its time shortly before others can see that it is open.
+# A transaction's now() is fixed shortly before other sessions can see that it is open.
 _MARGIN_S = 0.25
 
 
 class MarkedPoll:
-    """Remembers the first pending row of each range of the `served` destinations, and where new rows can appear."""
+    """The poll while vacuum is held back. It skips dead rows by starting from a mark; see `relay.engine.vacuum`.
+
+    It remembers the first pending row of each range of the `served` destinations, and where new rows can appear.
+    """
 
     def __init__(self, database: Database, served: Collection[str]) -> None:
         self._database = database
@@ -74,11 +78,11 @@ class MarkedPoll:
         return dead_rows >= max(DEAD_ROWS, _DEAD_ROWS_OF_EACH * len(self._served))
 
     async def first_due(self) -> tuple[list[FirstDue], float]:
-        """Returns the ranges with due rows, and the seconds until the next job becomes due; see `ClaimStore.first_due`."""
+        """Returns the ranges with due rows and the seconds until the next job is due, as `ClaimStore.first_due`."""
         served, began_s = frozenset(self._served), time.monotonic()
         async with self._database.transaction() as transaction:
-            look = await marks.look(transaction)
-            since_s = start(self._mark, look)
+            sessions = await marks.read_sessions(transaction)
+            since_s = start(self._mark, sessions)
             if since_s is None or not served <= self._polled or self._full_passes.is_due(began_s):
                 try:
                     found = await marks.first_pending(transaction, sorted(served), None, ())
@@ -87,16 +91,17 @@ class MarkedPoll:
             else:
                 earlier = [each.row for each in self._found if each.row.destination in served]
                 found = await marks.first_pending(transaction, sorted(served), since_s - _MARGIN_S, earlier)
-        self._mark, self._polled, self._found = moved(self._mark, look, look.at_s), served, found
+        self._mark, self._polled, self._found = moved(self._mark, sessions, sessions.at_s), served, found
         sending = [each for each in found if not each.paused]
         next_due_s = min((each.due_in_s for each in sending if each.due_in_s > 0), default=math.inf)
         return [each.row for each in sending if each.due_in_s <= 0], next_due_s
 
 
 class Poller:
-    """The loop "scout": it polls the due index when the policy allows it, and tells the policy what it found.
+    """The poller (the loop "scout"): it polls the due index when the policy allows, and reports what it found.
 
-    `held_rows` returns how many dead rows vacuum is kept from removing. With enough of them, it polls through `marked_poll`.
+    `held_rows` returns how many dead rows vacuum is kept from removing. If they are many, the poller uses
+    `marked_poll`.
     """
 
     def __init__(
@@ -120,15 +125,17 @@ class Poller:
         return self._policy.on_polled(first_due, next_due_s=next_due_s, took_s=took_s, marked=marked)
 
 
-# So a glance sees every job of up to 20,000 a second, unless it is committed late. The scout finds the others.
+# At up to 20,000 jobs a second, `RecentPoller` sees every job that is not committed late. `Poller` finds the others.
 _EVERY_S, _JOBS = 0.025, 500
 _REST_S = 0.5
 
 
 class RecentPoller:
-    """The loop "glance": it reads the newest jobs, while the replica is `crowded` and jobs may arrive without a NOTIFY.
+    """The poll for recent jobs (the loop "glance"). It reads the newest rows of the table.
 
-    The scout takes a step for each backlog. With thousands of them it polls only about once a second.
+    The query of `Poller` takes an index step for each destination with a backlog, so with thousands of them it runs
+    only about once a second. This poll fills the gap while many destinations fail (`crowded`) and jobs may arrive
+    without a NOTIFY.
     """
 
     def __init__(self, store: ClaimStore, policy: ClaimPolicy, *, crowded: Callable[[], bool]) -> None:

@@ -1,5 +1,5 @@
--- The destinations that are not paused and have a due job among the newest `limit` jobs. Unlike the scout's query, its
--- cost does not depend on how many destinations have a backlog.
+-- The destinations that are not paused and have a due job among the newest `limit` jobs. Unlike that of first_due.sql,
+-- its cost does not depend on how many destinations have a backlog.
 --
 -- locks   none.
 -- index   job_pkey, backwards from its end.

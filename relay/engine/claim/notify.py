@@ -1,4 +1,4 @@
-"""Listens for producers' NOTIFYs, and writes the idle flag. A NOTIFY only saves time: polls find every job without it."""
+"""Listens for NOTIFYs, and writes the idle flag. A NOTIFY only saves time: polls find every job without it."""
 
 import asyncio
 import logging
@@ -18,7 +18,8 @@ from relay.telemetry import event
 class Listener:
     """Calls `on_notify` with the payload of each NOTIFY, and `on_commit` once for each transaction that sent some.
 
-    It calls `on_lost` when the connection is lost, and `on_gap` after each new one, since it may have missed a NOTIFY.
+    It calls `on_lost` when the connection is lost, and `on_gap` after each new connection, since a NOTIFY may have been
+    missed in between.
     """
 
     def __init__(
@@ -92,14 +93,14 @@ class Listener:
             event(logging.WARNING, "listen_away", why=why, advice=advice)
 
 
-_LOOK_S = 1.0
+_CHECK_EVERY_S = 1.0
 
 
 class FlagKeeper:
-    """The loop "flag". It sends no statement while every job is announced.
+    """The loop "flag": it writes the idle flag as `IdleFlag` decides, and sends nothing while every job is announced.
 
-    It does not depend on claims, since producers go on while a receiver is down and nothing is claimed. `on_lowered` is
-    called when jobs begin to arrive unannounced.
+    It is a loop apart from the claims, since producers go on while a receiver is down and nothing is claimed.
+    `on_lowered` is called when jobs begin to arrive unannounced.
     """
 
     def __init__(self, store: ClaimStore, flag: IdleFlag, *, on_lowered: Callable[[], None]) -> None:
@@ -108,17 +109,17 @@ class FlagKeeper:
         self._on_lowered = on_lowered
 
     async def step(self) -> float:
-        """Writes the flag or looks at the producers, if either is needed; returns the seconds until the next step."""
+        """Writes the flag or reads how busy the producers are, if needed; returns the seconds until the next step."""
         flag = self._flag
         idle = flag.to_write(time.monotonic())
         if idle is not None:
             await self._write(idle=idle)
-        elif flag.needs_look:
+        elif flag.needs_producers:
             producers = await self._store.producers(after_id=flag.last_id)
-            flag.on_looked(time.monotonic(), producers)
+            flag.on_producers(time.monotonic(), producers)
             if flag.to_write(time.monotonic()) is not None:
                 return 0.0
-        return _LOOK_S if flag.needs_look else math.inf
+        return _CHECK_EVERY_S if flag.needs_producers else math.inf
 
     async def _write(self, *, idle: bool) -> None:
         if self._flag.raised and not idle:

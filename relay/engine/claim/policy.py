@@ -1,4 +1,9 @@
-"""Decides when to claim for which destinations, how many jobs and from where, and when the scout polls."""
+"""Decides when to claim for which destinations, how many jobs and from where, and when to poll.
+
+A destination has a *turn* when its next claim is due, and one claim serves the turns of several destinations. Between
+its turns, a destination *pauses* for a set time, *rests* until a NOTIFY or a poll reports a job, or is *parked* until
+the dispatcher has capacity for it.
+"""
 
 import math
 import random
@@ -80,7 +85,7 @@ class LongClaim:
         return sum(self.shares.values())
 
 
-# While producers send no NOTIFY, claims for a destination stop after this pause and the scout takes over.
+# While producers send no NOTIFY, claims for a destination stop after this pause and the poller takes over.
 _UNANNOUNCED_PAUSE_S = 0.05
 # The longest pause while the fleet is at the limit of a destination, or while another replica claims for it.
 _SHARED_PAUSE_S = 0.05
@@ -88,7 +93,7 @@ _SHARED_PAUSE_S = 0.05
 _MOST_DESTINATIONS = 50
 # The short claim starts at most so many jobs of each range.
 _MOST_FEW = 4
-# Beyond so many parked destinations, the scout leaves them out.
+# If more destinations than this are parked, polls leave them out.
 _MOST_REPORTED = 100
 
 
@@ -98,9 +103,10 @@ class ClaimPolicy:
     While every new job is announced by a NOTIFY, claims for a destination stop after the first one that leaves capacity
     free and no due row. Otherwise the next claim follows 5 ms after one that found jobs. While claims find nothing, the
     pause doubles up to `poll_s`, or up to 50 ms while producers send no NOTIFY; then they stop. They start again when
-    `wake` is called for the destination or the scout reports due jobs.
+    `wake` is called for the destination or the poller reports due jobs.
 
-    Without `polls`, claims never repeat for jobs that may have arrived. That is for endpoints, which are too many.
+    If `polls` is false, no claim is repeated merely because a job may have arrived. Endpoints use that, since they are
+    too many for repeated claims.
 
     `wake_claim` wakes the claim loop, and `clock` returns monotonic seconds.
     """
@@ -182,16 +188,16 @@ class ClaimPolicy:
         self._active[name] = schedule
         self._wake_claim()
 
-    # The scout's polls
+    # Polls
 
     def poll_allowed_in_s(self) -> float:
-        """The seconds that must pass before the scout polls again; 0 if it may poll now."""
+        """The seconds that must pass before the poller polls again; 0 if it may poll now."""
         return self._polls.allowed_in_s(self._clock())
 
     def known_backlogs(self) -> list[str]:
-        """The destinations whose backlog is known, so that the scout can skip them; none if they are few.
+        """The destinations whose backlog is known, so that the poller can skip them; none if they are few.
 
-        The scout keeps reporting a few of them, which keeps its pauses short.
+        While they are few, polls still report them, which keeps the pauses between polls short.
         """
         now_s = self._clock()
         known = [name for name, schedule in self._schedules.items() if schedule.ignores_polls(now_s)]
@@ -200,16 +206,17 @@ class ClaimPolicy:
     def on_polled(
         self, first_due: Sequence[FirstDue], *, next_due_s: float, took_s: float, marked: bool = False
     ) -> float:
-        """Claims for the destinations in which the scout found due jobs; returns the seconds until its next poll.
+        """Claims for the destinations in which the poller found due jobs; returns the seconds until its next poll.
 
         `first_due` has the first due row of each range. The next scheduled job becomes due in `next_due_s` seconds, and
-        the scout's query took `took_s` seconds. If it was `marked`, vacuum is held back, and claims use marks too.
+        the poll took `took_s` seconds. A `marked` poll (`MarkedPoll`) shows that vacuum is held back, so claims skip
+        dead rows too.
         """
         now_s = self._clock()
         pause_s = self._polls.record(now_s, first_due, next_due_s=next_due_s, took_s=took_s, marked=marked)
         self._slowness.polled(now_s, took_s=took_s, pause_s=pause_s, marked=marked)
         for due in first_due:
-            # The scout also finds the jobs of destinations that only other replicas serve.
+            # The poller also finds the jobs of destinations that only other replicas serve.
             schedule = self._schedules.get(due.destination)
             if schedule is not None and schedule.polled(due, now_s):
                 self._activate(due.destination, schedule)
@@ -250,7 +257,7 @@ class ClaimPolicy:
             if len(turns) == _MOST_DESTINATIONS:
                 break
             schedule.begin_turn()
-            # It goes last among equals, or the first 50 busy destinations would get every turn.
+            # Round robin: the destination moves to the end, or the first 50 busy ones would get every turn.
             self._active[name] = self._active.pop(name)
             turn = Turn(name, schedule, self._dispatcher.capacity(name))
             if turn.capacity.jobs and share(self._dispatcher, name, destinations=1) >= LARGEST_PAYLOAD:
@@ -315,7 +322,7 @@ class ClaimPolicy:
         self._dispatcher.report_backlog(turn.name, more=False, retries=False, limit=None)
 
     def on_long_claim(self, claim: LongClaim, claimed: Claimed) -> None:
-        """Plans the next claim of each destination, by what this claim found for it and how much capacity it left."""
+        """Plans the next claim of each destination, from the jobs that this claim found and the capacity it left."""
         now_s = self._clock()
         self._slowness.claimed(now_s, took_s=now_s - claim.began_s, jobs=len(claimed.jobs))
         jobs: defaultdict[str, list[Job]] = defaultdict(list)
@@ -344,7 +351,7 @@ class ClaimPolicy:
         payload_bytes: int,
         fleet_left: int | None,
     ) -> None:
-        """Plans the next claim of one destination after a long claim, and tells the dispatcher what that one left.
+        """Plans the next claim of one destination after a long claim, and reports its backlog to the dispatcher.
 
         `fleet_left` is how many jobs the whole fleet could still start; None if another replica was claiming.
         """
@@ -358,7 +365,7 @@ class ClaimPolicy:
         if schedule.search.record(scanned, capacity, full=full, retries_full=retries_full):
             schedule.continue_at(now_s)
         elif full:
-            # A slot that becomes free in this replica wakes the destination. One in another replica does not, so the
+            # A slot that becomes free in this replica wakes the destination. A slot in another replica does not, so the
             # next claim has to follow soon if the fleet's limit was the reason.
             shared_s = _SHARED_PAUSE_S * self._rng.uniform(0.2, 1.0)
             schedule.wait_for_capacity(until_s=now_s + (shared_s if allowed < capacity.jobs else self._poll_s))

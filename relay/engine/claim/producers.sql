@@ -1,9 +1,9 @@
--- What producers have done while no NOTIFY tells of it: about how many transactions have inserted jobs above `after_id`,
--- the highest id by now, and the ids of the oldest open transaction and of the next one.
+-- How busy the producers are while they send no NOTIFY: about how many transactions have inserted jobs above
+-- `after_id`, the highest id by now, and the ids of the oldest open transaction and of the next one.
 --
 -- The jobs of one transaction have the same created_at, so the newest hundred show how many jobs a transaction inserts.
--- If none of them can be seen, each job counts as a transaction. Without `after_id`, the transactions among those hundred
--- count that have begun within the last second.
+-- If none of them can be seen, each job counts as a transaction. Without `after_id`, the transactions among those
+-- hundred count that have begun within the last second.
 --
 -- locks   none.
 -- index   job_pkey, for at most 100 ids.

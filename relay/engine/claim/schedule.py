@@ -11,7 +11,7 @@ from relay.rules.backoff import doubled_s
 from relay.rules.cooldown import Cooldown
 
 _SHORTEST_PAUSE_S = 0.005
-# The scout keeps reporting the jobs of a parked destination. It causes a turn only this often.
+# Every poll reports the due jobs of a parked destination again. Such a report causes a turn only this often.
 _PARKED_S = 60.0
 
 
@@ -46,9 +46,9 @@ class Schedule:
         # Whether it was woken after its last turn began.
         self._woken = False
         self._rested = False
-        # While it is parked: from when the scout causes a turn.
+        # While the destination is parked: the time from which a poll causes a turn again.
         self._parked_until_s: float | None = None
-        # Whether the scout has found due jobs since it last rested.
+        # Whether the poller has found due jobs since it last rested.
         self._found_by_poll = False
 
     @property
@@ -67,7 +67,7 @@ class Schedule:
         return self._rested
 
     def ignores_polls(self, now_s: float) -> bool:
-        """Whether the destination is still parked, so that the scout's report of due jobs would not cause a turn."""
+        """Whether the destination is still parked, so that the poller's report of due jobs would not cause a turn."""
         return self._parked_until_s is not None and now_s < self._parked_until_s
 
     def is_due(self, now_s: float) -> bool:
@@ -83,7 +83,7 @@ class Schedule:
         self._woken = True
 
     def polled(self, due: FirstDue, now_s: float) -> bool:
-        """Like `has_due`, and the claim searches from this row."""
+        """Like `has_due`, and also makes the next claim search from this row."""
         self.search.include(due)
         return self.has_due(now_s)
 
@@ -114,8 +114,9 @@ class Schedule:
     def park(self, now_s: float) -> None:
         """Ends a turn without a claim, and plans none: the dispatcher wakes the destination when it has capacity.
 
-        The scout's first report still causes a turn. It tells a new job from the backlogs that have waited since the
-        replica started, and the latest to ask for a slot may be served first (`relay.engine.flow.fair_slots`).
+        The first poll that finds a due job still causes a turn, in which the destination asks for a slot again. That
+        puts a new job ahead of the backlogs that have waited since the replica started, because the destination that
+        asked last may be served first (`relay.engine.flow.fair_slots`).
         """
         self._parked_until_s = now_s + _PARKED_S if self._found_by_poll else now_s
         self._end_turn(math.inf)
@@ -125,7 +126,7 @@ class Schedule:
         self._end_turn(next_claim_s)
 
     def wait_for_capacity(self, until_s: float) -> None:
-        """Ends a turn whose claim used up the capacity. A wake-up ends the wait earlier, but the scout does not."""
+        """Ends a turn whose claim used up the capacity. A wake-up ends the wait earlier, but the poller does not."""
         self._full = True
         self._pause_s = _SHORTEST_PAUSE_S
         self._end_turn(until_s)
@@ -143,7 +144,7 @@ class Schedule:
         self._end_turn(now_s + self._pause_s * rng.uniform(0.9, 1.1))
 
     def rest(self) -> None:
-        """Ends a turn, and plans no claim until the destination is woken or the scout finds a due job."""
+        """Ends a turn, and plans no claim until the destination is woken or the poller finds a due job."""
         self._found_by_poll = False
         self._end_turn(math.inf)
 
@@ -158,10 +159,10 @@ _SHORTEST_MARKED_PAUSE_S = 0.25
 
 
 class Polls:
-    """Sets the scout's pauses, which begin at 50 ms and double with each poll.
+    """Sets the poller's pauses, which begin at 50 ms and double with each poll.
 
     The longest pause is `poll_s`, or `idle_poll_s` while a NOTIFY announces every new job. The pause returns to 50 ms
-    when a poll finds other due jobs than the previous one. It is cut short when a scheduled job becomes due.
+    when a poll finds different due jobs from the previous poll. It is cut short when a scheduled job becomes due.
     """
 
     def __init__(self, flag: IdleFlag, *, poll_s: float, idle_poll_s: float, rng: random.Random) -> None:
@@ -176,7 +177,7 @@ class Polls:
         self._slow_since_s = 0.0
 
     def allowed_in_s(self, now_s: float) -> float:
-        """The seconds that must pass before the next poll, however often the scout is woken."""
+        """The seconds that must pass before the next poll, however often the poller is woken."""
         return max(0.0, self._earliest_s - now_s)
 
     def stay_quick(self) -> None:
@@ -188,8 +189,8 @@ class Polls:
     ) -> float:
         """Records a poll that has just returned; returns the seconds until the next one.
 
-        While polls are `marked`, only they find a late commit, so the pause is at most `poll_s`. Jobs that stay due are
-        reported as often, since their rows may be locked.
+        While polls are `marked`, only they find a late commit, so the pause is at most `poll_s`. The same limit applies
+        while jobs stay due, since their rows may be locked.
         """
         if first_due and first_due != self._first_due:
             self._pause_s = 0.0
@@ -203,24 +204,27 @@ class Polls:
         return max(shortest_s, min(next_due_s, longest_s, self._pause_s * self._rng.uniform(0.9, 1.1)))
 
     def _cooldown_s(self, now_s: float, took_s: float) -> float:
-        """The pause after slow polls. It is no longer than they have been slow, so that a short stall stays short."""
+        """The pause after slow polls.
+
+        It is at most the time since polls became slow, so that a short stall stays short.
+        """
         pause_s = self._cooldown.after(took_s)
         if pause_s <= _SHORTEST_POLL_PAUSE_S:
             self._slow_since_s = now_s - took_s
         return min(pause_s, now_s - self._slow_since_s)
 
 
-# A claim or a scout's query is slow if it takes longer. A claim gets as much time again for every 50 jobs.
+# A claim or a poll counts as slow if it takes longer than this. A claim is allowed as much again for every 50 jobs.
 _SLOW_S = 0.020
 _JOBS = 50
-# Short, since the first statement on a new connection is slow too.
+# For how long claims then count as slow. It is short, since the first statement on a new connection is slow too.
 _SLOW_FOR_S = 2.0
 
 
 class Slowness:
-    """Decides from the duration of claims and of the scout's queries whether claims count as slow.
+    """Decides from the duration of claims and polls whether claims count as slow.
 
-    `now_s` is any monotonic clock in seconds.
+    The usual cause is dead index entries, which `Search` then skips. `now_s` is any monotonic clock in seconds.
     """
 
     def __init__(self) -> None:
@@ -233,6 +237,6 @@ class Slowness:
             self.until_s = max(self.until_s, now_s + _SLOW_FOR_S)
 
     def polled(self, now_s: float, *, took_s: float, pause_s: float, marked: bool = False) -> None:
-        """Records a query of the scout. A slow or `marked` one counts until the next, after `pause_s`, has returned."""
+        """Records a poll. After a slow or `marked` one, claims count as slow until the next poll has returned."""
         if marked or took_s > _SLOW_S:
             self.until_s = now_s + pause_s + took_s + _SLOW_FOR_S

@@ -1,10 +1,11 @@
 """Where a claim searches for the due jobs of one destination: which ranges of the due index, from which row. No I/O.
 
-The due index keeps the first attempts and the retries of each priority in a range of their own.
+The due index, job_due, has the pending jobs in the order of `run_at`. For each destination, it keeps the first attempts
+and the retries of each priority in a range of their own.
 
 A search that begins where the last one ended would miss jobs: `run_at` is the start of the producer's transaction,
-which may commit after later ones. So searches overlap. The overlap is read twice, so most searches use a short one,
-and a few a long one.
+which may commit after later ones. So searches overlap. The rows in the overlap are read twice, so most searches use a
+short overlap, and only a few use a long one.
 """
 
 from collections.abc import Sequence
@@ -61,9 +62,9 @@ _PRIORITY_TURNS = 8
 # slots, are scarce. 3 and 8 have no common divisor, so every combination of the two orders occurs.
 _RETRY_TURNS = 3
 # While vacuum is held back, a claim starts shortly before the last row that an earlier one read, which skips the dead
-# entries in front. The scout finds jobs that commit too late even for the long overlap.
+# entries in front. The poller finds jobs that commit too late even for the long overlap.
 _LONG_OVERLAP_EVERY_S = 0.25
-# Claims from a backlog start at the first due row that the scout found, but only if they follow each other this
+# Claims from a backlog start at the first due row that the poller found, but only if they follow each other this
 # closely. Rarer claims would save little, and a job that they miss would wait long for the next claim.
 _FREQUENT_S = 0.1
 
@@ -104,9 +105,9 @@ class Search:
         self._continue_after: dict[_RangeKey, Cursor] = {}
         # The `run_at` of the last row that the latest claim read.
         self._read_up_to: dict[_RangeKey, datetime] = {}
-        # The first due row as the scout found it, until a claim has started there.
+        # The first due row as the poller found it, until a claim has started there.
         self._first_due: dict[_RangeKey, Cursor] = {}
-        # The ranges that have more rows than claims can take, each with the row at which claims start. Once the scout
+        # The ranges that have more rows than claims can take, each with the row at which claims start. Once the poller
         # has found the first due row, they start there, which skips the dead entries of all jobs since the last vacuum.
         self._backlog: dict[_RangeKey, Cursor] = {}
 
@@ -145,7 +146,7 @@ class Search:
         In the first case, the claim left capacity free although a range has more rows. The rows that it read then
         belong to a few lanes, or to locked ones. The next claim continues behind them and reads twice as many.
 
-        In the second case, a backlog has ended. Its claims started at the scout's row, so they may have missed a job
+        In the second case, a backlog has ended. Its claims started at the poller's row, so they may have missed a job
         that was committed in front of that row.
 
         `full` means that the claim left no capacity, `retries_full` that it left none for retries.
@@ -168,7 +169,7 @@ class Search:
         return True
 
     def include(self, due: FirstDue) -> None:
-        """Makes the next search of a range start no later than at its first due row, as the scout found it."""
+        """Makes the next search of a range start no later than at its first due row, as the poller found it."""
         key = _RangeKey(due.priority, due.retries)
         self._first_due[key] = due.before
         if key in self._backlog:

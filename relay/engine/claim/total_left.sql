@@ -1,5 +1,5 @@
--- How many more jobs may start at each destination within its limit for the whole fleet. Every running row counts, also
--- those of replicas that were killed or are frozen, until they are reclaimed.
+-- How many more jobs may start at each destination within its limit for the whole fleet. Every running row counts,
+-- including those of replicas that were killed or are frozen, until they are reclaimed.
 --
 -- Runs after total_locks.sql and before claim.sql, in one transaction.
 --

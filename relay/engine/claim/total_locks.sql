@@ -1,11 +1,12 @@
 -- Locks destinations that have a limit for the whole fleet, so that only one replica at a time claims for each. Returns
 -- those that no other replica is claiming for.
 --
--- A statement of its own: the next one needs a snapshot that is newer than the lock, and then sees all that the previous
--- owner of the lock has started.
+-- A statement of its own: the next one needs a snapshot that is newer than the lock, and then sees all that the
+-- previous owner of the lock has started.
 --
--- locks   each destination's row of outbox.mutex, SKIP LOCKED. Only the first claims ever wait, for the one that inserts
---         the row. Compatibility: replicas before schema 45 take an advisory lock instead, so this takes that too.
+-- locks   each destination's row of outbox.mutex, SKIP LOCKED. Only the first claims ever wait, for the one that
+--         inserts the row. Compatibility: replicas before schema 45 take an advisory lock instead, so this takes that
+--         too.
 -- index   mutex_pkey.
 -- order   new rows by name, so that two claims cannot deadlock.
 -- commit  does not wait for the disk because of these locks; claim.sql decides.

@@ -28,8 +28,9 @@ if TYPE_CHECKING:
 
 # An attempt starts only if its lease outlasts the deadline by a margin. Waiting for the CPU may use one second of that.
 _SETTLE_S = LEASE_MARGIN_S - 1.0
-# Requests that wait in line for handshakes end one by one, and a settle for each would take a quarter of the CPU time.
-# So the outcome of such a request lingers for a share of the time that it has waited.
+# Requests that queue for their TLS handshakes end one by one, and a settle for each would take a quarter of the CPU
+# time. So the outcome of such a request lingers, which means that it waits for others to share its settle. It lingers
+# for a share of the time that the request has waited.
 _LINGERS_AFTER_S, _LINGER_SHARE, _LONGEST_LINGER_S = 0.02, 0.25, 0.05
 
 Send = Callable[[Destination, list[tuple[str, str]], bytes, float, Wait, RequestForm], Awaitable[Result]]
@@ -37,7 +38,7 @@ Review = Callable[[AttemptResult, Result, Destination], AttemptResult]
 
 
 class Deliverer:
-    """Makes attempts. Every failure is a returned value; only cancellation is raised.
+    """Makes attempts. Every failure is returned as a value; only cancellation is raised.
 
     `epoch_s` returns the time in seconds since the epoch, for signatures and for dates in Retry-After. With `traces`,
     each attempt has a span, and the receiver gets its context instead of the producer's. `remaining_s` returns how
@@ -133,10 +134,11 @@ class Deliverer:
         return outcome if attempt is None else replace(outcome, settlement=_traced(attempt, result, outcome.settlement))
 
     async def _shaped(self, job: Job, destination: Destination, form: RequestForm) -> tuple[Job, Wait]:
-        """Returns the job as it is sent, and how long it may wait from now on.
+        """Returns the job with the body that `form` prescribes, and how long its request may wait from now on.
 
-        Many large payloads take seconds together, in which the lease may not have been renewed. A request that outlasts
-        its lease can arrive after its successor, so this raises UnsentError unless the lease still covers it.
+        Building the bodies of many large payloads can take seconds, in which the lease may not have been renewed. A
+        request that outlasts its lease can arrive after the next job of its lane, so this raises UnsentError unless the
+        lease still covers it.
         """
         outgoing = await in_turns(shaped(job, form, destination.key_suffix))
         spare_s = self._remaining_s(job) - destination.deadline_s - _SETTLE_S

@@ -9,9 +9,10 @@
 | Gone                        | pending, the attempt not charged, and the destination is paused        |
 | Unauthorized                | pending, the attempt not charged                                       |
 
-A dead job blocks its lane if the destination's `on_dead` is `block`, unless it is marked as a redrive: then later jobs
-were delivered before. No outcome loses a job. An extra attempt makes no dead letter, since the receiver may be failing
-every job: the job keeps one more attempt.
+A dead job blocks its lane if the destination's `on_dead` is `block`, unless the job is marked as a redrive, because
+later jobs of its lane have then been delivered already. No outcome loses a job. An *extra* attempt is one that flow
+control allows although the breaker is open. It never makes a job dead, since the receiver may be failing every job; the
+job keeps one more attempt.
 """
 
 from typing import assert_never
@@ -116,7 +117,7 @@ def ended(settlement: Settlement, result: Result, now_epoch_s: float) -> Attempt
 def signal(result: Result) -> Signal:
     """Returns what an attempt's result says about the health of its destination.
 
-    Failure: no usable answer, 429, or 502 to 504. Error: any other 5xx, or a status that answers no request. Success:
+    Failure: no usable answer, 429, or 502 to 504. Error: any other 5xx, or a status outside 200 to 599. Success:
     any other answer, 4xx included, since the receiver works and refuses only this job. Outage: there is no access
     token, and no other job can be sent either. Neutral: the fault is the relay's own, or the job has no usable path.
     """

@@ -15,15 +15,16 @@ _LAPSE_S = 1.0
 class SharedSlots:
     """The slots of the connection budget. A queue holds one for each request in flight.
 
-    It holds spare ones from when a claim is planned until that claim has returned. Otherwise the destinations of one
-    claim would all count on the same free slots, and their jobs would have to be released. Spare slots lapse
-    after a second, since the claim at a silent source returns only after its timeout.
+    A queue also holds *spare* slots, which no request uses yet, from when a claim is planned until that claim has
+    returned. Otherwise the destinations of one claim would all count on the same free slots, and their jobs would have
+    to be released. Spare slots lapse after a second, since a claim at a source that does not respond returns only after
+    its timeout.
     """
 
     def __init__(self, rule: FairSlots) -> None:
         #: Decides who gets a slot. Other threads may read its counts.
         self.rule = rule
-        #: For each `Account.dispatcher`: the callback for a destination that waited in line and now holds a slot.
+        #: For each `Account.dispatcher`: the callback for a destination that has waited for a slot and now holds one.
         self.on_admitted: dict[str, Callable[[str], None]] = {}
         self._timer: asyncio.TimerHandle | None = None
         # The queues that may hold spare slots, and since when; the oldest first.
@@ -107,15 +108,15 @@ class SharedSlots:
         self._admit(time.monotonic())
 
 
-# Claims that hang at silent sources must not shrink the claims of the others to nothing.
+# Claims that hang at unresponsive sources must not shrink the claims of the others to nothing.
 _MOST_PARTS = 16
 
 
 class PayloadBudget:
     """Counts the bytes of the jobs that wait or are in flight.
 
-    A claim holds no bytes until it returns, so a silent source takes none. The claims of several sources may
-    therefore bring more than `size`, and the dispatcher releases that.
+    A claim holds no bytes until it returns, so an unresponsive source takes none. The claims of several sources may
+    therefore bring more than `size`, and the dispatcher releases the excess jobs.
     """
 
     def __init__(self, size: int) -> None:

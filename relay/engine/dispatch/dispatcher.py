@@ -19,7 +19,8 @@ from relay.model.discard import Discard
 from relay.model.served import ServedDestinations
 from relay.rules.matching.discard import expiry, may_be_superseded, rejection
 
-# A lane keeps its slot for this many more jobs in a row. Then its next job waits behind the others of the destination.
+# A settle may start the lane's next job in the slot of the finished one, which is called chaining. After this many
+# chained jobs in a row, the lane's next job waits behind the others of the destination.
 CHAIN_LIMIT = 8
 _DRAIN_POLL_S = 0.05
 
@@ -43,9 +44,9 @@ class Source(NamedTuple):
 class Dispatcher(Generic[Queue]):
     """Runs deliveries concurrently, as far as each destination's flow control and the shared `slots` allow.
 
-    `group` owns the tasks, and `wake` asks for a claim for a destination that has free capacity again. `new_queue`
-    makes the queue of a destination. Dispatchers that share the same `slots` need different values of `name`, which
-    their queues also have in `Account.dispatcher`.
+    The task group `group` owns the tasks, and `wake` asks for a claim for a destination that has free capacity again.
+    `new_queue` makes the queue of a destination. Dispatchers that share the same `slots` need different values of
+    `name`, which their queues also have in `Account.dispatcher`.
     """
 
     def __init__(
@@ -105,13 +106,13 @@ class Dispatcher(Generic[Queue]):
                 queues[name].cancel_timer()
                 self._start(queues[name])
             else:
-                removed = self._removed[name] if self._removed[name].open_requests else self._let_go(name)
+                removed = self._removed[name] if self._removed[name].open_requests else self._drop_removed(name)
                 removed.cancel_timer()
                 for job in removed.pop_all():
                     self._count_bytes(removed, -len(job.body))
                     self._return(job, keeps_run_at=removed.keeps_run_at)
 
-    def _let_go(self, name: str) -> Queue:
+    def _drop_removed(self, name: str) -> Queue:
         """Forgets and returns the queue of a removed destination, which has no open request."""
         queue = self._removed.pop(name)
         queue.on_dropped()
@@ -132,7 +133,7 @@ class Dispatcher(Generic[Queue]):
         queue = self._queues[name]
         if queue.account.waits or (queue.has_timer and queue.flow.wait_s(time.monotonic()) > 0):
             return True
-        # In a crowd, it gets no slot beside that of its open request.
+        # While many destinations fail (a crowd), each gets only one slot. The end of its open request wakes it.
         return queue.short_of_slots and queue.flow.in_flight > 0 and queue.account.fails and self._slots.rule.crowded
 
     @property
@@ -180,7 +181,7 @@ class Dispatcher(Generic[Queue]):
         A job may be claimed again while its request is open: its lease expired, or a crash of PostgreSQL lost the
         first claim. It is not sent a second time beside that request. It keeps its new lease until the request ends.
 
-        With `ahead`, the jobs pass some of those that wait.
+        With `ahead`, the jobs overtake some of those that wait; see `DestinationQueue.put_ahead`.
         """
         changed = set()
         for job in jobs:
@@ -219,9 +220,9 @@ class Dispatcher(Generic[Queue]):
     def _must_not_wait(self, queue: Queue, job: Job) -> bool:
         """Whether to send a job without checking for newer versions, because otherwise none might ever be sent.
 
-        There are two cases. Only superseded jobs chain beyond CHAIN_LIMIT, so the producer is then faster than the
-        checks. And a failing destination would lose its slot to a waiting one during each check, and never send its
-        probe.
+        There are two cases. First, only superseded jobs chain beyond CHAIN_LIMIT, so such a chain shows that the
+        producer is faster than the checks. Second, a failing destination would lose its slot to a waiting one during
+        each check, and never send its probe.
         """
         return job.chained > CHAIN_LIMIT or (queue.account.fails and self._slots.rule.waiting > 0)
 
@@ -246,7 +247,8 @@ class Dispatcher(Generic[Queue]):
     async def drain(self, source: str, timeout_s: float) -> int:
         """Waits up to `timeout_s` seconds for the open requests of a source; then cuts off the rest.
 
-        Their jobs are released uncharged, and are due a whole `deadline_s` later. Returns how many they are.
+        The jobs of the requests that are cut off are released without counting the attempt, and are due a whole
+        `deadline_s` later. Returns their number.
         """
         until_s = time.monotonic() + timeout_s
         # A task may continue with another source's job instead of ending, so this polls.
@@ -261,7 +263,7 @@ class Dispatcher(Generic[Queue]):
     def cut_off(self, source: str) -> None:
         """Cuts off the open requests of a source at once and releases their jobs."""
         # A task that is cancelled before its first step would not release its job. So the tasks are cancelled in the
-        # next turn of the event loop, when all of them have begun.
+        # next iteration of the event loop, when all of them have begun.
         asyncio.get_running_loop().call_soon(self._cancel_tasks, source)
 
     def detach(self, source: str) -> None:
@@ -274,7 +276,7 @@ class Dispatcher(Generic[Queue]):
                 self.reconsider(name)
 
     def withdraw(self) -> None:
-        """Gives back all slots but those of open requests, and cancels the timers, after its only source has stopped."""
+        """Gives back all slots but those of open requests, and cancels the timers, once its only source stops."""
         self._slots.forget(self._queues.values())
         for queue in self._queues.values():
             queue.cancel_timer()
@@ -298,7 +300,7 @@ class Dispatcher(Generic[Queue]):
             task = self._group.create_task(self._work(queue, job), name=name, context=self._context.copy())
             self._tasks[task] = job.source
             task.add_done_callback(self._tasks.pop)
-        # A destination that fails may wait in line for minutes.
+        # A failing destination may wait minutes for a slot, so its jobs are released.
         stuck = queue.account.waits and queue.account.fails
         if queue.waiting:
             self._release_all(queue, queue.pop_all() if stuck else queue.pop_given_up(now_s))
@@ -330,7 +332,8 @@ class Dispatcher(Generic[Queue]):
             except asyncio.CancelledError:
                 if (newest := queue.cut_off(job)) is not None:
                     self._count_bytes(queue, -len(job.body))
-                # The receiver may still be at work, so neither this job nor its lane's next one may overtake that.
+                # The receiver may still be at work, so neither this job nor its lane's next one may be sent before the
+                # deadline has passed.
                 self._release(queue, newest or job, delay_s=queue.destination.deadline_s)
                 self._slots.finish(queue, "neutral", time.monotonic())
                 raise
@@ -353,7 +356,7 @@ class Dispatcher(Generic[Queue]):
         if (newest := queue.open_requests.pop(job.key)) is not None:
             settlement = self._settle_newest(queue, newest, settlement)
         if not queue.open_requests and self._removed.get(job.destination) is queue:
-            self._slots.forget([self._let_go(job.destination)])
+            self._slots.forget([self._drop_removed(job.destination)])
         chains = self._may_chain(queue, settlement, now_s)
         self.sources[job.source].settle(settlement.with_chain() if chains else settlement)
 

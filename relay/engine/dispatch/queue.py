@@ -1,4 +1,4 @@
-"""The claimed jobs of one destination that wait for a slot, and how many more to claim ahead."""
+"""The claimed jobs of one destination that wait for a slot, and how many more to claim ahead (the prefetch)."""
 
 import asyncio
 import logging
@@ -27,9 +27,10 @@ _PACED_AHEAD_S = 0.4
 # after the destination was paused.
 _MOST_AHEAD = 4
 _STALE_S = 1.0
-# For how long the beat reports the last error of a destination.
+# For how long the heartbeat reports the last error of a destination.
 _RECENT_S = 600.0
-# Sifting goes from the oldest job on. So often it takes the newest instead, which may be behind thousands of bad ones.
+# Sifting (see `FlowControl.sifts`) tries jobs from the oldest on. At this interval it tries the newest job instead,
+# which may be behind thousands that the receiver rejects.
 _NEWEST_EVERY_S = 10.0
 _TIMER_TICK_S = 0.001
 # With bad jobs among good ones, the breaker opens and closes many times a second. So within this time after one
@@ -48,7 +49,7 @@ class BreakerLog:
 
     def __init__(self, destination: str) -> None:
         self._destination = destination
-        #: Whether a success may have to be logged. Otherwise `record` can be left out for it.
+        #: Whether a success may have to be logged. Otherwise the caller may skip `record` after a success.
         self.awaits_success = False
         self._is_open = False
         self._opened_s = -math.inf
@@ -138,7 +139,7 @@ class DestinationQueue:
         """Is called when the dispatcher forgets this queue, because its destination was removed."""
 
     def _limit_share(self) -> None:
-        """If the whole fleet has a rate limit, lets no job start until a beat has given this replica its share."""
+        """If the whole fleet has a rate limit, lets no job start until a heartbeat has given this replica its share."""
         self.flow.share(NO_SHARE if self.destination.rate_per_s_total is not None else None, time.monotonic())
 
     def set_timer(self, now_s: float, on_time: Callable[[Self], None]) -> None:
@@ -154,7 +155,6 @@ class DestinationQueue:
         on_time(self)
 
     def cancel_timer(self) -> None:
-        """Cancels the timer, if one is set."""
         if self._timer is not None:
             self._timer.cancel()
             self._timer = None
@@ -230,14 +230,14 @@ class DestinationQueue:
         return job
 
     def pop_startable(self, now_s: float) -> Job | None:
-        """Removes and returns the first job with a free slot; first attempts pass retries that have to wait."""
+        """Removes and returns the first job that may start. First attempts overtake retries that have to wait."""
         if not self.waiting or self.flow.free(now_s) <= 0:
             return None
         if not self.waiting[0].is_retry or self.flow.free_for_retries(now_s) > 0:
             return self.pop()
-        for place, job in enumerate(self.waiting):
+        for position, job in enumerate(self.waiting):
             if not job.is_retry:
-                del self.waiting[place]
+                del self.waiting[position]
                 return job
         return None
 
@@ -256,15 +256,15 @@ class DestinationQueue:
         return self.open_requests.pop(job.key)
 
     def capacity(self, now_s: float, *, slots: int | None = None, ahead: bool = True) -> Capacity:
-        """How many jobs may be claimed now. `slots` are the free ones, if they are fewer than flow control allows."""
+        """How many jobs may be claimed now. `slots` is what the connection budget grants, if that is the limit."""
         self._claim_asked = False
         prefetch = self._prefetch(now_s) if ahead else 0
         jobs = (self.flow.free(now_s) if slots is None else slots) + prefetch - self._queued(now_s)
-        retries = max(0, min(jobs, self._retry_room(now_s, prefetch)))
-        return Capacity(max(0, jobs), retries, self._look_for_newest(now_s, probe=retries > 0) if jobs > 0 else 0.0)
+        retries = max(0, min(jobs, self._retry_capacity(now_s, prefetch)))
+        return Capacity(max(0, jobs), retries, self._newest_within_s(now_s, probe=retries > 0) if jobs > 0 else 0.0)
 
-    def _look_for_newest(self, now_s: float, *, probe: bool) -> float:
-        """Returns `Capacity.newest_s`. While sifting, every second probe is the newest job."""
+    def _newest_within_s(self, now_s: float, *, probe: bool) -> float:
+        """Returns `Capacity.newest_s`. While sifting, every second probe is made with the newest job."""
         if not self.flow.sifts:
             self._newest_s = -math.inf
         elif probe:
@@ -274,7 +274,7 @@ class DestinationQueue:
             return since_s
         return 0.0
 
-    def _retry_room(self, now_s: float, prefetch: int) -> int:
+    def _retry_capacity(self, now_s: float, prefetch: int) -> int:
         """How many more retries may wait or start, if `prefetch` jobs are claimed beyond the free slots."""
         return self.flow.free_for_retries(now_s) + prefetch - self.waiting_retries
 
@@ -351,7 +351,7 @@ class DestinationQueue:
         return None
 
     def abnormal(self, now_s: float, now_epoch_s: float, source: str = "") -> dict[str, object]:
-        """Returns what is not normal at this destination, in the form in which the beat writes it to outbox.replica.
+        """Returns what is not normal at this destination, as the heartbeat writes it to outbox.replica.
 
         Empty if the breaker is closed, only `max_in_flight` limits the claims, and no attempt failed lately.
         """

@@ -1,5 +1,5 @@
--- The database's clock in seconds, read before and after commit_and_chain.sql, and the time at which the server started,
--- which tells it from other servers whatever its address is.
+-- The database's clock in seconds, read before and after commit_and_chain.sql, and the time at which the server
+-- started, which identifies the server whatever its address is.
 --
 -- All names have their schema, since behind a pooler the relay's search_path ends with the commit.
 --

@@ -1,4 +1,7 @@
-"""The fingerprints that a replica publishes in outbox.replica, and the disagreements among those of all."""
+"""Fingerprints are hashes of the destinations' URLs and secrets, which each replica publishes in outbox.replica.
+
+They show whether the replicas have the same configuration, without revealing it.
+"""
 
 import asyncio
 import time
@@ -20,7 +23,8 @@ from relay.rules.diagnosis.fingerprints import (
 
 #: The statement whose rows `disagreements` reads.
 FINGERPRINTS: tuple[str, Parameters] = ("fingerprints", {"for_s": ROLLOUT_S})
-# The next beat waits for `update`. So after this time, `update` leaves the remaining destinations to its next call.
+# The next heartbeat waits for `update`. So after this time, `update` leaves the remaining destinations to its next
+# call.
 _BUDGET_S = 0.5
 # A hash takes 16 MiB, and each database has its own salt. So all databases share one thread.
 _THREAD = ThreadPoolExecutor(1, "fingerprints")

@@ -1,5 +1,6 @@
 -- The destinations for which live replicas have published different fingerprints for `for_s` seconds or longer, and
--- these fingerprints with the replica's name and their age. relay/rules/diagnosis/fingerprints.py decides whether they disagree.
+-- these fingerprints with the replica's name and their age. relay/rules/diagnosis/fingerprints.py decides whether they
+-- disagree.
 --
 -- locks   none.
 -- index   replica_pkey: one row for each replica.

@@ -1,10 +1,10 @@
--- Records which destinations fail, from what one replica has seen since its last beat. `errors` has null for a
+-- Records which destinations fail, from what one replica has seen since its last heartbeat. `errors` has null for a
 -- destination to which a job was delivered, and otherwise the error of the last attempt. Triggers write the events.
 --
 -- Returns the destinations that have to be paused, since they have been failing for `pause_after_s`, and the reasons. A
 -- null reason means that the destination was locked and its delivery could not be recorded.
 --
--- locks   the destinations that change, SKIP LOCKED: the next beat tries again.
+-- locks   the destinations that change, SKIP LOCKED: the next heartbeat tries again.
 -- index   destination_pkey.
 WITH outcome AS MATERIALIZED (
     SELECT o.name, o.error, now() - o.failing_after_s * interval '1 s' AS failing_before,

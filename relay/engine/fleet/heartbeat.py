@@ -15,7 +15,8 @@ from relay.model.notification import CommitTime
 from relay.slices import slices
 from relay.telemetry import event
 
-# Bounds the size of the row when thousands of destinations fail. Of further ones, it says only what they are short of.
+# Bounds the size of the row when thousands of destinations fail. For destinations beyond the first limit, the row says
+# only which resource they lack.
 _MOST_PUBLISHED = 500
 _MOST_BRIEF = 10_000
 _BRIEF = {"short_of", "limited"}
@@ -25,13 +26,13 @@ _TOLERANCE_S = 1.0
 
 
 class Heartbeat:
-    """The loop "beat": it updates this replica's row every 5 s, and refreshes the idle flag while `idle`.
+    """The heartbeat (the loop "beat") updates this replica's row every 5 s, and refreshes the idle flag while `idle`.
 
-    `queues` returns the queue of each destination, `on_change` is called for those whose flow control a beat has
+    `queues` returns the queue of each destination, `on_change` is called for those whose flow control a heartbeat has
     changed, and `wake` for each maintenance loop that has work. `clock` has the database's time, and `source` is the
     name of that database. `other_state` returns further entries for the row's column `state`, under keys that no
-    destination can have. No fingerprint is computed before `fingerprint_after_s`. While `times_commit`, `on_measured`
-    gets the monotonic time and how long the beat's commit took.
+    destination can have. No fingerprint is computed before `fingerprint_after_s`. While `times_commit` returns true,
+    `on_measured` gets the monotonic time and how long the heartbeat's commit took.
     """
 
     def __init__(
@@ -64,7 +65,7 @@ class Heartbeat:
         self._fingerprint_from_s = time.monotonic() + fingerprint_after_s
 
     async def step(self) -> float:
-        """Sends one beat; returns the seconds until the next one."""
+        """Sends one heartbeat; returns the seconds until the next one."""
         state = {**await self._state(), **self._other_state()}
         sent_s = time.monotonic()
         self._share(self._shares.before_heartbeat(sent_s))
@@ -96,7 +97,7 @@ class Heartbeat:
         reported.until_s = began_s
 
     async def leave_breakers(self) -> None:
-        """Stores breakers, failures, narrowed windows and Retry-After waits for later runs, after the last beat."""
+        """Stores breakers, failures, narrowed windows and Retry-After waits for later runs, when this run ends."""
         left = {name: each for name, each in (await self._state()).items() if "breaker" in each or "failures" in each}
         for name, queue in self._queues().items():
             if window := queue.flow.narrowed:

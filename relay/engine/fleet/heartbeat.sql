@@ -1,24 +1,24 @@
 -- Says that this replica is alive, publishes its state, and returns one row for each live replica, this one included.
 -- Returns nothing if the replica's own row is missing or expired; join.sql writes it again.
 --
--- `knows` is whether that replica has read this one's row; see relay/engine/flow/fleet_rate_limit.py. `held` has the end
--- of each wait that a receiver requested from another replica by Retry-After, and `held_since` its beginning, in seconds
--- since the epoch.
+-- `knows` is whether that replica has read this one's row; see relay/engine/flow/fleet_rate_limit.py. `held` has the
+-- end of each wait that a receiver requested from another replica by Retry-After, and `held_since` its beginning, in
+-- seconds since the epoch.
 --
 -- `resumed` says how many seconds ago an operator last ended all waits of a destination (resume_now.sql). For
 -- 15 s after that, its waits are missing in `held`, since a replica before 1.3.0 does not say when they began.
 --
--- After the clock was set back, the beats of the others lie in the future. They still count here, or the shares of a
--- limit could exceed it. They are dated to now, so that a killed replica ends after 15 s for every reader, including
--- outbox.longest_wait_s() and earlier releases.
+-- After the clock was set back, the heartbeats of the others lie in the future. They still count here, or the shares of
+-- a limit could exceed it. Their `seen_at` is set to now, so that a killed replica expires after 15 s for every reader,
+-- including outbox.longest_wait_s() and earlier releases.
 --
--- `to_compare`, in this replica's own row, has the destinations that it shares with a replica whose `fingerprint` differs;
--- see relay/engine/fleet/fingerprints.py. The parameter `fingerprints` is null if they have not changed.
+-- `to_compare`, in this replica's own row, has the destinations that it shares with a replica whose `fingerprint`
+-- differs; see relay/engine/fleet/fingerprints.py. The parameter `fingerprints` is null if they have not changed.
 --
 -- It also ends the pauses whose time is over (pause_set.sql) and returns their destinations as `unpaused`.
--- With `idle` it refreshes the idle flag (idle.sql). `routing_failed` says that route_skipped.sql or route_failed.sql has
--- work, `expiring` that check_expiry.sql may have, and `replaying` that replay_next.sql has. They are read here, so that
--- an idle replica needs no statement for them.
+-- With `idle` it refreshes the idle flag (idle.sql). `routing_failed` says that route_skipped.sql or route_failed.sql
+-- has work, `expiring` that check_expiry.sql may have, and `replaying` that replay_next.sql has. They are read here, so
+-- that an idle replica needs no statement for them.
 --
 -- locks   this replica's row; destinations, SKIP LOCKED; at the end, the rows of replicas in the future, SKIP LOCKED.
 -- index   replica_pkey; destination_pkey; replay_running; expiry_pkey and job_due from their ends, where no deleted

@@ -2,7 +2,8 @@
 -- expired. Deletes the rows of replicas that ended without leave.sql, unless they have a Retry-After that a run
 -- has to respect (outages.sql).
 --
--- The next beat sets `joined_at`. It starts after this row is committed, so that every replica seen later has read it.
+-- The next heartbeat sets `joined_at`. It starts after this row is committed, so that every replica seen later has read
+-- it.
 --
 -- Returns the salt of the fingerprints: the time of the first migration, which is the same for all replicas of this
 -- database and differs between databases.

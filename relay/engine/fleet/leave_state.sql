@@ -1,4 +1,5 @@
--- Leaves the breakers and failures of a run behind for the next one (outages.sql). It follows leave.sql and the last outcome.
+-- Leaves the breakers and failures of a run behind for the next one (outages.sql). It follows leave.sql and the last
+-- outcome.
 --
 -- The row is too old to count as a live replica. join.sql deletes it after a minute, or when its last Retry-After ends.
 --

@@ -52,23 +52,23 @@ class Fleet:
         self.name = name
         self._database = database
         self._started_s = time.monotonic()
-        #: How many seconds before the last beat an operator ended all waits for a destination.
+        #: How many seconds before the last heartbeat an operator ended all waits for a destination.
         self.resumed: Mapping[str, float] = {}
-        #: The maintenance loops for which the last beat has found work.
+        #: The maintenance loops for which the last heartbeat has found work.
         self.due: list[LoopName] = []
-        #: How long the commit of the last beat took; None if it was not timed, or wrote nothing.
+        #: How long the commit of the last heartbeat took; None if it was not timed, or wrote nothing.
         self.commit: CommitTime | None = None
         self._fingerprints = Fingerprints()
         # The fingerprints of single destinations as they stand in this replica's row; None if that is not known.
         self._stored: object = None
-        # As of the last beat.
+        # As of the last heartbeat.
         self._to_compare: Sequence[str] = ()
         self._alone = True
         self._publish(list(destinations.values()))
         destinations.watch(lambda _names: self._publish(list(destinations.values())))
 
     def _publish(self, destinations: Sequence[Destination]) -> None:
-        """Publishes these destinations with the next beat."""
+        """Publishes these destinations with the next heartbeat."""
         rate_totals = {each.name: each.rate_per_s_total for each in destinations if each.rate_per_s_total is not None}
         self._published = {
             "destinations": sorted(each.name for each in destinations),
@@ -80,8 +80,8 @@ class Fleet:
     async def heartbeat(self, state: Mapping[str, object], *, idle: bool, timed: bool = False) -> list[Peer]:
         """Says that this replica is alive, and returns all live replicas, itself included.
 
-        `state` has what is not normal at each destination. With `idle` the idle flag is refreshed too. If it is
-        `timed`, it sets `commit`.
+        `state` has what is not normal at each destination. With `idle` the idle flag is refreshed too. With `timed`,
+        the duration of the commit is stored in `commit`.
         """
         found = await self._heartbeat(state, idle=idle, timed=timed) if self._joined else []
         if not found:
@@ -96,7 +96,7 @@ class Fleet:
         return [Peer(row.name, row.knows, row.rate_totals, row.held or {}, row.held_since or {}) for row in found]
 
     async def fingerprint(self, now_epoch_s: float) -> None:
-        """Computes the fingerprints that the last beat showed to be missing; the next beat publishes them.
+        """Computes the fingerprints that the last heartbeat showed to be missing; the next heartbeat publishes them.
 
         Raises ValueError if OpenSSL refuses scrypt, as it does in FIPS mode.
         """
@@ -144,7 +144,7 @@ class Fleet:
             "state": as_jsonb(state),
             "idle": idle,
             "fingerprint": self._fingerprints.of_all,
-            # The fingerprints of thousands of destinations are too large to be written with every beat.
+            # The fingerprints of thousands of destinations are too large to be written with every heartbeat.
             "fingerprints": None if of_each and of_each is self._stored else as_jsonb(of_each),
         }
         found, *clocks = await self._database.transact(("heartbeat", parameters), *(_TIMED_COMMIT if timed else ()))

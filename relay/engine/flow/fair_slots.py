@@ -2,7 +2,7 @@
 
 No request is ever cut off to free its slot, and a receiver that hangs keeps the slot for a whole deadline. So the rule
 keeps parts of the budget free for the destinations that have not asked yet. What a destination gets depends on its
-standing:
+*standing*, which its recent attempts decide:
 
 | standing  | its last attempt                                                |
 |-----------|-----------------------------------------------------------------|
@@ -22,10 +22,10 @@ In that average, the last answer counts as much as all earlier ones together.
 | slow, faltering and failing          | three quarters        | an eighth for the untried ones          |
 | untried, slow, faltering and failing | seven eighths         | an eighth for those that answer quickly |
 
-The first two do not count the slots that a destination had before it failed, or destinations that fail now and then
-could fill them for good. A destination that gets no first slot waits in the line of its standing, and the lines take
-turns. Each line is served in order, but that of the untried serves the latest first: any number of old backlogs may
-belong to receivers that hang.
+The first two bounds do not count the slots that a destination had before it failed, or destinations that fail now and
+then could fill them for good. A destination that gets no first slot waits in the wait queue of its standing, and the
+wait queues are served round robin. Each is first in, first out, except that of the untried destinations, which serves
+the latest first, because any number of old backlogs may belong to receivers that hang.
 
 **Further slots** never come from the last eighth.
 
@@ -90,7 +90,7 @@ class Account:
         #: Who owns the destination, for a subclass of `FairSlots` that also shares the slots among owners.
         self.owner = owner
         self.held = 0
-        #: How many of these it got since it began to fail.
+        #: How many of the `held` slots it got since it began to fail. They count against the failing ones' quarter.
         self.held_of_quarter = 0
         self.standing: Standing = "untried"
         #: Whether the standing is faltering or failing.
@@ -98,7 +98,7 @@ class Account:
         self.slow = False
         #: How long its answers take on average; None before the first.
         self.takes_s: float | None = None
-        #: Whether it is in line for its first slot.
+        #: Whether it is in a wait queue for its first slot.
         self.waits = False
         self.answered_s = -math.inf
         self.falters_left = 0
@@ -107,7 +107,8 @@ class Account:
 class FairSlots:
     """Shares a budget of at least 8 slots among destinations. `now_s` is any monotonic clock in seconds.
 
-    `admit` has to follow each `give_back`, `record` and `forget` before the next `take`, or that could pass the lines.
+    `admit` has to follow each `give_back`, `record` and `forget` before the next `take`, or that `take` could overtake
+    the destinations that wait.
     """
 
     def __init__(self, size: int, *, rounds_at_once: int = 1) -> None:
@@ -115,7 +116,7 @@ class FairSlots:
         self._slots_a_round, self._round_s = rounds_at_once * SLOTS_A_ROUND, rounds_at_once * ROUND_S
         #: The slots that all destinations hold.
         self.held = 0
-        #: The destinations that are in line.
+        #: How many destinations are in the wait queues.
         self.waiting = 0
         self._quarter = size // 4
         self._three_quarters = size - self._quarter
@@ -124,8 +125,8 @@ class FairSlots:
         self._eighth = size - self._most
         self._held_untried = self._held_slow = self._held_failing = 0
         self._holders = self._slow_holders = self._failing = 0
-        # The line that was served longest ago comes first.
-        self._lines: dict[Standing, OrderedDict[Account, None]] = {
+        # The wait queue that was served longest ago comes first.
+        self._wait_queues: dict[Standing, OrderedDict[Account, None]] = {
             standing: OrderedDict() for standing in ("answering", "untried", "slow", "faltering", "failing")
         }
         self._round_left = self._slots_a_round
@@ -138,12 +139,12 @@ class FairSlots:
 
     def available(self, account: Account, now_s: float) -> int:
         """How many more slots the destination would get now."""
-        if not account.held and (self._lines[account.standing] or not self._has_first(account.standing)):
+        if not account.held and (self._wait_queues[account.standing] or not self._has_first(account.standing)):
             return 0
         return max(account.held, 1, self._most_of(account, now_s)) - account.held
 
     def take(self, account: Account, wanted: int, now_s: float) -> int:
-        """Gives the destination up to `wanted` more slots, and returns how many. Without any slot it waits in line."""
+        """Gives the destination up to `wanted` more slots, and returns how many. Without any, it joins a wait queue."""
         # The usual case comes first, since it runs for every job.
         quick = account.standing == "answering" and now_s - account.answered_s <= RECENT_S
         if quick and self.held + wanted <= self._three_quarters:
@@ -153,18 +154,17 @@ class FairSlots:
         if granted:
             self._grant(account, granted)
         elif wanted and not account.held:
-            line = self._lines[account.standing]
+            wait_queue = self._wait_queues[account.standing]
             self.waiting += not account.waits
-            account.waits, line[account] = True, None
+            account.waits, wait_queue[account] = True, None
             if account.standing == "untried":
-                line.move_to_end(account, last=False)
+                wait_queue.move_to_end(account, last=False)
         return granted
 
     def give_back(self, account: Account, slots: int) -> None:
-        """Takes back slots that the destination holds."""
         self._count(account, -slots)
         if account.held_of_quarter > account.held:
-            self._set_part(account, account.held)
+            self._set_held_of_quarter(account, account.held)
 
     def record(self, account: Account, outcome: Signal, now_s: float, took_s: float = 0.0) -> None:
         """Sets the standing of a destination by the outcome of an attempt, whose slot it still holds."""
@@ -175,45 +175,45 @@ class FairSlots:
             if account.standing != standing:
                 # A success does not count against the crowd's rate, so a crowd that recovers is not slowed down.
                 self._round_left += account.fails and self.crowded
-                self._stand(account, standing)
+                self._set_standing(account, standing)
         elif outcome in {"error", "failure", "outage"}:
-            self._stand(account, "faltering" if account.falters_left else "failing")
+            self._set_standing(account, "faltering" if account.falters_left else "failing")
             account.falters_left = max(0, account.falters_left - 1)
 
     def presume(self, account: Account, failures: int) -> None:
         """Sets the standing of an untried destination by its failures in a row elsewhere."""
         if failures and account.standing == "untried" and not account.waits:
-            self._stand(account, "faltering" if failures <= FALTERS else "failing")
+            self._set_standing(account, "faltering" if failures <= FALTERS else "failing")
 
     def forget(self, account: Account) -> None:
-        """Takes a destination out of its line, and makes it untried. It keeps its slots."""
+        """Takes a destination out of its wait queue, and makes it untried. It keeps its slots."""
         if account.waits:
-            self._leave_line(account)
+            self._leave_wait_queue(account)
         account.answered_s, account.falters_left, account.takes_s = -math.inf, 0, None
-        self._stand(account, "untried")
+        self._set_standing(account, "untried")
 
     def admit(self, now_s: float) -> list[Account]:
-        """Gives free slots to the destinations in line, one to each, and returns these destinations."""
+        """Gives free slots to the waiting destinations, one to each, and returns these destinations."""
         if now_s >= self._next_round_s:
             self._round_left, self._next_round_s = self._slots_a_round, now_s + self._round_s
         admitted = []
-        while self.waiting and (standing := self._next_line()) is not None:
-            line = self._lines[standing] = self._lines.pop(standing)
-            account = next(iter(line))
-            self._leave_line(account)
+        while self.waiting and (standing := self._next_wait_queue()) is not None:
+            wait_queue = self._wait_queues[standing] = self._wait_queues.pop(standing)
+            account = next(iter(wait_queue))
+            self._leave_wait_queue(account)
             self._grant(account, 1)
             admitted.append(account)
         return admitted
 
     def next_round_in_s(self, now_s: float) -> float | None:
         """The seconds until `admit` may find more without a slot being given back; None if it will not."""
-        if self._round_left > 0 or not (self._lines["faltering"] or self._lines["failing"]):
+        if self._round_left > 0 or not (self._wait_queues["faltering"] or self._wait_queues["failing"]):
             return None
         return max(0.0, self._next_round_s - now_s)
 
-    def _next_line(self) -> Standing | None:
-        for standing, line in self._lines.items():
-            if line and self._has_first(standing):
+    def _next_wait_queue(self) -> Standing | None:
+        for standing, wait_queue in self._wait_queues.items():
+            if wait_queue and self._has_first(standing):
                 return standing
         return None
 
@@ -270,10 +270,10 @@ class FairSlots:
     def _grant(self, account: Account, slots: int) -> None:
         if account.fails:
             self._round_left -= self.crowded
-            self._set_part(account, account.held_of_quarter + slots)
+            self._set_held_of_quarter(account, account.held_of_quarter + slots)
         self._count(account, slots)
 
-    def _set_part(self, account: Account, held_of_quarter: int) -> None:
+    def _set_held_of_quarter(self, account: Account, held_of_quarter: int) -> None:
         self._quarter_left += account.held_of_quarter - held_of_quarter
         account.held_of_quarter = held_of_quarter
 
@@ -291,16 +291,16 @@ class FairSlots:
         elif account.standing == "untried":
             self._held_untried += change
 
-    def _stand(self, account: Account, standing: Standing) -> None:
+    def _set_standing(self, account: Account, standing: Standing) -> None:
         held, fails = account.held, standing in {"faltering", "failing"}
         self._count(account, -held)
         self._failing += fails - account.fails
         account.standing, account.fails, account.slow = standing, fails, standing == "slow"
         self._count(account, held)
         if not fails:
-            self._set_part(account, 0)
+            self._set_held_of_quarter(account, 0)
 
-    def _leave_line(self, account: Account) -> None:
-        del self._lines[account.standing][account]
+    def _leave_wait_queue(self, account: Account) -> None:
+        del self._wait_queues[account.standing][account]
         account.waits = False
         self.waiting -= 1

@@ -1,17 +1,17 @@
 """Divides a destination's rate limit for the whole fleet among the replicas.
 
-Each replica computes its own share from what its beats find in outbox.replica, so that the shares of all never exceed
-the limit:
+Each replica computes its own share from what its heartbeats find in outbox.replica, so that the shares of all never
+exceed the limit:
 
 - The limit is the lowest one that a live replica has configured.
-- At most one replica for each request a second has a share, and all shares are equal. So a limit of 0.1 requests a
-  second belongs to one replica, and no share is less than half a request a second. Rendezvous hashing chooses the
-  replicas: when one joins or ends, few others change.
-- A share is valid for three beats, counted from before its beat was sent. Only after that do the others stop counting a
-  replica that was killed or frozen.
-- A replica gets a share only when every other one knows it and has reduced its own, which takes one beat.
-- While a beat is under way, others may have read it before its reply arrives. So the old share ends 1 s after the next
-  beat is sent, unless the reply brings a new one.
+- A limit of n requests a second is divided equally among at most n replicas, and at least one. So a limit of 0.1
+  requests a second belongs to one replica, and no share is less than half a request a second. Rendezvous hashing
+  chooses the replicas: when one joins or ends, few others change.
+- A share is valid for three heartbeats, counted from before its heartbeat was sent. Only after that do the others stop
+  counting a replica that was killed or frozen.
+- A replica gets a share only when every other one knows it and has reduced its own, which takes one heartbeat.
+- While a heartbeat is under way, others may have read it before its reply arrives. So the old share ends 1 s after the
+  next heartbeat is sent, unless the reply brings a new one.
 """
 
 import hashlib
@@ -21,11 +21,12 @@ from dataclasses import dataclass, replace
 
 from relay.model.fleet import Peer
 
-#: The pause between two beats, in seconds.
+#: The pause between two heartbeats, in seconds.
 HEARTBEAT_S = 5.0
-#: For how long a replica counts after its last beat, in seconds. The statements on outbox.replica have the same number.
+#: For how long a replica counts after its last heartbeat, in seconds. The statements on outbox.replica have the same
+#: number.
 ALIVE_S = 3 * HEARTBEAT_S
-#: How long a share lasts after the next beat was sent, in seconds.
+#: How long a share lasts after the next heartbeat was sent, in seconds.
 REPLY_S = 1.0
 
 
@@ -41,7 +42,7 @@ NO_SHARE = Share(0.0, -math.inf)
 
 
 def first_request_s(rate_per_s_total: float) -> float:
-    """The least time until a new replica sends: its share begins with its second beat, and without a token."""
+    """The least time until a new replica sends: its share begins with its second heartbeat, and without a token."""
     return HEARTBEAT_S + 1 / rate_per_s_total
 
 
@@ -51,18 +52,21 @@ class Shares:
     def __init__(self, name: str) -> None:
         self._name = name
         self._shares: dict[str, Share] = {}
-        # When the first beat was sent whose reply is missing.
+        # When the first heartbeat was sent whose reply is missing.
         self._unanswered_s: float | None = None
 
     def before_heartbeat(self, now_s: float) -> dict[str, Share]:
-        """Returns the shares to use during a beat. They expire within REPLY_S of the first unanswered beat."""
+        """Returns the shares to use during a heartbeat.
+
+        They expire within REPLY_S of the first unanswered heartbeat.
+        """
         if self._unanswered_s is None:
             self._unanswered_s = now_s
         until_s = self._unanswered_s + REPLY_S
         return {name: replace(each, until_s=min(each.until_s, until_s)) for name, each in self._shares.items()}
 
     def after_heartbeat(self, sent_s: float, peers: Sequence[Peer]) -> dict[str, Share]:
-        """Returns the shares after a beat, sent at `sent_s`, that found these live replicas, this one included."""
+        """Returns the shares after a heartbeat, sent at `sent_s`, that found these live replicas, this one included."""
         self._unanswered_s = None
         known = all(peer.knows for peer in peers)
         limits: dict[str, dict[str, float]] = {}

@@ -6,7 +6,7 @@ other. A job that is not started uses up no attempt. It tells three causes of fa
 | the receiver    | the signs                                  | flow control                                          |
 |-----------------|--------------------------------------------|-------------------------------------------------------|
 | is down         | failures, and no answer lately             | waits, and sends probes                               |
-| is full         | failures or late answers, between answers  | learns a limit (`relay.engine.flow.learned_limit`)     |
+| is full         | failures or late answers, between answers  | learns a limit (`relay.engine.flow.learned_limit`)    |
 | fails some jobs | errors                                     | waits and sends probes too, but *sifts* meanwhile     |
 
 | state     | jobs that may start                      | ends                                                 |
@@ -18,6 +18,10 @@ other. A job that is not started uses up no attempt. It tells three causes of fa
 | half_open | one probe, once no job is in flight      | success: closed; failure or error: open, for twice   |
 |           |                                          | as long; neutral: another probe                      |
 
+The *window* is how many requests may be in flight at once, and a *probe* is a single request that tests whether the
+receiver has recovered. Success, error, failure, outage and neutral are defined in
+`relay.engine.deliver.outcome.signal`.
+
 After an outage the window is 2, and grows by one with every answer, up to `max_in_flight`. So a receiver that recovers
 gets 1, 2, 4, 8 … requests at once.
 
@@ -26,9 +30,10 @@ from costing time. The slot of a failure stays unused until the next answer, whi
 one of those succeeds after the breaker has opened, the probe follows without a wait. Any other attempt that ends in
 another state than closed changes nothing, except that a longer Retry-After extends the wait.
 
-**Sifting.** While one of the last three attempts has ended with an error, the receiver is up, and may take other jobs.
-So the states open and half_open also allow five *extra* first attempts a second, and any success closes the breaker.
-A job that has failed is a retry, and waits for a probe. So a bad job gets at most one extra attempt.
+**Sifting** finds the jobs that a receiver accepts among those that it fails. While one of the last three attempts has
+ended with an error, the receiver is up, and may take other jobs. So the states open and half_open also allow five
+*extra* first attempts a second, and any success closes the breaker. A job that has failed is a retry, and waits for a
+probe. So a bad job gets at most one extra attempt.
 
 Retries, which are jobs that were tried before, hold at most three quarters of the window, rounded down, but at least
 one slot. The other slots are left to first attempts, so that a receiver which keeps refusing some jobs still gets new
@@ -70,7 +75,7 @@ EXTRAS_PER_S = 5.0
 # The fraction makes up for the time that the claim of each extra job takes.
 _EXTRAS_BURST = 1.25
 _FAILURES_TO_END_SIFTING = 3
-# A learned rate may be made up for after timers or claims that were this late.
+# Under a learned rate, a burst may catch up on the requests that a timer or a claim has delayed by up to this time.
 _CATCH_UP_S = 0.02
 
 
@@ -91,7 +96,7 @@ class FlowControl:
     ) -> None:
         """`rate_per_s` allows bursts of one second's worth, at least 1 and at most `max_in_flight` jobs.
 
-        `retry_after_cap_s` limits the wait that a Retry-After can ask for. Unless it `plans_probes`, the state open
+        `retry_after_cap_s` limits the wait that a Retry-After can ask for. If `plans_probes` is false, the state open
         lasts until `probe` or `end_wait` is called.
         """
         self.in_flight = 0
@@ -194,7 +199,7 @@ class FlowControl:
 
     @property
     def sifts(self) -> bool:
-        """Whether the breaker is open or half-open, but allows extra first attempts."""
+        """Whether the breaker is open or half-open, but allows extra first attempts, since only some jobs may fail."""
         return not self._closed and self._failures_since_error < _FAILURES_TO_END_SIFTING
 
     def has_answered_lately(self, now_s: float, within_s: float = _RECENT_S) -> bool:
@@ -229,7 +234,7 @@ class FlowControl:
         return self._closed and self.in_flight >= self._window
 
     def free_for_retries(self, now_s: float) -> int:
-        """How many of these jobs may be retries."""
+        """How many of the jobs that `free` allows may be retries."""
         return max(0, min(self.free(now_s), self._slots_for_retries(now_s)))
 
     def free_alone(self, now_s: float, *, retry: bool) -> int:
@@ -283,7 +288,7 @@ class FlowControl:
     def gives_up(self, now_s: float, *, retry: bool = False) -> bool:
         """Whether jobs that wait here should be released, since other replicas may be able to send them sooner.
 
-        Sifting keeps first attempts, because a job that is released loses its place among the due ones.
+        Sifting keeps first attempts, because a job that is released loses its position among the due ones.
         """
         stopped = not self._closed and (retry or not self.sifts)
         return stopped or (self._shared is not None and self._shared.wait_s(now_s) == math.inf)
@@ -291,8 +296,8 @@ class FlowControl:
     def take(self, now_s: float, *, retry: bool = False) -> bool:
         """Takes a slot and a rate token for a job that starts. Returns whether its attempt is an extra one.
 
-        It may start although `free` is 0: the rate limit makes up for it later. Raises ValueError if `max_in_flight`
-        jobs are in flight already.
+        The job may start although `free` is 0: the rate limit makes up for it later. Raises ValueError if
+        `max_in_flight` jobs are in flight already.
         """
         if self.in_flight >= self._max_in_flight:
             raise ValueError(f"cannot take a slot: {self.in_flight} of {self._max_in_flight} jobs are in flight")

@@ -1,16 +1,16 @@
 """Learns how much a receiver can take, from the attempts of one replica.
 
-**The sign.** Attempts are judged in rounds, and only at an answer, since a receiver that gives none is down and not
-full. A round has *lost* the attempts that were refused or not answered. If its answers took more than a third of the
-deadline on average, it has lost a corresponding share of those too. The receiver is full if a round loses a fifth, or
-if it stops all requests for a moment with a Retry-After.
+**Detecting overload.** Attempts are judged in rounds, and only at an answer, since a receiver that gives no answer is
+down and not full. A round has *lost* the attempts that were refused or not answered. If its answers took more than a
+third of the deadline on average, it has lost a corresponding share of those too. The receiver is full if a round loses
+a fifth, or if it stops all requests for a moment with a Retry-After.
 
 **The cut.** The limit then becomes a little less than what the receiver has taken: as many requests a second, and as
 many at once.
 
-**The growth.** In each round the limit halves its distance to the one that was too much; by less if the round loses a
-tenth. It rests a little below that, and then grows ever faster until it is gone. It rests longer after a stop,
-because each further try may cost another one.
+**The growth.** In each round the limit halves its distance to the limit that overloaded the receiver, and grows by less
+if the round loses a tenth. It rests a little below that limit, and then grows ever faster until it is gone. It rests
+longer after a stop, because each further try may cost another one.
 
 **Losses that are not caused by load.** One cut ends an overload. If cuts continue although the receiver already gets
 much less than it took before, it is slow by nature or refuses at random. The limit then ends, and such losses count as
@@ -39,7 +39,8 @@ _LOWEST_RATE_PER_S = 0.1
 _RESTS_AT, _FIRST_RESTS_AT = 0.92, 0.83
 # The rest lasts at least so many rounds. Up to a limit, it also lasts so many requests, and so many times the stop.
 _REST_ROUNDS, _REST_REQUESTS, _REST_STOPS, _LONGEST_REST_S = 10, 120, 20, 20.0
-# The rate has this much room beyond what the slots allow, so that a receiver with few workers has each one busy.
+# The limit on requests at once is this share of what the rate would need. So the rate has headroom, and a receiver with
+# few workers has each one busy.
 _AT_ONCE_SHARE = 0.8
 _SHORTEST_LATENCY_S = 0.001
 # A cut is useless if the receiver gets less than this share of the most that it has taken. So many such cuts
@@ -100,7 +101,6 @@ class LearnedLimit:
         self._cut_rounds = _Attempts(math.inf)
 
     def configure(self, max_in_flight: int, deadline_s: float) -> None:
-        """Applies new settings of the destination."""
         self._max_in_flight, self._deadline_s = max_in_flight, deadline_s
 
     @property
@@ -165,7 +165,7 @@ class LearnedLimit:
         self._best_per_s, self._useless_cuts = 0.0, 0
 
     def _round_s(self) -> float:
-        """A round lasts as long as an answer takes, and has room for two requests."""
+        """A round lasts as long as an answer takes, and at least as long as the rate needs for two requests."""
         return max(_SHORTEST_ROUND_S, self._round.latency_s, 2 / self.value.per_s if self.value else 0.0)
 
     def _lost(self, this: _Attempts) -> float:

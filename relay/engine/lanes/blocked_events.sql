@@ -4,7 +4,8 @@
 -- Scans the dead jobs that block their lane, `limit` at a time, from where the last scan stopped, and only while a
 -- destination subscribes to the event. Returns the last job scanned, if there may be more.
 --
--- locks   the dead jobs to report, SKIP LOCKED: the next scan tries again. Nothing that the lane protocol reads changes.
+-- locks   the dead jobs to report, SKIP LOCKED: the next scan tries again. Nothing that the lane protocol reads
+--         changes.
 -- index   job_standing; job_lane for the next job of the lane; job_pkey.
 -- order   destination, id.
 WITH policy AS MATERIALIZED (
@@ -25,7 +26,8 @@ blocking AS MATERIALIZED (
       FROM scanned s
       JOIN policy p ON p.destination = s.destination AND s.finished_at <= p.blocked_before
      CROSS JOIN LATERAL (
-           -- "The first row from here on" can only be read from job_lane. With equalities, a planner might walk job_pkey.
+           -- "The first row from here on" can only be read from job_lane. With equalities, a planner might walk
+           -- job_pkey.
            SELECT j.destination, j.entity_key, j.created_at
              FROM outbox.job j
             WHERE j.holds_lane AND j.entity_key IS NOT NULL

@@ -19,7 +19,8 @@ _TRIES = 10
 async def locked(database: Database, lanes: Collection[Lane], *, patient: bool = True) -> AsyncIterator[Transaction]:
     """Opens a transaction that may change any job of these lanes, holder or not.
 
-    It locks every lane first and unblocks the next job of each at its end. Raises LaneContentionError.
+    The transaction first locks every lane, and at its end unblocks the next job of each. If it is `patient`, it waits
+    longer for a row lock. Raises LaneContentionError.
 
     After the commit, a second transaction locks and unblocks the lanes once more and changes nothing else. It covers a
     job with a lower id that is committed after the first transaction has locked the lane. Nobody has locked that job's
@@ -67,7 +68,7 @@ async def _lock(transaction: Transaction, lanes: Collection[Lane]) -> None:
 
 
 async def unblock(transaction: Transaction, lanes: Collection[Lane]) -> set[Lane]:
-    """Makes the next job of each lane due if it is blocked. Returns the lanes where it was.
+    """Makes the next job of each lane due if it is blocked. Returns the lanes in which it unblocked a job.
 
     Call it after the statement that changed the holders, in the same transaction; see settle_lanes.sql. After the
     commit, wake the replicas for the lanes that it returns.
@@ -80,7 +81,7 @@ async def unblock(transaction: Transaction, lanes: Collection[Lane]) -> set[Lane
 
 
 def lane_parameters(lanes: Mapping[tuple[str, str], bool], *, settled: bool = False) -> Parameters:
-    """Returns lanes for settle_lanes.sql, sorted, each with whether its next job may start here.
+    """Returns the parameters of settle_lanes.sql. `lanes` says for each lane whether to chain its next job.
 
     `settled` says that the statement follows a settle of their running jobs.
     """

@@ -1,4 +1,7 @@
-"""Advances the lanes that no claim or settle will, and reports those that wait behind a dead job. The sweep calls this."""
+"""For the sweep: advances the lanes that no claim or settle will, and reports those that wait behind a dead job.
+
+A lane is *stranded* if its first job is blocked although none of its jobs runs.
+"""
 
 from collections.abc import Sequence
 from typing import NamedTuple
@@ -24,7 +27,7 @@ async def repair_stranded(
 ) -> tuple[list[lanes.Lane], lanes.Lane]:
     """Checks up to `limit` lanes after the lane `after`, and unblocks those that are stranded.
 
-    These are either those of configured destinations, or those of `endpoints`.
+    It checks the lanes of configured destinations, or with `endpoints` those of endpoints.
     Returns the repaired lanes, and the lane after which to continue; ("", "") is the start.
     """
     destination, entity_key = after

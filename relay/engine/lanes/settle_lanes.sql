@@ -5,10 +5,10 @@
 -- is newer than that row lock. Otherwise it could miss a job that a claim blocked meanwhile, and strand it.
 --
 -- A lane stays as it is while one of its jobs runs. With `settled`, the statement does not look for such a job: the
--- settle has just ended it, and the look-up would pass the lane's dead entries once more. If the settle was fenced out,
--- a job may run nevertheless. That job is the lane's lowest and is not changed, unless a lower id was committed late.
--- The lower job then becomes due, and the next claim blocks it again; or job_running refuses its start, and the caller
--- tries again without `chain`.
+-- settle has just ended it, and the look-up would pass the lane's dead entries once more. If the settle changed nothing
+-- because its lease was lost, a job may run nevertheless. That job is the lane's lowest and is not changed, unless a
+-- lower id was committed late. The lower job then becomes due, and the next claim blocks it again; or job_running
+-- refuses its start, and the caller tries again without `chain`.
 --
 -- locks   the new holder. It waits for a blocked one, which a claim may hold for a moment, since no other statement
 --         would unblock it. After the wait the row's status is checked again.

@@ -4,7 +4,8 @@
 -- million jobs costs one step. Returns the stranded lanes, and the last lane of a full walk (`more`), after which the
 -- next walk starts.
 --
--- One step skips all endpoints, unless the walk is for `endpoints`. Then it ends behind them; see outbox.after_endpoints.
+-- One step skips all endpoints, unless the walk is for `endpoints`. Then it ends behind them; see
+-- outbox.after_endpoints.
 --
 -- locks   none; the caller unblocks the lanes with settle_lanes.sql.
 -- index   job_lane, then job_running.

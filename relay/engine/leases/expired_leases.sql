@@ -1,5 +1,5 @@
--- Claims with an expired lease whose row is not locked, at most `limit` of each destination. If no job is running at all,
--- one row of nulls. The destination `ep.` stands for all endpoints.
+-- Claims with an expired lease whose row is not locked, at most `limit` of each destination. If no job is running at
+-- all, one row of nulls. The destination `ep.` stands for all endpoints.
 --
 -- The sweep must see such a claim twice before it reclaims the job; see reclaim.sql.
 --

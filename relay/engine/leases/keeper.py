@@ -14,8 +14,8 @@ _BATCH = 1000
 class LeaseKeeper:
     """The leases of this replica, one for each job: a newer claim of a job replaces the older one.
 
-    A lease counts from before its statement was sent. So the replica gives it up slightly earlier than the database.
-    `being_settled` returns the claims of the settle that is under way.
+    The replica counts a lease from just before it sent the statement. So the lease ends slightly earlier for the
+    replica than for the database. `being_settled` returns the claims of the settle that is under way.
     """
 
     def __init__(self, store: LeaseStore, lease_s: float, being_settled: Callable[[], Container[Token]]) -> None:
@@ -58,7 +58,7 @@ class LeaseKeeper:
     async def _renew(self, tokens: list[Token]) -> None:
         since_s = time.monotonic()
         renewed, lost = await self._store.renew(tokens)
-        # A lease that this replica's own settle has just ended looks lost. If it is, that settle reports it.
+        # A lease that this replica's own settle has just ended looks lost. That settle reports a real loss.
         being_settled = self._being_settled()
         for token in tokens:
             id_, claims, _ = token

@@ -1,8 +1,9 @@
--- Reclaims jobs whose lease has expired. They are due at once, or dead if they exceeded their budget.
+-- Reclaims jobs whose lease has expired. They are due at once, or dead if they exceeded `max_attempts`.
 --
--- An attempt is counted when the job is claimed, so a job that kills its replica uses up its budget too. But an expired
--- lease does not mean that the job was sent: the reply to the claim itself may have been lost. So when the lease of the
--- budget's last attempt expires, the job gets one more attempt. When that lease expires too, the job is dead.
+-- An attempt is counted when the job is claimed, so a job that kills its replica uses up its attempts too. But an
+-- expired lease does not mean that the job was sent: the reply to the claim itself may have been lost. So when the
+-- lease of the last allowed attempt expires, the job gets one more attempt. When that lease expires too, the job is
+-- dead.
 --
 -- The policy `ep.` applies to all endpoints, whether a replica has cached them or not. Each has its own `on_dead`.
 --

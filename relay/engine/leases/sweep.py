@@ -25,19 +25,21 @@ _RECLAIMED_AT_ONCE = 200
 # For one destination. Found leases are kept in memory until their jobs are reclaimed.
 _FOUND_AT_ONCE = 1000
 _LANES_AT_ONCE = 1000
-# While a mark has only the oldest jobs, the index of running jobs is read too, with pauses so many times as long.
+# If the jobs found from a mark are incomplete, the index of running jobs is read in full too. The pause after such a
+# full pass is this many times its duration.
 _FULL_PASS_FACTOR = 20
 
 
 class Sweeper:
-    """Each step returns the seconds until its next run, with jitter so that replicas do not sweep at the same time.
+    """Has the steps of two loops: `reclaim` for expired leases, and `repair_stranded` for lanes.
 
-    It reads `destinations` and `retention` in each step, since a reload may change them. While vacuum is held back,
+    Each step returns the seconds until its next run, with jitter so that replicas do not sweep at the same time. Each
+    step reads `destinations` and `retention` anew, since a reload may change them. While vacuum is held back,
     `from_mark` returns the unfinished jobs, so that steps need not read dead index entries. Otherwise it returns None.
-    It may leave out those that are younger than the given seconds.
+    It may leave out the jobs that are younger than the given seconds.
 
-    `prefixes` returns further destinations, each of which stands for all whose name begins with its own. Only their
-    leases are swept here.
+    `prefixes` returns the templates of `DestinationGroup.prefixes`. For the destinations that these stand for, only
+    leases are swept here, and no lanes.
     """
 
     def __init__(
@@ -131,7 +133,7 @@ class Sweeper:
         # No listing has the jobs of the destinations that a prefix stands for.
         if (self._prefixes() or not listing.complete) and time.monotonic() >= self._next_pass_s:
             return await self._full_pass()
-        # A full pass may have found leases that the listing does not have. They need their second look too.
+        # A full pass may have found leases that the listing does not have. They need their second check too.
         ids = {id_ for id_, _, _ in self._expired_s}
         ids.update(unfinished_jobs.expired(listing.jobs, self._destinations, limit=_FOUND_AT_ONCE))
         return await self._store.still_expired(sorted(ids)), 0.0

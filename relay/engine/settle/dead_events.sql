@@ -1,5 +1,6 @@
 -- Writes one event for each destination with jobs, among the given ones, that became dead in this transaction. The
--- event has the number of these jobs and at most 100 ids. Dead events cause no events.
+-- event has the number of these jobs and at most 100 ids. A dead job that is itself an event of the relay causes no
+-- event.
 --
 -- With `required` the transaction fails if this or a later event cannot be written; see outbox.write_event.
 --

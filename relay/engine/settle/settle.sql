@@ -3,8 +3,8 @@
 -- needs them; see outbox.needed_since.
 --
 -- A delivered job keeps the response status in `locked_by` and the start of its attempt in `run_at`, so its `delay_s`
--- is negative. Both columns are logged anyway; a column behind the payload would log the payload again. A job without a
--- `delay_s` keeps its `run_at`.
+-- is negative. Both columns are written to the WAL anyway, whereas a change to a column behind the payload would write
+-- the payload there again. A job without a `delay_s` keeps its `run_at`.
 --
 -- fence   (claims, locked_by) of each job. `claims` alone is not enough: a crash may lose a claim, and the next claim
 --         then gets its number. `locked_by` is the name of the replica's process and the serial number of the statement

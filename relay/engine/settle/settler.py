@@ -22,15 +22,16 @@ _RETRY_S = 0.5
 _HELD_UP_S = 1.0
 # The longest time that a claim waits for queued outcomes to be written.
 _LONGEST_HOLD_S = 1.0
-# The payload budget does not count the outcomes that wait for a slow database, so they keep no larger payload.
+# The payload budget does not count the outcomes that wait for a slow database, so a queued outcome drops a payload that
+# is larger than this.
 _KEPT_BYTES = 4_096
 
 
 class Settler:
     """A queue of settlements. While one batch is being written, new settlements collect for the next one.
 
-    `on_settled` gets each committed batch, its result, and when it was sent (monotonic). `warns_of_dead` returns for the
-    name of a destination whether its dead letters concern the operator.
+    `on_settled` gets each committed batch, its result, and when it was sent (monotonic). `warns_of_dead` returns for
+    the name of a destination whether its dead letters concern the operator.
     """
 
     def __init__(
@@ -44,7 +45,8 @@ class Settler:
         self._store = store
         self._on_settled = on_settled
         self._queue: deque[Settlement] = deque()
-        # Settlements that join the queue with the next one that may not linger, or at that time.
+        # Settlements that wait for others to share their statement (`linger_s`). They join the queue together with the
+        # next settlement that may not wait, or at `_lingering_until_s`.
         self._lingering: list[Settlement] = []
         self._lingering_until_s = math.inf
         # Settlements of rows that another session had locked, each with the time of its next try.

@@ -18,8 +18,8 @@ from relay.model.discard import Discard, Discarded
 class SettleStore:
     """Ends the leases of `owner`.
 
-    Destinations that are rows themselves keep their health there. For them, `health` returns one further statement of
-    the transaction, whose result has the column `probe_in_s`.
+    Destinations that are stored in a table, as endpoints are, keep their health in their row. For them, `health`
+    returns one further statement of the transaction, whose result has the column `probe_in_s`.
     """
 
     def __init__(
@@ -151,7 +151,7 @@ def failure_parameters(batch: Sequence[Settlement]) -> Parameters:
 
 
 def lanes_of(batch: Sequence[Settlement]) -> dict[tuple[str, str], bool]:
-    """Returns the lanes of a batch, each with whether its next job may start here."""
+    """Returns the lanes of a batch, each with whether to chain: to start its next job on this replica."""
     return {(s.job.destination, s.job.entity_key): s.chain for s in batch if s.job.entity_key is not None}
 
 

@@ -1,1 +1,7 @@
-"""Where a scan of the job table begins and how often it runs, so that it stays cheap and misses no job."""
+"""Keeps reads cheap while a long transaction holds vacuum back, so that dead tuples pile up in the job indexes.
+
+A reader then keeps a *mark*, a saved position in an index, and continues from there instead of reading past the dead
+tuples again. positions.py decides where it may continue without missing a late commit, and marks.py has the statements.
+unfinished_jobs.py computes from their result what the sweep and the reports would otherwise read from indexes. "Dead
+rows" and "dead entries" are PostgreSQL's dead tuples, and have nothing to do with dead jobs.
+"""

@@ -1,8 +1,9 @@
 -- The database's time, and the era: a text that changes whenever jobs may have appeared behind a mark.
 --
--- A crash or a failover can undo claims and settles. The first resets the statistics, and the second brings another
--- server. An operation can return old jobs to the queue. Operations may commit out of order, so the era has the sum of
--- the newest ids, and not the highest. A replay or a backfill goes on after its operation, so the era is null meanwhile.
+-- A crash or a failover can undo claims and settles. A crash resets the statistics, and a failover brings a server with
+-- another start time. An operation can return old jobs to the queue. Operations may commit out of order, so the era has
+-- the sum of the newest ids, and not the highest. A replay or a backfill goes on after its operation, so the era is
+-- null meanwhile.
 --
 -- transactions.sql follows. It needs a list of sessions that is newer than the mark's position, so the list that this
 -- transaction may have read is dropped.

@@ -1,4 +1,4 @@
--- What the scout reads in place of first_due.sql while vacuum is held back: the first pending row after a mark.
+-- What the poller reads in place of first_due.sql while vacuum is held back: the first pending row after a mark.
 --
 -- Every range of the `served` destinations is read from `since_s` on, or from its start if that is null. The ranges in
 -- the arrays had an earlier row at the last poll, and are also read from there, so they can be returned twice.

@@ -1,4 +1,4 @@
-"""The statements that continue from a mark while vacuum is held back; `relay.engine.vacuum.positions` says from where."""
+"""The statements that continue from a mark while vacuum is held back. positions.py says from where."""
 
 from collections.abc import Mapping, Sequence
 from dataclasses import fields
@@ -9,7 +9,7 @@ from relay.database.statements import as_jsonb
 from relay.engine.vacuum.positions import start
 from relay.model.claim import Cursor, FirstDue
 from relay.model.delivery import LARGEST_ID
-from relay.model.marks import FirstPending, Listing, Look, Mark, Unfinished
+from relay.model.marks import FirstPending, Listing, Mark, Sessions, Unfinished
 from relay.text.times import EARLIEST
 
 #: A mark has the ids of at most so many unfinished jobs.
@@ -26,10 +26,10 @@ def loaded(column: Mapping[str, Any] | None) -> Mark | None:
     return Mark(**{field.name: column[field.name] for field in fields(Mark)}) if column else None
 
 
-async def look(transaction: Transaction) -> Look:
+async def read_sessions(transaction: Transaction) -> Sessions:
     """Returns the era and the open transactions. Jobs must be read by a later statement, with a newer snapshot."""
     [now] = await transaction.fetch("era", {})
-    return Look(now.at_s, now.era, {row.id: row.prepared for row in await transaction.fetch("transactions", {})})
+    return Sessions(now.at_s, now.era, {row.id: row.prepared for row in await transaction.fetch("transactions", {})})
 
 
 async def first_pending(
@@ -73,7 +73,7 @@ async def unfinished_since(database: Database, mark: Mark | None, *, older_than_
     if mark is None or mark.ids is None:
         return None
     async with database.transaction() as transaction:
-        now = await look(transaction)
+        now = await read_sessions(transaction)
         if (after := start(mark, now)) is None:
             return None
         has_all = now.at_s - mark.at_s < older_than_s and len(mark.ids) < MOST_UNFINISHED

@@ -1,45 +1,48 @@
 """Where a reader may continue, so that it skips the dead index entries in front and still finds every late commit.
 
 A transaction takes the `run_at` and the id of its jobs before it commits, so they can appear behind rows that were read
-already. The reader therefore notes the open transactions. When one has ended, it goes back to where that one began.
+already. The reader therefore keeps a *mark*: its position, and the transactions that were open. When one of these has
+ended, the reader goes back to the position at which that transaction began.
 
 Marks only find work. No mark decides which job of a lane starts.
 """
 
 import math
 
-from relay.model.marks import Look, Mark
+from relay.model.marks import Mark, Sessions
 
 #: From so many dead rows on, a mark saves more than it costs.
 DEAD_ROWS = 10_000
-# An older mark was left behind, and its reader would have to read all jobs since.
+# A mark that is older than this is ignored, since its reader would have to read all jobs since.
 _VALID_S = 300.0
 _FULL_PASS_FACTOR = 200
 _FULL_PASS_AT_LEAST_S = 60.0
 
 
-def start(mark: Mark | None, look: Look) -> float | None:
+def start(mark: Mark | None, sessions: Sessions) -> float | None:
     """Returns the position after which rows may have appeared since the mark was set; None if that is anywhere."""
-    if mark is None or look.era is None or look.era != mark.era or not 0 <= look.at_s - mark.at_s <= _VALID_S:
+    if mark is None or sessions.era is None or sessions.era != mark.era:
         return None
-    ended = [began for name, began in mark.open.items() if name not in look.transactions]
+    if not 0 <= sessions.at_s - mark.at_s <= _VALID_S:
+        return None
+    ended = [began for name, began in mark.open.items() if name not in sessions.transactions]
     if None in ended:
         return None
     return min([mark.position, *(began for began in ended if began is not None)])
 
 
-def moved(mark: Mark | None, look: Look, position: float) -> Mark:
-    """Returns the mark after a read that followed `look`. `position` must have been taken before `look`."""
+def moved(mark: Mark | None, sessions: Sessions, position: float) -> Mark:
+    """Returns the mark after a read that followed `sessions`. `position` must have been taken before `sessions`."""
     if mark is None or position < mark.position:
-        return Mark(look.at_s, look.era, position, dict.fromkeys(look.transactions))
+        return Mark(sessions.at_s, sessions.era, position, dict.fromkeys(sessions.transactions))
     # PREPARE TRANSACTION changes a transaction's name, so a newly prepared one may be any of those that seem to have
     # ended.
-    renamed = start(mark, look)
+    renamed = start(mark, sessions)
     began = {
         name: mark.open.get(name, renamed if prepared else mark.position)
-        for name, prepared in look.transactions.items()
+        for name, prepared in sessions.transactions.items()
     }
-    return Mark(look.at_s, look.era, position, began)
+    return Mark(sessions.at_s, sessions.era, position, began)
 
 
 class FullPasses:

@@ -1,6 +1,7 @@
--- The unfinished jobs among `ids` and after the id `after`: the `limit` lowest. Dead jobs that block their lane count as
--- unfinished. Unrouted jobs do not, nor do those of endpoints, whose backlogs would fill the list. The cost depends on
--- these two sets alone, and not on the dead entries of job_due, job_running and job_lane. `ids` has at most `limit` elements.
+-- The unfinished jobs among `ids` and after the id `after`: the `limit` lowest. Dead jobs that block their lane count
+-- as unfinished. Unrouted jobs do not, nor do those of endpoints, whose backlogs would fill the list. The cost depends
+-- on these two sets alone, and not on the dead entries of job_due, job_running and job_lane. `ids` has at most `limit`
+-- elements.
 --
 -- locks   none.
 -- index   job_pkey. Without IS TRUE a planner may choose one of the other indexes.

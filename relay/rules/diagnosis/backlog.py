@@ -18,7 +18,7 @@ T = TypeVar("T")
 BUSY_FROM = 100
 # More busy entities than these keep enough requests in flight for another limit to decide.
 _FEW = 16
-# The change is measured over about this time, and at least over the second.
+# The change is measured over about this time, and at least over `_SHORTEST_S`.
 _WINDOW_S, _SHORTEST_S = 60.0, 2.0
 # A backlog that is less late is the usual work in progress.
 _NOTABLE_S = 60.0

@@ -38,7 +38,7 @@ class OwnFindings:
         """Records the cause of a finding, or None for its end. Returns whether it has begun or ended."""
         before = self._causes.pop(code, None)
         if cause is not None:
-            # jsonb refuses some characters, and a beat must not fail because of a file's content.
+            # jsonb refuses some characters, and a heartbeat must not fail because of a file's content.
             self._causes[code] = escaped(cause[:_LONGEST_CAUSE]), before[1] if before else now_epoch_s
         return (before is None) != (cause is None)
 
@@ -47,7 +47,10 @@ class OwnFindings:
         return [{"code": code, "cause": cause, "since": since} for code, (cause, since) in self._causes.items()]
 
     def for_visits(self, now_epoch_s: float) -> list[dict[str, object]]:
-        """Returns those that a visit records. It leaves out a new fault of the list, which it would long outlast."""
+        """Returns the findings that a visit to a sleeping database records there.
+
+        A new fault of the list of databases is left out, since the record would long outlast a brief fault.
+        """
         fault = self._causes.get("database_list_faulty")
         is_new = fault is not None and now_epoch_s - fault[1] < _LASTING_S
         return [each for each in self.published() if not (is_new and each["code"] == "database_list_faulty")]

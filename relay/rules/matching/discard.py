@@ -7,8 +7,8 @@
 | superseded | has a topic in `latest_only`, and the next job of its lane that stays has the same topic and tenant,|
 |            | waits, is due, passes the filter and expires no earlier                                             |
 
-No rule applies to a job that a person has replayed or redriven. The statements of `sql/rules` check a decision again
-once they have locked the job's row.
+No rule applies to a job that a person has replayed or redriven. discard_waiting.sql and settle_discarded.sql check a
+decision again once they have locked the job's row.
 """
 
 import math

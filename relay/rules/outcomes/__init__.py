@@ -1,1 +1,1 @@
-"""What a response means, what is kept of it, and what becomes of the job."""
+"""What a response means, and what is kept of it. `relay.engine.deliver.outcome` decides what becomes of the job."""

@@ -9,7 +9,7 @@
 | 3xx                                     | Failed; never followed. The detail says what differs       |
 | any other status                        | Failed                                                     |
 | no token or credentials from a provider | Unauthorized                                               |
-| no usable path, so nothing was sent     | Refused                                                    |
+| no usable path or body; nothing is sent | Refused                                                    |
 | no usable response                      | Failed, with the sender's error class                      |
 
 Retry-After is used only with 429 and 503, where it applies to the whole destination, which then gets no requests. With

@@ -10,7 +10,7 @@ import pytest
 from psycopg import sql
 
 from relay.database.connection.pool import Database
-from relay.discards.store import Discards, Look
+from relay.discards.store import Discards, LaneRead
 from relay.discards.supersede import Superseder
 from relay.discards.verdicts import verdicts
 from relay.engine.settle.settler import Settler
@@ -57,7 +57,7 @@ class Rules:
         """Looks ahead until the claimed job is decided."""
         from_id = job.id + 1
         while from_id is not None:
-            [(discard, from_id)] = await self.discards.look_ahead(LATEST, [Look(job, from_id)], width=width)
+            [(discard, from_id)] = await self.discards.look_ahead(LATEST, [LaneRead(job, from_id)], width=width)
         return discard
 
     async def ended(self) -> dict[int, object]:

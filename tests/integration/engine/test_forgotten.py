@@ -6,7 +6,7 @@ import pytest
 
 from relay.database.connection.pool import Database
 from relay.database.schema.migrate import migrate
-from relay.engine.vacuum.marks import look
+from relay.engine.vacuum.marks import read_sessions
 from tests.conftest import POOLER, Connection
 from tests.integration.database.crash import CrashingDatabase, crashable
 from tests.integration.database.jobs import LEASE_S, Jobs, claim, done
@@ -74,7 +74,7 @@ async def test_a_crash_loses_only_claims_without_an_entity_key(store: Store, cra
 async def test_a_crash_ends_the_marks_that_a_lost_claim_would_be_behind(database: str, crash: Crash) -> None:
     async def era() -> str | None:
         async with Database(database, name="marks") as connections, connections.transaction() as transaction:
-            return (await look(transaction)).era
+            return (await read_sessions(transaction)).era
 
     before = await era()
     assert await era() == before

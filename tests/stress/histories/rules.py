@@ -10,7 +10,7 @@ from dataclasses import replace
 from psycopg import AsyncConnection
 
 from relay.database.connection.pool import Database
-from relay.discards.store import Discards, Look
+from relay.discards.store import Discards, LaneRead
 from relay.model.delivery import Settlement
 from relay.model.destination import Destination
 from relay.model.discard import Discarded
@@ -56,7 +56,7 @@ class Rules:
         job, destination = outcome.job, self._destination
         discard = expiry(job, destination, time.monotonic()) or rejection(job, destination)
         if discard is None and may_be_superseded(job, destination):
-            [(discard, _)] = await self._discards.look_ahead(destination, [Look(job, job.id + 1)], width=100)
+            [(discard, _)] = await self._discards.look_ahead(destination, [LaneRead(job, job.id + 1)], width=100)
         return Settlement(job, "discarded", charged=False, chain=outcome.chain, discard=discard) if discard else outcome
 
     async def sweep(self, width: int) -> None:

@@ -72,4 +72,4 @@ class Surroundings:
         """Raises the idle flag, and ends the open transactions, so that a NOTIFY announces every new job."""
         self.flag.on_written(idle=True)
         self.now_s += 1.5
-        self.flag.on_looked(self.now_s, Producers(commits=0, last_id=1, oldest_transaction=9, next_transaction=9))
+        self.flag.on_producers(self.now_s, Producers(commits=0, last_id=1, oldest_transaction=9, next_transaction=9))

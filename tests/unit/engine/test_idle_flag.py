@@ -28,8 +28,8 @@ class Outbox:
         self.write_if_woken()
 
     def look(self, commits=0.0, oldest_transaction=9, next_transaction=9):
-        if self.flag.needs_look:
-            self.flag.on_looked(self.now_s, Producers(commits, 1, oldest_transaction, next_transaction))
+        if self.flag.needs_producers:
+            self.flag.on_producers(self.now_s, Producers(commits, 1, oldest_transaction, next_transaction))
 
     def write(self):
         if (idle := self.flag.to_write(self.now_s)) is not None:
@@ -218,7 +218,7 @@ def test_a_replica_that_starts_beside_busy_producers_leaves_the_flag_down():
 def test_a_replica_raises_no_flag_before_it_has_looked():
     outbox = Outbox(0.005, hears=False)
     outbox.hears = True
-    assert (outbox.flag.to_write(outbox.now_s), outbox.flag.needs_look) == (None, True)
+    assert (outbox.flag.to_write(outbox.now_s), outbox.flag.needs_producers) == (None, True)
 
 
 def test_a_replica_follows_one_that_has_lowered_the_flag():
@@ -233,12 +233,12 @@ def test_jobs_count_as_announced_once_the_transactions_have_ended_that_saw_the_l
     for oldest, following in ((5, 9), (8, 20), (9, 30)):
         outbox.pass_a_second(oldest_transaction=oldest, next_transaction=following)
         announces.append(outbox.flag.announces)
-    assert (announces, outbox.flag.needs_look) == ([False, False, True], False)
+    assert (announces, outbox.flag.needs_producers) == ([False, False, True], False)
 
 
 def test_a_replica_that_hears_nothing_never_raises_the_flag():
     outbox = Outbox(0.001, hears=False)
-    assert (outbox.writes, outbox.flag.needs_look) == ([], False)
+    assert (outbox.writes, outbox.flag.needs_producers) == ([], False)
 
 
 def test_a_replica_lowers_its_flag_while_its_listen_is_lost():
@@ -252,7 +252,7 @@ def test_a_replica_lowers_its_flag_while_its_listen_is_lost():
 def test_without_notify_the_flag_is_lowered_once():
     outbox = Outbox(0.001, notify=False)
     outbox.pass_a_second()
-    assert (outbox.writes, outbox.flag.needs_look) == ([False], False)
+    assert (outbox.writes, outbox.flag.needs_producers) == ([False], False)
 
 
 def test_a_lowering_that_has_failed_is_asked_for_again():

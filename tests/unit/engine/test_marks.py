@@ -4,24 +4,29 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from relay.engine.vacuum.positions import FullPasses, moved, start
-from relay.model.marks import Look, Mark
+from relay.model.marks import Mark, Sessions
 
 MARK = Mark(at_s=100.0, era="one", position=50, open={"old": 10, "unknown": None})
 BOTH = {"old": False, "unknown": False}
 
 
 def test_an_open_transaction_does_not_hold_the_mark_back() -> None:
-    assert start(MARK, Look(101.0, "one", BOTH)) == 50
+    assert start(MARK, Sessions(101.0, "one", BOTH)) == 50
 
 
 def test_a_reader_goes_back_to_where_an_ended_transaction_began() -> None:
-    assert start(MARK, Look(101.0, "one", {"unknown": False})) == 10
-    assert start(MARK, Look(101.0, "one", {"old": False})) is None
+    assert start(MARK, Sessions(101.0, "one", {"unknown": False})) == 10
+    assert start(MARK, Sessions(101.0, "one", {"old": False})) is None
 
 
 def test_a_mark_ends_with_its_era_with_its_age_and_when_the_clock_is_set_back() -> None:
-    looks = [Look(101.0, "two", BOTH), Look(101.0, None, BOTH), Look(1000.0, "one", BOTH), Look(99.0, "one", BOTH)]
-    assert [start(MARK, look) for look in looks] == [None] * 4
+    cases = [
+        Sessions(101.0, "two", BOTH),
+        Sessions(101.0, None, BOTH),
+        Sessions(1000.0, "one", BOTH),
+        Sessions(99.0, "one", BOTH),
+    ]
+    assert [start(MARK, sessions) for sessions in cases] == [None] * 4
 
 
 @given(st.lists(st.tuples(st.sampled_from(["begin", "prepare", "commit", "read"]), st.integers(0, 3)), max_size=60))
@@ -38,10 +43,10 @@ def test_every_commit_is_behind_the_start_of_the_next_read(steps: list[tuple[str
         elif step == "commit" and session in open_:
             unread.append(open_.pop(session)[1])
         elif step == "read":
-            look = Look(now, "one", {name: name.startswith("prepared") for name, _ in open_.values()})
-            since = start(mark, look)
+            sessions = Sessions(now, "one", {name: name.startswith("prepared") for name, _ in open_.values()})
+            since = start(mark, sessions)
             assert mark is None or (since is not None and all(since <= run_at for run_at in unread))
-            mark, unread = moved(mark, look, now), []
+            mark, unread = moved(mark, sessions, now), []
 
 
 def test_full_passes_take_half_a_percent_of_the_time_and_are_a_minute_apart() -> None:
