@@ -101,13 +101,14 @@ COMMENT ON FUNCTION outbox.reserve_ids IS 'Reserves ids for the copies of a back
 -- Copies the next jobs of the source in the order of their ids. It scans `width` jobs of all destinations, and fewer
 -- after 32 MB of content, since it must end within the statement timeout.
 --
--- Some of the source's jobs have a twin: the job of the same event that was routed to the new destination. The copy
--- replaces the twin, so that all jobs up to `cut_id` are in the source's order. Twins are equal in topic, entity key,
--- idempotency key and the start of their transaction. If several jobs are, the nearest one by id is the twin, because
--- routing draws the ids of an event in the order of its destinations' names.
+-- Some of the source's jobs have a duplicate (`twin` in the query): the job of the same event that was routed to the
+-- new destination. The copy replaces the duplicate, so that all jobs up to `cut_id` are in the source's order. A job
+-- and its duplicate are equal in topic, entity key, idempotency key and the start of their transaction. If several jobs
+-- match, the nearest one by id is the duplicate, because routing draws the ids of an event in the order of its
+-- destinations' names.
 --
--- A job that was discarded at the source is copied only if it has a twin, from which the copy then gets its content.
--- The others are counted as `lacking` if a rule has discarded them.
+-- A job that was discarded at the source is copied only if it has a duplicate, from which the copy then gets its
+-- content. The others are counted as `lacking` if a rule has discarded them.
 CREATE FUNCTION outbox.copy_jobs(destination text, width integer) RETURNS TABLE (scanned bigint, copied bigint)
     LANGUAGE plpgsql
     SECURITY DEFINER
@@ -356,7 +357,7 @@ $$;
 
 COMMENT ON FUNCTION outbox.copy_missing_jobs IS 'Copies jobs to a registered destination that is being backfilled.';
 
--- Gives the destination's own jobs `ids` their place among the copies. A job keeps its state, its content and its
+-- Gives the destination's own jobs `ids` their position among the copies. A job keeps its state, its content and its
 -- history. If it was ever claimed, logs and receivers know its old id, so the audit log records the move.
 --
 -- The destination is paused and none of its jobs runs, so no replica has these ids.

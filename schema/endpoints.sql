@@ -3,7 +3,7 @@
 -- This file shows the current schema for reading. The relay never applies it: `relay migrate` applies migrations/.
 --
 -- These tables stay empty without the section `endpoints` in the configuration. With it, `relay migrate` also builds two
--- indexes of outbox.job and creates the role outbox_endpoints; see relay/database/sql/endpoint_setup.
+-- indexes of outbox.job and creates the role outbox_endpoints; see relay/endpoints/sql/setup.
 
 
 -- What `relay sync` copies from the configuration
@@ -108,8 +108,9 @@ CREATE INDEX endpoint_paused ON outbox.endpoint (state_since) WHERE state = 'pau
 
 COMMENT ON TABLE outbox.endpoint IS 'A destination that a tenant owns. Applications change it through functions.';
 
--- A replica discards the jobs of such an endpoint if it is deleted, and otherwise unblocks their lanes if its `on_dead`
--- is `skip`. The time is part of the key, so that two transactions which add a row do not wait for each other.
+-- Each row is a maintenance task for one endpoint. A replica discards the endpoint's jobs if it is deleted, and
+-- otherwise unblocks their lanes if its `on_dead` is `skip`. The time is part of the key, so that two transactions
+-- which add a row do not wait for each other.
 CREATE TABLE outbox.endpoint_chore (
     name     text        NOT NULL,
     added_at timestamptz NOT NULL DEFAULT clock_timestamp(),

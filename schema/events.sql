@@ -4,7 +4,7 @@
 --
 -- An event is an ordinary job with a reserved topic (insert.sql), written in the transaction of the change that it
 -- reports. The triggers below write most events, so it does not matter which replica or command makes the change. The
--- statements in relay/database/sql/settle write those about dead letters, because a trigger on outbox.job would slow
+-- statements in relay/engine write those about dead letters, because a trigger on outbox.job would slow
 -- down every claim and settle.
 --
 -- An inserted row that is older than its transaction causes no event. It is being restored, and the event would take

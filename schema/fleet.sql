@@ -12,8 +12,8 @@ CREATE TABLE outbox.replica (
     name         text        NOT NULL,
     version      text        NOT NULL,
     started_at   timestamptz NOT NULL,
-    seen_at      timestamptz NOT NULL DEFAULT now(), -- its last beat
-    -- Its first beat after the row was committed. A replica that was seen later has read this row.
+    seen_at      timestamptz NOT NULL DEFAULT now(), -- its last heartbeat
+    -- Its first heartbeat after the row was committed. A replica that was seen later has read this row.
     joined_at    timestamptz,
     destinations text[]      NOT NULL,
     rate_totals  jsonb       NOT NULL DEFAULT '{}',

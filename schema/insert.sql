@@ -360,7 +360,8 @@ CREATE FUNCTION outbox.subscribers(topic text) RETURNS text[]
     STABLE
     STRICT
     SET search_path = pg_catalog, pg_temp
-    -- Somebody's ALTER TABLE of the registry does not hold up business: then the job waits as unrouted.
+    -- A lock on the registry, as of an ALTER TABLE, must not hold up the producer: after this timeout the job is
+    -- unrouted.
     SET lock_timeout = '250ms'
     -- The relay's sessions switch bitmap scans off, and destination_topics has no other kind.
     SET enable_bitmapscan = on
@@ -403,7 +404,7 @@ COMMENT ON FUNCTION outbox.subscribers IS 'The registered destinations that subs
 -- Jobs that expire
 --
 -- A claim finds out that a job has expired. But no claim may reach a job that is paused, blocked or in backoff, so the
--- trigger notes when to look at each job that has an `expires_at`. A row is only a reminder: the job's own columns
+-- trigger notes when to check each job that has an `expires_at`. A row is only a reminder: the job's own columns
 -- decide, and a delivery leaves the row alone. It is due within an hour, so that it does not outlast its job by long.
 
 -- This is a table and not an index of outbox.job, which every INSERT would pay for and no migration could build without
@@ -465,8 +466,8 @@ $$;
 
 -- Routes unrouted jobs as the trigger does: the row becomes the first subscriber's job and keeps its id, and the others
 -- get copies with new ids. A job without a subscriber stays as it is, unless the trigger would discard it. `run_at` is
--- kept, so a job takes the place in the queue that it would have had. The function runs as its owner, because the relay's
--- role may not insert jobs.
+-- kept, so a job takes the position in the queue that it would have had. The function runs as its owner, because the
+-- relay's role may not insert jobs.
 --
 -- It waits for locked rows. Two calls at once lock in the order of ids before they draw any, so the copies of a lane
 -- are in the order of its jobs, whichever call makes them.

@@ -1,1 +1,1 @@
-"""The command line: one file for each group of commands."""
+"""The command line: a file or package for each group of commands, their output, and what they share."""

@@ -1,4 +1,4 @@
-"""A group of commands that names the right verb for one that it does not have."""
+"""A group of commands that answers an unknown subcommand with the one that was probably meant."""
 
 import click
 

@@ -14,7 +14,7 @@ from click.shell_completion import CompletionItem
 
 from relay.errors import ConfigError
 
-# No other key can be a name, and the shell must not get one.
+# Only keys of this form can be names. Any other key must not reach the shell.
 _NAME = re.compile(r"[\w.-]+", re.ASCII)
 
 

@@ -18,7 +18,7 @@ _LINE_EVERY_S = 5.0
 
 
 class ProgressDisplay:
-    """A `Progress`, and the context at whose end its bar is finished. Several databases at once get lines."""
+    """A `Progress`, and a context manager that finishes its bar. Work on several databases prints lines instead."""
 
     def __init__(self, clock: Callable[[], float] = time.monotonic) -> None:
         self._clock = clock
@@ -37,7 +37,6 @@ class ProgressDisplay:
         self._end_bar()
 
     def __call__(self, what: str, done: int, total: int | None) -> None:
-        """Implements `Progress`."""
         now_s = self._clock()
         if what != self._what:
             self._end_bar()

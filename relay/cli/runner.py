@@ -135,7 +135,7 @@ def fail(error: RelayError) -> NoReturn:
     """Prints the error on standard error and ends the process with the exit code for its type."""
     if isinstance(error, OutputError) and error.broken_pipe:
         sys.exit(128 + signal.SIGPIPE)
-    # A sentence that is split would lose its parts.
+    # A `Sentence` is not split into lines, since the resulting plain strings would lose its parts.
     for line in [str(error)] if isinstance(str(error), Sentence) else str(error).splitlines():
         remark(line)
     match error:

@@ -3,7 +3,7 @@
 The `yaml_` modules read the file, `environment` overrides its keys, `secrets` reads what it refers to,
 `settings` validates the result with `sections` and `value_types`, `cross_checks` compares keys with each other, and
 `resolve` makes the plain values that the rest of the relay uses. After a reload, `changes` lists what is different.
-`warnings`, `invisible`, `yaml_doubts` and `library_files` find the likely mistakes that validation does not.
+`warnings`, `invisible`, `yaml_ambiguities` and `library_files` find the likely mistakes that validation does not.
 `shared_variables` keeps a setting from taking over a variable that the file refers to.
 
 Only this package reads environment variables, except those of OpenTelemetry, and RELAY_CONFIG for shell completion.

@@ -17,7 +17,7 @@ _NO_TEXT = (
 
 @dataclass(frozen=True, slots=True)
 class WrittenBody:
-    """A body, and its secrets with their places in it. One that cannot be read is empty in `parsed`."""
+    """A body, and its secrets with their key paths in it. One that cannot be read is empty in `parsed`."""
 
     parsed: Body
     secrets: tuple[tuple[KeyPath, Secret], ...]
@@ -29,15 +29,15 @@ def read_body(written: object) -> WrittenBody:
         raise ValueError("is empty; write the body, remove the key to send the payload, or set send_body to false")
     secrets: list[tuple[KeyPath, Secret]] = []
 
-    def plain(value: object, place: KeyPath) -> object:
+    def plain(value: object, path: KeyPath) -> object:
         match value:
             case Secret():
-                secrets.append((place, value))
+                secrets.append((path, value))
                 return BodySecret(value.get_secret_value())
             case dict():
-                return {key: plain(each, (*place, key)) for key, each in value.items()}
+                return {key: plain(each, (*path, key)) for key, each in value.items()}
             case list():
-                return [plain(each, (*place, index)) for index, each in enumerate(value)]
+                return [plain(each, (*path, index)) for index, each in enumerate(value)]
         return value
 
     if isinstance(written, str) and _PASTED_JSON.match(written):

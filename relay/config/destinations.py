@@ -171,7 +171,7 @@ class Signature(Section):
     def _preset(cls, data: Any) -> Any:
         if not isinstance(data, dict) or not data.get("preset"):
             return data
-        # An unknown preset has a problem of its own, and no others.
+        # An unknown preset is reported by itself. It gets GitHub's keys, so that no missing key is reported too.
         return {**PRESETS.get(str(data["preset"]), PRESETS["github"]), **data}
 
 

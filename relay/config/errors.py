@@ -1,4 +1,4 @@
-"""Errors of the configuration: the place where a key is written, its path, and a sentence that says what to do."""
+"""Errors of the configuration: where a key is written, its path, and a sentence that says what to do."""
 
 import difflib
 import functools
@@ -95,10 +95,10 @@ class Origin:
         return ConfigError("\n".join([*lines[:_MOST_LINES], *more]))
 
     def line(self, problem: KeyProblem) -> str:
-        """Return the problem with its place and its key."""
+        """Return the problem with its location and its key."""
         path = self.written(problem.path)
         text = problem.text.replace("{other}", dotted(self.written(problem.other)))
-        line = f"{self._place(path)}: {dotted(path)}: {text}" if path else f"{self._place(path)}: {text}"
+        line = f"{self._location(path)}: {dotted(path)}: {text}" if path else f"{self._location(path)}: {text}"
         # A key may contain line breaks and terminal escape sequences.
         return escaped(line)
 
@@ -107,7 +107,7 @@ class Origin:
         own = path in self.lines or path[2:3] in OWN_KEYS
         return ("defaults", *path[2:]) if path[:1] == ("destinations",) and len(path) > 2 and not own else path
 
-    def _place(self, path: KeyPath) -> str:
+    def _location(self, path: KeyPath) -> str:
         if variable := self.variables.get(path[:2]):
             return variable
         if self.file is None:

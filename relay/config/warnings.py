@@ -30,7 +30,7 @@ _FITS_JSON = re.compile(
 
 def warnings(settings: Settings) -> list[str]:
     """Return one sentence for each warning."""
-    saved = [*settings.origin.warnings, *_doubtful_secrets(settings), *tls_file_faults(settings, os.environ)]
+    saved = [*settings.origin.warnings, *_suspicious_secrets(settings), *tls_file_faults(settings, os.environ)]
     if not settings.destinations and settings.endpoints.is_present:
         return saved
     if not settings.destinations:
@@ -39,7 +39,7 @@ def warnings(settings: Settings) -> list[str]:
         *saved,
         *_skipped(settings),
         *_impossible_topics(settings),
-        *_doubtful_requests(settings),
+        *_suspicious_requests(settings),
         *_mislabelled_bodies(settings),
         *_short_lease(settings),
         *_no_server(settings),
@@ -47,7 +47,7 @@ def warnings(settings: Settings) -> list[str]:
     ]
 
 
-def _doubtful_secrets(settings: Settings) -> Iterator[str]:
+def _suspicious_secrets(settings: Settings) -> Iterator[str]:
     """Warns of secrets with a byte order mark, outer spaces or invisible characters.
 
     They are no error, because any text is a valid password or key of an HMAC.
@@ -83,7 +83,7 @@ def _impossible_topics(settings: Settings) -> Iterator[str]:
                 yield f"destinations.{name}.topics: {topic!r} matches no job, since a topic has {TOPIC_RULE}"
 
 
-def _doubtful_requests(settings: Settings) -> Iterator[str]:
+def _suspicious_requests(settings: Settings) -> Iterator[str]:
     for name, each in settings.destinations.items():
         for topic, request in each.requests.items():
             if topic == PING_TOPIC:

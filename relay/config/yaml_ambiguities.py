@@ -10,11 +10,12 @@ from yaml import ScalarNode
 from relay.config.errors import KeyPath, is_in_body
 from relay.config.yaml_scalars import Value
 
-# People put a space after the # of a comment, and write no field into one.
+# Finds a comment that is probably the rest of a value. A real comment begins with a space, and has no body field.
 _CUT_OFF = re.compile(r" #(?:[^\s#]|[^\r\n]*\{\$)")
 _ANCHOR = re.compile(r"&([^\s,\[\]{}]+)")
 _BARE_TAG = re.compile(r"!\s")
-# A telephone number, a hash with one letter e, a hexadecimal address, and a time of day in YAML 1.1.
+# Text that looks like a number: a telephone number, a hash with one letter e, a hexadecimal address, and a time of day
+# in YAML 1.1.
 _NO_QUANTITY = re.compile(r"\+[0-9]+|[0-9]{3,}[eE][0-9]+|0x[0-9a-fA-F]{17,}|[0-9]+(:[0-9]+)+")
 _LOST_ZERO = re.compile(r"[0-9]+\.[0-9]+0")
 _VERSION_KEY = re.compile(r"version|release|(?<![a-z])(v|ver|rev)$", re.IGNORECASE)
@@ -23,7 +24,7 @@ _SWITCHES = frozenset({"yes", "no", "on", "off"})
 _FREE_TEXT = frozenset({"headers", "parameters", "description", "name", "prefix", "content", "username", "query"})
 
 
-def doubt(node: ScalarNode, value: Value, path: KeyPath, text: str, *, is_filter: bool) -> str | None:
+def ambiguity(node: ScalarNode, value: Value, path: KeyPath, text: str, *, is_filter: bool) -> str | None:
     """Return a sentence about the scalar at `path` of the document `text`, or None if it is probably meant so."""
     if node.style or node.tag:
         return None

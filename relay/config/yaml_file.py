@@ -9,7 +9,7 @@ from typing import Any, cast
 from yaml import MappingNode, Node, ScalarNode, SequenceNode
 
 from relay.config.errors import KeyPath, KeyProblem, Origin, is_in_body
-from relay.config.yaml_ambiguities import doubt
+from relay.config.yaml_ambiguities import ambiguity
 from relay.config.yaml_parser import NotYamlError, line_at, parse
 from relay.config.yaml_scalars import TAG_PREFIX, require_as_written, scalar_value
 from relay.errors import ConfigError
@@ -20,7 +20,7 @@ MAX_NODES = 200_000
 MAX_DEPTH = 20
 #: Of all keys and values, with those that aliases repeat.
 MAX_CHARACTERS = 16 << 20
-_MOST_DOUBTS = 100
+_MOST_AMBIGUITIES = 100
 # The tags that a mapping and a list may have.
 _MAP_TAGS, _SEQ_TAGS = (("", f"{TAG_PREFIX}{name}") for name in ("map", "seq"))
 # The colon between a key and its value, with the spaces and comments before it.
@@ -73,16 +73,16 @@ def parse_mapping(
     origin = Origin(file, reader.lines)
     if reader.problems:
         raise origin.error(reader.problems)
-    return content, replace(origin, warnings=tuple(map(origin.line, reader.doubts)))
+    return content, replace(origin, warnings=tuple(map(origin.line, reader.ambiguities)))
 
 
 class _Reader:
-    """Converts nodes to plain values in one pass that follows aliases; collects `lines`, `problems` and `doubts`."""
+    """Converts nodes to plain values in one pass, following aliases. Fills `lines`, `problems` and `ambiguities`."""
 
     def __init__(self, text: str, known_keys: Container[str], *, is_yaml_1_1: bool, is_filter: bool) -> None:
         self.lines: dict[KeyPath, int] = {}
         self.problems: list[KeyProblem] = []
-        self.doubts: list[KeyProblem] = []
+        self.ambiguities: list[KeyProblem] = []
         self._text = text
         self._known_keys = known_keys
         self._is_yaml_1_1 = is_yaml_1_1
@@ -142,9 +142,9 @@ class _Reader:
         except ValueError as error:
             self.problems.append(KeyProblem(path, str(error)))
             return None
-        if not is_repeated and len(self.doubts) < _MOST_DOUBTS:
-            found = doubt(cast("ScalarNode", node), value, path, self._text, is_filter=self._is_filter)
-            self.doubts += [KeyProblem(path, found)] if found else []
+        if not is_repeated and len(self.ambiguities) < _MOST_AMBIGUITIES:
+            found = ambiguity(cast("ScalarNode", node), value, path, self._text, is_filter=self._is_filter)
+            self.ambiguities += [KeyProblem(path, found)] if found else []
         return value
 
     def _name(self, key: Node, path: KeyPath) -> str:

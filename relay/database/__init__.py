@@ -1,1 +1,1 @@
-"""The only room that knows PostgreSQL's driver."""
+"""Access to PostgreSQL: connections, migrations, and the statements that no feature or stage of the engine owns."""

@@ -13,7 +13,7 @@ _Result_co = TypeVar("_Result_co", covariant=True)
 
 
 class Apply(Protocol[_Item_contra, _Result_co]):
-    """Runs one transaction for some items. `patient` is passed on to `Database.transaction`."""
+    """Runs one transaction for some items. With `patient`, `Database.transaction` waits longer for a lock."""
 
     def __call__(self, some: Sequence[_Item_contra], *, patient: bool) -> Awaitable[Sequence[_Result_co]]: ...
 

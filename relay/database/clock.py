@@ -6,9 +6,9 @@ from relay.database.connection.pool import Database, Transaction
 
 #: The difference between the two clocks, in seconds, above which `relay check`, the log and an alert report it.
 TOLERANCE_S = 60.0
-# After a slower reply it is too uncertain when the database read its clock.
+# A slower reply is ignored, because it does not show exactly enough when the database read its clock.
 _SLOWEST_REPLY_S = 2.0
-# NTP changes this machine's time by less between two comparisons, unless it sets the clock.
+# A larger change of this machine's time between two comparisons is a jump. NTP's gradual corrections are smaller.
 _JUMP_S = 5.0
 
 

@@ -1,4 +1,4 @@
-"""The statements of the whole package. Each is a file `NAME.sql`, and is known by that name in whichever folder."""
+"""Loads the relay's SQL statements. Each is a file `NAME.sql`, and is looked up by NAME, whatever its folder."""
 
 from collections.abc import Iterator, Mapping
 from pathlib import Path

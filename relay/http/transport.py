@@ -20,7 +20,8 @@ from relay.model.delivery import Answer, ErrorClass, Fault, Result
 
 IDLE_S = 30.0  # an idle connection is closed after this time
 AGE_JITTER = 0.2  # so that the connections of a burst are not all replaced at the same time, again and again
-# A receiver that had to wait this long for our side of a handshake may have given up, so it is not charged with these.
+# A receiver that had to wait this long for our side of a handshake may have given up. So the errors in _OF_GIVING_UP
+# then count as this replica's lack of CPU time, and not as the receiver's failure.
 LATE_S = 0.1
 _OF_GIVING_UP = frozenset({ErrorClass.TLS, ErrorClass.WRITE, ErrorClass.READ})
 
@@ -42,7 +43,7 @@ class Transport:
         # The loop's time since which each connection is idle. The last one used is reused first, so the surplus
         # connections of a burst stay at the front until they are closed.
         self._idle: dict[Connection, float] = {}
-        self._in_line: OrderedDict[asyncio.Future[Connection | None], None] = OrderedDict()
+        self._waiters: OrderedDict[asyncio.Future[Connection | None], None] = OrderedDict()
         self._sweep: asyncio.TimerHandle | None = None
         self._closed = False
 
@@ -109,16 +110,16 @@ class Transport:
     async def _idle_or_admitted(self, wait: Wait, expires_s: float) -> Connection | None:
         """Return a connection that has become idle, or None when a new one may be opened."""
         while True:
-            place: asyncio.Future[Connection | None] = self._loop.create_future()
-            self._in_line[place] = None
+            waiter: asyncio.Future[Connection | None] = self._loop.create_future()
+            self._waiters[waiter] = None
             try:
-                idle = await self._handshakes.admission(place, wait)
+                idle = await self._handshakes.admission(waiter, wait)
             except asyncio.CancelledError:
-                if not place.cancelled() and place.exception() is None and (idle := place.result()):
+                if not waiter.cancelled() and waiter.exception() is None and (idle := waiter.result()):
                     idle.close()
                 raise
             finally:
-                self._in_line.pop(place, None)
+                self._waiters.pop(waiter, None)
             if idle is None:
                 return None
             if not idle.closed:
@@ -157,7 +158,7 @@ class Transport:
     def _keep(self, connection: Connection, result: Result) -> Result:
         if self._closed:
             connection.close()
-        elif not connection.closed and not (self._in_line and self._hand_on(connection)):
+        elif not connection.closed and not (self._waiters and self._hand_on(connection)):
             self._idle[connection] = self._loop.time()
             self._pool.idle[connection] = None
             if self._sweep is None:
@@ -166,10 +167,10 @@ class Transport:
 
     def _hand_on(self, connection: Connection) -> bool:
         """Give a connection to the request that has waited longest for a new one; return whether there was any."""
-        while self._in_line and self._loop.time() <= connection.old_at_s:
-            place, _ = self._in_line.popitem(last=False)
-            if not place.done():
-                place.set_result(connection)
+        while self._waiters and self._loop.time() <= connection.old_at_s:
+            waiter, _ = self._waiters.popitem(last=False)
+            if not waiter.done():
+                waiter.set_result(connection)
                 return True
         return False
 

@@ -19,7 +19,7 @@ LONGEST_S = 43_200  # the longest session of a role, and the lifetime of keys th
 # less time left than this are looked for afresh, which reports the cause and notices a recovery at once.
 AFRESH_S = 300
 
-# These sign a path as the object's key. All others normalise it, and encode it a second time.
+# These services sign a path as the object's key. All others normalise it, and encode it a second time.
 _S3 = frozenset({"s3", "s3-object-lambda", "s3-outposts"})
 _ADDED = ("Authorization", "X-Amz-Date", "X-Amz-Content-SHA256", "X-Amz-Security-Token")
 # With a Date, botocore would rewrite that header in place of adding X-Amz-Date.

@@ -10,7 +10,7 @@ from relay.identity.token import Token, checked
 
 _FEDERATE = "give the identity a federated credential with the cluster's issuer and this ServiceAccount as its subject"
 _SCOPE = "the scope must be the application ID URI of an application in this tenant, followed by /.default"
-# By the number after AADSTS.
+# The remedy for each error of Entra, by the number after AADSTS in its message.
 _REMEDIES = {
     "70011": _SCOPE,
     "70021": _FEDERATE,

@@ -25,7 +25,7 @@ from relay.model.delivery import Answer
 FORWARD_TIMEOUT_S = 60.0
 RESPONSE_CHARACTERS = 500
 
-# They belong to one connection, or are written anew.
+# These headers belong to one connection, or are written anew for the forwarded request.
 _NOT_FORWARDED = frozenset(
     {"connection", "keep-alive", "transfer-encoding", "te", "trailer", "upgrade", "host", "content-length"}
 )

@@ -1,4 +1,4 @@
-"""What `relay listen` prints about a request: its signature, its place in the order, and its answer."""
+"""What `relay listen` prints about a request: its signature, its position in the order, and its answer."""
 
 import base64
 import hmac

@@ -1,4 +1,4 @@
-"""How long work says how far it has come."""
+"""The callback through which a long operation reports its progress."""
 
 from collections.abc import Callable
 from dataclasses import dataclass
@@ -22,7 +22,6 @@ class LastProgress:
     total: int | None = None
 
     def __call__(self, what: str, done: int, total: int | None) -> None:
-        """Implements `Progress`."""
         self.what, self.done, self.total = what, done, total
 
 

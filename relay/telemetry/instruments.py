@@ -27,7 +27,8 @@ class Instrument:
 
     `of_outbox` returns those of one database, without the first label, which is its name. `of_others` replaces it for a
     database that shares its label. `combine` makes one value out of those of two destinations or databases.
-    `of_rest` returns the value of a database that may sleep. A gauge that is `awake_only` has none while it sleeps.
+    `of_rest` returns the value from the sleep state of a database. A gauge that is `awake_only` has none while it
+    sleeps.
     """
 
     kind: Literal["counter", "gauge"]
@@ -102,7 +103,7 @@ def _sampled(name: str, unit: str, labels: tuple[str, ...], meaning: str) -> Ins
     return Instrument("gauge", name, unit, (*_DATABASE, *labels), meaning, combine=combine, of_outbox=values)
 
 
-def _passing(name: str, unit: str, labels: tuple[str, ...], meaning: str) -> Instrument:
+def _while_awake(name: str, unit: str, labels: tuple[str, ...], meaning: str) -> Instrument:
     """Returns a sampled gauge that has no value while its database sleeps.
 
     Its cause can end without a change of jobs, which wakes no database. The last sample would then keep an alert
@@ -438,7 +439,9 @@ INSTRUMENTS = (
     _sampled(
         "relay.destination.failing", "", _DESTINATION, "1 while jobs wait, and its last attempts have all failed."
     ),
-    _passing("relay.destination.disagreement", "", _DESTINATION, "1 while replicas disagree on its URL or secrets."),
+    _while_awake(
+        "relay.destination.disagreement", "", _DESTINATION, "1 while replicas disagree on its URL or secrets."
+    ),
     _sampled("relay.jobs.unrouted", "{job}", (), "Jobs that wait for a subscriber, or for their routing."),
     _sampled("relay.jobs.orphaned", "{job}", _DESTINATION, "Unfinished jobs of unregistered or retired destinations."),
     _sampled("relay.endpoints", "{endpoint}", ("state",), "Endpoints that are active, failing, paused or disabled."),
@@ -446,9 +449,11 @@ INSTRUMENTS = (
     _sampled("relay.endpoint.dead_letters", "{job}", (), "Dead letters of all endpoints."),
     _sampled("relay.tenants.failing", "{tenant}", (), "Tenants with a failing endpoint."),
     _sampled("relay.tenants.newly_failing", "{tenant}", (), "Tenants with an endpoint failing for under an hour."),
-    _passing("relay.vacuum.held", "s", (), "Age of the oldest transaction that holds back vacuum."),
-    _passing("relay.vacuum.horizon", "{transaction}", (), "Transactions since the oldest one that holds back vacuum."),
-    _passing("relay.vacuum.holder", "{row}", ("holder",), "Dead rows of the job table, by who holds back vacuum."),
+    _while_awake("relay.vacuum.held", "s", (), "Age of the oldest transaction that holds back vacuum."),
+    _while_awake(
+        "relay.vacuum.horizon", "{transaction}", (), "Transactions since the oldest one that holds back vacuum."
+    ),
+    _while_awake("relay.vacuum.holder", "{row}", ("holder",), "Dead rows of the job table, by who holds back vacuum."),
     _sampled("relay.count.age", "s", (), "Age of the full count of the jobs when the sample was taken."),
     _sampled("relay.count.capped", "", ("destination", "state"), "1 while this number of jobs is only a lower bound."),
     _sampled("relay.table.dead_rows", "{row}", (), "Dead rows of the job table."),

@@ -18,7 +18,7 @@ _PATIENCE_S = 2.0
 
 
 class LogStream:
-    """Writes a line at once if the reader has room for it, and otherwise leaves it to a thread.
+    """Writes a line at once if that does not block, and otherwise leaves it to a thread.
 
     `on_dropped` gets the number of dropped lines when the reader has caught up.
     """

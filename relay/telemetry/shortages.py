@@ -17,6 +17,6 @@ def report(lack: ShortageError) -> None:
     """Logs the shortage with its remedy, unless it still lasts."""
     now_s = time.monotonic()
     if now_s - _lacked_s.get(lack.resource, -math.inf) > _OVER_S:
-        # The process lacks it, whichever database was the first to notice.
+        # The event names no database, because the whole process lacks the resource.
         event(logging.ERROR, "resources_exhausted", database=None, resource=lack.resource, advice=lack.remedy)
     _lacked_s[lack.resource] = now_s

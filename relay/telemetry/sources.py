@@ -21,7 +21,7 @@ class Slots:
 
 @dataclass(frozen=True, slots=True)
 class Connections:
-    """The connections to receivers, and how many destinations are `waiting` in line for a slot of their `budget`."""
+    """The connections to receivers, and how many destinations are `waiting` for a slot of the connection `budget`."""
 
     budget: int
     busy: int
@@ -59,7 +59,7 @@ class ListSources:
     """The values of a relay that has several databases.
 
     `states` returns the number of databases in each state, and `looked_age_s` for each database how long ago this
-    replica looked at it. `abandoned` returns how many have left with unfinished jobs.
+    replica last checked it for jobs. `abandoned` returns how many have left with unfinished jobs.
     """
 
     states: Callable[[], Mapping[str, int]]
@@ -74,8 +74,8 @@ class Sources:
     """The values of a replica.
 
     `outboxes` returns every database by its name, with None for one that is not served. A single database has the name
-    "", and no `databases`. `behind_s` is for the loops that belong to no database. `rests` is None unless databases
-    sleep.
+    "", and no `databases`. `behind_s` is for the loops that belong to no database. `rests` returns the sleep state of
+    each database, and is None unless databases sleep.
     """
 
     outboxes: Callable[[], Mapping[str, OutboxSources | None]]

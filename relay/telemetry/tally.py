@@ -17,7 +17,7 @@ from relay.model.discard import DISCARD_REASONS, Discarded
 from relay.model.endpoints import is_endpoint
 from relay.rules.requests.headers import valid_traceparent
 
-# outbox.traffic has the same buckets, and its statements their number.
+# outbox.traffic has the same buckets, and its statements depend on their number.
 ATTEMPT_S = (0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1.0, 2.5, 5.0, 10.0, 15.0, 30.0)
 _LATENCY_S = (0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1.0, 2.5, 5.0, 10.0, 30.0, 60.0, 300.0, 1_800.0, 86_400.0)
 _STATEMENT_S = (0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1.0, 5.0, 30.0)

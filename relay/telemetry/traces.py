@@ -189,7 +189,6 @@ class _Ids(RandomIdGenerator):
     trace_id = 0
 
     def generate_trace_id(self) -> int:
-        """Returns `trace_id`."""
         return self.trace_id
 
 

@@ -109,7 +109,8 @@ class Jobs:
     def owns(self, job_id: int | None, key: str | None) -> bool:
         """Whether this job was committed after `begin`, and so belongs to the test."""
         if (job_id, key) not in self._owned:
-            # The job of a request is running, unless the replica has given it up, and so are those of the next ones.
+            # A request's job is running unless the replica has given it up. The jobs of the next requests are probably
+            # running too, so one query answers for all of them.
             for each_id, each_key, for_endpoint in self._run("running"):
                 self._owned.add((each_id, each_key))
                 if for_endpoint:

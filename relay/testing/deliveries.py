@@ -13,10 +13,10 @@ class Deliveries:
     """
 
     def __init__(self) -> None:
-        # The requests to destinations that `take` has not returned, by their place in the order of arrival.
+        # The requests to destinations that `take` has not returned, by their position in the order of arrival.
         self._left: dict[int, Received] = {}
         self._count = 0
-        self._places: defaultdict[str | None, deque[int]] = defaultdict(deque)
+        self._positions: defaultdict[str | None, deque[int]] = defaultdict(deque)
         self._of_tenants: defaultdict[str, list[Received]] = defaultdict(list)
 
     def add(self, received: Received) -> None:
@@ -29,12 +29,12 @@ class Deliveries:
         self._count += 1
         self._left[self._count] = received
         if accepted:
-            self._places[received.topic].append(self._count)
+            self._positions[received.topic].append(self._count)
 
     def take(self, topic: str) -> Received | None:
         """Removes and returns the first request with this topic that a destination has answered 2xx."""
-        places = self._places[topic]
-        return self._left.pop(places.popleft()) if places else None
+        positions = self._positions[topic]
+        return self._left.pop(positions.popleft()) if positions else None
 
     def topics_left(self) -> list[str]:
         """The topic of each request to a destination that `take` has not returned."""

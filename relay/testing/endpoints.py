@@ -13,8 +13,7 @@ Endpoints = Sequence[str] | Mapping[str, Any]
 KEY_VARIABLE = "OUTBOX_TEST_KEY"
 #: The same in all test processes, because the replica of any of them may encrypt an endpoint, or deliver to it.
 KEY = "00" * 32
-#: No configured destination has a path that begins like this.
-# No destination's name begins with an underscore, so none of its paths begins like this.
+#: No destination's name begins with an underscore, so no configured destination has a path that begins like this.
 PATH = "/_tenants/"
 
 

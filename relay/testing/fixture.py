@@ -227,7 +227,8 @@ class Outbox:
         `arrived` is called after each request. `polled` reads the database, so no request makes it run sooner.
         """
         give_up_s = time.monotonic() + self.timeout_s
-        # A test may call `delivered` for each of many jobs, and only a repair would be polled for.
+        # A test may call `delivered` for each of many jobs. Without `polled`, a poll only repairs the registry, so it
+        # need not run at the start of each call.
         poll_s = self._next_poll_s if polled is None else 0.0
         while not (found := arrived()):
             began_s = time.monotonic()

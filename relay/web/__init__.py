@@ -1,1 +1,1 @@
-"""The replica's HTTP server: health, metrics, dashboard and API."""
+"""The HTTP servers: health, metrics, wake requests, the dashboard with its API, and the customers' portal."""

@@ -1,4 +1,4 @@
-"""The request with which an application says that it has committed a job to a database that may be asleep."""
+"""The wake request, with which an application says that it has committed a job to a sleeping database."""
 
 import hmac
 from collections.abc import Callable, Sequence

@@ -1,4 +1,4 @@
-"""The HTTP servers. `relay.runtime.web` lists the routes of the replica's, and the portal has another.
+"""The HTTP servers. `relay.runtime.web` lists the routes of the replica's server; the portal has its own.
 
 They share the event loop with deliveries, so a handler must never compute for long.
 """
@@ -19,8 +19,8 @@ from relay.errors import ConfigError
 
 # How long clients may take to finish reading their responses when the replica stops.
 _SHUTDOWN_S = 1
-# A load balancer answers 502 if the server closes a connection that it is about to reuse, so it must be the one that
-# closes. Google Cloud's wait for 600 s, which cannot be changed.
+# A load balancer answers 502 if the server closes a connection that it is about to reuse, so the load balancer must
+# close first. Google Cloud's load balancers keep an idle connection for 600 s, which cannot be changed.
 _IDLE_S = 620
 
 

@@ -25,9 +25,10 @@ T = TypeVar("T")
 #: The exit code of a command that has not reached all databases.
 MISSED = 7
 _PROGRESS_S = 5.0
-# More connections that stay open could leave a server none for its applications.
+# The most databases on which an endless command such as `relay tail` runs. More connections that stay open could leave
+# a server none for its applications.
 _MOST_FOLLOWED = 32
-# A filter names something that only some of the databases may have.
+# These errors mean that a filter names something that a database lacks, and that another one may have.
 _ABSENT = (NotFoundError, UnknownDestinationError)
 _NO_ROWS = "databases.listed: the query returns no database"
 _STILL_SERVED = (

@@ -19,7 +19,7 @@ from relay.text.times import duration, instant
 #: How many databases get a row.
 SHOWN = 20
 _COUNTS = ("DUE", "OLDEST", "LATER", "RUNNING", "BLOCKED", "DEAD", "DONE/S", "LATE")
-# A finding in the few words of a row. The others have their code.
+# The short text for a finding in a table row. A finding that is not listed here is shown by its code.
 _TROUBLES: Mapping[Code, str] = {
     "no_replica": "no replica serves it",
     "jobs_overdue": "jobs are late",

@@ -19,7 +19,10 @@ from relay.text.times import EARLIEST, LATEST
 
 @functools.cache
 def adapters() -> AdaptersMap:
-    """Returns the `context` of all connections. One that registered these itself would copy 13 KiB of tables."""
+    """Returns the adapters that all connections share as their `context`.
+
+    A connection that registered them for itself would copy 13 KiB of psycopg's tables.
+    """
     shared = AdaptersMap(psycopg.adapters)
     # One type for every int. Otherwise each mix of small and large numbers would need its own prepared statement.
     shared.register_dumper(int, Int8BinaryDumper)

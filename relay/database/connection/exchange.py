@@ -49,7 +49,8 @@ class Exchange:
         self._transformer = Transformer(connection)
         self._most_prepared = MOST_PREPARED if prepare else 0
         self._names: dict[_Variant, bytes] = {}
-        # By the text of the statement, which names its columns. Asking libpq each time would delay every claim.
+        # The row maker of each statement, by its text. Asking libpq for the column names each time would delay every
+        # claim.
         self._row_makers: dict[bytes, RowMaker] = {}
 
     async def run(self, statements: Sequence[tuple[bytes, Parameters]]) -> list[list[Row]]:

@@ -53,7 +53,8 @@ INVALID_VALUES = (psycopg.DataError, errors.SyntaxError, errors.StatementTooComp
 UNKNOWN_VARIABLE = errors.UndefinedObject
 # Every error that a statement can raise.
 ERRORS = (psycopg.Error, *UNAVAILABLE)
-# How libpq says it. Its own errors have no SQLSTATE, and it puts other words in front of what a server says at login.
+# libpq's words for a lack of memory in this process. Its own errors have no SQLSTATE. A server's error at login has
+# none either, but libpq puts other words in front of that one.
 _NO_MEMORY = re.compile("^out of memory|cannot allocate memory for")
 # libpq reports no SQLSTATE for a refused connection. These are the words of PostgreSQL, libpq, poolers and clouds.
 _REFUSED = re.compile(r"authentication failed|no password supplied|access token|not permitted to log in", re.IGNORECASE)
@@ -104,7 +105,7 @@ def is_full(error: Exception) -> bool:
 
 
 def raise_if_audit_id_used(error: Exception) -> None:
-    """Raises RelayError for the one of CONFLICTS that no other session has caused, and that waiting does not end."""
+    """Raises RelayError if the audit log's sequence gave a used id. Unlike other CONFLICTS, a retry cannot help."""
     if _is_audit_id_used(error):
         raise RelayError(_AUDIT_ID_USED) from error
 

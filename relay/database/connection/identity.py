@@ -36,7 +36,7 @@ class _Supplies:
     """The process's tokens. All pools, listeners and commands share them."""
 
     def __init__(self) -> None:
-        #: Gets the provider and the reason when it begins to fail. Called in another thread.
+        #: Gets the name of a provider that begins to fail, and the reason. Called in another thread.
         self.on_fault: Callable[[str, str], None] = lambda _provider, _why: None
         self._lock = threading.Lock()
         self._tokens: dict[tuple[DatabaseIdentity, str], Tokens[_Key]] = {}
@@ -63,7 +63,7 @@ SUPPLIES = _Supplies()
 def _fetcher(identity: DatabaseIdentity, realm: str) -> Callable[[_Key], Token]:
     if identity.provider == "aws":
         aws = Aws(realm, identity.role_arn)
-        return lambda key: aws.database_token(*key)  # type: ignore[misc]  # see _way
+        return lambda key: aws.database_token(*key)  # type: ignore[misc]  # see _token_source
     if identity.provider == "azure":
         azure = Azure(identity.client_id)
         return lambda _key: azure.token(realm)
@@ -71,7 +71,7 @@ def _fetcher(identity: DatabaseIdentity, realm: str) -> Callable[[_Key], Token]:
 
 
 @dataclass(frozen=True, slots=True)
-class _Way:
+class _TokenSource:
     """A server, and where its token comes from."""
 
     server: Server
@@ -79,13 +79,13 @@ class _Way:
     key: _Key
 
 
-def _way(identity: DatabaseIdentity, server: Server) -> _Way:
+def _token_source(identity: DatabaseIdentity, server: Server) -> _TokenSource:
     if identity.provider == "google":
-        return _Way(server, SUPPLIES.of(identity, ""), None)
+        return _TokenSource(server, SUPPLIES.of(identity, ""), None)
     if identity.provider == "azure":
-        return _Way(server, SUPPLIES.of(identity, token_login.azure_scope(server.host)), None)
+        return _TokenSource(server, SUPPLIES.of(identity, token_login.azure_scope(server.host)), None)
     tokens = SUPPLIES.of(identity, token_login.rds_region(server.host) or "")
-    return _Way(server, tokens, (server.host, int(server.port), server.user))
+    return _TokenSource(server, tokens, (server.host, int(server.port), server.user))
 
 
 def servers(dsn: IdentityDsn) -> list[Server]:
@@ -101,9 +101,9 @@ def servers(dsn: IdentityDsn) -> list[Server]:
     return found
 
 
-async def _token(identity: DatabaseIdentity, way: _Way) -> str:
+async def _token(identity: DatabaseIdentity, source: _TokenSource) -> str:
     try:
-        return await way.tokens.get(way.key, identity.wait_s)
+        return await source.tokens.get(source.key, identity.wait_s)
     except IdentityError as error:
         raise NoTokenError(f"database.identity got no token from {identity.name}: {error}") from None
 
@@ -118,7 +118,7 @@ async def fetch_tokens(dsn: str) -> None:
     found, faults = servers(dsn), []
     for server in found:
         try:
-            await _token(dsn.identity, _way(dsn.identity, server))
+            await _token(dsn.identity, _token_source(dsn.identity, server))
         except NoTokenError as error:
             faults.append(str(error))
     if len(faults) == len(found):
@@ -128,10 +128,10 @@ async def fetch_tokens(dsn: str) -> None:
 def lacks_token(dsn: IdentityDsn) -> bool:
     """Whether a new connection would have to wait for the provider."""
     try:
-        ways = [_way(dsn.identity, server) for server in servers(dsn)]
+        sources = [_token_source(dsn.identity, server) for server in servers(dsn)]
     except NoTokenError:
         return False
-    return not all(way.tokens.has(way.key) for way in ways)
+    return not all(source.tokens.has(source.key) for source in sources)
 
 
 async def connect_with_token(dsn: IdentityDsn, connect: Callable[[str], Awaitable[C]], timeout_s: float) -> C:
@@ -142,8 +142,8 @@ async def connect_with_token(dsn: IdentityDsn, connect: Callable[[str], Awaitabl
     identity = dsn.identity
 
     async def log_in(server: Server) -> C:
-        way = _way(identity, server)
-        token = await _token(identity, way)
+        source = _token_source(identity, server)
+        token = await _token(identity, source)
         try:
             return await connect(make_conninfo(dsn, **asdict(server), password=token))
         except psycopg.OperationalError as error:
@@ -152,13 +152,13 @@ async def connect_with_token(dsn: IdentityDsn, connect: Callable[[str], Awaitabl
             kind = errors.ConnectionTimeout if isinstance(error, errors.ConnectionTimeout) else psycopg.OperationalError
             traceback.clear_frames(error.__traceback__)
         if refuses_login(why):
-            way.tokens.doubt(way.key)
+            source.tokens.renew_refused(source.key)
         raise kind(why)
 
     opened = await first_opened([functools.partial(log_in, server) for server in servers(dsn)], timeout_s)
     if not isinstance(opened, list):
         return opened
-    # A host without a token does not end the others, which may be in a region of AWS that works.
+    # A host without a token does not keep the others from being tried: they may be in a region of AWS that works.
     untried = [str(each) for each in opened if isinstance(each, NoTokenError)]
     failures = [str(each) for each in opened if not isinstance(each, NoTokenError)]
     is_timeout = all(isinstance(each, NoTokenError | errors.ConnectionTimeout) for each in opened)

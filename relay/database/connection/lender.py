@@ -29,7 +29,8 @@ _OVERLAPS_IF_BUSY = 100
 _PATIENCE_S = 0.1
 _FURTHER_PATIENCE_S = 0.4
 _COLD_PATIENCE_S = 2.0
-# After a warm-up, a borrower waits for this many times the median of the latest loans. A sample takes about 15.
+# After a warm-up, a borrower waits for this many times the median of the latest loans. Sampling the gauges takes about
+# 15 times as long as that median.
 _PATIENCE_IN_LOANS = 20
 _LATEST_LOANS = 9
 # How long borrowers may go on after the pool is closed.
@@ -37,13 +38,15 @@ _GRACE_S = 1.0
 
 
 class Lender:
-    """Keeps returned connections for the next borrower, unless another one is already waiting at the pool.
+    """Keeps returned connections for the next borrower, unless another borrower is already waiting at the pool.
 
-    Those that were not needed for `idle_s` go back to the pool, which closes them. A `prefers_one` lender that is not busy
-    needs one connection: borrowers wait in line for it, unless it stays away for long. During the first `warm_up_s`
-    they wait longer, since each statement is slow at its first use, and a second connection would plan it again.
-    A lender with a warm-up also waits longer while most loans are slow: the replica or the server then lacks CPU time,
-    and a second connection for each of many databases would take more of it.
+    Connections that were not needed for `idle_s` go back to the pool, which closes them.
+
+    With `prefers_one`, a lender that is not busy uses a single connection. Borrowers queue for it, and ask the pool for
+    another one only after a timeout, their *patience*. The patience is longer during the first `warm_up_s`, since each
+    statement is slow at its first use, and a second connection would plan it again. A lender with a warm-up also waits
+    longer while most loans are slow: the replica or the server then lacks CPU time, and a second connection for each of
+    many databases would take more of it.
     """
 
     def __init__(
@@ -68,7 +71,7 @@ class Lender:
         self._last: Connection | None = None
         # Borrowers that have a connection or are getting one, and those of them that wait at the pool.
         self._borrowers = self._waiting = 0
-        self._line: list[asyncio.Event] = []
+        self._wait_queue: list[asyncio.Event] = []
         self._overlaps_s = deque([-math.inf], maxlen=_OVERLAPS_IF_BUSY)
         self._checked_s = self._needed_s = time.monotonic()
         self._trimming: asyncio.Task[None] | None = None
@@ -80,15 +83,15 @@ class Lender:
         return {
             **stats,
             "pool_available": stats["pool_available"] + len(self._kept),
-            "requests_waiting": stats["requests_waiting"] + len(self._line),
+            "requests_waiting": stats["requests_waiting"] + len(self._wait_queue),
         }
 
     async def borrow(self) -> Connection:
         """Returns an idle connection, which must go to `give_back`. Raises PoolTimeout if none becomes available."""
-        if not self._prefers_one or ((self._borrowers or self._line) and self._is_busy()):
+        if not self._prefers_one or ((self._borrowers or self._wait_queue) and self._is_busy()):
             self._needed_s = time.monotonic()
-        elif self._line or (self._borrowers and not self._kept):
-            await self._wait_in_line()
+        elif self._wait_queue or (self._borrowers and not self._kept):
+            await self._wait_in_queue()
         self._borrowers += 1
         try:
             connection = await self._usable()
@@ -109,19 +112,19 @@ class Lender:
             return
         self._kept.append(connection)
         self._last = connection
-        for turn in self._line[: len(self._kept)]:
+        for turn in self._wait_queue[: len(self._kept)]:
             turn.set()
         if self._trimming is None and len(self._kept) > self._pool.min_size:
             self._trimming = asyncio.create_task(self._trim(), name=f"{self._pool.name}-trim")
 
     async def release(self, but: int = 0) -> None:
-        """Returns the kept connections to the pool, `but` for so many that were used last."""
+        """Returns the kept connections to the pool, except for the `but` most recently used ones."""
         while len(self._kept) > but:
             await self._to_pool(self._kept.pop(0))
 
     async def close(self) -> None:
         """Closes the kept connections of a closed pool, and breaks those that do not come back soon."""
-        for turn in self._line:
+        for turn in self._wait_queue:
             turn.set()
         if self._trimming:
             await cancel([self._trimming])
@@ -142,16 +145,16 @@ class Lender:
         cold_s, slow_s = self._warm_s - time.monotonic(), _PATIENCE_IN_LOANS * statistics.median(self._loans_s)
         return min(_COLD_PATIENCE_S, max(_PATIENCE_S, cold_s, slow_s))
 
-    async def _wait_in_line(self) -> None:
+    async def _wait_in_queue(self) -> None:
         """Returns when a connection has come back for this borrower, or when its patience has ended."""
         turn = asyncio.Event()
-        self._line.append(turn)
+        self._wait_queue.append(turn)
         try:
             await _wait(turn, self._patience_s())
             if self._borrowers > 1:
                 await _wait(turn, _FURTHER_PATIENCE_S)
         finally:
-            self._line.remove(turn)
+            self._wait_queue.remove(turn)
         if not self._kept:
             self._needed_s = time.monotonic()
 

@@ -46,7 +46,7 @@ class Login:
 
     @contextlib.asynccontextmanager
     async def attempt(self) -> AsyncIterator[None]:
-        """Encloses an attempt to connect, and records its `failure`. Raises TimeoutError at `end`, or after it."""
+        """Encloses an attempt to connect, and records its `failure`. Raises TimeoutError once `end` is called."""
         if self._ended:
             raise TimeoutError
         async with asyncio.timeout(None) as deadline:

@@ -10,7 +10,8 @@ from relay.errors import SchemaError
 async def refuse_lookalike(connection: AsyncConnection[Any], server: str) -> None:
     """Closes the connection to such a server, and raises SchemaError.
 
-    It sends no statement, which the server might not understand. Both say who they are at the login.
+    It sends no statement, which the server might not understand. CockroachDB and YugabyteDB both identify themselves in
+    the parameters that they report at login.
     """
     if connection.info.parameter_status("crdb_version"):
         what = "CockroachDB, which lacks PostgreSQL's triggers for statements"

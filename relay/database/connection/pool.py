@@ -27,11 +27,11 @@ from relay.errors import DatabaseUnavailableError
 BEGIN = b"BEGIN ISOLATION LEVEL READ COMMITTED READ WRITE"
 
 _LOCK_TIMEOUT_MS = 2_000
-# For callers that can skip a locked row. Longer than a claim or a settle holds one.
+# The lock timeout for callers that can skip a locked row. It is longer than a claim or a settle holds a row lock.
 _SHORT_LOCK_TIMEOUT_MS = 250
 # The client gives up on a transaction this much later than the server's statement_timeout.
 _REPLY_MARGIN_S = 2.0
-# psycopg_pool closes one unused connection at a time: so many in `idle_s`.
+# psycopg_pool closes one unused connection at a time. It is set up to close this many within `idle_s`.
 _CLOSED_IN_IDLE_TIME = 5
 
 
@@ -78,7 +78,8 @@ class Database:
     """A pool of connections. Every method raises one of UNAVAILABLE when the database is unreachable.
 
     Connections that were not needed for `idle_s` are closed one by one, except for the last if it `stays_connected`.
-    While a `prefers_one` pool has little to do, its statements take turns on one connection; see `Lender` for `warm_up_s`.
+    With `prefers_one`, statements share one connection while the pool has little to do; `Lender` explains that and
+    `warm_up_s`.
     """
 
     def __init__(

@@ -1,4 +1,4 @@
-"""Finds out what stands between a connection and the server, and leaves nothing on a session while it does so."""
+"""Finds out whether a connection goes through a pooler, without leaving any state on the server's session."""
 
 import asyncio
 

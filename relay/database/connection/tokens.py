@@ -15,7 +15,7 @@ from relay.rules.access import token_renewal
 
 K = TypeVar("K", bound=Hashable)
 
-# The server decides about a token that seems to have expired, since this machine's clock may be wrong.
+# Even a token that seems to have expired is used for this long, since this machine's clock may be wrong.
 _SHORTEST_LIFETIME_S = 2.0
 
 
@@ -96,7 +96,7 @@ class Tokens(Generic[K]):
             except IdentityError:
                 return False
 
-    def doubt(self, key: K) -> None:
+    def renew_refused(self, key: K) -> None:
         """Renews a token that a server has refused, unless it is new. It stays in use, since others may accept it."""
         with self._changed:
             if entry := self._entries.get(key):
@@ -126,7 +126,7 @@ class Tokens(Generic[K]):
                 self._failed(entry, found)
 
     def _ask(self, key: K) -> Token | str:
-        """Returns a token, or why there is none. Leaves a call behind that hangs."""
+        """Returns a token, or why there is none. A call that hangs is abandoned in its thread."""
         self._abandoned = [each for each in self._abandoned if each.is_alive()]
         if (hanging := len(self._abandoned)) >= token_renewal.MOST_ABANDONED:
             return f"{hanging} requests to {self._provider} have not ended; repair its token service, and restart"

@@ -1,4 +1,4 @@
-"""A transaction that waits for its first lock without a connection.
+"""A transaction that gives its connection back to the pool while it waits for its first lock.
 
 An application can hold the rows of a tenant for as long as its own transaction lasts. Requests that waited for them in
 PostgreSQL would take every connection of the pool, and the requests of all other tenants would wait too.
@@ -17,7 +17,7 @@ from relay.database.row import Row
 from relay.database.statements import Parameters
 from relay.rules.backoff import doubled_s
 
-# As long as any other transaction waits for a lock.
+# The total time for all tries. It equals the lock timeout of the relay's other transactions.
 _PATIENCE_S = 2.0
 _TRY = {"timeout": "5ms"}
 _FIRST_PAUSE_S, _LONGEST_PAUSE_S = 0.01, 0.25

@@ -33,7 +33,7 @@ class Writer:
 
 @dataclass(frozen=True, slots=True)
 class Cluster:
-    """What a node knows of all. `with_endpoints` are the groups of the workers whose outbox has endpoints."""
+    """The cluster as one node sees it. `with_endpoints` are the groups of the workers whose outbox has endpoints."""
 
     version: str
     nodes: Sequence[Node]

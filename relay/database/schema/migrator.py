@@ -16,7 +16,7 @@ DIRECT_ADDRESS = "run `relay migrate` once with the database's direct address, o
 
 
 class Migrator:
-    """Gives each transaction the settings of a migration. Only a session that is its own gets them for good.
+    """Gives each transaction the settings of a migration. Only an unshared session keeps them afterwards.
 
     `is_shared` answers as the function of that name in `relay.database.connection.sharing`.
     """

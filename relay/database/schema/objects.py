@@ -12,7 +12,7 @@ class Object(NamedTuple):
     name: str
 
 
-# The runner creates these, and no migration does.
+# `relay migrate` creates these itself, and no migration file does.
 _OF_RUNNER = frozenset(Object("relation", name) for name in ("migration", "migration_pkey", "one_login"))
 
 

@@ -12,7 +12,8 @@ from relay.text.escaping import printable_sql
 from relay.text.sentences import Advice, Sentence, worded
 
 _ONCE = "docs/produce/once.md shows how to enqueue an event only once"
-# The first colon of each begins the remedy. Names are filled in after that, so they may have colons too.
+# Each sentence is split at its first colon into the cause and the remedy. Names are filled in after the split, so they
+# may have colons too.
 _SENTENCES = {
     "missing": "{name} outbox.{table} is missing, though its migration is recorded: `relay check --schema` lists all "
     "that is missing, `relay migrate --sql` prints the statements that create it, and a backup has the rows",

@@ -11,7 +11,7 @@ NEWEST = 100_000
 
 
 async def unchecked_problems(database: Database) -> list[Problem]:
-    """Returns the oldest of the newest jobs that is in a state which no statement of the relay can change."""
+    """Reports the first job, among the NEWEST, whose state is invalid: no statement of the relay can change it."""
     [[(first, last)]] = await database.transact(("newest_jobs", {"jobs": NEWEST}))
     rule = None if first is None else await _broken_rule(database, first, last)
     if rule is None:

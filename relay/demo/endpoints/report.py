@@ -7,12 +7,12 @@ from dataclasses import asdict, dataclass, field
 from relay.demo.report import Latency, percentile
 
 CUSTOMERS = ("acme", "globex", "initech", "umbrella")
-#: Its receiver has an outage.
+#: The customer whose receiver has an outage.
 UNLUCKY = "initech"
 CATALOGUE = ("order.created", "order.paid", "order.shipped")
 #: The shop also writes this topic with a tenant. It is not in the catalogue, so no customer may get it.
 INTERNAL = "order.scored"
-#: They would tell a customer about the shop.
+#: The headers that no customer may get, since they would tell it about the shop.
 PRIVATE_HEADERS = frozenset({"relay-sequence", "relay-tenant", "traceparent"})
 
 
@@ -117,7 +117,6 @@ class Tally:
         self.held_up = len(self.waiting) - self.caught_up
 
     def summary(self) -> Summary:
-        """Returns the result."""
         usual, in_outage = (sorted(self._waits_ms[outage]) for outage in (False, True))
         return Summary(
             customers=len(CUSTOMERS),

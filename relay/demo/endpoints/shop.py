@@ -34,7 +34,7 @@ class Shop:
             await self._connection.execute(ADD.encode(), [customer, url + customer, secret])
 
     async def change_orders(self) -> None:
-        """Commits a job for each customer, and sometimes one that is not for its eyes."""
+        """Commits a job for each customer, and sometimes an internal one that no customer may get."""
         for customer in CUSTOMERS:
             order, key = self._rng.randint(1, ORDERS), uuid.uuid4().hex
             self._versions[customer, order] += 1

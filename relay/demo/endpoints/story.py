@@ -28,7 +28,10 @@ BEFORE, DURING, AFTER = 0.25, 0.4, 0.35
 
 @dataclass
 class Story:
-    """Each part begins when the one before it has had its effect, so a slow machine only makes the demo longer."""
+    """The demo's three parts: before, during and after the outage.
+
+    Each part begins when the one before it has had its effect, so a slow machine only makes the demo longer.
+    """
 
     sandbox: Sandbox
     postgres: Postgres

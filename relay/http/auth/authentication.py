@@ -112,7 +112,8 @@ class _Renewed:
     """Sends once, and once more with a new credential if the receiver refuses the first.
 
     With OAuth 2.0, provider and receiver share the deadline. After a wait for a cloud's credential, the receiver still
-    gets its whole deadline, as far as the job's lease allows, since the first one also has to import a library.
+    gets its whole deadline, as far as the job's lease allows, since fetching the first credential also imports a
+    library.
     """
 
     def __init__(self, renewal: Renewal[str | Signer], auth: OAuth2 | Identity) -> None:
@@ -141,7 +142,7 @@ class _Renewed:
         began_s = loop.time()
         found = await self._renewal.next(until_s, wait)
         if not self._shares_deadline and not isinstance(found, Fault):
-            # The other half is left for the wait for a handshake.
+            # At most half of the allowed waiting time is used here. The rest is left for the TLS handshake's queue.
             wait.add(max(0.0, min(loop.time() - began_s, wait.left_s / 2)))
         return found
 
@@ -155,7 +156,7 @@ class _Renewed:
 
 
 def _with(headers: Headers, added: dict[str, str]) -> Headers:
-    """The destination's empty Authorization has kept a row's header of that name out."""
+    """Returns the headers with `added`. Drops the empty Authorization, which only kept out a job's own one."""
     return [*(each for each in headers if each != _EMPTY), *added.items()]
 
 

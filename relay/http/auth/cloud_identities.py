@@ -15,7 +15,7 @@ from relay.identity.google import Google
 from relay.model.destination import AwsIdentity, AzureIdentity, Cloud, GoogleIdentity, Identity
 from relay.rules.access import token_renewal
 
-#: How many calls to one cloud run at a time. Each cloud has its own, so one that hangs delays no other.
+#: How many calls to one cloud run at a time. Each cloud has its own threads, so a cloud that hangs delays no other.
 MOST_THREADS = 16
 
 _LACKING: dict[Cloud, str] = {"aws": "no AWS credentials", "google": "no Google ID token", "azure": "no Entra token"}
@@ -30,20 +30,20 @@ class Vendors:
 
     def __init__(self) -> None:
         self._threads = Threads("identity")
-        self._places = {cloud: asyncio.Semaphore(MOST_THREADS) for cloud in _LACKING}
+        self._permits = {cloud: asyncio.Semaphore(MOST_THREADS) for cloud in _LACKING}
         self._objects: dict[_Principal, Any] = {}
 
     async def start(self, identity: Identity) -> asyncio.Future[_Fetched]:
         """Start a call as soon as the cloud has a free thread; return its outcome to come. Raises ShortageError."""
-        loop, places = asyncio.get_running_loop(), self._places[identity.cloud]
-        await places.acquire()
+        loop, permits = asyncio.get_running_loop(), self._permits[identity.cloud]
+        await permits.acquire()
         build, arguments = principal = _principal(identity)
         if principal not in self._objects:
             self._objects[principal] = build(*arguments)
         vendor, outcome = self._objects[principal], loop.create_future()
 
         def finish(fetched: _Fetched) -> None:
-            places.release()
+            permits.release()
             outcome.set_result(fetched)
 
         def call() -> None:
@@ -54,7 +54,7 @@ class Vendors:
         try:
             self._threads.start(call)
         except RuntimeError as error:
-            places.release()
+            permits.release()
             raise ShortageError("threads") from error
         return outcome
 
@@ -71,7 +71,7 @@ class Vendors:
 class IdentityProvider:
     """The `Provider` of a cloud identity. It issues a `Signer` for AWS, and otherwise a bearer token."""
 
-    waited_s = 0.0  # its connections are the library's, which do not wait in the replica's line
+    waited_s = 0.0  # its connections are the library's, which do not queue for the replica's handshakes
 
     def __init__(self, identity: Identity, vendors: Vendors) -> None:
         self.lacking = _LACKING[identity.cloud]
@@ -107,7 +107,7 @@ def _principal(identity: Identity) -> _Principal:
 
 
 def _fetch(vendor: Any, identity: Identity) -> _Fetched:
-    """Blocks, and does not raise."""
+    """Returns the credential, or why there is none. It blocks, and does not raise."""
     try:
         if isinstance(identity, AwsIdentity):
             signer = vendor.signer(identity.service)

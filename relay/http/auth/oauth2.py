@@ -56,7 +56,7 @@ class OAuth2Provider:
         headers = {"User-Agent": f"outbox-relay/{__version__}", "Accept": "application/json"}
         # The transport has the time limit.
         self._client = httpx.AsyncClient(transport=transport, headers=headers, timeout=None, trust_env=False)  # noqa: S113
-        # The end of the wait that its Retry-After has asked for, and what to report until then.
+        # The end of the wait that the provider's Retry-After has asked for, and what to report until then.
         self._quiet_until_s, self._quiet_why = -math.inf, ""
 
     @property

@@ -18,7 +18,8 @@ PIECE_BYTES = 65_536
 # struct linger of <sys/socket.h>, on for 0 s: closing the socket resets the connection (RFC 9293, section 3.10.5).
 _RESET = struct.pack("ii", 1, 0)
 _NOTHING = memoryview(b"")
-# By the end of OpenSSL's code, whose beginning depends on its version. Tenants read these too, so they name no setting.
+# The likely cause of a TLS error, by the suffix of OpenSSL's error code; the prefix depends on OpenSSL's version.
+# Tenants read these sentences too, so they name no setting.
 _TLS_CAUSES = {
     ("ALERT_HANDSHAKE_FAILURE",): "the server probably has only older ciphers (enable ECDHE with AES-GCM, or TLS 1.3), "
     "or it requires a client certificate",

@@ -19,10 +19,11 @@ FRESH_S = 5.0  # how long the addresses of a name are reused for new connections
 MOST_THREADS = 2_048
 # Tenants can enter any number of names.
 _MOST_REMEMBERED = 100_000
-# The part of the threads that may be busy when a look-up begins, by how the name's last one ended.
+# A look-up may begin only while less than this fraction of the threads is busy. The key is how the name's last look-up
+# ended, and None for a new name.
 _PARTS: dict[_Ending | None, float] = {"found": 1.0, "refused": 7 / 8, None: 7 / 8, "failed": 1 / 2}
-# Beyond their part, names that are asked for the first time get a few more threads, at a slow pace. So a burst of names
-# that hang cannot take these. Its other names are refused, and leave them to the names that come later.
+# Beyond their fraction, new names get a few spare threads, at a limited rate. So a burst of names that hang cannot take
+# all spare threads: most of the burst is refused, and the threads remain for names that come later.
 _PART_FOR_LATE_NAMES = 15 / 16
 _LATE_NAMES_PER_S, _LATE_NAMES_AT_ONCE = 2.0, 8
 
@@ -31,9 +32,9 @@ class Resolver:
     """Looks up each name once for all callers that need it at the same time, and reuses the result for 5 s.
 
     Each look-up has its own thread, so that a name that hangs does not delay others. At most `threads` run at a time,
-    and never more than 2,048. A look-up cannot be cancelled, so some are kept for names that did not fail last time,
-    and the last ones for names that were found. With `every_family`, it also finds the addresses of a family that this
-    machine lacks, for a proxy to connect to.
+    and never more than 2,048. A look-up cannot be cancelled, so some threads are reserved for names that did not fail
+    last time, and the last threads for names that were found. With `every_family`, it also finds the addresses of a
+    family that this machine lacks, for a proxy to connect to.
     """
 
     def __init__(self, threads: int, *, every_family: bool = False) -> None:

@@ -1,1 +1,1 @@
-"""The operator's proxy for endpoints: connects through it, and finds out whether it works."""
+"""Sends to endpoints, directly or through the operator's proxy, and finds out whether that proxy works."""

@@ -11,7 +11,7 @@ from relay.errors import ProxyDownError
 from relay.http.connections.dial import uses_tls
 from relay.http.connections.resolver import Resolver
 from relay.http.endpoints.proxy_check import ProxyWatch, fault_of
-from relay.http.endpoints.proxy_dial import ProxyDialler, Way
+from relay.http.endpoints.proxy_dial import ProxyAccess, ProxyDialler
 from relay.http.endpoints.sender import EndpointSender
 from relay.http.resources.cpu_wait import Wait
 from relay.http.tls_context import why_unusable
@@ -21,9 +21,10 @@ from relay.model.endpoints import EndpointPolicy, EndpointProxy, ProxyFault
 from relay.rules.connection_budget import MOST
 from relay.rules.requests.method_and_path import PLAIN
 
-# A test begins while a slow connection is still being opened, so that it meets a silence that ends before the timeout.
+# A test of the proxy begins when a connection is not open after this time. A test that began only at the timeout would
+# miss an outage of the proxy that has ended by then.
 _SLOW_S = 1.0
-# For the names of the proxy and of the test URL.
+# How many threads look up the names of the proxy and of the test URL.
 _OWN_LOOK_UPS = 8
 # The faults that occur before the proxy is asked.
 _BEFORE_PROXY = frozenset({ErrorClass.DNS, ErrorClass.EGRESS})
@@ -44,7 +45,7 @@ class ProxiedSender(EndpointSender):
         self._report = on_change
         self._resolver = Resolver(budget, every_family=True)
         own = Resolver(_OWN_LOOK_UPS, every_family=True)
-        self._way = Way(proxy, own, min(_SLOW_S, template.connect_timeout_s / 2), self.watch.suspect)
+        self._access = ProxyAccess(proxy, own, min(_SLOW_S, template.connect_timeout_s / 2), self.watch.suspect)
 
     async def __aexit__(
         self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None
@@ -84,9 +85,9 @@ class ProxiedSender(EndpointSender):
 
     async def test(self) -> ProxyFault | None:
         """Tests the proxy now. The test URL is the operator's, so it may have a private address."""
-        url = httpx.URL(self._way.proxy.test_url)
+        url = httpx.URL(self._access.proxy.test_url)
         try:
-            dialler = self._through_proxy(url, "any", self._way.resolver)
+            dialler = self._through_proxy(url, "any", self._access.resolver)
         except OSError as error:
             return ProxyFault("test_url", f"endpoints.tls: {why_unusable(self._template.tls, error)}")
         return await fault_of(dialler, url, self._template)
@@ -95,10 +96,10 @@ class ProxiedSender(EndpointSender):
         return self._through_proxy(url, destination.egress, self._resolver)
 
     def _through_proxy(self, url: httpx.URL, policy: str | tuple[str, ...], resolver: Resolver) -> ProxyDialler:
-        secure = uses_tls(url, httpx.URL(self._way.proxy.url))
+        secure = uses_tls(url, httpx.URL(self._access.proxy.url))
         return ProxyDialler(
             url,
-            self._way,
+            self._access,
             context=self._context(self._template.tls) if secure else None,
             policy=policy,
             resolver=resolver,

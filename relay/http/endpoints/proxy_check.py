@@ -1,7 +1,8 @@
 """Finds out whether the proxy of the endpoints works, by a request of the relay's own through it.
 
-A failed attempt cannot tell. A silent proxy looks like a silent host, and some proxies answer 407 for a forbidden host
-as for a wrong password. So a tenant's attempts can cause a test, but have no part in its result.
+A failed attempt does not show whether the proxy is at fault. A silent proxy looks like a silent host, and some proxies
+answer 407 for a forbidden host as for a wrong password. So a tenant's attempts can cause a test, but have no part in
+its result.
 """
 
 import asyncio

@@ -36,11 +36,11 @@ class Refusal(NamedTuple):
     wants_password: bool = False
 
 
-class Way(NamedTuple):
+class ProxyAccess(NamedTuple):
     """What the diallers of one proxy share.
 
-    `resolver` looks up the proxy's name, for which tenants' names that hang must leave a thread. `on_slow` is called
-    when a connection is not open after `slow_s`.
+    `resolver` looks up the proxy's name. It is separate, so that tenants' names that hang cannot take its threads.
+    `on_slow` is called when a connection is not open after `slow_s`.
     """
 
     proxy: EndpointProxy
@@ -55,7 +55,7 @@ class ProxyDialler(Dialler):
     def __init__(
         self,
         url: httpx.URL,
-        way: Way,
+        access: ProxyAccess,
         *,
         context: ssl.SSLContext | None,
         policy: str | tuple[str, ...],
@@ -63,15 +63,15 @@ class ProxyDialler(Dialler):
         pool: Pool,
         handshakes: Handshakes,
     ) -> None:
-        self._way = way
-        self._via = httpx.URL(way.proxy.url)
+        self._access = access
+        self._via = httpx.URL(access.proxy.url)
         super().__init__(
             url, self._via, context=context, policy=policy, resolver=resolver, pool=pool, handshakes=handshakes
         )
 
     async def connect(self, wait: Wait) -> Connection | Fault:
         """Like `open`, but a refusal is a fault that tells a tenant nothing about the proxy or its network."""
-        timer = asyncio.get_running_loop().call_later(self._way.slow_s, self._way.on_slow)
+        timer = asyncio.get_running_loop().call_later(self._access.slow_s, self._access.on_slow)
         try:
             opened = await self.open(wait)
         finally:
@@ -84,10 +84,11 @@ class ProxyDialler(Dialler):
     async def open(self, wait: Wait) -> Connection | Fault | Refusal:
         """Return a connection that is ready for a request, or why there is none.
 
-        Raises ProxyDownError if the proxy is unreachable or overloaded, and ShortageError for a lack of our own.
+        Raises ProxyDownError if the proxy is unreachable or overloaded, and ShortageError if this process lacks a
+        resource.
         """
         name = host(self._url)
-        by_name = self._way.proxy.enforces_egress and not is_address(name)
+        by_name = self._access.proxy.enforces_egress and not is_address(name)
         hosts = [name] if by_name else await self._allowed(self._url)
         if isinstance(hosts, Fault):
             return hosts
@@ -139,10 +140,10 @@ class ProxyDialler(Dialler):
         return tunnel
 
     async def _reach(self, wait: Wait) -> Tunnel:
-        """Connect to the proxy. Nothing of a tenant's has a part in that, so a failure is ours without a test."""
+        """Connect to the proxy. No tenant's input affects that, so a failure is the proxy's without a test."""
         step = "its name does not resolve"
         try:
-            addresses = await self._way.resolver.resolve(host(self._via))
+            addresses = await self._access.resolver.resolve(host(self._via))
             step = "it accepts no connection"
             sock = await self._socket(addresses, port_of(self._via))
             step = "the TLS handshake with it failed"

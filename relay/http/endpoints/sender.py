@@ -6,7 +6,8 @@ from relay.http.senders.sender import Prepared, Sender, route_of
 from relay.model.destination import Destination
 from relay.model.endpoints import ProxyFault, origin_of
 
-# Hosts beyond those that can have a connection. Such a host costs a look at its URL when it is used again.
+# How many more transports are kept than there can be connections. If a host's transport was dropped, its URL must be
+# parsed again at the next use.
 _MORE_HOSTS = 1_024
 
 

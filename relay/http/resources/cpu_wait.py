@@ -11,14 +11,17 @@ from relay.model.destination import Destination
 
 # The request is signed before it waits, and receivers refuse a signature that is some minutes old.
 MOST_S = 30.0
-# While an attempt waits, its time limit is looked at no more often than this.
-_LOOK_AGAIN_S = 0.05
+# While an attempt waits, its time limit is checked no more often than this.
+_CHECK_AGAIN_S = 0.05
 
 _T = TypeVar("_T")
 
 
 class Wait:
-    """The waiting of one attempt, which may last `most_s` seconds in all. Its job became due at `due_s`."""
+    """Adds up how long one attempt has waited for the replica's CPU, which may be `most_s` seconds in all.
+
+    `due_s` is when the attempt's job became due.
+    """
 
     __slots__ = ("_destination", "_ended_s", "_most_s", "_since_s", "_timer", "due_s")
 
@@ -79,7 +82,7 @@ class Wait:
     def _on_timer(self, timeout: asyncio.Timeout, base_s: float, set_for_s: float) -> None:
         now_s, at_s = asyncio.get_running_loop().time(), base_s + self.spent_s
         if self._since_s is not None:
-            self._set_timer(timeout, base_s, max(at_s, now_s + _LOOK_AGAIN_S))
+            self._set_timer(timeout, base_s, max(at_s, now_s + _CHECK_AGAIN_S))
         elif at_s > max(now_s, set_for_s):
             self._set_timer(timeout, base_s, at_s)
         else:

@@ -1,1 +1,1 @@
-"""What the other rooms send with: to a destination, to endpoints, or a wake request to a replica."""
+"""The sender that other packages use for a delivery. `relay.http.endpoints` has its subclasses for endpoints."""

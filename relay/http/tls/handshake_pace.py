@@ -1,4 +1,4 @@
-"""How many TLS handshakes a turn of the event loop serves, and how fast new ones may begin.
+"""How many TLS handshakes one turn (iteration) of the event loop serves, and how fast new ones may begin.
 
 The costly step of a handshake comes a round trip after its beginning. So the pace follows from what the last handshakes
 have cost. It cannot follow from the number of open ones, since any number of receivers may hang.
@@ -12,7 +12,8 @@ MOST_IN_A_TURN = 8
 _OTHER_WORK_FOR_ONE = 4
 # The cost is a moving average. A handshake during which the process was stopped must not spoil it.
 _FIRST_COST_S, _LONGEST_COST_S, _WEIGHT = 0.002, 0.05, 1 / 8
-# So many waiting steps halve the pace. It stays above an eighth, so that another owner's first connection gets in.
+# This many waiting steps halve the pace. The pace never falls below an eighth, so that the first connection of another
+# destination or tenant is still admitted.
 _STEPS_TO_HALVE, _MOST_SLOWED = 4, 8
 
 

@@ -17,9 +17,11 @@ from relay.http.tls.handshakes import Handshakes
 from relay.http.tls.sessions import Peer
 
 _READ_BYTES = 65_536
-# Most that may arrive while a step of the handshake waits for its turn. OpenSSL accepts 100 KiB of certificates.
+# The most bytes that may arrive while a step of the handshake waits for its turn. OpenSSL accepts 100 KiB of
+# certificates.
 _HANDSHAKE_BYTES = 262_144
-# A handshake has two to four steps. A peer that sends it byte by byte causes more, and must not escape its timeout.
+# Only the waits of this many steps extend the timeout. A handshake has two to four steps. A peer that sends it byte by
+# byte causes more, and must not escape its timeout.
 _EXCUSED_STEPS = 12
 _NOBODY = asyncio.Protocol()
 
@@ -44,7 +46,7 @@ class Secured(asyncio.Protocol, asyncio.Transport):
             self._incoming, self._outgoing, server_hostname=peer.host, session=session.state if session else None
         )
         self._handshake: asyncio.Future[None] = asyncio.get_running_loop().create_future()
-        self._in_line = self._open = self._answered = False
+        self._is_queued = self._open = self._answered = False
         self._steps, self._steps_s = 0, 0.0
         # Why the connection has ended during the handshake.
         self._lost: Exception | None = None
@@ -97,13 +99,13 @@ class Secured(asyncio.Protocol, asyncio.Transport):
     def connection_made(self, transport: asyncio.Transport) -> None:  # type: ignore[override]  # of a stream
         """The socket is connected; begin the handshake."""
         self._below = transport
-        self._line_up()
+        self._queue_step()
 
     def data_received(self, data: bytes) -> None:
         """Decrypt received data."""
         self._incoming.write(data)
         if not self._open:
-            self._line_up()
+            self._queue_step()
         elif self._fault is None:
             self._try(self._read_on)
         if self._unsent:  # a renegotiation had delayed it
@@ -125,7 +127,7 @@ class Secured(asyncio.Protocol, asyncio.Transport):
             self._above = _NOBODY
             return
         self._lost = exc or ConnectionResetError()
-        if not self._in_line:  # otherwise the step may find an alert with the reason
+        if not self._is_queued:  # otherwise the step may find an alert with the reason
             self._fail(self._lost)
 
     def pause_writing(self) -> None:
@@ -144,12 +146,12 @@ class Secured(asyncio.Protocol, asyncio.Transport):
         if self._offered is not None and not self._answered:
             self._handshakes.sessions.suspend(self._peer)
 
-    def _line_up(self) -> None:
-        """Ask for a turn for the next step of the handshake."""
+    def _queue_step(self) -> None:
+        """Add the next step of the handshake to the queue of `handshakes`, unless it already waits there."""
         if self._incoming.pending > _HANDSHAKE_BYTES:
             self._fail(ssl.SSLError(0, "the peer has sent far more than a handshake needs"))
-        elif not self._in_line and not self._handshake.done():
-            self._in_line = True
+        elif not self._is_queued and not self._handshake.done():
+            self._is_queued = True
             self._steps += 1
             if self._steps <= _EXCUSED_STEPS:
                 self._wait.begin()
@@ -165,7 +167,7 @@ class Secured(asyncio.Protocol, asyncio.Transport):
         except Exception as error:  # noqa: BLE001 - it is raised again in the attempt, and not in another's turn
             self._fail(error)
         self._steps_s += time.monotonic() - began_s
-        self._in_line = False
+        self._is_queued = False
         if self._open:
             self._handshakes.completed(self._steps_s, resumed=self._tls.session_reused)
             self._try(self._read_on)

@@ -33,7 +33,7 @@ class Verification:
 
     @functools.cached_property
     def until_epoch_s(self) -> float:
-        """When a full handshake is due again. It is read late, since most hosts get no second connection in time."""
+        """When a full handshake is due again. Computed lazily, since few hosts get a second connection in time."""
         try:
             return min(self._at_epoch_s + VERIFIED_S, *map(expiry_epoch_s, self._chain))
         except ValueError:  # OpenSSL also accepts some encodings that are not DER

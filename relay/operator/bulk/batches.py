@@ -1,4 +1,8 @@
-"""Changes the selected jobs in small transactions."""
+"""Changes the selected jobs in small transactions.
+
+A *walk* finds them: a statement that scans an index in steps, each of which continues where the last one ended. A
+*pinned* selection is one whose time range is fixed; see `Bulk.pin`.
+"""
 
 import asyncio
 import contextlib
@@ -98,7 +102,7 @@ class Bulk:
     async def _countable(self, pinned: Selection) -> Parameters | None:
         """The `kind` with which count_selected.sql counts the selected jobs, and other parameters.
 
-        None if the walk reads far fewer jobs than that would.
+        None if the walk reads far fewer jobs than count_selected.sql would.
         """
         raise NotImplementedError
 
@@ -159,7 +163,7 @@ class Bulk:
         if report.dry_run and (counted := await self._counted(pinned)) is not None:
             return foreseen(report, counted, allowed)
         total = await self._total(pinned, report)
-        # A walk through the whole table tells its own progress.
+        # For a walk through the whole table, `_pages` reports the progress.
         tell = unobserved if self._reads_all_jobs(pinned) else self.progress
         what = "jobs counted" if report.dry_run else f"jobs {report.done}"
         async for jobs in self._pages(pinned):

@@ -1,4 +1,4 @@
-"""Counts the jobs that a change of many would select, and foresees its report without reading them one by one."""
+"""Counts the jobs that a bulk change would select, and predicts its report without reading them one by one."""
 
 from collections.abc import Callable, Sequence
 from typing import Any, NamedTuple
@@ -61,7 +61,7 @@ def foreseen(report: Report, selected: Sequence[Alike], allowed: Rule) -> Report
         report.past_expiry += jobs * (redrives and job.past_expiry)
         if job.destination is not None:
             report.destinations[job.destination] = report.destinations.get(job.destination, 0) + jobs
-    # All at once, since a reason can have their number.
+    # The rule gets all refused jobs at once, since the reason that it adds to the report may state their number.
     allowed(report, refused)
     explain(report)
     return report

@@ -19,12 +19,15 @@ _PROBES = 100
 
 
 class Retries(Bulk):
-    """Makes jobs due that wait for a retry: for their own backoff, or for the next probe of their endpoint."""
+    """Makes jobs due that wait for a retry: for their own backoff, or for the next probe of their endpoint.
+
+    A probe is the single request with which a replica tries a failing endpoint again.
+    """
 
     async def retry(self, selection: Selection, *, reset_attempts: bool = False, **how: Unpack[How]) -> Report:
         """Makes the selected jobs due, by destination, priority and the time of their retry; a tenant's by id.
 
-        Each keeps its place in its entity's order, and the attempts that it has used unless `reset_attempts` and it
+        Each keeps its position in its entity's order, and the attempts that it has used unless `reset_attempts` and it
         was backing off. The probes come last, so that an endpoint gets one however many batches its jobs fill.
         """
         recorded = {"actor": self._actor, "why": how.get("why")}

@@ -125,6 +125,6 @@ async def route(
 
 
 async def _take_skipped(database: Database, *, dry_run: bool) -> None:
-    """Makes the jobs unrouted whose INSERT fired no trigger, as a replica would."""
+    """Sets the status `unrouted` on the jobs whose INSERT fired no trigger, as a replica would."""
     while not dry_run and await database.transact(("route_skipped", {"width": _WIDTH})) != [[(0,)]]:
         pass

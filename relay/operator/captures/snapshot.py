@@ -62,7 +62,7 @@ class Snapshot:
             await self._outwait_writers()
         else:
             self._tell(f"{self._table.name}: continuing after {counted(self._sent, 'row')}")
-        while not await self._send(await self._room(backlog)):
+        while not await self._send(await self._wait_for_capacity(backlog)):
             pass
         return Snapshotted(self._table.name, self._destination, self._sent, self._sent_before)
 
@@ -83,13 +83,13 @@ class Snapshot:
                 pids = some_of(sorted(str(each.pid or "prepared") for each in writers))
                 self._report("writers", f"waiting for transactions that wrote the table before the start (pid {pids})")
 
-    async def _room(self, backlog: int) -> int:
+    async def _wait_for_capacity(self, backlog: int) -> int:
         """Waits until a step is worth its transaction. Returns how many rows may be sent before the next count."""
         while True:
             began_s = time.monotonic()
             busiest = await self._busiest(backlog)
-            if (room := int(backlog - busiest.waiting)) >= min(_ROWS_OF_A_STEP, (backlog + 1) // 2):
-                return room
+            if (capacity := int(backlog - busiest.waiting)) >= min(_ROWS_OF_A_STEP, (backlog + 1) // 2):
+                return capacity
             waiting = counted(busiest.waiting, "job", cap=backlog)
             self._report("backlog", f"waiting while {busiest.receiver} has {waiting} to deliver; see `relay status`")
             # With many endpoints a count is slow, and must not take most of the time.
@@ -108,10 +108,10 @@ class Snapshot:
             f"nobody subscribes to {topic}.created: add {topic}.* to the topics of a destination, and run `relay sync`"
         )
 
-    async def _send(self, room: int) -> bool:
-        """Sends up to `room` rows. Returns whether the snapshot is finished."""
-        while room > 0:
-            [step] = await self._fetch("snapshot_step", most=min(room, _ROWS_OF_A_STEP))
+    async def _send(self, capacity: int) -> bool:
+        """Sends up to `capacity` rows. Returns whether the snapshot is finished."""
+        while capacity > 0:
+            [step] = await self._fetch("snapshot_step", most=min(capacity, _ROWS_OF_A_STEP))
             if step.sent is None:
                 raise RelayError(
                     f"the snapshot of {self._table.name} was aborted, or its capture has another topic now; the same "
@@ -130,7 +130,7 @@ class Snapshot:
                 await self._pause()
                 return False
             self._report()
-            room -= step.sent_now
+            capacity -= step.sent_now
         return False
 
     async def _fetch(self, statement: str, **more: object) -> list[Row]:

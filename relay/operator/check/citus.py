@@ -72,7 +72,7 @@ async def _member(section: DatabaseSection) -> _Member | None:
 
 
 async def _cluster(members: list[_Member]) -> Cluster:
-    """Asks one node for all: the coordinator, if it is among them."""
+    """Asks one node about the whole cluster: the coordinator, if it is among the members."""
     asked = min(members, key=lambda each: each.group)
     timeout = f"{round(asked.section.connect_timeout_s * 1000)}ms"
     async with _open(asked.section) as database, database.transaction() as transaction:

@@ -1,1 +1,1 @@
-"""Works on several databases: on each in turn, or on the one that a page names."""
+"""For several databases: the checks across them, the check of wake requests, and catching up on a missed sync."""

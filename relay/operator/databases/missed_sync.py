@@ -13,7 +13,8 @@ from relay.model.destination import Destination
 from relay.model.endpoints import EndpointPolicy
 from relay.operator.destinations.registry import Destinations
 
-# The first claim waits as long as the first sync, so a forgotten transaction must not prolong that without end.
+# How long the first sync waits for open transactions. The first claim waits for that sync, so a forgotten transaction
+# must not prolong it without end.
 _OPEN_TRANSACTIONS_S = 5.0
 _POLL_S = 0.05
 

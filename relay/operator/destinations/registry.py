@@ -1,4 +1,4 @@
-"""The registry of destinations: registers, retires, pauses and resumes them. The pipeline does not use it."""
+"""The registry of destinations: registers, retires, pauses and resumes them. The engine does not use it."""
 
 import difflib
 import re

@@ -36,7 +36,10 @@ class ChangedEndpoint(Endpoint):
 
 
 class Saving:
-    """Has name look-ups of its own, so names that hang delay no delivery. It connects to no endpoint."""
+    """Saves endpoints, and adds the warnings. It connects to no endpoint.
+
+    It has resolvers of its own, so names that hang delay no delivery.
+    """
 
     def __init__(self) -> None:
         self._resolver = Resolver(_LOOK_UPS_AT_ONCE)
@@ -68,8 +71,8 @@ class Saving:
         if saved.url is None:
             return []
         warnings = [_NO_ADDRESS] if await self._lacks_address(host(saved.url), scope.policy) else []
-        if twin := next((each for each in existing if each.url == saved.url and each.name != saved.name), None):
-            text = f"{twin.name} has the same URL, so an event to which both subscribe arrives twice"
+        if duplicate := next((each for each in existing if each.url == saved.url and each.name != saved.name), None):
+            text = f"{duplicate.name} has the same URL, so an event to which both subscribe arrives twice"
             warnings.append(EndpointWarning("duplicate_url", text))
         return warnings
 

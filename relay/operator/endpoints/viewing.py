@@ -28,9 +28,9 @@ class Endpoint:
     copied for it between `missed_from` and `missed_until`. `waiting` and `dead` count jobs up to 1,000. `blocking_job`
     is the first dead job that blocks its entity. `filter` is null if the stored one is invalid. `filter_text` has it
     as JSON text in either case, for clients whose parser rounds numbers. If the relay has disabled it, it still gets
-    new jobs until `collects_until`. While it `sifts`, it fails, but gets its untried jobs unless a crowd fails. While
-    it is full, `learned` is what each replica sends to it. `retried_topics` are the topics of its next retries, the
-    most frequent first.
+    new jobs until `collects_until`. While it `sifts`, some of its jobs fail, but it still gets those that were not
+    tried yet, unless a large number of jobs fail together. While it is at its capacity, `learned` is the limit that
+    each replica keeps to. `retried_topics` are the topics of its next retries, the most frequent first.
     """
 
     name: str

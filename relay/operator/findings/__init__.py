@@ -1,1 +1,1 @@
-"""The findings: one rule for what needs attention, which `relay status`, `relay check`, dashboard and API show."""
+"""The findings: the problems that need attention, which `relay status`, `relay check`, dashboard and API show."""

@@ -15,7 +15,8 @@ from relay.text.commands import shell_word
 from relay.text.counts import counted, named_topics, some_of
 from relay.text.times import duration, instant
 
-#: A due job starts within seconds, and a first retry succeeds as soon. Sleep adds the time between two visits.
+#: A job is late after this time. Normally a due job starts within seconds, and a first retry succeeds as quickly. For a
+#: sleeping database, the time between two visits is added.
 LATE_S = 60.0
 #: For how long a single job may fail or hold up its entity while others are delivered.
 STUCK_S = 300.0
@@ -161,7 +162,8 @@ class _Rule:
         if first is None or not self._topics.topics or self._is_full():
             return False
         if it.condition is not None and it.condition.sifts:
-            # A delivery has reset this time, or a beat would have set it within seconds of the first failure.
+            # A heartbeat sets `failing_since` within seconds of the first failure. So if that time is much later, a
+            # delivery has reset it in between.
             since = it.failing_since or self._facts.now
             delivered_at = since if (since - first).total_seconds() > ALIVE_S else delivered_at
         is_recent = delivered_at is not None and delivered_at > first and self._facts.age_s(delivered_at) < STUCK_S
@@ -172,7 +174,7 @@ class _Rule:
         has_delivered = it.done_per_s > 0 or (it.last_hour is not None and it.last_hour.success_ratio > 0)
         if self._is_one_job() or self._awaits_first_retry():
             return False
-        # A run has just delivered the retry, and its next beat will record that.
+        # A run has just delivered the retry, and its next heartbeat will record that.
         is_over = it.done_per_s > 0 and self._jobs.failing_id is None and self._facts.visit_s is not None
         return (
             not has_delivered
@@ -195,7 +197,8 @@ class _Rule:
         it, first = self._it, self._jobs.failing_since
         if it.due + it.retrying + it.running != 1 or first is None or it.failing_since is None:
             return False
-        # Otherwise a beat would have recorded its first failure within seconds.
+        # Without a delivery in between, a heartbeat would have set `failing_since` within seconds of the job's first
+        # failure.
         return (it.failing_since - first).total_seconds() > ALIVE_S
 
     def _some_failing(self) -> Finding | None:
@@ -246,7 +249,7 @@ class _Rule:
         return None
 
     def _moving_lanes(self) -> list[tuple[int, float]]:
-        """Returns a job and the lateness of lanes that advance. Only a full count is sure to have the latest."""
+        """Returns a job and the lateness of lanes that advance. Only a full count is sure to find the worst."""
         if self._it.outlook is not None and (count := self._facts.counted.get(self._it.name)):
             is_waiting = self._it.due + self._it.running + self._it.blocked > 1
             return [(count.queued_id, count.queued_s)] if is_waiting and count.queued_id and count.queued_s else []

@@ -30,7 +30,7 @@ def findings(status: Status, facts: Facts) -> Iterator[Finding]:
 
 
 def of_vacuum(holder: VacuumHolder | None, aged: Finding | None) -> Finding | None:
-    """Returns what the job table needs. A holder, such as a backup, does no harm to a table that is in good order."""
+    """Returns the finding about vacuum. A backup or another holder of vacuum does no harm to a healthy table."""
     # Neither VACUUM nor REINDEX helps before the holder is gone.
     if holder is not None and (aged or holder.dead_rows >= of_table.DEAD_ROWS):
         return finding("vacuum_held_back", "vacuum", holder.cause, holder.remedy)

@@ -44,11 +44,11 @@ class TableState:
 
     @property
     def is_suspect(self) -> bool:
-        """Whether the table can have the finding, so that its use is worth reading."""
+        """Whether the table can have the finding, so that table_use.sql is worth running."""
         return self.age >= AGE or self.dead_rows >= DEAD_ROWS or self.has_spare_indexes(0)
 
     def has_spare_indexes(self, passing_rows: int) -> bool:
-        """Whether the indexes are far larger than the table's rows need, together with so many more."""
+        """Whether the indexes are far larger than the table's rows need, together with `passing_rows` more."""
         rows = self.live_rows + self.unsettled_pages * _ROWS_PER_PAGE + passing_rows
         return self.index_bytes >= max(INDEX_BYTES, rows * BYTES_PER_ROW)
 

@@ -121,7 +121,7 @@ async def _aged_table(database: Database) -> Finding | None:
 
 async def _table_problems(database: Database) -> list[Advice]:
     found = await stopping_problems(database)
-    # A reader may not look at the sequences.
+    # The role outbox_reader lacks the privilege to read the sequences.
     with contextlib.suppress(*PRIVILEGE_MISSING):
         found = found or [each.sentence for each in await sequence_problems(database) if each.stops]
     return found

@@ -39,14 +39,14 @@ def why_of_endpoint(
         return why(job, budget=budget, condition=None, replicas=replicas)
     if endpoint is None:
         return f"endpoint {job.destination} was deleted, so a replica discards the job"
-    place, sendable = _place(job, budget)
+    position, sendable = _position(job, budget)
     if phrase := endpoint_explanation.obstacle(endpoint):
-        place = f"endpoint {job.destination} {phrase}; {place}"
+        position = f"endpoint {job.destination} {phrase}; {position}"
     elif sendable and asleep:
-        place += f"; {_ASLEEP}"
+        position += f"; {_ASLEEP}"
     elif sendable:
-        place += f"; {_for_slot(job) if replicas else obstacle(None)}"
-    return Sentence(place, _expired_leases(job.failures), _missed(job))
+        position += f"; {_for_slot(job) if replicas else obstacle(None)}"
+    return Sentence(position, _expired_leases(job.failures), _missed(job))
 
 
 def _situation(job: JobState, budget: int | None, condition: Condition | None, replicas: int) -> str:
@@ -133,14 +133,14 @@ def _running(job: JobState, budget: int | None) -> str:
 
 def _waiting(job: JobState, budget: int | None, condition: Condition | None, replicas: int) -> str:
     reasons = [] if job.paused_why is None else [f"destination {job.destination} is paused: {job.paused_why}"]
-    place, sendable = _place(job, budget)
-    reasons.append(place)
+    position, sendable = _position(job, budget)
+    reasons.append(position)
     if sendable and job.paused_why is None:
-        return Sentence(place, "; ", _unsent(job, budget, condition, replicas))
+        return Sentence(position, "; ", _unsent(job, budget, condition, replicas))
     return "; ".join(reasons)
 
 
-def _place(job: JobState, budget: int | None) -> tuple[str, bool]:
+def _position(job: JobState, budget: int | None) -> tuple[str, bool]:
     """Returns where a waiting job stands, and whether it or the holder of its lane is due."""
     holder = job.holder
     if holder is not None and holder.id != job.id:

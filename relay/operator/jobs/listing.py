@@ -39,7 +39,7 @@ SORTS = ("newest", "oldest")
 # tenant can each lie on another page of the table.
 WIDTH = 10_000
 _NARROW_WIDTH = 2_500
-# How many pages a trial reads to find the newest jobs of its destination.
+# How many pages `newest_ids` reads to find the newest jobs of its destination.
 _MOST_PAGES = 100
 # How many jobs are scanned to count those of one status.
 COUNTED = 500

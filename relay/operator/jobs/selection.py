@@ -1,4 +1,4 @@
-"""Which jobs an operator has selected, and the walks through the indexes that find them."""
+"""Which jobs an operator has selected, and the *walks* that find them: index scans in bounded steps."""
 
 from collections.abc import Callable
 from dataclasses import dataclass, replace

@@ -12,7 +12,10 @@ from relay.rules.requests.headers import valid_traceparent
 
 @dataclass(frozen=True, slots=True)
 class Moment:
-    """What happened `at` a time; None is now. Only attempts have a duration; `claim` identifies a failed one."""
+    """One entry of a job's timeline. `at` is None for its current state.
+
+    Only attempts have a duration. `claim` identifies a failed attempt.
+    """
 
     at: datetime | None
     event: str

@@ -20,10 +20,10 @@ _DONE = {
 class Report:
     """The number of jobs that were redriven, discarded, cancelled, retried or erased, or that would be.
 
-    `changed` jobs were; `marked` of them are sent with `Relay-Redrive: true`. `refused` jobs may not be changed;
-    `force` would allow `overtaken` of them. `left` jobs were locked or changed by another session. `reasons` explains
-    `refused` and `left`, and what an erasure leaves. `past_expiry` of the redriven jobs are sent although they have
-    expired.
+    `changed` counts these jobs; `marked` of them are sent with `Relay-Redrive: true`. `refused` jobs may not be
+    changed; `force` would allow `overtaken` of them. `left` jobs were locked or changed by another session. `reasons`
+    explains `refused` and `left`, and what an erasure leaves. `past_expiry` of the redriven jobs are sent although they
+    have expired.
     """
 
     verb: Literal["redrive", "discard", "cancel", "retry", "erase"]

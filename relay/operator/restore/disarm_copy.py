@@ -16,7 +16,7 @@ from relay.errors import RelayError
 
 #: Where each count ends.
 COUNTED = 100_000
-_LOOK_EVERY_S = 0.25
+_POLL_S = 0.25
 _NAMED = 5
 
 
@@ -81,7 +81,7 @@ def _refuse_obstacles(facts: Row) -> None:
 async def _refuse_live_replicas(database: Database, tell: Callable[[str], object]) -> None:
     """Raises RelayError if a replica is running on this database.
 
-    A fresh copy has the recent beats or visit of production's replicas. So this watches whether they change.
+    A fresh copy has the recent heartbeats or visit of production's replicas. So this watches whether they change.
     """
     [first] = await database.transact(("last_beats", {}))
     alive_s = max((row.alive_s for row in first), default=0.0)
@@ -89,7 +89,7 @@ async def _refuse_live_replicas(database: Database, tell: Callable[[str], object
         tell(f"replicas were here recently; watching for up to {alive_s:.0f} s whether they run on this database")
     before, end_s = {(row.name, row.seen_at) for row in first}, time.monotonic() + alive_s
     while time.monotonic() < end_s:
-        await asyncio.sleep(_LOOK_EVERY_S)
+        await asyncio.sleep(_POLL_S)
         [rows] = await database.transact(("last_beats", {}))
         if changed := sorted({name for name, _ in before ^ {(row.name, row.seen_at) for row in rows}}):
             raise _refused(

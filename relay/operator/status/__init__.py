@@ -1,1 +1,1 @@
-"""Reads the state of the outbox: destinations, replicas, traffic, backfills and the audit log."""
+"""Reads the state of the outbox: destinations, replicas, backlog, traffic, vacuum and the audit log."""

@@ -11,7 +11,7 @@ from relay.database.row import Row
 from relay.database.statements import Parameters, as_jsonb
 from relay.rules.diagnosis.backlog import BUSY_FROM, Count, Counted, Held, Point, baseline, few, remembered
 
-#: Where a count stops: twice the largest backlog that it is meant for, which leaves room for dead letters.
+#: Where a count stops: at twice the largest backlog that it is meant for, so that dead letters fit in too.
 MOST = 10_000_000
 #: After so many jobs, a count no longer groups pending ones by their lane, so that it ends within the timeout.
 IN_LANES = 500_000

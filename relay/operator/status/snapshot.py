@@ -34,7 +34,8 @@ COUNTED_OF_EACH = 20
 # How many lanes lanes.sql scans for all destinations together, at least one for each, and how many of them it returns.
 LANES_WALKED = 250
 LANES_SHOWN = 10
-# How many jobs a command counts by itself, and for how long. While no count has reached its cap, every caller does.
+# The limits of a full count that the caller takes itself: the jobs that a command counts, the jobs that every caller
+# counts while no number has reached its cap, and the timeout of both.
 _OWN_COUNT, _SMALL_COUNT, _OWN_COUNT_S = 1_000_000, 50_000, 5.0
 # The counts that are taken from a full count together, so that a job that has changed its state is counted once.
 _UNFINISHED = ("due", "later", "retrying", "scheduled", "running", "blocked")
@@ -132,13 +133,12 @@ class Status:
     """Everything that `relay status` shows.
 
     Where the unfinished or the dead jobs reach `cap`, their numbers are from the full count at `counted_at`, like each
-    `outlook`. Without one they stop at `cap`, and `capped` or `unrouted_more` says so. A lane's `behind` always does.
-
-    `lanes` are those with the oldest holders, among the latest of each destination and a sample of its others.
-    `vacuum_holder` is None unless
-    somebody holds back vacuum. `destinations` and `lanes` leave the endpoints out. `endpoints` has them all together,
-    and is None if they are not enabled and none exists. `asleep` is None unless the database sleeps: then it has no
-    `replicas`, and is served nevertheless. Only `relay.operator.findings.reading.examine` fills `findings`.
+    `outlook`. Without a full count they stop at `cap`, and `capped` or `unrouted_more` says so. A lane's `behind`
+    always stops at `cap`. `lanes` are those with the oldest holders, among each destination's most delayed lanes and a
+    sample of its others. `vacuum_holder` is None unless somebody holds back vacuum. `destinations` and `lanes` leave
+    the endpoints out. `endpoints` has them all together, and is None if they are not enabled and none exists. `asleep`
+    is None unless the database sleeps: then it has no `replicas`, and is served nevertheless. Only
+    `relay.operator.findings.reading.examine` fills `findings`.
     """
 
     cap: int
@@ -318,7 +318,10 @@ def corrected(each: DestinationStatus, count: Count | None) -> DestinationStatus
 
 
 def what_to_count(listing: Listing | None, *, cap: int, running: bool) -> Parameters:
-    """Returns the parameters of status.sql, which leaves out what the `listing` from a mark has."""
+    """Returns the parameters of status.sql, which does not count what the `listing` already has.
+
+    The listing has the unfinished jobs as read from a mark, which skips dead rows; see `relay.engine.vacuum.marks`.
+    """
     marked = listing is not None
     return {
         "cap": cap,

@@ -8,7 +8,8 @@ from relay.text.counts import counted
 from relay.text.escaping import printable_sql
 from relay.text.sentences import Sentence, worded
 
-# A holder is named when the dead rows make replicas use marks, and otherwise when it has reached one of these ages.
+# Whoever holds vacuum back is reported once there are so many dead rows that replicas skip them by marks
+# (`relay.engine.vacuum.marks`), and otherwise when the transaction has reached one of these ages.
 _HELD_S = 60.0
 _HELD_TRANSACTIONS = 100_000
 

@@ -1,1 +1,1 @@
-"""Tries a destination, a filter or the form of a request, and stores nothing."""
+"""Tries a destination, a filter or the form of a request, and inserts no job."""

@@ -22,7 +22,8 @@ from relay.web.portal.shares import Shares
 from relay.web.portal.templating import Templating
 from relay.web.ui.environment import static_files
 
-#: How many the server keeps. In a replica, the portal's clients must not take the file descriptors of deliveries.
+#: How many connections the portal's server keeps open. In a replica, the portal's clients must not take the file
+#: descriptors of deliveries.
 CONNECTIONS = 256
 
 

@@ -37,7 +37,6 @@ class PublicSite:
         }
 
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
-        """Implements the ASGI interface."""
 
         async def sent(message: Message) -> None:
             if message["type"] == "http.response.start":
@@ -55,7 +54,7 @@ class PublicSite:
 
 
 def look(request: Request) -> Look:
-    """Returns the look in a session's path, or in the query of a link. So a page has it even without a session."""
+    """Returns the theme and header options from a session's path or a link's query, so they need no session."""
     session = _SESSION.match(request.scope["path"])
     return Look.read(session[1] if session else request.query_params.get("look", ""))
 

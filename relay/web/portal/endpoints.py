@@ -16,7 +16,6 @@ class EndpointPages(Pages):
     """Lists, tests, pauses and deletes endpoints, and rotates their secrets."""
 
     def pages(self) -> list[Page]:
-        """Returns the routes."""
         one = "/endpoints/{endpoint}"
         return [
             Page("GET", "/", self._list),

@@ -30,7 +30,6 @@ class EventPages(Pages):
     """The portal's pages for events. No page and no URL has a job's id; see `PortalKeys.hide`."""
 
     def pages(self) -> list[Page]:
-        """Returns the routes."""
         return [
             Page("GET", "/events", self._list),
             Page("GET", "/events/{event}", self._show),

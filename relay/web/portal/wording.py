@@ -88,7 +88,7 @@ def retried(endpoint: Endpoint) -> str:
 
 
 def allowance(endpoint: Endpoint) -> str | None:
-    """Returns how much a full endpoint is sent."""
+    """Returns how much is sent to an endpoint that is at its capacity."""
     return destination_condition.allowance(endpoint.learned) if endpoint.learned else None
 
 

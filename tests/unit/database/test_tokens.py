@@ -56,7 +56,7 @@ async def test_a_token_is_renewed_unasked():
 async def test_a_token_stays_in_use_while_its_renewal_hangs_or_fails():
     provider = Provider(Token("one", HOUR_S), recheck_after_s=0)
     await provider.get()
-    provider.tokens.doubt("a")
+    provider.tokens.renew_refused("a")
     await provider.called(), await provider.called()
     assert await provider.get(wait_s=0) == "one"
     provider.answers.put(IdentityError("down"))

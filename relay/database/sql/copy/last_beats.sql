@@ -1,4 +1,4 @@
--- The last beat of each replica that has a row, the last visit, and for how many more seconds each shows that its
+-- The last heartbeat of each replica that has a row, the last visit, and for how many more seconds each shows that its
 -- replica is alive. last_visit.sql has the same limit for a visit.
 --
 -- locks   none.

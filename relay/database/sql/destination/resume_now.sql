@@ -1,5 +1,5 @@
 -- Makes every replica send to a destination at once: it ends the waits of their circuit breakers and of a Retry-After
--- (heartbeat.sql). Records the operation. wake.sql follows, so that replicas read this before their next beat.
+-- (heartbeat.sql). Records the operation. wake.sql follows, so that replicas read this before their next heartbeat.
 --
 -- locks   the destination's row.
 -- index   destination_pkey.

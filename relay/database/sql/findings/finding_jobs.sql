@@ -2,8 +2,9 @@
 -- letter, and the earliest end of a lease. Each of the first two comes with its last error. `dead_since` is when the first
 -- dead letter died.
 --
--- `failing_ids`, `death_ids` and `lease_ids` have, for each destination, the choice of a full count, or null. They compete
--- with the jobs that this statement finds, since the count may be a minute old. It looks at the dead letters at both ends.
+-- `failing_ids`, `death_ids` and `lease_ids` have, for each destination, the job that the last full count
+-- (backlog_count.sql) chose, or null. They compete with the jobs that this statement finds, since the count may be a
+-- minute old. This statement reads the dead letters at both ends of job_dead.
 --
 -- The job that has failed most often is chosen among the five retries at each end of each range, and all running jobs.
 -- Its backoff is the longest, so it is at the far end for most of the time. Running jobs are read only with `running`,

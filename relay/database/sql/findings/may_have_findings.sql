@@ -1,4 +1,4 @@
--- Whether a sleeping database can have a finding. It spares the visits of all others the statements of `relay status`.
+-- Whether a sleeping database can have a finding. If it cannot, a visit skips the statements of `relay status`.
 -- `topics` has the configured topics of each destination. The other parameters are the lowest limits of an aged table.
 --
 -- locks   none.

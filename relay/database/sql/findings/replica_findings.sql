@@ -1,4 +1,4 @@
--- The findings that replicas report about themselves: a connected one in its beat, any other in its last visit.
+-- The findings that replicas report about themselves: a connected one in its heartbeat, any other in its last visit.
 --
 -- locks   none.
 -- index   none: one row for each replica, and one of outbox.visit.

@@ -2,7 +2,8 @@
 --
 -- A change is an attempt or a discarded job, and leaves a dead row at least. `old_changes` were made after
 -- `vacuumed_at` and over an hour ago; there are none if that time is NULL. pg_stat_progress_vacuum hides the table of
--- another user's vacuum, so the lock tells it. REINDEX CONCURRENTLY takes the same lock, but is no vacuum.
+-- another user's vacuum, so a running vacuum is recognised by its lock. REINDEX CONCURRENTLY takes the same lock, but
+-- is no vacuum.
 --
 -- locks   none.
 -- index   traffic_pkey, for the hours of the last 8 days.

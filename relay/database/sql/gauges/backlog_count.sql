@@ -12,7 +12,8 @@
 -- A job that was made due after this transaction began has a `run_at` after now(), so the statement's time decides
 -- what is due.
 --
--- A lane costs twice as much as a job. So after the first `in_lanes` jobs, pending ones count as jobs without a lane.
+-- Counting a job by its lane costs twice as much as counting it alone. So after the first `in_lanes` jobs, pending ones
+-- count as jobs without a lane.
 --
 -- `late_id` is the last job of the latest lane that has several jobs, and `queued_s` that lane's lateness. `busy` lanes are
 -- at least half as long as the `longest`, and have at least `busy_from` jobs; `busy_ids` has the last job of each.

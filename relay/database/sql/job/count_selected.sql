@@ -1,4 +1,4 @@
--- Counts the jobs that a change of many would select, by everything that decides whether a job may be changed.
+-- Counts the jobs that a bulk change would select, grouped by everything that decides whether a job may be changed.
 --
 -- `kind` is `dead`, `unrouted`, `waiting` for pending and blocked jobs, `retrying` for those that wait for their retry or
 -- for their endpoint's probe, or `any` for the jobs in any status from `after_id` to `up_to`. The filters are those of

@@ -1,7 +1,7 @@
 -- Makes jobs that wait for a retry due at once, and records the operations. With `reset_attempts` they get a new budget
 -- of attempts.
 --
--- Only `run_at` and `attempts` change, so a job keeps its place in its lane. The row version in the snapshot may be
+-- Only `run_at` and `attempts` change, so a job keeps its position in its lane. The row version in the snapshot may be
 -- running; the two columns are valid there too (see claim.sql).
 --
 -- locks   the rows, waited for; their state is checked again.

@@ -1,8 +1,9 @@
 -- Deletes failed attempts past their retention, at most `limit`, and returns where the next batch starts; see
 -- retain_jobs.sql. The last attempt of a dead letter is its reason: that stays, and loses only the response.
 --
--- Reasons that have lost it are passed over, at most 200,000 of them. They do not count for `limit`, since a replica
--- starts at the oldest row, and one that lives briefly would never get past them. `rows` is `limit` if more may follow.
+-- Last attempts that have already lost their response are passed over, at most 200,000 of them. They do not count for
+-- `limit`, since a replica starts at the oldest row, and one that lives briefly would never get past them. `rows` is
+-- `limit` if more may follow.
 --
 -- locks   SKIP LOCKED, so that two replicas can delete at once.
 -- index   attempt_failed_at, then attempt_pkey; job_pkey. Without IS TRUE a planner may choose an index of dead letters.

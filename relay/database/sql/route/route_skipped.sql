@@ -1,5 +1,6 @@
--- Makes at most `width` jobs unrouted whose INSERT fired no trigger, and returns their number. Such a job is pending without
--- a destination, so no claim finds it. It gets a row in outbox.routing_failure, and route_failed.sql then routes it.
+-- Sets the status `unrouted` on at most `width` jobs whose INSERT fired no trigger, and returns their number. Such a
+-- job is pending without a destination, so no claim finds it. It gets a row in outbox.routing_failure, and
+-- route_failed.sql then routes it.
 --
 -- A job that breaks a rule of job.sql fails this statement; `relay check` names it.
 --

@@ -3,12 +3,13 @@
 -- Walks from lane to lane in job_lane, at most `walk` lanes of each destination, so that no destination hides another.
 -- Dead holders are looked up separately, since they need a person. The lanes of the jobs in `late_ids` are added, which
 -- a full count has found to be the latest. Lanes with a dead holder or with jobs behind the holder remain, and `show` of
--- them are returned, or all if that is null. Dead holders and the others take turns for these places, and so do the
+-- them are returned, or all if that is null. Dead holders and the others take turns in the result, and so do the
 -- destinations. Dead holders with nothing behind them come last, since `followed` is null for them.
--- Jobs behind a holder are counted up to `cap`. Only with `retired`, that is a reason of its own.
+-- Jobs behind a holder are counted up to `cap`. A retired destination is reported as the reason only if `retired` is
+-- true.
 --
--- The walk passes the dead entries of all lanes. A caller that knows the lanes from a mark gives the id of each lane's
--- first job in `first_ids`, which replaces the walk.
+-- The walk passes the dead entries of all lanes. A caller that knows the lanes from a mark
+-- (relay/engine/vacuum/marks.py) gives the id of each lane's first job in `first_ids`, which replaces the walk.
 --
 -- locks   none.
 -- index   job_lane, one step per lane; job_standing; job_running for holders that run out of order; job_pkey;

@@ -1,7 +1,7 @@
 -- The live replicas.
 --
--- A beat in the future is from before the clock was set back, and does not count: any living replica corrects it within
--- 5 s (heartbeat.sql). Every other statement repeats this condition word for word, which a test checks.
+-- A heartbeat in the future is from before the clock was set back, and does not count: any living replica corrects it
+-- within 5 s (heartbeat.sql). Every other statement repeats this condition word for word, which a test checks.
 --
 -- locks   none.
 -- index   replica_pkey: one row for each replica.

@@ -10,9 +10,9 @@
 --
 -- While vacuum is held back, job_due and job_running keep a dead entry for every delivered job. This statement passes
 -- them once in job_due, and in job_running only if `running` is true. Otherwise it counts running jobs only for retired
--- and unregistered destinations, and returns 0 for the others. A caller that knows unfinished jobs from a mark sets
--- `marked`, and the statement counts no blocked job. If these jobs are `complete`, it counts no pending or running job
--- either, and passes no dead entry of a registered destination.
+-- and unregistered destinations, and returns 0 for the others. A caller that knows unfinished jobs from a mark
+-- (relay/engine/vacuum/marks.py) sets `marked`, and the statement counts no blocked job. If these jobs are `complete`,
+-- it counts no pending or running job either, and passes no dead entry of a registered destination.
 --
 -- locks   none.
 -- index   one each: job_due, job_running, job_lane, job_dead, job_standing, job_finished. Unregistered names are found by
