@@ -6,7 +6,7 @@ from http import HTTPStatus
 
 from relay import __version__
 from relay.errors import ShortageError
-from relay.http.senders.sender import Sender
+from relay.http.sender import Sender
 from relay.model.databases import OWN_HEADER, UNKNOWN, WakeAddress
 from relay.model.delivery import Answer, Fault
 from relay.model.destination import Destination

@@ -6,7 +6,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass, field
 
 from relay.endpoints.outcome import concealed
-from relay.http.senders.sender import Sender
+from relay.http.sender import Sender
 from relay.model.delivery import Answer, Delivered, ErrorClass, Job, Outcome, Result
 from relay.model.destination import Destination, RequestForm
 from relay.rules.outcomes.classify import classify

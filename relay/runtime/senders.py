@@ -7,7 +7,7 @@ from typing import Self
 
 from relay.http.endpoints.proxied_sender import sender_for
 from relay.http.endpoints.sender import EndpointSender
-from relay.http.senders.sender import Sender
+from relay.http.sender import Sender
 from relay.model.endpoints import EndpointPolicy, ProxyFault
 from relay.rules.connection_budget import ConnectionBudget
 from relay.telemetry import event

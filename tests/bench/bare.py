@@ -12,7 +12,7 @@ import uuid
 
 import aiohttp
 
-from relay.http.senders.sender import Sender
+from relay.http.sender import Sender
 from relay.model.delivery import Answer
 from relay.model.destination import Destination
 

@@ -2,7 +2,7 @@
 
 import httpx
 
-from relay.http.senders.sender import Prepared, Sender, route_of
+from relay.http.sender import Prepared, Sender, route_of
 from relay.model.destination import Destination
 from relay.model.endpoints import ProxyFault, origin_of
 

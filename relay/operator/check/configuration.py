@@ -5,7 +5,7 @@ from collections.abc import Iterator, Sequence
 from relay.config import Settings, warnings
 from relay.errors import ConfigError
 from relay.http.resources.limits import obtain_budget
-from relay.http.senders.sender import Sender
+from relay.http.sender import Sender
 from relay.http.tls_context import why_slow
 from relay.model.destination import Destination, PrivateKey
 from relay.operator.traps import doubled_braces, filtered_events

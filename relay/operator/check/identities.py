@@ -3,7 +3,7 @@
 import asyncio
 from collections.abc import Sequence
 
-from relay.http.senders.sender import Sender
+from relay.http.sender import Sender
 from relay.model.destination import Destination, Identity
 from relay.operator.verdict import Verdict
 from relay.text.counts import some_of

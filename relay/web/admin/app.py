@@ -11,8 +11,7 @@ from starlette.responses import Response
 from starlette.routing import BaseRoute, Mount, Route
 
 from relay.model.destination import Role
-from relay.web.admin import api, changes, destinations, login, openapi, pages
-from relay.web.admin import replay as replays
+from relay.web.admin import api, changes, destinations, login, openapi, pages, replay
 from relay.web.admin.access import Access, Guesses, SignOn
 from relay.web.admin.databases import pages as databases
 from relay.web.admin.databases.api import DatabasesApi
@@ -78,7 +77,7 @@ def _api_routes(guard: Guard) -> list[Route]:
     return [
         *Serving(api.Api()).routes(guard),
         *Serving(destinations.DestinationApi()).routes(guard),
-        *Serving(replays.ReplayApi()).routes(guard),
+        *Serving(replay.ReplayApi()).routes(guard),
         *endpoints_api.routes(guard),
     ]
 
@@ -89,6 +88,6 @@ def _page_routes(guard: Guard, templating: Templating) -> list[Route]:
         *changes.page_routes(guard, templating),
         *pages.routes(guard, templating),
         *destinations.page_routes(guard, templating),
-        *replays.page_routes(guard, templating),
+        *replay.page_routes(guard, templating),
         *endpoint_pages.routes(guard, templating),
     ]

@@ -18,7 +18,7 @@ from aiohttp import web as http
 from relay.config import load
 from relay.config.changes import Configuration
 from relay.engine.loops import Loop
-from relay.http.senders.sender import Sender
+from relay.http.sender import Sender
 from relay.local.sandbox import Sandbox
 from relay.model.destination import Destination
 from relay.runtime.process import Process

@@ -15,7 +15,7 @@ from pathlib import Path
 
 import uvloop
 
-from relay.http.senders.sender import Sender
+from relay.http.sender import Sender
 from relay.model.delivery import Answer
 from relay.model.destination import AwsIdentity, Destination, FixedAuth, GoogleIdentity
 from relay.operator.direct_delivery import unstored_job

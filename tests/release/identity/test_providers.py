@@ -7,7 +7,7 @@ import pytest
 from aiohttp import web
 
 from relay.http.auth import cloud_identities
-from relay.http.senders.sender import Sender
+from relay.http.sender import Sender
 from relay.model.delivery import Answer
 from relay.model.destination import AwsIdentity, AzureIdentity, Destination, GoogleIdentity
 from relay.rules.access import token_renewal

@@ -9,7 +9,7 @@ from pathlib import Path
 
 import pytest
 
-from relay.http.senders.sender import Sender
+from relay.http.sender import Sender
 from relay.model.delivery import Answer
 from relay.rules.requests.headers import headers
 from tests.support.npm import modules

@@ -10,7 +10,7 @@ from typing import Literal
 from hypothesis import given
 from hypothesis import strategies as st
 
-from relay.http.senders.sender import Sender
+from relay.http.sender import Sender
 from relay.model.delivery import Answer, ErrorClass, Fault
 from relay.model.destination import Destination
 from tests.stress.fuzz.answers import noise, pieces

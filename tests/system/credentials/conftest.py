@@ -5,7 +5,7 @@ from dataclasses import dataclass, field
 
 import pytest
 
-from relay.http.senders.sender import Sender
+from relay.http.sender import Sender
 from relay.model.delivery import Result
 from relay.model.destination import Destination, OAuth2
 from tests.support.receiver import Receiver

@@ -10,7 +10,7 @@ import pytest
 import trustme
 from aiohttp import web
 
-from relay.http.senders.sender import Sender
+from relay.http.sender import Sender
 from relay.model.destination import Destination
 from tests.support.receiver import Arrival, Receiver, keep_answering, receiving
 

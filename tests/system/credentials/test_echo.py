@@ -7,7 +7,7 @@ import pytest
 from aiohttp import web
 
 from relay.engine.deliver.outcome import decide
-from relay.http.senders.sender import Sender
+from relay.http.sender import Sender
 from relay.model.delivery import Answer, Failure, Result
 from relay.model.destination import Destination
 from relay.operator.trials.ping import ping

@@ -7,7 +7,7 @@ from urllib.parse import parse_qs
 import pytest
 from aiohttp import web
 
-from relay.http.senders.sender import Sender
+from relay.http.sender import Sender
 from relay.rules.access import token_renewal
 from tests.support.receiver import Arrival, Receiver, status
 from tests.system.credentials.conftest import HEADERS, Setting

@@ -10,7 +10,7 @@ from pathlib import Path
 
 from psycopg.conninfo import conninfo_to_dict
 
-from relay.http.senders.sender import Sender
+from relay.http.sender import Sender
 from relay.local.sandbox import Sandbox
 from relay.model.delivery import Answer, Job
 from relay.model.destination import Destination

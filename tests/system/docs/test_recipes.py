@@ -11,7 +11,7 @@ from slack_sdk.models.blocks import Block
 
 from relay.config import load, warnings
 from relay.engine.deliver.attempt import Deliverer
-from relay.http.senders.sender import Sender
+from relay.http.sender import Sender
 from relay.rules.matching.topics import EVENT_TOPICS, matches
 from relay.rules.outcomes.classify import DETAIL_CHARACTERS
 from tests.support.pages import snippet

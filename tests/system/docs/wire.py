@@ -5,7 +5,7 @@ from dataclasses import dataclass, replace
 from urllib.parse import urlsplit
 
 from relay.engine.deliver.attempt import Deliverer
-from relay.http.senders.sender import Sender
+from relay.http.sender import Sender
 from relay.model.delivery import Job
 from relay.model.destination import Destination
 from tests.support.sink import LAST_ANSWER, Sink, listening, parts

@@ -15,7 +15,7 @@ import pytest
 from aiohttp import web
 
 from relay.errors import ConfigError
-from relay.http.senders.sender import Sender
+from relay.http.sender import Sender
 from relay.local.listen import Behaviour, Listener
 from relay.local.received import Received
 from relay.model.delivery import Answer, Fault, Job, Result

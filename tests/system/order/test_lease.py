@@ -7,7 +7,7 @@ import pytest
 
 from relay.database.connection.pool import Database
 from relay.engine.deliver.attempt import Deliverer
-from relay.http.senders.sender import Sender
+from relay.http.sender import Sender
 from relay.model.destination import Destination
 from tests.integration.database.jobs import Jobs, claim, dead, done, reclaim, retry, settled_ids
 from tests.support.receiver import Receiver

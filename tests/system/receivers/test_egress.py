@@ -11,7 +11,7 @@ from typing import Any
 
 import pytest
 
-from relay.http.senders.sender import Sender
+from relay.http.sender import Sender
 from relay.model.delivery import Answer, ErrorClass, Fault
 from relay.model.destination import Destination
 from tests.support.receiver import HEADERS, Connection, keep_answering

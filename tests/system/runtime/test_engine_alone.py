@@ -22,7 +22,7 @@ from relay.engine.dispatch.dispatcher import Dispatcher
 from relay.engine.dispatch.queue import DestinationQueue
 from relay.engine.engine import Context, Engine
 from relay.engine.flow.fair_slots import FairSlots
-from relay.http.senders.sender import Sender
+from relay.http.sender import Sender
 from relay.model.destination import Destination, RetryPolicy
 from relay.model.fleet import Reported
 from relay.model.served import ServedDestinations

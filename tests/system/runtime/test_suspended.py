@@ -8,7 +8,7 @@ import pytest
 
 from relay.config import load
 from relay.database import clock
-from relay.http.senders.sender import Sender
+from relay.http.sender import Sender
 from relay.runtime.process import Process
 from relay.runtime.replica import Replica
 from relay.runtime.senders import Senders

@@ -10,7 +10,7 @@ from psycopg.conninfo import conninfo_to_dict
 
 from relay.config import database_file_faults, warnings
 from relay.errors import ConfigError
-from relay.http.senders.sender import Sender
+from relay.http.sender import Sender
 from tests.unit.config.conftest import SECRET, Load
 
 WAYS = {

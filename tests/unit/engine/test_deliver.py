@@ -7,7 +7,7 @@ import time
 from dataclasses import replace
 
 from relay.engine.deliver.attempt import Deliverer
-from relay.http.senders.sender import Sender
+from relay.http.sender import Sender
 from relay.model.delivery import AttemptResult, Settlement
 from relay.model.destination import RequestForm
 from relay.rules.requests.body_syntax import parse_body

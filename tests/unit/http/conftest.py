@@ -2,7 +2,7 @@ from collections.abc import AsyncIterator
 
 import pytest
 
-from relay.http.senders.sender import Sender
+from relay.http.sender import Sender
 
 
 @pytest.fixture

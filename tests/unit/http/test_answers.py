@@ -6,7 +6,7 @@ import os
 
 import pytest
 
-from relay.http.senders.sender import Sender
+from relay.http.sender import Sender
 from relay.model.delivery import Answer
 from tests.support.receiver import HEADERS, OK, UNSENDABLE, Connection, answering, receiving
 

@@ -10,7 +10,7 @@ import pytest
 import trustme
 
 from outbox_producer import Waker
-from relay.http.senders.sender import Sender
+from relay.http.sender import Sender
 from relay.model.destination import Tls
 from tests.support.receiver import HEADERS, Connection, receiving
 

@@ -17,7 +17,7 @@ from relay.http.connections import dial
 from relay.http.connections.resolver import Resolver
 from relay.http.resources.limits import memory_bytes
 from relay.http.resources.shortage import raise_if_no_port, shortage
-from relay.http.senders.sender import Sender
+from relay.http.sender import Sender
 from relay.model.delivery import Answer
 from relay.model.destination import OAuth2
 from tests.support.receiver import HEADERS, keep_answering, receiving

@@ -10,7 +10,7 @@ from pathlib import Path
 
 import pytest
 
-from relay.http.senders.sender import Sender
+from relay.http.sender import Sender
 from relay.model.delivery import Answer
 from relay.model.destination import Tls
 from tests.support.receiver import HEADERS, OK, UNSENDABLE, Connection, keep_answering, receiving

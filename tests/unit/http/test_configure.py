@@ -8,7 +8,7 @@ import pytest
 
 from relay.config.resolve import file_digest
 from relay.errors import ConfigError
-from relay.http.senders.sender import Sender
+from relay.http.sender import Sender
 from relay.model.delivery import Answer, Fault
 from relay.model.destination import Destination, Tls
 from tests.support.receiver import HEADERS, OK, Connection, Receiver, keep_answering, receiving

@@ -7,7 +7,7 @@ import sys
 
 import pytest
 
-from relay.http.senders.sender import Sender
+from relay.http.sender import Sender
 from relay.model.delivery import Answer, ErrorClass, Fault, Result
 from tests.support.receiver import HEADERS, OK, Connection, Receiver, keep_answering, receiving
 

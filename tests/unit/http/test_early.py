@@ -6,7 +6,7 @@ import threading
 
 import pytest
 
-from relay.http.senders.sender import Sender
+from relay.http.sender import Sender
 from relay.model.delivery import Answer
 from relay.model.destination import Destination, Tls
 from tests.support.receiver import HEADERS, OK, blocking

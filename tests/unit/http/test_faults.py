@@ -6,7 +6,7 @@ import tracemalloc
 
 import pytest
 
-from relay.http.senders.sender import Sender
+from relay.http.sender import Sender
 from relay.model.delivery import ErrorClass, Fault
 from tests.support.ports import free_port
 from tests.support.receiver import HEADERS, UNSENDABLE, Connection, Handler, Receiver, answering, receiving

@@ -2,7 +2,7 @@
 
 import pytest
 
-from relay.http.senders.sender import Sender
+from relay.http.sender import Sender
 from relay.model.delivery import Answer, ErrorClass, Fault
 from tests.support.receiver import HEADERS, OK, Connection, Handler, receiving
 

@@ -16,7 +16,7 @@ import pytest
 from relay.engine.deliver.attempt import Deliverer
 from relay.errors import ExpiredError, ShortageError, UnsentError
 from relay.http.resources.cpu_wait import MOST_S, Wait
-from relay.http.senders.sender import Sender
+from relay.http.sender import Sender
 from relay.http.tls import handshake_pace, protocol
 from relay.http.tls.handshake_pace import MOST_IN_A_TURN
 from relay.model.delivery import Answer, AttemptResult, ErrorClass, Fault, Result, Settlement

@@ -1,6 +1,6 @@
 """Requests with a method and a path of their own, as they arrive."""
 
-from relay.http.senders.sender import Sender
+from relay.http.sender import Sender
 from relay.model.destination import Destination, RequestForm
 
 FORM = RequestForm("*", "PATCH", "/a%2Fb%20%25")

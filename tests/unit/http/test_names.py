@@ -10,7 +10,7 @@ from typing import Any
 import pytest
 
 from relay.http.connections import dial, resolver
-from relay.http.senders.sender import Sender
+from relay.http.sender import Sender
 from relay.model.delivery import Answer, ErrorClass, Fault, Result
 from relay.model.destination import Destination
 from tests.support.receiver import HEADERS, Connection, Handler, Receiver, keep_answering, receiving

@@ -5,7 +5,7 @@ import asyncio
 import pytest
 
 from relay.http import transport
-from relay.http.senders.sender import Sender
+from relay.http.sender import Sender
 from relay.model.delivery import Answer, Result
 from tests.support.receiver import HEADERS, OK, Connection, Receiver, keep_answering, receiving
 

@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 import trustme
 
-from relay.http.senders.sender import Sender
+from relay.http.sender import Sender
 from relay.model.delivery import Answer, ErrorClass, Fault
 from relay.model.destination import Tls
 from tests.support.receiver import HEADERS, OK, Connection, answering, keep_answering, receiving

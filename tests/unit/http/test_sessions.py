@@ -11,7 +11,7 @@ import pytest
 from cryptography import x509
 from cryptography.hazmat.primitives import hashes, serialization
 
-from relay.http.senders.sender import Sender
+from relay.http.sender import Sender
 from relay.http.tls import sessions
 from relay.model.delivery import Answer, Fault
 from relay.model.destination import Tls

@@ -14,7 +14,7 @@ from pathlib import Path
 import pytest
 import trustme
 
-from relay.http.senders.sender import Sender
+from relay.http.sender import Sender
 from relay.http.tls_context import why_slow
 from relay.model.delivery import Answer, ErrorClass, Fault, Result
 from relay.model.destination import Tls

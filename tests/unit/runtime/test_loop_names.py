@@ -5,7 +5,7 @@ from pathlib import Path
 
 from relay.config import load
 from relay.http.endpoints.sender import EndpointSender
-from relay.http.senders.sender import Sender
+from relay.http.sender import Sender
 from relay.model.fleet import Reported
 from relay.model.loop import LoopName
 from relay.runtime.outbox import Outbox, outbox_pool

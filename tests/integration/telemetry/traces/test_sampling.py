@@ -12,7 +12,7 @@ from opentelemetry.sdk.trace.export.in_memory_span_exporter import InMemorySpanE
 from opentelemetry.trace.propagation.tracecontext import TraceContextTextMapPropagator
 
 from relay.engine.deliver.attempt import Deliverer, Send
-from relay.http.senders.sender import Sender
+from relay.http.sender import Sender
 from relay.model.delivery import Answer, Job, Settlement
 from relay.model.destination import Destination, OAuth2, RequestForm
 from relay.rules.requests.headers import valid_traceparent
