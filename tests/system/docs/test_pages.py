@@ -2,7 +2,6 @@
 
 import re
 import tomllib
-from itertools import pairwise
 from pathlib import Path
 from typing import get_args
 
@@ -139,26 +138,28 @@ def test_the_table_of_refusals_has_exactly_the_constraints() -> None:
     assert sorted(named) == sorted(of_trigger | (of_constraint - RULES_FOR_STATES))
 
 
-def test_every_module_stands_on_one_floor() -> None:
+def test_the_layers_of_the_page_are_those_that_are_checked() -> None:
+    contract = tomllib.loads(text("pyproject.toml"))["tool"]["importlinter"]["contracts"][0]
+    checked = [{module.strip().removeprefix("relay.") for module in layer.split("|")} for layer in contract["layers"]]
+    assert _layers() == checked
+
+
+def test_every_module_is_in_one_layer() -> None:
     modules = {file.stem for file in (ROOT / "relay").glob("*.py")} - {"__init__"}
     modules |= {file.parent.name for file in (ROOT / "relay").glob("*/__init__.py")}
-    floors = [code.rstrip("/") for row in table("ARCHITECTURE.md", "floor") for code in inline_code(row[1])]
-    assert sorted(floors) == sorted(modules)
+    assert sorted(module for layer in _layers() for module in layer) == sorted(modules)
 
 
-def test_the_floors_of_the_page_are_those_that_are_checked() -> None:
-    contract = tomllib.loads(text("pyproject.toml"))["tool"]["importlinter"]["contracts"][0]
-    checked = {
-        module.strip().removeprefix("relay."): floor
-        for floor, layer in enumerate(contract["layers"])
-        for module in layer.split("|")
-    }
-    heights = [
-        {checked[code.rstrip("/")] for code in inline_code(row[1]) if code.rstrip("/") in checked}
-        for row in table("ARCHITECTURE.md", "floor")
-    ]
-    for upper, lower in pairwise(heights):
-        assert max(upper) <= min(lower), f"{upper} above {lower}"
+def _layers() -> list[set[str]]:
+    return [{code.rstrip("/") for code in inline_code(row[1])} for row in table("ARCHITECTURE.md", "layer")]
+
+
+def test_the_table_of_features_has_every_folder_and_file_with_the_name_of_one() -> None:
+    package = ROOT / "relay"
+    for _, home, parts in table("ARCHITECTURE.md", "feature"):
+        name = home.strip("`/")
+        found = {*package.rglob(f"{name}.py"), *(file.parent for file in package.rglob(f"{name}/__init__.py"))}
+        assert {package / code for code in inline_code(f"{home} {parts}")} == found
 
 
 @pytest.mark.parametrize("path", ["ARCHITECTURE.md", *(path for path in PATHS if path.startswith("docs/design/"))])
