@@ -253,72 +253,11 @@ pooled: $(READY) ## run the core suite through PgBouncer in transaction mode, wi
 
 ### Measurements (tests/bench)
 
-commits: $(READY) ## compare the rate of producers whose commits are slow with their rate without NOTIFY; QUICK=1 JSON=1 ONLY=endpoints
-	@$(BIN)/python -m tests.bench.commits $(if $(QUICK),--turns 1) $(if $(JSON),--json) $(if $(ONLY),--only '$(ONLY)')
-
-lanes: $(READY) ## measure bursts, locked lanes, hot lanes and the cost of ordering; QUICK=1 for the short form
-	@$(BIN)/python -m tests.bench.lanes $(if $(QUICK),--quick) $(if $(JSON),--json)
-
-databases: $(READY) ## measure what 32 databases cost one replica; needs the git history; QUICK=1 JSON=1 ONLY=silent
-	@$(BIN)/python -m tests.bench.databases $(if $(QUICK),--quick) $(if $(JSON),--json) $(if $(ONLY),--only $(ONLY))
-
-sleep: $(READY) ## measure two replicas with 1,000 databases that sleep; needs 10 GB of disk; QUICK=1 JSON=1 ONLY=wake
-	@$(BIN)/python -m tests.bench.sleep $(if $(QUICK),--quick) $(if $(JSON),--json) $(if $(ONLY),--only $(ONLY))
-
-latest: $(READY) ## drain VERSIONS=1000 of each of 1,000 entities with latest_only and without; prints JSON
-	@$(BIN)/python -m tests.bench.latest $(if $(VERSIONS),--versions $(VERSIONS))
-
-retain: $(READY) ## measure what deleting finished rows costs concurrent claims, and bloat over 20 turnovers; QUICK=1 JSON=1
-	@$(BIN)/python -m tests.bench.retain $(if $(QUICK),--quick) $(if $(JSON),--json)
-
-snapshot: $(READY) ## send ROWS=1000000 rows of a captured table, kill the command, continue it, and measure its memory; prints JSON
-	@$(BIN)/python -m tests.bench.snapshot $(if $(ROWS),--rows $(ROWS))
-
-kept: $(READY) ## measure what JOBS=2000000 delivered jobs, with payloads of BYTES=500, cost claims
-	@$(BIN)/python -m tests.bench.kept $(if $(JOBS),--jobs $(JOBS)) $(if $(BYTES),--bytes $(BYTES))
-
-backlog: JOBS = 10000000
-backlog: $(READY) ## measure pages per claim, throughput, CPU and latency with JOBS=10000000 due
-	@$(BIN)/python -m tests.bench.flat --jobs $(JOBS)
-	@$(BIN)/python -m tests.bench.troubles --backlog $(JOBS)
-
-troubles: $(READY) ## measure throughput, CPU and latency with a backlog, broken destinations, many destinations, vacuum held back; QUICK=1
-	@$(BIN)/python -m tests.bench.troubles $(if $(QUICK),--quick)
-
-held: MINUTES = 60
-held: $(READY) ## measure latency, CPU and pages while a snapshot holds vacuum back for MINUTES=60; needs 20 GB of disk
-	@$(BIN)/python -m tests.bench.recurring
-	@$(BIN)/python -m tests.bench.held --minutes $(MINUTES)
-
-hanging: $(READY) ## measure how a hanging destination affects 19 others; prints JSON as the last line
-	@$(BIN)/python -m tests.bench.hanging
-
-rate: $(READY) ## measure how exactly a rate limit holds over 30 s
-	@$(BIN)/python -m tests.bench.rate
-
-sample: $(READY) ## count the pages that the sampled gauges read with 2 million jobs
-	@$(BIN)/pytest tests/bench/test_sample_pages.py
-
-incident: $(READY) ## compare every number with plain SQL while 300,000 jobs drain behind 3 million delivered ones
-	@$(BIN)/pytest -s tests/stress/incident
-
-pages: $(READY) ## count the database pages that each page of the dashboard reads with JOBS=2000000
-	@$(BIN)/python -m tests.bench.pages $(if $(JOBS),--jobs $(JOBS))
-
-portal-pages: $(READY) ## count the database pages that each page of the portal reads with ENDPOINTS=100000 and JOBS=10000000
-	@$(BIN)/python -m tests.bench.portal_pages $(if $(ENDPOINTS),--endpoints $(ENDPOINTS)) $(if $(JOBS),--jobs $(JOBS))
-
-tracing: $(READY) ## measure deliveries per CPU second with tracing off, at 1 % and at 100 %
-	@$(BIN)/python -m tests.bench.tracing
-
-bodies: $(READY) ## compare the CPU time of making a body with that of a filter; JSON=1
-	@$(BIN)/python -m tests.bench.bodies $(if $(JSON),--json)
-
-transport: $(READY) ## compare the CPU time of one POST with aiohttp's client and with ours; JSON=1
-	@$(BIN)/python -m tests.bench.transport $(if $(JSON),--json)
-
-profile: $(READY) ## profile the CPU time of a replica; LANES=20 or LANES=each
-	@$(BIN)/python -m tests.bench.profile $(if $(LANES),--lanes $(LANES))
+# Some systems put the host's name into the environment as NAME.
+measure: NAME =
+measure: $(READY) ## run the measurement NAME=lanes, or list them all; QUICK=1 JSON=1 ONLY= ARGS=
+	@exec $(BIN)/python -m tests.bench.catalog --name='$(NAME)' \
+		--quick='$(QUICK)' --json='$(JSON)' --only='$(ONLY)' -- $(ARGS)
 
 ### Releases
 
@@ -335,6 +274,7 @@ requirements: $(UV) ## renew every requirements*.txt; UPGRADE=1 takes the newest
 	$(COMPILE) pyproject.toml --extra ed25519 --extra endpoints --extra aws --extra google --extra azure -c requirements-dev.txt -o requirements.txt
 	$(COMPILE) --group pyproject.toml:site -c requirements-dev.txt -o requirements-site.txt
 	$(COMPILE) --group pyproject.toml:peers -c requirements-dev.txt -o tests/bench/peers/requirements.txt
+	$(COMPILE) --group pyproject.toml:pgrelay -o tests/bench/peers/requirements-pgrelay.txt
 
 surfaces: RELEASE = $(shell git rev-parse --short=7 HEAD)
 surfaces: $(READY) ## record what programs can depend on as tests/release/upgrade/RELEASE.txt; RELEASE= is the commit by default

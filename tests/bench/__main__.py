@@ -20,8 +20,6 @@ from tests.bench.sides import LEFT_OUT
 from tests.bench.stage import watched
 from tests.support.postgres import Postgres
 
-SECONDS = 4.0
-
 
 def flatness(postgres: Postgres, *, quick: bool) -> dict[str, object]:
     """What a claim touches in a large table, beside a small one."""
@@ -52,10 +50,10 @@ def main() -> None:
         if not quick:
             bench = Bench(sandbox, postgres, url)
             deliveries.table(deliveries.deliveries(bench, amounts.jobs // 4, 4096, pairs=3, rounds=1), 4096)
-            report |= long.beside(sandbox, postgres, bench, amounts.jobs, SECONDS)
+            report |= long.beside(sandbox, postgres, bench, amounts.jobs, long.SECONDS)
     report |= insert.report()
     if not quick:
-        long.alone(SECONDS)
+        long.alone(long.SECONDS)
         report |= long.older()
     if arguments.json:
         print(json.dumps(report))

@@ -164,6 +164,7 @@ async def main() -> int:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("--seconds", type=int, default=10, help="of each turn")
     parser.add_argument("--turns", type=int, default=3, help="of each side")
+    parser.add_argument("--quick", action="store_const", const=1, dest="turns", help="one turn of each side")
     parser.add_argument("--only", default="", help="the cases whose name has this text")
     parser.add_argument("--json", action="store_true", help="end with a line of JSON")
     arguments = parser.parse_args()

@@ -2,7 +2,7 @@
 
 The situations are those of `tests/integration/database/test_claim_cost.py`, at the sizes given here; and a plain
 backlog.
-`python -m tests.bench.flat --jobs 10000000` (`make backlog`) has a backlog of so many, beside the rest.
+`make measure NAME=backlog` has a backlog of 10 million, beside the rest.
 """
 
 import argparse

@@ -1,8 +1,8 @@
-"""`make kept`: what delivered jobs cost while retention keeps them, and while it deletes them.
+"""What delivered jobs cost while retention keeps them, and while it deletes them.
 
-One table has no delivered jobs, another has JOBS, with payloads of BYTES. Claims of 64 jobs alternate between both, and
-between a retention that rests and one that deletes at the pace of a replica. So other load on the machine slows all of
-them.
+One table has no delivered jobs, another has `--jobs`, with payloads of `--bytes`. Claims of 64 jobs alternate between
+both, and between a retention that rests and one that deletes at the pace of a replica. So other load on the machine
+slows all of them.
 
 Each ratio compares a line with the one above it, and its goal is 1.1. The exit code is 1 if a ratio of pages or of CPU
 time is far above that. The primary key of more jobs has more levels, and each costs one page for each job. CPU time is

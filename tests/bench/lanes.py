@@ -1,4 +1,4 @@
-"""`make lanes`: what order costs. A burst put aside, held and hot lanes beside others, one busy entity, strict enqueue.
+"""What order costs. A burst put aside, held and hot lanes beside others, one busy entity, strict enqueue.
 
 Read the ratios; the figures belong to the machine they were made on. Exit code 1 when a count or a ratio is worse
 than it may be on any machine. `--quick` does less of each.

@@ -1,4 +1,4 @@
-"""`make latest`: a backlog of many versions of each entity, drained with `latest_only` and without it.
+"""A backlog of many versions of each entity, drained with `latest_only` and without it.
 
 The exit code is 1 if an entity has cost more than 1.1 requests with the rule, or the drain was not twice as fast.
 """

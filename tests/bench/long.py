@@ -1,5 +1,6 @@
-"""The tables of the long form, each printed as soon as it is measured."""
+"""The tables of the long form, each printed as soon as it is measured. As a command, those for sizing."""
 
+import argparse
 from dataclasses import replace
 
 from relay.local.sandbox import Sandbox
@@ -17,6 +18,7 @@ ANSWER_S = 0.1
 # Requests for each slot of the bare loop: enough that its start and its end hardly count.
 BARE_ROUNDS = 150
 OLDER = "15"
+SECONDS = 4.0
 
 
 def old_backlog(bench: Bench, jobs: int) -> dict[str, object]:
@@ -80,3 +82,25 @@ def older() -> dict[str, object]:
     print(f"\n\nPostgreSQL {OLDER}")
     with Sandbox() as sandbox, watched(sandbox, major=OLDER) as postgres, receiver(0) as url:
         return {f"postgresql_{OLDER}": compare(sandbox, postgres, url, replace(QUICK, race=True))}
+
+
+def main() -> None:
+    """Prints the tables that have no command of their own."""
+    parser = argparse.ArgumentParser(description=__doc__)
+    parser.add_argument("--only", choices=("slow", "batches", "memory", "load"))
+    parser.add_argument("--seconds", type=float, default=SECONDS, help="of each row")
+    arguments = parser.parse_args()
+    seconds = arguments.seconds
+    with Sandbox() as sandbox, watched(sandbox) as postgres:
+        parts = {
+            "slow": lambda: slow_receivers(sandbox, postgres, seconds),
+            "batches": lambda: workers.table(workers.workers(seconds)),
+            "memory": lambda: memory(sandbox, postgres),
+            "load": lambda: under_load(sandbox, postgres, seconds),
+        }
+        for name in [arguments.only] if arguments.only else parts:
+            parts[name]()
+
+
+if __name__ == "__main__":
+    main()

@@ -1,4 +1,4 @@
-"""`make pages`: how much of the database each page reads, with 2 million jobs or JOBS=50000000; PostgreSQL counts.
+"""How much of the database each page reads, with 2 million jobs or `--jobs 50000000`; PostgreSQL counts.
 
 Not part of the core suite: filling the table takes half a minute, or half an hour and 20 GB for 50 million.
 """

@@ -1,4 +1,4 @@
-"""`make portal-pages`: the buffers that each page of the portal reads, with 100,000 endpoints and 10 million jobs."""
+"""The buffers that each page of the portal reads, with 100,000 endpoints and 10 million jobs."""
 
 import argparse
 import asyncio

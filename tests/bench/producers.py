@@ -1,6 +1,6 @@
 """What producers pay for committing at the same time: for NOTIFY, and for strict order.
 
-`python -m tests.bench.producers` measures NOTIFY beside a live replica, and `make lanes` measures strict order.
+The measurement `producers` has NOTIFY beside a live replica, and `lanes` has strict order.
 """
 
 import argparse

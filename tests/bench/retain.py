@@ -1,4 +1,4 @@
-"""`make retain`: what old rows cost. A look at two million jobs, cleaning them beside deliveries, and twenty turnovers.
+"""What old rows cost. A look at two million jobs, cleaning them beside deliveries, and twenty turnovers.
 
 Read the ratios; the figures belong to the machine they were made on. Exit code 1 when a count of pages, a ratio of
 pages or of sizes is worse than it may be on any machine. `--quick` does less of each.

@@ -24,7 +24,8 @@ NAME = "bench"
 #: JSON of 500 bytes.
 PAYLOAD = json.dumps("x" * 498)
 ENVIRONMENT = {
-    **os.environ,
+    # The relay refuses a variable with its prefix that names no setting.
+    **{name: value for name, value in os.environ.items() if not name.startswith("RELAY_TEST_")},
     "BENCH_SECRET": "whsec_c2VjcmV0LWZvci10aGUtYmVuY2htYXJrLW9ubHk=",
     "PYTHONPATH": str(ROOT),
 }

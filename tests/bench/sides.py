@@ -21,6 +21,8 @@ class Side:
     `claim` is an ILIKE pattern that matches only its claims in pg_stat_statements. `lanes` is the number of entity keys
     of its jobs: `each` for one per job, empty for unordered jobs. `keys` says whether the system has entity keys.
     `kept` counts the rows that its deliveries leave for retention to delete, and is empty if they leave none.
+    With a `port`, its process reaches the database there; its producer still connects directly.
+    `python` replaces the interpreter of a peer that needs an environment of its own.
     """
 
     name: str
@@ -32,6 +34,8 @@ class Side:
     keys: bool = True
     kept: str = ""
     environment: Mapping[str, str] = field(default_factory=dict)
+    port: int | None = None
+    python: str | None = None
 
     @property
     def system(self) -> str:
@@ -46,7 +50,7 @@ class Side:
         """The command line before the verb. The first call for a peer installs it."""
         if self.file.endswith(".mjs"):
             return [str(runtimes.node()), str(_HERE / self.file)]
-        python = runtimes.python() if self.file.startswith("peers/") else sys.executable
+        python = self.python or (runtimes.python() if self.file.startswith("peers/") else sys.executable)
         return [python, "-m", f"tests.bench.{self.file.removesuffix('.py').replace('/', '.')}"]
 
 

@@ -2,6 +2,7 @@
 
 import json
 import os
+import re
 import signal
 import subprocess
 import time
@@ -123,7 +124,8 @@ class Stage:
     def running(self, url: str, slots: int = SLOTS, *, warm_up: int = WARM_UP) -> Iterator[subprocess.Popen[bytes]]:
         """The side's process, once it has delivered `warm_up` times its slots, and has nothing to do."""
         self.insert(warm_up * slots, 500)
-        argv = [*self.side.program(), "run", self.dsn, url, str(slots)]
+        dsn = self.dsn if self.side.port is None else re.sub(r":\d+/", f":{self.side.port}/", self.dsn)
+        argv = [*self.side.program(), "run", dsn, url, str(slots)]
         process = self._sandbox.start(argv, env=self.environment, log=self._log)
         try:
             with self.connect() as connection:
@@ -145,13 +147,18 @@ class Stage:
 
 @contextmanager
 def watched(
-    sandbox: Sandbox, *, core: int | None = None, major: str = "embedded", options: Mapping[str, str] = OPTIONS
+    sandbox: Sandbox,
+    *,
+    core: int | None = None,
+    major: str = "embedded",
+    binaries: Path | None = None,
+    options: Mapping[str, str] = OPTIONS,
 ) -> Iterator[Postgres]:
     """A durable PostgreSQL that counts statements and has roles for producers and for whoever watches.
 
-    On one `core` where named; `major` is another version than the demo's.
+    On one `core` where named; `major` is another version than the demo's, and `binaries` another build.
     """
-    with Postgres(sandbox, tcp=True, options=options, binaries=majors.binaries(major)) as postgres:
+    with Postgres(sandbox, tcp=True, options=options, binaries=binaries or majors.binaries(major)) as postgres:
         # What is in template1 is in every database that is made.
         with psycopg.connect(postgres.dsn("template1"), autocommit=True) as connection:
             connection.execute("CREATE ROLE watcher SUPERUSER LOGIN")

@@ -1,4 +1,4 @@
-"""The buffers that a page reads do not grow with the tables. `make portal-pages` counts them at full size."""
+"""The buffers that a page reads do not grow with the tables. The measurement `portal-pages` has the full size."""
 
 import pytest
 

@@ -2,6 +2,7 @@
 
 The receivers speak TLS 1.3 with a chain of RSA certificates. The exit code is 1 if a limit of `limits.py` is broken.
 Every figure is the median of its turns. The short form has fewer jobs and turns, and neither undici nor the peers.
+With `--only peers` it shows that the comparison runs, but is too short for the peers on Node.js to warm up.
 """
 
 import argparse
@@ -100,7 +101,7 @@ def main() -> int:
         if "limits" in parts:
             result |= _limited(sandbox, postgres, chain, _QUICK if arguments.quick else _FULL)
         if "peers" in parts:
-            result["peers"] = headline(sandbox, postgres, chain)
+            result["peers"] = headline(sandbox, postgres, chain, quick=arguments.quick)
     if arguments.json:
         print(json.dumps(result))
     return int(not result["ok"])

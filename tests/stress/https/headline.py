@@ -1,7 +1,7 @@
 """The README's table: the relay beside the fastest peer over HTTPS."""
 
 import asyncio
-from dataclasses import asdict
+from dataclasses import asdict, dataclass
 
 from relay.local.sandbox import Sandbox
 from tests.bench import idle, race
@@ -13,25 +13,37 @@ from tests.bench.tls import Chain
 from tests.stress.https.costs import NEW, WARM
 from tests.support.postgres import Postgres
 
-_NEW_JOBS, _NEW_TURNS = 1_000, 3
-_PROBES = 500
+
+@dataclass(frozen=True)
+class _Sizes:
+    warm_jobs: int
+    warm_turns: int
+    new_jobs: int
+    new_turns: int
+    probes: int
 
 
-def headline(sandbox: Sandbox, postgres: Postgres, chain: Chain) -> dict[str, object]:
+_FULL = _Sizes(race.JOBS, race.TURNS, new_jobs=1_000, new_turns=3, probes=500)
+_QUICK = _Sizes(500, 1, new_jobs=100, new_turns=1, probes=20)
+
+
+def headline(sandbox: Sandbox, postgres: Postgres, chain: Chain, *, quick: bool) -> dict[str, object]:
     """Races the fastest peer on warm connections and on new ones, and compares the latency of the first when idle."""
+    sizes = _QUICK if quick else _FULL
     with WARM.bench(sandbox, postgres, chain) as bench:
-        peer = _fastest(bench, race.JOBS, "warm")
-        warm = race.race(bench, peer)
+        peer = _fastest(bench, sizes.warm_jobs, "warm")
+        warm = race.race(bench, peer, sizes.warm_jobs, sizes.warm_turns)
     with NEW.bench(sandbox, postgres, chain) as bench:
-        new_peer = _fastest(bench, _NEW_JOBS, "new")
-        new = race.race(bench, new_peer, _NEW_JOBS, _NEW_TURNS)
+        new_peer = _fastest(bench, sizes.new_jobs, "new")
+        new = race.race(bench, new_peer, sizes.new_jobs, sizes.new_turns)
     # The groups come from the machine's configuration of OpenSSL, and decide most of a handshake's cost.
     ours, theirs = new.key_shares
+    assert ours, "the receiver has recorded no groups"
     assert ours == theirs, f"the comparison is unequal: the relay offers keys for {ours}, and its peer for {theirs}"
 
     async def latency(side: Side) -> idle.Latency:
         async with running(sandbox, postgres, side, chain=chain) as started:
-            return await idle.latency(started, _PROBES)
+            return await idle.latency(started, sizes.probes)
 
     latencies = [asyncio.run(latency(side)) for side in (RELAY, peer)]
     idle.table(latencies)

@@ -9,6 +9,7 @@ from pathlib import Path
 
 import pytest
 
+from tests.bench.catalog import OF_THEIR_OWN, command
 from tests.support.pages import ROOT, inline_code, table, text
 
 PARTS = """
@@ -121,7 +122,17 @@ def test_a_stage_names_a_target_and_variables_that_the_target_reads(script: str)
 def test_every_check_and_measurement_is_run_by_a_script() -> None:
     rare = text("Makefile").partition("\n### Checks of")[2].partition("### Releases")[0]
     targets = set(re.findall(r"^([a-z-]+):.*##", rare, re.MULTILINE)) | {"test", "test-rest", "test-long", "test-timed"}
-    assert targets - {target for script in SCRIPTS for target, _ in calls(script)} == {"coverage", "profile"}
+    assert targets - {target for script in SCRIPTS for target, _ in calls(script)} == {"coverage"}
+    lines = [rest for script in SCRIPTS for target, rest in calls(script) if target == "measure"]
+    assert {name for rest in lines for name in re.findall(r"NAME=(\S+)", rest)} == set(OF_THEIR_OWN)
+
+
+@pytest.mark.parametrize("script", SCRIPTS[1:])
+def test_a_stage_gives_a_measurement_only_variables_that_it_takes(script: str) -> None:
+    for rest in (rest for target, rest in calls(script) if target == "measure"):
+        [name] = re.findall(r"NAME=(\S+)", rest)
+        words = command(name, quick="QUICK=" in rest, json="JSON=" in rest, only="")
+        assert ("--quick" in words) == ("QUICK=" in rest)
 
 
 def test_the_contributors_page_says_when_to_run_each_nightly_part() -> None:

@@ -1,4 +1,7 @@
-"""Replicas switch NOTIFY off while it would make slow commits wait for each other. `make commits` has the rates."""
+"""Replicas switch NOTIFY off while it would make slow commits wait for each other.
+
+`make measure NAME=commits` has the rates.
+"""
 
 import asyncio
 import contextlib
