@@ -32,7 +32,7 @@ ENVIRONMENT = {
 _REPLICAS = b"SELECT count(*) FROM pg_stat_activity WHERE application_name LIKE 'relay %' AND datname = current_catalog"
 _LEFT = b"SELECT count(*) FROM outbox.job WHERE status <> 'done'"
 # A new client loads all root certificates. One for each poll would take a third of a core from the measured side.
-_CLIENT = httpx.Client(trust_env=False, limits=httpx.Limits(max_keepalive_connections=0))
+_CLIENT = httpx.Client(trust_env=False, timeout=60, limits=httpx.Limits(max_keepalive_connections=0))
 
 
 def counted(url: str, *, forget: bool = False) -> dict[str, Any]:

@@ -25,34 +25,41 @@ _QUICK_SHARE = 10
 
 @dataclass(frozen=True)
 class Case:
-    """A backlog and its receiver. pgrelay gets fewer jobs, so that its turn is about as long as the others'."""
+    """A backlog and its receiver. pgrelay gets fewer jobs, so that its turn is about as long as the others'.
+
+    More slots cost pgrelay more CPU time for a request, so its first turn tries each of `pgrelay_slots`.
+    """
 
     jobs: int
     pgrelay_jobs: int
     entities: int = 0
     answer_ms: float = 0
-    pgrelay_slots: int = 8
+    pgrelay_slots: tuple[int, ...] = (8, 24)
 
 
 CASES = {
     "unordered": Case(24_000, 600),
     "ordered": Case(12_000, 600, entities=1_000),
-    "slow": Case(2_560, 400, answer_ms=100, pgrelay_slots=SLOTS),
+    "slow": Case(2_560, 400, answer_ms=100, pgrelay_slots=(24, SLOTS)),
 }
 
 
 def compared(case: Case, ulak: Path | None, *, quick: bool) -> dict[str, Turn]:
-    """Lets the senders that this machine has take turns."""
-    starts: dict[str, tuple[Start, int]] = {"relay": (functools.partial(sides.relay, ulak), case.jobs)}
+    """Lets the senders that this machine has take turns. One with several ways to start keeps its fastest."""
+    starts: dict[str, list[Start]] = {"relay": [functools.partial(sides.relay, ulak)]}
     if ulak:
-        starts["ulak"] = functools.partial(sides.ulak, ulak), case.jobs
+        starts["ulak"] = [functools.partial(sides.ulak, ulak)]
     if runtimes.pgrelay_python():
-        starts["pgrelay"] = functools.partial(sides.pgrelay, ulak, slots=case.pgrelay_slots), case.pgrelay_jobs
+        starts["pgrelay"] = [functools.partial(sides.pgrelay, ulak, slots=slots) for slots in case.pgrelay_slots]
     turns: dict[str, list[Turn]] = {name: [] for name in starts}
     for _ in range(1 if quick else _TURNS):
-        for name, (start, count) in starts.items():
+        for name, found in turns.items():
+            count = case.pgrelay_jobs if name == "pgrelay" else case.jobs
             jobs = numbered(count // _QUICK_SHARE if quick else count, case.entities)
-            turns[name].append(turn(start, jobs, answer_ms=case.answer_ms, seconds=_LONGEST_TURN_S))
+            tried = {each: turn(each, jobs, answer_ms=case.answer_ms, seconds=_LONGEST_TURN_S) for each in starts[name]}
+            best = max(tried, key=lambda each: tried[each].per_s)
+            starts[name] = [best]
+            found.append(tried[best])
     return {name: summary(each) for name, each in turns.items()}
 
 

@@ -32,6 +32,7 @@ _ULAK = {
     "ulak.batch_size": "1000",
     "ulak.http_batch_capacity": "1000",
     "ulak.http_max_connections_per_host": str(SLOTS // _ULAK_WORKERS),
+    "ulak.http_timeout": "60",  # it includes the wait for a connection, behind the rest of the batch
     "ulak.http_allow_internal_urls": "on",
     "ulak.log_level": "warning",
 }

@@ -1,6 +1,7 @@
 """`python -m tests.stress.https [--quick] [--json] [--only PART]`: what HTTPS costs, and whom handshakes delay.
 
-The receivers speak TLS 1.3 with a chain of RSA certificates. The exit code is 1 if a limit of `limits.py` is broken.
+The receivers speak TLS 1.3 with a chain of RSA certificates. The exit code is 1 if a limit of `limits.py` is broken,
+or if the relay and its peer offer different groups on new connections.
 Every figure is the median of its turns. The short form has fewer jobs and turns, and neither undici nor the peers.
 With `--only peers` it shows that the comparison runs, but is too short for the peers on Node.js to warm up.
 """
@@ -102,6 +103,7 @@ def main() -> int:
             result |= _limited(sandbox, postgres, chain, _QUICK if arguments.quick else _FULL)
         if "peers" in parts:
             result["peers"] = headline(sandbox, postgres, chain, quick=arguments.quick)
+            result["ok"] &= result["peers"]["equal_groups"]
     if arguments.json:
         print(json.dumps(result))
     return int(not result["ok"])
