@@ -9,5 +9,5 @@ A backfill runs in its command, and not in a replica. The backfill of an already
 | backfills | reading how far each backfill has come                          |
 | sql/      | the statements of both, including those that the commands run   |
 
-Its other parts are named `replay` too, in cli and operator. The dashboard's part is `relay.web.admin.replays`.
+Its other parts are named `replay` too, in cli and operator. The dashboard's part is `relay.web.admin.replay`.
 """
