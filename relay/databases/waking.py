@@ -5,13 +5,13 @@ from relay.model.loop import LoopName
 #: A database falls asleep only when each of these loops has had a step, and has nothing more to do.
 MAINTENANCE_LOOPS = (
     LoopName.RECLAIM,
-    LoopName.HEAL,
+    LoopName.REPAIR,
     LoopName.EXPIRE,
     LoopName.SCAN,
     LoopName.ROUTE,
     LoopName.RETAIN,
     LoopName.REPLAY,
-    LoopName.ENDPOINT_HEAL,
+    LoopName.ENDPOINT_REPAIR,
     LoopName.ENDPOINT_CHORES,
     LoopName.ENDPOINT_LAPSE,
     LoopName.ENDPOINT_ERASURE,

@@ -85,7 +85,7 @@ class EndpointGroup:
             replica,
             dispatcher=self.dispatcher,
             flag=engine.flag,
-            polls=False,
+            repeats_claims=False,
             wake_claim=lambda: loops.wake(LoopName.ENDPOINT_CLAIM),
             clock=time.monotonic,
             rng=context.rng,
@@ -108,7 +108,7 @@ class EndpointGroup:
         if policy.proxy is not None:
             claim, poller = self._following_proxy(sender, claim, poller)
         loops.add(LoopName.ENDPOINT_CLAIM, claim)
-        loops.add(LoopName.ENDPOINT_SCOUT, poller)
+        loops.add(LoopName.ENDPOINT_POLL, poller)
 
     def _following_proxy(self, sender: EndpointSender, claim: Step, poller: Step) -> tuple[Step, Step]:
         """Returns steps that claim nothing while the proxy is certainly down, since each job would only be released.
@@ -137,12 +137,12 @@ class EndpointGroup:
     def wake(self, name: str) -> None:
         """Claims for an endpoint at once, since a job may be due."""
         if self._poller.want(name):
-            self._loops.wake(LoopName.ENDPOINT_SCOUT)
+            self._loops.wake(LoopName.ENDPOINT_POLL)
 
     def poll_in(self, wait_s: float) -> None:
         """Polls after `wait_s` seconds at the latest."""
         if self._poller.poll_in(wait_s):
-            self._loops.wake(LoopName.ENDPOINT_SCOUT)
+            self._loops.wake(LoopName.ENDPOINT_POLL)
 
     def on_gap(self) -> None:
         """Looks for the jobs whose NOTIFY may have been missed."""
@@ -151,7 +151,7 @@ class EndpointGroup:
 
     def _hurry(self) -> None:
         self._poller.hurry()
-        self._loops.wake(LoopName.ENDPOINT_SCOUT)
+        self._loops.wake(LoopName.ENDPOINT_POLL)
 
     def accept(self, jobs: Sequence[Job]) -> None:
         """Takes claimed jobs, and sends those whose endpoint is still as it was loaded."""
@@ -184,7 +184,7 @@ class EndpointGroup:
             self.cache.end_probing(name)
         elif queue.flow.sifts and (tenancy.sifts or not tenancy.probing) and not self._budgets.in_crowd(now_s):
             self.cache.sifting.add(name)
-            self._loops.wake(LoopName.ENDPOINT_SCOUT)
+            self._loops.wake(LoopName.ENDPOINT_POLL)
         else:
             self.cache.drop([name])
 

@@ -185,7 +185,7 @@ def add_loops(engine: Engine, discards: Discards, policy: EndpointPolicy) -> Non
     """Adds the loops of this module to those of `engine`."""
     context, database, loops = engine.context, engine.database, engine.loops
     keeper = EndpointKeeper(database, discards, policy, context.retention, actor=context.locked_by, rng=context.rng)
-    loops.add(LoopName.ENDPOINT_HEAL, LaneRepair(engine).step)
+    loops.add(LoopName.ENDPOINT_REPAIR, LaneRepair(engine).step)
     loops.add(LoopName.ENDPOINT_CHORES, keeper.do_chores)
     loops.add(LoopName.ENDPOINT_LAPSE, keeper.end_lapsed)
     loops.add(LoopName.ENDPOINT_ERASURE, Eraser(database, policy, keeper.idle_s, actor=context.locked_by).step)

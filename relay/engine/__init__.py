@@ -1,7 +1,8 @@
 """The engine: it claims jobs, delivers them in order, and writes what became of them. It imports no feature.
 
 Jobs come from a *source*, which is the outbox table of one database, and go to a *destination*, which is a webhook. The
-jobs with the same destination and entity key form a *lane*, and only the first job of a lane may run.
+jobs with the same destination and entity key form a *lane*. One job of a lane runs at a time, and the
+next is the one with the lowest id that is committed.
 
 The way of one job:
 
@@ -43,7 +44,14 @@ The other files keep this fast and fair, and can be read when they are needed:
 | lanes/locking.py, repair.py                        | how operators and the sweep change a lane safely          |
 | vacuum/                                            | how readers skip dead rows behind a long transaction      |
 
-A feature enters in three places. It may add an `engine.DestinationGroup`, as endpoints do. It may put a
-`configured.Intake` between a source and the dispatcher, as several databases do. And it gives the dispatcher its own
-subclass of `dispatch.queue.DestinationQueue`, as both do.
+Two features build on the engine. *Endpoints* are customers' webhooks, which are rows of a table and have names that
+begin with `ep.`. With *several databases* a replica has many sources, and lets those without work *sleep*: it stops
+their engines and disconnects. They enter in these places:
+
+- Endpoints add an `engine.DestinationGroup`. Like `configured.ConfiguredGroup`, it adds its own loops and dispatcher.
+  It also reviews each outcome (`deliver.attempt.Review`), and shares its connections by a subclass of `FairSlots`.
+- Several databases put a `configured.Intake` between each source and the dispatcher.
+- Both give the dispatcher a subclass of `dispatch.queue.DestinationQueue`, with their own probes, log or questions.
+
+The statements do name the endpoints' prefix and columns, since the lane protocol would otherwise need a second copy.
 """

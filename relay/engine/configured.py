@@ -89,9 +89,9 @@ class ConfiguredGroup:
             store, policy, marked_poll=MarkedPoll(engine.database, engine.destinations), held_rows=held_rows
         )
         loops.add(LoopName.CLAIM, engine.claim_step(policy, dispatcher.payloads))
-        loops.add(LoopName.SCOUT, poller.step)
-        loops.add(LoopName.GLANCE, RecentPoller(store, policy, crowded=lambda: dispatcher.slots.crowded).step)
-        loops.add(LoopName.BEAT, self.heartbeat.step)
+        loops.add(LoopName.POLL, poller.step)
+        loops.add(LoopName.POLL_RECENT, RecentPoller(store, policy, crowded=lambda: dispatcher.slots.crowded).step)
+        loops.add(LoopName.HEARTBEAT, self.heartbeat.step)
 
     def serves(self, name: str) -> bool:  # noqa: ARG002
         """Always true: this group gets every name that no other group serves, and ignores the unknown ones."""
@@ -103,7 +103,7 @@ class ConfiguredGroup:
 
     def poll_in(self, wait_s: float) -> None:  # noqa: ARG002
         """Polls as soon as the policy allows it. That poll learns when the next job is due."""
-        self._loops.wake(LoopName.SCOUT)
+        self._loops.wake(LoopName.POLL)
 
     def on_gap(self) -> None:
         """Polls, which finds every due job of these destinations."""

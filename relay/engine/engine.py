@@ -151,12 +151,12 @@ class Engine:
             hears=hears,
             locks=context.notify_locks,
             wake=lambda: loops.wake(LoopName.FLAG),
-            wake_heartbeat=lambda: loops.wake(LoopName.BEAT),
+            wake_heartbeat=lambda: loops.wake(LoopName.HEARTBEAT),
         )
         loops.add(LoopName.SETTLE, self.settler.step)
         loops.add(LoopName.RENEW, self.leases.step)
         loops.add(LoopName.RECLAIM, self.sweeper.reclaim)
-        loops.add(LoopName.HEAL, self.sweeper.repair_stranded)
+        loops.add(LoopName.REPAIR, self.sweeper.repair_stranded)
         loops.add(LoopName.FLAG, FlagKeeper(self.claim_store, self.flag, on_lowered=self.on_gap).step)
 
     # What a group builds its stages from
@@ -194,10 +194,10 @@ class Engine:
         """Passes on a NOTIFY, whose payload is a `Command` or the name of a destination that has a new job."""
         match payload:
             case Command.RESUME:
-                self.loops.wake(LoopName.BEAT)
+                self.loops.wake(LoopName.HEARTBEAT)
             case Command.LOWERED:
                 self.flag.on_lowered_elsewhere(time.monotonic())
-            case Command.SCOUT:
+            case Command.POLL:
                 self._poll()
             case _:
                 self.wake(payload)

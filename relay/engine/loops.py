@@ -71,7 +71,8 @@ class Loop:
     def undone(self) -> str | None:
         """Why the loop cannot do its work, also after it has ended; None unless its last step failed or hangs."""
         now_s = time.monotonic()
-        # Maintenance can wait for the next run, but a run in which no claim has succeeded has done nothing.
+        # This decides the exit code of `relay run --until-idle`. Maintenance can wait for the next such run, but one in
+        # which no claim has succeeded has done nothing.
         may_pass = self._is_conflict and (self.succeeded_s > -math.inf or self.name not in _CLAIMS)
         if self.failure is not None and not (may_pass and now_s - self.failure[0] < _LASTING_S):
             return self.failure[1]

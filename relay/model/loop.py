@@ -4,21 +4,21 @@ import enum
 
 
 class LoopName(enum.StrEnum):
-    """The log, the metrics and the health probes show a loop's name in lower case, and list loops in this order."""
+    """The log, the metrics and the health probes show a loop by its value, and list loops in this order."""
 
-    # The engine. SCOUT is the poller, GLANCE the poll for recent jobs, and BEAT the heartbeat.
+    # The engine.
     CLAIM = enum.auto()
-    SCOUT = enum.auto()
-    GLANCE = enum.auto()
+    POLL = "scout"
+    POLL_RECENT = "glance"
     FLAG = enum.auto()
-    BEAT = enum.auto()
+    HEARTBEAT = "beat"
     SETTLE = enum.auto()
     RENEW = enum.auto()
     SUPERSEDE = enum.auto()
 
     # Maintenance
     RECLAIM = enum.auto()
-    HEAL = enum.auto()
+    REPAIR = "heal"
     EXPIRE = enum.auto()
     SCAN = enum.auto()
     ROUTE = enum.auto()
@@ -28,8 +28,8 @@ class LoopName(enum.StrEnum):
 
     # Only with the section `endpoints`
     ENDPOINT_CLAIM = enum.auto()
-    ENDPOINT_SCOUT = enum.auto()
-    ENDPOINT_HEAL = enum.auto()
+    ENDPOINT_POLL = "endpoint_scout"
+    ENDPOINT_REPAIR = "endpoint_heal"
     ENDPOINT_CHORES = enum.auto()
     ENDPOINT_LAPSE = enum.auto()
     ENDPOINT_ERASURE = enum.auto()

@@ -12,7 +12,7 @@ class Command(enum.StrEnum):
     """
 
     #: A job becomes due within seconds, and the poller has to find out when. The trigger of outbox.job sends it too.
-    SCOUT = ""
+    POLL = ""
     #: An operator has ended the waits of a destination, which the next heartbeat reads.
     RESUME = "resume now"
     #: A replay was started or stopped.

@@ -34,7 +34,7 @@ _HOLD_S = 60.0
 _START = ("", -(2**63))
 _NO_PROGRESS = {"jobs": 0, "delivered": 0, "dead": 0, "collected": False, "collected_up_to": None, "due_up_to": None}
 # The NOTIFY that makes all replicas poll, so that they learn when the next job becomes due.
-_POLL_NOW = [Command.SCOUT.value]
+_POLL_NOW = [Command.POLL.value]
 
 
 class _Replay(NamedTuple):

@@ -46,23 +46,23 @@ from relay.telemetry.log import without_credentials
 from relay.telemetry.tally import Tally
 
 # A stopping replica leaves the fleet once these loops have ended.
-_CLAIMING = (LoopName.CLAIM, LoopName.ENDPOINT_CLAIM, LoopName.BEAT, LoopName.FLAG)
+_CLAIMING = (LoopName.CLAIM, LoopName.ENDPOINT_CLAIM, LoopName.HEARTBEAT, LoopName.FLAG)
 # These loops write outcomes and renew leases, which the open requests of a stopping replica still need.
 _UNTIL_THE_END = (LoopName.SETTLE, LoopName.RENEW)
 # These loops ask for the configuration in each step, and their pauses may be long.
 _WOKEN_BY_RELOAD = (
-    LoopName.BEAT,
+    LoopName.HEARTBEAT,
     LoopName.RECLAIM,
-    LoopName.HEAL,
+    LoopName.REPAIR,
     LoopName.SCAN,
     LoopName.RETAIN,
     LoopName.SAMPLE,
     LoopName.REGISTRY,
 )
 # While one of these loops is overdue, jobs wait.
-_DELIVERING = (LoopName.CLAIM, LoopName.SETTLE, LoopName.ENDPOINT_CLAIM, LoopName.ENDPOINT_SCOUT)
+_DELIVERING = (LoopName.CLAIM, LoopName.SETTLE, LoopName.ENDPOINT_CLAIM, LoopName.ENDPOINT_POLL)
 # While one of these loops fails, jobs wait too. A passing conflict or a lost connection ends sooner than `_FAILING_S`.
-_NEEDED = (*_DELIVERING, LoopName.SCOUT, LoopName.RENEW, LoopName.RECLAIM)
+_NEEDED = (*_DELIVERING, LoopName.POLL, LoopName.RENEW, LoopName.RECLAIM)
 _FAILING_S = 5.0
 # A maintenance loop counts as done if it pauses for this share of `retention.sweep_s`, or for `_DONE_S`.
 _DONE_SHARE, _DONE_S = 0.75, 3.75
@@ -212,7 +212,7 @@ class Outbox:
     def looked_s(self) -> float:
         """When the replica last polled for jobs, or since when a claim or a settle is overdue (monotonic)."""
         behind_s = max(each.behind_s for each in self.loops if each.name in _DELIVERING)
-        return min(self.loops[LoopName.SCOUT].succeeded_s, time.monotonic() - behind_s)
+        return min(self.loops[LoopName.POLL].succeeded_s, time.monotonic() - behind_s)
 
     def load(self) -> Load:
         """Returns the activity that decides whether the database falls asleep, or gives its permit to another."""

@@ -64,7 +64,7 @@ def _of_database(process: Process, served: ServedDatabase, *, several: bool) -> 
             return _behind_s(outbox.loops)
         # The alert RelayDatabaseUnread does not cover a single database that never sleeps. So its loop "scout" is
         # reported as late, which fires RelayNoProgress.
-        return [] if several or served.section.sleeps else [(LoopName.SCOUT.value, overdue_s())]
+        return [] if several or served.section.sleeps else [(LoopName.POLL.value, overdue_s())]
 
     return OutboxSources(
         tally=served.tally,

@@ -20,7 +20,7 @@ _WITHOUT_DATABASE = {
     LoopName.RELOAD,
     LoopName.DATABASES,
     LoopName.REGISTRY,
-    LoopName.GLANCE,
+    LoopName.POLL_RECENT,
     LoopName.FLAG,
     LoopName.SUPERSEDE,
     LoopName.SCAN,

@@ -2,8 +2,9 @@
 
 A transaction with a NOTIFY holds a lock of the whole server while it commits. The share of the time for which that lock
 is busy is the duration of a commit multiplied by the rate of commits. As that share approaches one, commits wait for
-each other, and the lock is called *crowded*. The flag is lowered before that happens, and polls then find the new jobs.
-A job for which a NOTIFY is sent is *announced*. `now_s` is any monotonic clock in seconds.
+each other, and the lock is called *contended*. The flag is lowered before that happens, and polls then find the new jobs.
+A job for which a NOTIFY is sent is *announced*. Despite its name, the flag follows the producers' rate of commits, and
+not the load of a replica. `now_s` is any monotonic clock in seconds.
 """
 
 import math
@@ -19,19 +20,19 @@ _BUSY_SHARE = 0.25
 #: The seconds for which a burst in one database may hold the lock beyond that share. All databases together get more,
 #: so that a single busy one is noticed first, and the others keep their NOTIFYs.
 DATABASE_BURST_S, _SERVER_BURST_S = 0.1, 0.2
-_CROWDED_S = 5.0
+_CONTENDED_S = 5.0
 # Every commit counts as taking at least this long, since a NOTIFY also costs the producer and each replica CPU time.
 _SHORTEST_COMMIT_S = 0.0005
 _MEASUREMENTS = 5
 
 
 class LockTime:
-    """A leaky bucket of the seconds for which commits hold the lock. After it overflows, it is crowded for 5 s."""
+    """A leaky bucket of the seconds for which commits hold the lock. After it overflows, it is contended for 5 s."""
 
     def __init__(self, burst_s: float) -> None:
         self._burst_s = burst_s
         self._level_s = self._added_s = 0.0
-        self._crowded_s = -math.inf
+        self._contended_s = -math.inf
 
     def add(self, now_s: float, commits: float, commit_s: float) -> bool:
         """Adds commits that have held the lock, or would have. Returns whether the bucket has overflowed."""
@@ -40,26 +41,26 @@ class LockTime:
         # The last commit is left out, since a single one waits for nobody, however slow it is.
         overflows = self._level_s - commit_s > self._burst_s
         if overflows:
-            self.crowd(now_s)
+            self.mark_contended(now_s)
         return overflows
 
-    def crowd(self, now_s: float) -> None:
-        """Makes the lock count as crowded for the next 5 s."""
-        self._level_s, self._crowded_s = 0.0, now_s
+    def mark_contended(self, now_s: float) -> None:
+        """Makes the lock count as contended for the next 5 s."""
+        self._level_s, self._contended_s = 0.0, now_s
 
-    def is_crowded(self, now_s: float) -> bool:
+    def is_contended(self, now_s: float) -> bool:
         """Whether these producers should send no NOTIFY."""
-        return now_s < self._crowded_s + _CROWDED_S
+        return now_s < self._contended_s + _CONTENDED_S
 
 
 class NotifyLock:
-    """The lock of one server: how long a commit holds it, and whether its databases together crowd it."""
+    """The lock of one server: how long a commit holds it, and whether its databases together make it contended."""
 
     def __init__(self) -> None:
         self.commit_s = _SHORTEST_COMMIT_S
         self._commits_s = deque[float](maxlen=_MEASUREMENTS)
         self._time = LockTime(_SERVER_BURST_S)
-        #: These functions are called when the lock becomes crowded, until they are garbage-collected.
+        #: These functions are called when the lock becomes contended, until they are garbage-collected.
         self.watchers = WeakSet[Callable[[], None]]()
 
     def record(self, commit_s: float, *, is_first: bool) -> None:
@@ -74,16 +75,16 @@ class NotifyLock:
 
     def add(self, now_s: float, commits: float) -> bool:
         """Adds the commits of one database, as `LockTime.add` does."""
-        was_crowded = self.is_crowded(now_s)
+        was_contended = self.is_contended(now_s)
         overflows = self._time.add(now_s, commits, self.commit_s)
-        if overflows and not was_crowded:
+        if overflows and not was_contended:
             for watcher in list(self.watchers):
                 watcher()
         return overflows
 
-    def is_crowded(self, now_s: float) -> bool:
+    def is_contended(self, now_s: float) -> bool:
         """Whether producers should send no NOTIFY to any database of the server."""
-        return self._time.is_crowded(now_s)
+        return self._time.is_contended(now_s)
 
 
 #: The lock of each server at which a replica has a database awake, by `CommitTime.server`.
@@ -143,7 +144,7 @@ class IdleFlag:
 
     @property
     def announces(self) -> bool:
-        """Whether a NOTIFY tells this replica of every job that an INSERT makes due, so that it need not poll."""
+        """Whether a NOTIFY tells this replica of every job that an INSERT makes due. Polls can then be rare."""
         return self.raised and self._silent_have_ended and self._hears()
 
     @property
@@ -181,14 +182,14 @@ class IdleFlag:
             self._wake_heartbeat()
         alone = self._own_time.add(now_s, 1, lock.commit_s)
         # The commits that still wait for the lock after the flag was lowered are no reason to lower other flags.
-        if alone or (not self._own_time.is_crowded(now_s) and lock.add(now_s, 1)):
+        if alone or (not self._own_time.is_contended(now_s) and lock.add(now_s, 1)):
             # The NOTIFY shows that the flag is raised, perhaps by another replica.
             self._must_lower = True
             self._wake()
 
     def on_lowered_elsewhere(self, now_s: float) -> None:
         """Follows a replica that has lowered the flag, so that no heartbeat of this one raises it again."""
-        self._own_time.crowd(now_s)
+        self._own_time.mark_contended(now_s)
         self._wake()
 
     def on_producers(self, now_s: float, producers: Producers) -> None:
@@ -202,15 +203,15 @@ class IdleFlag:
             self._silent_below = self._silent_below or producers.next_transaction
             self._silent_have_ended = producers.oldest_transaction >= self._silent_below
         elif (lock := self._lock) is not None and not self._own_time.add(now_s, producers.commits, lock.commit_s):
-            # A database that crowds the lock by itself keeps its flag lowered, so only the others count for the server.
+            # A database that alone makes the lock contended keeps its flag lowered, so only the others count.
             lock.add(now_s, producers.commits)
 
     # What the replica writes
 
     def to_write(self, now_s: float) -> bool | None:
         """Returns True to raise the flag, False to lower it, and None to leave it as it is."""
-        is_crowded = self._own_time.is_crowded(now_s) or (self._lock is not None and self._lock.is_crowded(now_s))
-        if self._can_raise and not is_crowded:
+        is_contended = self._own_time.is_contended(now_s) or (self._lock is not None and self._lock.is_contended(now_s))
+        if self._can_raise and not is_contended:
             # A replica that has just started must run producers.sql first, since it does not know yet whether the
             # producers are busy.
             return None if self.raised or self.last_id is None else True

@@ -105,7 +105,7 @@ class ClaimPolicy:
     pause doubles up to `poll_s`, or up to 50 ms while producers send no NOTIFY; then they stop. They start again when
     `wake` is called for the destination or the poller reports due jobs.
 
-    If `polls` is false, no claim is repeated merely because a job may have arrived. Endpoints use that, since they are
+    If `repeats_claims` is false, no claim is repeated merely because a job may have arrived. Endpoints use that, since they are
     too many for repeated claims.
 
     `wake_claim` wakes the claim loop, and `clock` returns monotonic seconds.
@@ -121,9 +121,9 @@ class ClaimPolicy:
         wake_claim: Callable[[], None],
         clock: Callable[[], float],
         rng: random.Random,
-        polls: bool = True,
+        repeats_claims: bool = True,
     ) -> None:
-        self._repeats = polls
+        self._repeats = repeats_claims
         self._destinations = destinations
         self._poll_s = replica.poll_s
         self._dispatcher = dispatcher

@@ -1,18 +1,20 @@
 """Decides what becomes of a job after an attempt:
 
-| outcome                     | the job becomes                                                        |
-|-----------------------------|------------------------------------------------------------------------|
-| Delivered                   | done                                                                   |
-| Failed, attempts left       | pending, due after the backoff                                         |
-| Failed, no attempt left     | dead                                                                   |
-| Refused                     | dead at once                                                           |
-| Gone                        | pending, the attempt not charged, and the destination is paused        |
-| Unauthorized                | pending, the attempt not charged                                       |
+| outcome      | the receiver                                 | the job becomes                                       |
+|--------------|----------------------------------------------|-------------------------------------------------------|
+| Delivered    | answers 2xx                                  | done                                                  |
+| Failed       | gives any other answer, or none              | pending after the backoff; dead if no attempt is left |
+| Refused      | answers one of `permanent_statuses`          | dead at once                                          |
+| Gone         | answers 410                                  | pending, not charged; the destination is paused       |
+| Unauthorized | is not asked, since there is no access token | pending, not charged                                  |
 
-A dead job blocks its lane if the destination's `on_dead` is `block`, unless the job is marked as a redrive, because
-later jobs of its lane have then been delivered already. No outcome loses a job. An *extra* attempt is one that flow
-control allows although the breaker is open. It never makes a job dead, since the receiver may be failing every job; the
-job keeps one more attempt.
+An attempt is *charged* if it counts towards `max_attempts`. A job that has no usable path or body is Refused too.
+
+A dead job blocks its lane if the destination's `on_dead` is `block`. The exception is a job marked as a *redrive*: an
+operator has queued it again after later jobs of its lane were delivered.
+
+No outcome loses a job. An *extra* attempt is one that flow control allows although the breaker is open. It never makes a
+job dead, since the receiver may be failing every job; the job keeps one more attempt.
 """
 
 from typing import assert_never

@@ -22,10 +22,12 @@ In that average, the last answer counts as much as all earlier ones together.
 | slow, faltering and failing          | three quarters        | an eighth for the untried ones          |
 | untried, slow, faltering and failing | seven eighths         | an eighth for those that answer quickly |
 
-The first two bounds do not count the slots that a destination had before it failed, or destinations that fail now and
-then could fill them for good. A destination that gets no first slot waits in the wait queue of its standing, and the
-wait queues are served round robin. Each is first in, first out, except that of the untried destinations, which serves
-the latest first, because any number of old backlogs may belong to receivers that hang.
+The first two bounds do not count the slots that a destination took before it failed. Otherwise, destinations that fail
+now and then could keep these bounds full for good.
+
+A destination that gets no first slot waits in the wait queue of its standing, and the wait queues are served round
+robin. Each is first in, first out, except that of the untried destinations, which serves the latest first,
+because any number of old backlogs may belong to receivers that hang.
 
 **Further slots** never come from the last eighth.
 

@@ -22,8 +22,8 @@ The *window* is how many requests may be in flight at once, and a *probe* is a s
 receiver has recovered. Success, error, failure, outage and neutral are defined in
 `relay.engine.deliver.outcome.signal`.
 
-After an outage the window is 2, and grows by one with every answer, up to `max_in_flight`. So a receiver that recovers
-gets 1, 2, 4, 8 … requests at once.
+If the breaker closes after 10 s without an answer, the window is 2, and grows by one with every answer, up to
+`max_in_flight`. So a receiver that recovers gets 1, 2, 4, 8 … requests at once.
 
 Refusals come sooner than answers, so a full receiver can seem to refuse ten requests in a row. Two rules keep that
 from costing time. The slot of a failure stays unused until the next answer, while other attempts are in flight. And if
@@ -67,7 +67,7 @@ LONGEST_OPEN_S = 60.0
 OPEN_JITTER = 0.25
 RETRIES_SHARE = 0.75
 SHORTAGE_S = 1.0
-# If slots stay taken for this many seconds, a database should sleep rather than wait for one.
+# If slots stay taken for this many seconds, `holds_back` advises a source not to wait for one.
 SLOW_S = 0.5
 # A receiver that has answered within so many seconds is full rather than down.
 _RECENT_S = 10.0
@@ -240,7 +240,7 @@ class FlowControl:
     def free_alone(self, now_s: float, *, retry: bool) -> int:
         """How many first attempts, or retries, may start now, apart from a limit for the whole fleet.
 
-        A replica has no share of that limit while its database sleeps.
+        A replica has no share of that limit while the source sleeps, since it then sends no heartbeat.
         """
         free = self._slots(now_s)
         for bucket in filter(None, (self._own, self._pace)):

@@ -31,6 +31,7 @@ WITH RECURSIVE walk AS (
             ORDER BY j.destination, j.entity_key, j.id
             LIMIT 1
            ) n
+     -- 'eq' sorts directly after every name that begins with 'ep.'.
      WHERE w.step < %(limit)s AND (w.destination < 'eq' OR NOT %(endpoints)s::boolean)
 )
 SELECT w.destination, w.entity_key, s.stranded, w.step = %(limit)s AS more

@@ -36,14 +36,16 @@ class SettleStore:
         self.keep_done = keep_done
 
     async def settle(self, settlements: Sequence[Settlement], *, patient: bool = True) -> Settled:
-        """Writes outcomes and advances their lanes, in one transaction and one round trip.
+        """Writes outcomes and advances their lanes, in one transaction.
+
+        That takes one round trip. A second one follows if other replicas have to be woken for released jobs.
 
         The outcome of a claim that is no longer this replica's changes nothing and is missing from the result.
 
         A `patient` settle waits 500 ms for a row that another session has locked, any other 20 ms. After that it raises
         one of CONFLICTS and writes nothing. A `patient` settle also does so if an event cannot be written.
 
-        Either all or none of the jobs are `discarded`: one statement writes them, so that it locks in the order of ids.
+        The batch must have only discards or none, since one statement has to lock all its rows, in the order of ids.
         """
         with self._owner.new_lease() as locked_by:
             return await self._settle(settlements, locked_by, patient=patient)

@@ -4,4 +4,7 @@ A reader then keeps a *mark*, a saved position in an index, and continues from t
 tuples again. positions.py decides where it may continue without missing a late commit, and marks.py has the statements.
 unfinished_jobs.py computes from their result what the sweep and the reports would otherwise read from indexes. "Dead
 rows" and "dead entries" are PostgreSQL's dead tuples, and have nothing to do with dead jobs.
+
+The poller keeps its own mark. That of the sweep is stored with the *sample*, the row of gauges that
+`relay.maintenance.gauges` writes every few seconds.
 """

@@ -4,6 +4,8 @@ A transaction takes the `run_at` and the id of its jobs before it commits, so th
 already. The reader therefore keeps a *mark*: its position, and the transactions that were open. When one of these has
 ended, the reader goes back to the position at which that transaction began.
 
+A position is a `run_at` in seconds since 1970 for the poller, and a job id for the sweep.
+
 Marks only find work. No mark decides which job of a lane starts.
 """
 

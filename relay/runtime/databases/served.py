@@ -184,7 +184,7 @@ class ServedDatabase:
     def report(self) -> None:
         """Tells the database at once that the replica's own findings have changed."""
         if self.outbox is not None:
-            self.outbox.loops.wake(LoopName.BEAT)
+            self.outbox.loops.wake(LoopName.HEARTBEAT)
         if self.machine.sleeps:
             self.recheck()
 

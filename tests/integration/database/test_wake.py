@@ -119,7 +119,7 @@ async def test_a_replay_wakes_them_at_its_start_its_steps_and_its_stop(
         replays.start(await replays.plan(everything), everything, rate_per_s=1, why=None), Command.REPLAY
     )
     await replayer.step()
-    assert await wakes(replayer.step(), Command.SCOUT)
+    assert await wakes(replayer.step(), Command.POLL)
     assert await wakes(replays.stop(await jobs.value("SELECT id FROM outbox.replay"), why=None), Command.REPLAY)
 
 

@@ -8,7 +8,7 @@ from relay.model.notification import Command
 
 
 def test_the_commands_keep_the_payloads_that_released_replicas_know() -> None:
-    assert (Command.SCOUT, Command.RESUME, Command.REPLAY) == ("", "resume now", "replay now")
+    assert (Command.POLL, Command.RESUME, Command.REPLAY) == ("", "resume now", "replay now")
 
 
 @pytest.mark.parametrize("command", Command)
