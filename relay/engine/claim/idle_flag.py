@@ -2,9 +2,9 @@
 
 A transaction with a NOTIFY holds a lock of the whole server while it commits. The share of the time for which that lock
 is busy is the duration of a commit multiplied by the rate of commits. As that share approaches one, commits wait for
-each other, and the lock is called *contended*. The flag is lowered before that happens, and polls then find the new jobs.
-A job for which a NOTIFY is sent is *announced*. Despite its name, the flag follows the producers' rate of commits, and
-not the load of a replica. `now_s` is any monotonic clock in seconds.
+each other, and the lock is called *contended*. The flag is lowered before that happens, and polls then find the new
+jobs. A job for which a NOTIFY is sent is *announced*. Despite its name, the flag follows the producers' rate of
+commits, and not the load of a replica. `now_s` is any monotonic clock in seconds.
 """
 
 import math

@@ -105,8 +105,8 @@ class ClaimPolicy:
     pause doubles up to `poll_s`, or up to 50 ms while producers send no NOTIFY; then they stop. They start again when
     `wake` is called for the destination or the poller reports due jobs.
 
-    If `repeats_claims` is false, no claim is repeated merely because a job may have arrived. Endpoints use that, since they are
-    too many for repeated claims.
+    If `repeats_claims` is false, no claim is repeated merely because a job may have arrived. Endpoints use that, since
+    they are too many for repeated claims.
 
     `wake_claim` wakes the claim loop, and `clock` returns monotonic seconds.
     """

@@ -13,8 +13,8 @@ An attempt is *charged* if it counts towards `max_attempts`. A job that has no u
 A dead job blocks its lane if the destination's `on_dead` is `block`. The exception is a job marked as a *redrive*: an
 operator has queued it again after later jobs of its lane were delivered.
 
-No outcome loses a job. An *extra* attempt is one that flow control allows although the breaker is open. It never makes a
-job dead, since the receiver may be failing every job; the job keeps one more attempt.
+No outcome loses a job. An *extra* attempt is one that flow control allows although the breaker is open. It never makes
+a job dead, since the receiver may be failing every job; the job keeps one more attempt.
 """
 
 from typing import assert_never
