@@ -75,7 +75,7 @@ async def test_a_replica_that_leaves_or_is_silent_for_15_s_is_gone(join: Join, c
     assert await known(three) == {"one": False, "three": False}
 
 
-async def test_rows_that_were_deleted_come_back_with_the_next_beat(join: Join, connection: Connection) -> None:
+async def test_rows_that_were_deleted_come_back_with_the_next_heartbeat(join: Join, connection: Connection) -> None:
     one, two = await join("one"), await join("two")
     await known(one)
     await known(two)
@@ -107,7 +107,9 @@ async def test_a_replica_killed_before_the_clock_was_set_back_counts_for_15_s(
     assert await known(one) == {"one": True}
 
 
-async def test_a_beat_waits_for_no_other_row_after_the_clock_was_set_back(join: Join, connection: Connection) -> None:
+async def test_a_heartbeat_waits_for_no_other_row_after_the_clock_was_set_back(
+    join: Join, connection: Connection
+) -> None:
     one, two = await join("one"), await join("two")
     for each in (one, two):
         await known(each)
@@ -173,7 +175,7 @@ async def test_the_waits_of_other_replicas_are_returned(join: Join) -> None:
     }
 
 
-async def test_a_beat_ends_the_pauses_whose_time_is_over(join: Join, connection: Connection) -> None:
+async def test_a_heartbeat_ends_the_pauses_whose_time_is_over(join: Join, connection: Connection) -> None:
     await connection.execute("TRUNCATE outbox.operation")
     await connection.execute(
         "INSERT INTO outbox.destination (name, paused_at, paused_until, paused_why) VALUES "

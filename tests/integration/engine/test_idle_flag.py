@@ -58,7 +58,7 @@ async def test_only_the_lowering_of_a_raised_flag_is_told_to_the_other_replicas(
     assert [each.payload async for each in connection.notifies(timeout=30, stop_after=2)] == ["flag lowered", "the end"]
 
 
-async def test_a_beat_lowers_a_flag_that_would_never_expire(store, connection):
+async def test_a_heartbeat_lowers_a_flag_that_would_never_expire(store, connection):
     await connection.execute("SELECT setval('outbox.idle', 1)")
     await Fleet(store.database, ServedDestinations(), name="one").heartbeat({}, idle=False)
     assert await value(connection, FLAG) == 0

@@ -100,7 +100,7 @@ async def first_ids(marked_poll: MarkedPoll) -> list[int]:
     return [each.before.id + 1 for each in found]
 
 
-async def test_the_scout_finds_a_job_that_commits_behind_its_mark(
+async def test_the_poller_finds_a_job_that_commits_behind_its_mark(
     pool: Database, producer: Connection, store: Store, jobs: Jobs
 ) -> None:
     marked_poll = MarkedPoll(pool, ["a"])
@@ -116,7 +116,7 @@ async def test_the_scout_finds_a_job_that_commits_behind_its_mark(
     assert await first_ids(marked_poll) == [late]
 
 
-async def test_the_scout_finds_a_retry_when_it_is_due(pool: Database, store: Store, jobs: Jobs) -> None:
+async def test_the_poller_finds_a_retry_when_it_is_due(pool: Database, store: Store, jobs: Jobs) -> None:
     marked_poll, id_ = MarkedPoll(pool, ["a"]), await jobs.add()
     await store.settle([retry(job, 3600) for job in await claim(store)])
     found, next_due_s = await marked_poll.first_due()
@@ -125,7 +125,7 @@ async def test_the_scout_finds_a_retry_when_it_is_due(pool: Database, store: Sto
     assert await first_ids(marked_poll) == [id_]
 
 
-async def test_the_scout_keeps_the_old_jobs_of_a_paused_destination(pool: Database, jobs: Jobs) -> None:
+async def test_the_poller_keeps_the_old_jobs_of_a_paused_destination(pool: Database, jobs: Jobs) -> None:
     marked_poll, id_ = MarkedPoll(pool, ["a"]), await jobs.add(created_at=AN_HOUR_AGO, run_at=AN_HOUR_AGO)
     await jobs.connection.execute(
         "INSERT INTO outbox.destination (name, paused_at, paused_why) VALUES ('a', now(), 'x')"
@@ -135,7 +135,7 @@ async def test_the_scout_keeps_the_old_jobs_of_a_paused_destination(pool: Databa
     assert await first_ids(marked_poll) == [id_]
 
 
-async def test_the_scout_finds_the_old_jobs_of_a_new_destination(pool: Database, jobs: Jobs) -> None:
+async def test_the_poller_finds_the_old_jobs_of_a_new_destination(pool: Database, jobs: Jobs) -> None:
     served = ["a"]
     marked_poll, id_ = MarkedPoll(pool, served), await jobs.add(None, "b", created_at=AN_HOUR_AGO, run_at=AN_HOUR_AGO)
     assert [await first_ids(marked_poll) for _ in range(2)] == [[], []]

@@ -156,6 +156,10 @@ def chosen(seed: int, with_: Collection[str] = (), without: Collection[str] = ()
     sizes = {name: dice(name).choice(values) for name, values in _SIZES.items()}
     if "until_idle" in features:
         sizes["visit_s"] = _SIZES["visit_s"][0]  # the time between two runs
+        if "distance" in features:
+            # A run's share of `rate_per_s_total` begins 5 s after its start, which takes longer at a distance. Within
+            # 8 s it would then send too little to finish the backlog.
+            sizes["time_limit_s"] += sizes["round_trip_ms"] / 5
     possible = (name for name, each in INCIDENTS.items() if each.fits(features))
     incidents = tuple(name for name in possible if is_on(name, 0.6))
     return Installation(seed, tuple(features), incidents, is_on("commands_wake", 0.5), **sizes)

@@ -64,7 +64,7 @@ def test_an_endpoint_that_answers_does_not_wait_behind_its_tenants_failing_one()
         slots.take(account, 1, 0.0)
     assert failing[-1].waits
 
-    assert slots.take(Account("answers", failing[-1].tenant), 1, 0.0) == 1
+    assert slots.take(Account("answers", failing[-1].owner), 1, 0.0) == 1
 
 
 def slow_tenants(slots: TenantSlots, number: int) -> list[Account]:
@@ -92,11 +92,11 @@ def test_an_endpoint_that_answers_does_not_wait_behind_its_tenants_slow_one():
     slow = slow_tenants(slots, 2_000)[-1]
     assert slow.waits
 
-    assert slots.take(Account("answers", slow.tenant), 1, 0.0) == 1
+    assert slots.take(Account("answers", slow.owner), 1, 0.0) == 1
 
 
 @pytest.mark.parametrize("seed", range(20))
-def test_no_limit_is_passed_and_everybody_in_line_is_served_in_the_end(seed):
+def test_no_limit_is_passed_and_everybody_waiting_is_served_in_the_end(seed):
     rng, now_s = random.Random(seed), 0.0
     slots = TenantSlots(rng.choice([8, 16, 64]), limit := rng.choice([1, 3, 10]))
     accounts = [each for tenant in range(6) for each in endpoints(f"t{tenant}", rng.randint(1, 8))]
@@ -115,7 +115,7 @@ def test_no_limit_is_passed_and_everybody_in_line_is_served_in_the_end(seed):
         elif account.held:
             finish(account, rng.choice(["success", "failure"]))
         slots.admit(now_s)
-        held = Counter(each.tenant for each in accounts for _ in range(each.held))
+        held = Counter(each.owner for each in accounts for _ in range(each.held))
         assert max(held.values(), default=0) <= limit
         assert held.total() == slots.held <= slots.size
         assert slots.waiting == sum(each.waits for each in accounts)

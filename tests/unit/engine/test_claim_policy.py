@@ -98,7 +98,7 @@ def test_the_pause_doubles_up_to_poll_s_while_claims_find_nothing() -> None:
     assert replica.pauses_s() == about(0.01, 0.02, 0.04, 0.08, 0.16, 0.32, 0.64, 1.0)
 
 
-def test_without_notifies_the_scout_takes_over_after_50_ms() -> None:
+def test_without_notifies_the_poller_takes_over_after_50_ms() -> None:
     replica = Replica()
     replica.claim(found=1)
     assert replica.pauses_s() == about(0.005, 0.01, 0.02, 0.04, 0.05)
@@ -134,7 +134,7 @@ def test_claims_go_on_as_soon_as_the_flag_is_being_lowered() -> None:
     assert replica.policy.next_claim_in_s() < math.inf
 
 
-def test_the_scout_stays_quick_while_claims_find_unannounced_jobs() -> None:
+def test_the_poller_stays_quick_while_claims_find_unannounced_jobs() -> None:
     replica = Replica()
     for _ in range(8):
         replica.claim(found=1)
@@ -167,7 +167,7 @@ def test_a_destination_that_is_not_served_wakes_nothing() -> None:
     assert (replica.policy.next_claim_in_s(), replica.woken) == (math.inf, {})
 
 
-def test_claims_rest_until_the_scout_finds_a_job() -> None:
+def test_claims_rest_until_the_poller_finds_a_job() -> None:
     replica = resting(SHOP, MAIL)
     replica.policy.on_polled([], next_due_s=math.inf, took_s=0.0)
     assert list(replica.policy.due_claims()) == []
@@ -176,7 +176,7 @@ def test_claims_rest_until_the_scout_finds_a_job() -> None:
     assert names(replica.plan()) == ["shop"]
 
 
-def test_the_scout_wakes_no_destination_whose_claim_used_up_the_capacity() -> None:
+def test_the_poller_wakes_no_destination_whose_claim_used_up_the_capacity() -> None:
     replica = Replica()
     replica.claim(found=8)
     replica.scout()
@@ -363,7 +363,7 @@ def test_fast_claims_start_at_the_front() -> None:
     assert start(replica.claim()) == START
 
 
-def test_after_a_slow_claim_only_the_scout_moves_the_start_back() -> None:
+def test_after_a_slow_claim_only_the_poller_moves_the_start_back() -> None:
     replica = Replica()
     replica.claim(found=1, took_s=0.05)
     assert start(replica.claim()) == Cursor(NOW - timedelta(seconds=0.1))
@@ -378,14 +378,14 @@ def test_slow_claims_after_a_rest_are_long_and_start_2_s_early() -> None:
     assert start(replica.claim()) == Cursor(NOW - timedelta(seconds=2))
 
 
-def test_claims_use_marks_while_the_scout_does() -> None:
+def test_claims_use_marks_while_the_poller_does() -> None:
     replica = Replica()
     replica.claim(found=1)
     replica.now_s += replica.policy.on_polled([], next_due_s=math.inf, took_s=0.0, marked=True)
     assert start(replica.claim()) != START
 
 
-def test_a_slow_scout_makes_claims_slow_until_its_next_poll() -> None:
+def test_a_slow_poller_makes_claims_slow_until_its_next_poll() -> None:
     replica = Replica()
     replica.claim(found=1)
     replica.policy.on_polled([], next_due_s=math.inf, took_s=0.5)
@@ -396,7 +396,7 @@ def test_a_slow_scout_makes_claims_slow_until_its_next_poll() -> None:
 
 
 @pytest.mark.parametrize(("pause_s", "after"), [(0.05, LATE), (1.0, START)])
-def test_only_frequent_claims_from_a_backlog_start_at_the_scouts_row(pause_s: float, after: Cursor) -> None:
+def test_only_frequent_claims_from_a_backlog_start_at_the_pollers_row(pause_s: float, after: Cursor) -> None:
     replica = Replica()
     replica.claim(found=8)
     replica.scout(before=LATE)
@@ -407,7 +407,7 @@ def test_only_frequent_claims_from_a_backlog_start_at_the_scouts_row(pause_s: fl
 # Destinations in line
 
 
-def test_a_destination_in_line_gets_no_turns_until_it_is_woken() -> None:
+def test_a_destination_waiting_gets_no_turns_until_it_is_woken() -> None:
     replica = Replica(free=0, in_line={"shop"})
     assert (list(replica.policy.due_claims()), replica.policy.next_claim_in_s()) == ([], math.inf)
     replica.free = 1
@@ -415,7 +415,7 @@ def test_a_destination_in_line_gets_no_turns_until_it_is_woken() -> None:
     assert names(replica.plan()) == ["shop"]
 
 
-def test_the_scout_gives_a_destination_in_line_a_turn_at_first_and_then_once_a_minute() -> None:
+def test_the_poller_gives_a_destination_waiting_a_turn_at_first_and_then_once_a_minute() -> None:
     replica, turns = Replica(free=0, in_line={"shop"}), []
     for second in range(100):
         assert list(replica.policy.due_claims()) == []
@@ -426,7 +426,7 @@ def test_the_scout_gives_a_destination_in_line_a_turn_at_first_and_then_once_a_m
 
 
 @pytest.mark.parametrize(("parked", "known"), [(100, 0), (101, 101)])
-def test_many_backlogs_in_line_are_known_once_the_scout_has_reported_them(parked: int, known: int) -> None:
+def test_many_backlogs_waiting_are_known_once_the_poller_has_reported_them(parked: int, known: int) -> None:
     in_line = {f"shop-{number}" for number in range(parked)}
     replica = Replica([replace(SHOP, name=name) for name in in_line], free=0, in_line=in_line)
     assert (list(replica.policy.due_claims()), replica.policy.known_backlogs()) == ([], [])

@@ -134,7 +134,7 @@ def test_equal_shares_for_at_most_one_replica_a_request_a_second(
     assert fleet(replicas, limit).rates() == rates
 
 
-def test_a_new_replica_waits_one_beat_for_its_share() -> None:
+def test_a_new_replica_waits_one_heartbeat_for_its_share() -> None:
     found = fleet(1, 10)
     found.start(10)
     found.wait(HEARTBEAT_S - 0.1)
@@ -143,7 +143,7 @@ def test_a_new_replica_waits_one_beat_for_its_share() -> None:
     assert found.rates() == [5, 5]
 
 
-def test_replicas_that_start_together_share_within_two_beats() -> None:
+def test_replicas_that_start_together_share_within_two_heartbeats() -> None:
     found = Fleet()
     for _ in range(8):
         found.start(16)
@@ -151,7 +151,7 @@ def test_replicas_that_start_together_share_within_two_beats() -> None:
     assert found.rates() == [2] * 8
 
 
-def test_a_killed_replicas_share_is_free_after_three_beats() -> None:
+def test_a_killed_replicas_share_is_free_after_three_heartbeats() -> None:
     found = fleet(2, 10)
     found.replicas.pop()
     found.wait(ALIVE_S - HEARTBEAT_S - 0.1)
@@ -160,7 +160,7 @@ def test_a_killed_replicas_share_is_free_after_three_beats() -> None:
     assert found.rates() == [10]
 
 
-def test_a_replica_without_beats_for_15_s_sends_nothing() -> None:
+def test_a_replica_without_heartbeats_for_15_s_sends_nothing() -> None:
     found = fleet(2, 10)
     frozen = found.replicas[0]
     frozen.frozen = True

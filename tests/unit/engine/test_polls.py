@@ -31,7 +31,7 @@ def idle() -> Surroundings:
 
 
 @pytest.mark.parametrize(("hears", "longest"), [(True, [1.6, 3.2, 5.0, 5.0]), (False, [1.0, 1.0, 1.0, 1.0])])
-def test_the_polls_of_an_idle_scout_become_rarer(*, hears: bool, longest: list[float]) -> None:
+def test_the_polls_of_an_idle_poller_become_rarer(*, hears: bool, longest: list[float]) -> None:
     replica = Surroundings(hears=hears)
     replica.announce()
     assert [poll(replica) for _ in range(9)] == pytest.approx([0.05, 0.1, 0.2, 0.4, 0.8, *longest], rel=0.11)
@@ -55,7 +55,7 @@ def test_it_polls_when_the_next_job_becomes_due(idle: Surroundings, next_due_s: 
     assert poll(idle, next_due_s=next_due_s) == pause_s
 
 
-def test_a_woken_scout_may_poll_50_ms_after_its_last_poll(idle: Surroundings) -> None:
+def test_a_woken_poller_may_poll_50_ms_after_its_last_poll(idle: Surroundings) -> None:
     idle.now_s += 0.02
     assert idle.policy.poll_allowed_in_s() == pytest.approx(0.03)
     idle.now_s += 0.04

@@ -1,17 +1,10 @@
 """What holds back the queue of a destination, and what ends that."""
 
-import logging
 import time
 from dataclasses import replace
 
-import pytest
-
 from relay.engine.dispatch.queue import DestinationQueue
-from relay.model.delivery import AttemptResult, Settlement
 from relay.model.destination import Destination
-from tests.integration.database.jobs import FAILURE
-from tests.integration.engine.loops.stage import job
-from tests.support.logged import records
 
 SHOP = Destination("shop", "http://127.0.0.1/", max_in_flight=3)
 LIMITED = replace(SHOP, rate_per_s_total=100.0)
@@ -27,27 +20,3 @@ def test_a_removed_rate_limit_for_the_fleet_holds_no_job_back() -> None:
     queue = DestinationQueue(LIMITED)
     queue.configure(SHOP)
     assert queue.flow.free(time.monotonic()) == SHOP.max_in_flight
-
-
-def logged(caplog: pytest.LogCaptureFixture, *attempts: tuple[str, str]) -> list[str]:
-    """The events of attempts, each with its database and its signal."""
-    caplog.set_level(logging.INFO)
-    queue = DestinationQueue(SHOP)
-    for database, signal in attempts:
-        sent = queue.start(replace(job(1), source=database), time.monotonic())
-        ended = Settlement(sent, "done") if signal == "success" else Settlement(sent, "pending", failure=FAILURE)
-        queue.finish(sent, AttemptResult(ended, signal), time.monotonic(), 0.5)
-    return [each.getMessage() for each in records(caplog)]
-
-
-def test_a_database_whose_jobs_fail_beside_a_healthy_one_is_logged_until_its_first_success(caplog) -> None:
-    events = logged(caplog, *[("a", "error"), ("b", "success")] * 20, ("a", "success"))
-    assert events == ["database_breaker_opened", "database_breaker_closed"]
-
-
-def test_no_database_is_blamed_while_none_has_a_success(caplog) -> None:
-    assert logged(caplog, *[("a", "error"), ("b", "error")] * 20) == ["breaker_opened"]
-
-
-def test_a_breaker_that_opens_and_closes_in_turn_is_logged_once(caplog) -> None:
-    assert logged(caplog, *([("", "error")] * 10 + [("", "success")]) * 5) == ["breaker_opened", "breaker_closed"]

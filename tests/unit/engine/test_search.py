@@ -85,7 +85,7 @@ def test_a_search_ends_when_no_slot_is_free_or_no_row_is_left(*, full: bool) -> 
     assert not record(Search(), 8 if full else 7, full=full)
 
 
-def test_a_claim_under_way_keeps_the_row_found_by_the_scout() -> None:
+def test_a_claim_under_way_keeps_the_row_found_by_the_poller() -> None:
     search = Search()
     record(search, 8)
     late = Cursor(NOW - timedelta(minutes=1), 3)
@@ -104,14 +104,14 @@ def test_a_row_that_the_next_claim_reads_anyway_changes_nothing() -> None:
     assert next_range(search, 1).after == SHORTLY_BEFORE
 
 
-def test_slow_claims_from_a_backlog_start_no_earlier_than_the_scouts_row() -> None:
+def test_slow_claims_from_a_backlog_start_no_earlier_than_the_pollers_row() -> None:
     search = Search()
     record(search, 8)
     include(search, Cursor(NOW, 3))
     assert [next_range(search, 1).after for _ in range(2)] == [Cursor(NOW, 3)] * 2
 
 
-def test_the_first_slow_claim_starts_at_the_scouts_row() -> None:
+def test_the_first_slow_claim_starts_at_the_pollers_row() -> None:
     search = Search()
     include(search, Cursor(NOW, 3))
     assert next_range(search, 1).after == Cursor(NOW, 3)
@@ -131,7 +131,7 @@ def with_backlog() -> Search:
     return search
 
 
-def test_claims_from_a_backlog_start_at_the_scouts_row() -> None:
+def test_claims_from_a_backlog_start_at_the_pollers_row() -> None:
     search = with_backlog()
     for _ in range(3):
         assert next_range(search, 1, slow=False).after == Cursor(NOW, 3)
@@ -147,7 +147,7 @@ def test_a_claim_after_a_pause_reads_a_backlog_from_its_start() -> None:
     assert starts == [Cursor(NOW, 3), Cursor(NOW, 3), START]
 
 
-def test_the_scout_moves_the_start_of_a_backlog_back() -> None:
+def test_the_poller_moves_the_start_of_a_backlog_back() -> None:
     search = with_backlog()
     include(search, SHORTLY_BEFORE)
     assert next_range(search, 1, slow=False).after == SHORTLY_BEFORE

@@ -190,7 +190,7 @@ async def test_a_late_commit_is_found_when_a_backlog_ends(harness: Harness, conn
     assert len(harness.jobs) == 11
 
 
-async def test_while_claims_are_slow_only_the_scout_finds_a_late_commit(
+async def test_while_claims_are_slow_only_the_poller_finds_a_late_commit(
     harness: Harness, connection: Connection
 ) -> None:
     harness.policy.on_polled([], next_due_s=math.inf, took_s=0.5)

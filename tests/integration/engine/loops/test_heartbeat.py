@@ -94,7 +94,7 @@ async def test_a_reached_limit_of_the_fleet_is_published(connections: Database, 
     assert await value(connection, "SELECT state FROM outbox.replica") == {"shop": {"limited": True, "limit": "rate"}}
 
 
-async def test_every_replica_respects_a_retry_after_within_a_beat(connections: Database) -> None:
+async def test_every_replica_respects_a_retry_after_within_a_heartbeat(connections: Database) -> None:
     one, two, three = (Replica(connections, name) for name in ("one", "two", "three"))
     one.fail("shop", retry_after_s=600)
     for _ in range(2):
@@ -174,7 +174,7 @@ async def test_a_replica_without_a_reply_gives_up_its_share(
     assert one.share_per_s() == 0
 
 
-async def test_beats_go_on_where_openssl_refuses_scrypt(
+async def test_heartbeats_go_on_where_openssl_refuses_scrypt(
     connections: Database, monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
 ) -> None:
     def refuse(*_, **__):
@@ -200,7 +200,7 @@ async def test_every_destination_that_waits_for_the_budget_is_published(
     assert sum("error" in each for each in states) == 500
 
 
-async def test_a_beat_tells_of_a_replay_that_no_notify_has_announced(
+async def test_a_heartbeat_tells_of_a_replay_that_no_notify_has_announced(
     connections: Database, connection: Connection
 ) -> None:
     one = Replica(connections, "one")
