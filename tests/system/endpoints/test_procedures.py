@@ -1,6 +1,6 @@
 """The procedures of docs/operate/endpoints.md, beside a replica that is never restarted."""
 
-from relay.config.endpoints import EndpointsSection
+from relay.config.endpoints.section import EndpointsSection
 from tests.support.endpoints import SECTION, enable
 from tests.support.pages import inline_code, snippet, table
 from tests.support.receiver import status

@@ -40,7 +40,7 @@ def test_the_tenant_is_decoded() -> None:
 
 
 def test_the_database_is_read_but_not_signed() -> None:
-    sent = signed(replace(JOB, database="north"))
+    sent = signed(replace(JOB, source="north"))
     assert outbox.verify(sent, JOB.body, [SECRET]).database == "north"
     assert outbox.verify(sent | {"Relay-Database": "south"}, JOB.body, [SECRET]).database == "south"
 

@@ -106,7 +106,7 @@ async def test_a_wrong_signature_is_explained_and_refused(listen: Listen, delive
 async def test_the_order_counts_within_one_database(listen: Listen) -> None:
     listening = listen()
     for database, sequence in (("north", 9), ("south", 7), ("north", 8)):
-        await listening.send(replace(JOB, id=sequence, idempotency_key=str(sequence), database=database))
+        await listening.send(replace(JOB, id=sequence, idempotency_key=str(sequence), source=database))
     assert [each.out_of_order for each in listening.requests] == [False, False, True]
 
 
