@@ -15,10 +15,11 @@ SITE := .venv/.site
 # The gate's tests. `make test-long` and `make test-timed` have the others.
 GATE := -m 'not long and not timed'
 SHORT := $(if $(QUICK),-m 'not long')
+# The tests of the statements that a replica sends.
+STATEMENTS := tests/integration/database tests/integration/engine tests/integration/discards tests/integration/replay \
+	tests/integration/databases tests/integration/maintenance
 # `make test` runs the unit tests, and the way of a job from its INSERT to its receiver, without the files that need large
 # tables, thousands of handshakes or a minute of waiting. `make test-rest` ignores exactly that, so each file is in one.
-# The tests of the statements that a replica sends.
-STATEMENTS := $(addprefix tests/integration/,database engine discards replay databases maintenance)
 CORE_FOLDERS := $(STATEMENTS) tests/integration/engine/loops tests/integration/schema tests/system/runtime tests/system/order
 LARGE := %_plans.py %_cost.py %/test_handshakes.py %/test_volume.py %/test_sleep_pages.py
 CORE := tests/unit $(filter-out $(LARGE),$(wildcard $(CORE_FOLDERS:%=%/test_*.py)))

@@ -51,7 +51,9 @@ def test_a_job_that_runs_the_stages_checks_out_the_whole_history(workflow: Path)
 
 def test_the_folders_of_the_core_exist() -> None:
     # make passes over a missing one, whose tests would leave `make test` unnoticed after a rename.
-    [core] = re.findall(r"^CORE_FOLDERS := (.*)", text("Makefile").replace("\\\n", ""), re.MULTILINE)
+    lines = text("Makefile").replace("\\\n", "")
+    statements, others = re.findall(r"^(?:STATEMENTS|CORE_FOLDERS) := (.*)", lines, re.MULTILINE)
+    core = others.replace("$(STATEMENTS)", statements)
     assert [folder for folder in core.split() if not (ROOT / folder).is_dir()] == []
 
 
