@@ -2,6 +2,8 @@
 
 from pathlib import Path
 
+import pytest
+
 from tests.conftest import Connection
 from tests.support.receiver import Receiver
 from tests.support.replica import Installation
@@ -9,6 +11,7 @@ from tests.support.replica import Installation
 ONE = "INSERT INTO outbox.job (topic, destination, payload) VALUES ('t', 'shop', '{}')"
 
 
+@pytest.mark.long
 async def test_an_invalid_configuration_stops_no_renewal(
     installation: Installation, receiver: Receiver, connection: Connection, tmp_path: Path
 ) -> None:

@@ -44,6 +44,7 @@ async def start_with_a_duplicate(site, shop, dsn, address, mode):
     return replica
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("mode", long_except(MODES, "awake", "request"))
 async def test_a_duplicate_is_served_after_its_address_has_moved_to_a_server_of_its_own(
     site, shop, several, address, own, template, mode

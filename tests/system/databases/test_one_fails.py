@@ -36,6 +36,7 @@ async def open_breaker(site):
     return jobs
 
 
+@pytest.mark.long
 async def test_a_job_of_a_healthy_database_needs_no_probe_beside_several_that_fail(site, several, mode):
     broken = [f"broken{number}" for number in range(4)]
     await site.configure(several(*broken[:2], "healthy", *broken[2:]), {"shop": SHOP}, database=mode, endpoints=None)
@@ -73,6 +74,7 @@ async def test_a_database_that_was_held_back_gets_its_backlog_once_a_probe_succe
     await eventually(lambda: all(job.accepted for job in jobs), "the backlog is delivered")
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(
     ("fault", "mode"),
     [

@@ -66,6 +66,7 @@ async def judged(installation, receiver, dsns, **settings):
     return replica
 
 
+@pytest.mark.long
 async def test_a_replica_opens_no_database_that_would_take_from_the_reserve(
     installation, receiver, own, twelve, application
 ):

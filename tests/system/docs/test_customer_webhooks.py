@@ -18,6 +18,7 @@ def project(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Shop]:
         yield built
 
 
+@pytest.mark.long
 def test_the_test_of_the_page_passes(project: Shop) -> None:
     assert "1 passed" in project.run(project.block("pytest"))
 
@@ -26,6 +27,7 @@ def test_the_page_of_the_schema_has_the_same_migration() -> None:
     assert snippet("schema/README.md", "django") == snippet(PAGE, "migration")
 
 
+@pytest.mark.long
 def test_dumpdata_leaves_out_the_model_for_jobs(project: Shop) -> None:
     """The model of docs/produce/django.md, as a user who may not read jobs."""
     code = blocks("docs/produce/django.md", "python")[0]

@@ -149,6 +149,7 @@ def entity(arrival: Arrival) -> str:
     return arrival.headers["Relay-Entity-Key"]
 
 
+@pytest.mark.long
 async def test_old_and_new_replicas_agree_if_the_new_ones_have_both_secrets(relays: Relays):
     await relays.deploy_old("south")
     await relays.prepare()

@@ -6,6 +6,7 @@ import re
 import sys
 from pathlib import Path
 
+import pytest
 from standardwebhooks import Webhook
 
 from relay.config import load
@@ -74,6 +75,7 @@ async def test_the_insert_of_the_readme_causes_its_request(
     Webhook(SECRET).verify(arrived.body, dict(arrived.headers))
 
 
+@pytest.mark.long
 async def test_the_commands_for_installing_work_one_after_the_other(tmp_path: Path, new_database: str) -> None:
     [console] = blocks(INSTALLING, "console")
     # `make package-test` installs the wheel; the database is this test's own, and a replica runs until it is told.

@@ -63,6 +63,7 @@ async def test_an_outage_costs_no_customer_anything(installation, connection, re
     assert await replica.stop() == 0
 
 
+@pytest.mark.long
 async def test_a_replica_reports_a_wrong_password_and_claims_nothing(
     installation, connection, receiver, proxy, section
 ):

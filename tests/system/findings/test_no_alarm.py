@@ -25,6 +25,7 @@ async def test_one_retry_among_deliveries_and_a_scheduled_job_with_one_behind_it
     assert (shop["status"]["retrying"], shop["status"]["scheduled"], shop["status"]["later"]) == (1, 1, 2)
 
 
+@pytest.mark.long
 async def test_a_rollout_that_adds_one_destination_and_retires_another(it):
     hook = {"url": it.receiver.url(), "topics": ["audit.*"]}
     await it.start(others={"old": hook})
@@ -38,6 +39,7 @@ async def test_a_rollout_that_adds_one_destination_and_retires_another(it):
     await it.shows()
 
 
+@pytest.mark.long
 async def test_a_scheduled_job_after_the_only_failed_one_was_given_up(it):
     it.receiver.answer = status(500)
     await it.start()
@@ -48,6 +50,7 @@ async def test_a_scheduled_job_after_the_only_failed_one_was_given_up(it):
     await it.shows()
 
 
+@pytest.mark.long
 async def test_one_customers_outage(it):
     it.receiver.answer = status(500)
     await with_endpoints(it, 1, it.receiver.url(), retry={"base_s": 7_200, "cap_s": 7_200})

@@ -4,14 +4,15 @@ import pytest
 
 from tests.system.findings.ways import WAYS
 
-# The gate has each way once, and these also with sleep.
-ALSO_ASLEEP = {"destination_failing", "capture_broken", "configuration_refused", "database_copy"}
+# The gate has one way to each of these findings: the commonest, one of each feature, and one with sleep.
+QUICK = {"destination_failing", "jobs_failing", "dead_letters", "destination_paused", "jobs_overdue", "jobs_unrouted",
+         "no_replica", "capture_broken", "endpoints_failing", "database_unavailable"}  # fmt: skip
 
 
 def cases():
     first_of_code = {way.codes[0]: name for name, way in reversed(WAYS.items())}
-    quick = {(first_of_code[code], "sleeping") for code in ALSO_ASLEEP}
-    quick |= {(name, way.modes[0]) for name, way in WAYS.items()}
+    quick = {(name, WAYS[name].modes[0]) for name in map(first_of_code.__getitem__, QUICK)}
+    quick.add((first_of_code["destination_failing"], "sleeping"))
     return [
         pytest.param(name, mode, marks=() if (name, mode) in quick else pytest.mark.long)
         for name, way in WAYS.items()

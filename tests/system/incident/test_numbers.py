@@ -2,11 +2,14 @@
 
 import asyncio
 
+import pytest
+
 from tests.support.incident import SMALL, fill
 from tests.support.replica import Installation
 from tests.system.incident.story import incident
 
 
+@pytest.mark.long
 async def test_every_number_is_true_before_and_during_a_drain(installation: Installation) -> None:
     await asyncio.to_thread(fill, installation.dsn, SMALL)
     async with incident(installation, max_in_flight=4, patience_s=100) as it:

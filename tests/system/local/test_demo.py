@@ -34,6 +34,7 @@ def start(folder: Path, *arguments: str, **variables: str) -> subprocess.Popen[s
     )
 
 
+@pytest.mark.long
 def test_the_demo_keeps_every_promise_and_ignores_the_variables_of_libpq(folder: Path) -> None:
     variables = {
         "PGHOST": "/nowhere", "PGHOSTADDR": "no address", "PGPORT": "1", "PGUSER": "nobody", "PGDATABASE": "none",
@@ -60,6 +61,7 @@ def test_the_demo_keeps_every_promise_and_ignores_the_variables_of_libpq(folder:
     assert list(folder.iterdir()) == []
 
 
+@pytest.mark.long
 def test_the_demo_with_tenants_leaks_nothing_and_catches_up_in_order(folder: Path) -> None:
     with start(folder, "--tenants", "--seconds", "5", "--json") as demo:
         output, _ = demo.communicate()

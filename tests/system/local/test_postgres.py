@@ -76,6 +76,7 @@ def test_an_invalid_setting_is_reported_with_the_server_log() -> None:
         Postgres(sandbox, options={"shared_bufers": "1MB"}).start()
 
 
+@pytest.mark.long
 @pytest.mark.skipif(os.geteuid() != 0, reason="only root can run PostgreSQL as another user")
 def test_binaries_that_nobody_cannot_read_are_copied(tmp_path: Path) -> None:
     with Sandbox() as sandbox:

@@ -138,6 +138,7 @@ def host(tmp_path: Path, new_database: str) -> Host:
     )
 
 
+@pytest.mark.long
 async def test_the_services_deliver_and_stop(project: dict[str, Any], host: Host, sandbox: Sandbox) -> None:
     services = relay_services(project)
     one_shot = {

@@ -61,6 +61,7 @@ def test_the_sdist_can_be_built_and_tested(built: Built) -> None:
     assert wanted | {f"schema/migrations/{name}" for name in MIGRATIONS} <= in_sdist(built)
 
 
+@pytest.mark.long
 def test_the_sdist_builds_the_same_wheel(built: Built, tmp_path: Path) -> None:
     again = build(unpack(built, tmp_path), tmp_path / "dist")
     assert again.wheel.read_bytes() == built.wheel.read_bytes()

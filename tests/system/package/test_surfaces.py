@@ -60,6 +60,7 @@ def test_an_entry_is_replaced_only_by_another_recorded_value() -> None:
         assert old.rpartition(": ")[0] == new.rpartition(": ")[0]
 
 
+@pytest.mark.long
 def test_a_removed_option_is_missed(monkeypatch: pytest.MonkeyPatch) -> None:
     before, redrive = declared(), main.commands["dead"].commands["redrive"]
     monkeypatch.setattr(redrive, "params", [each for each in redrive.params if each.name != "force"])

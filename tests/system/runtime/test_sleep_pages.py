@@ -28,6 +28,7 @@ async def eventually(condition):
             await asyncio.sleep(0.05)
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("name", long_except(["", "north"], "north"), ids=["single", "several"])
 async def test_open_pages_leave_a_sleeping_database_alone_and_their_changes_wake_it(
     installation, postgres, several, receiver, name

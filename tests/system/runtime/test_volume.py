@@ -24,6 +24,7 @@ def resident_mib(replica: Replica) -> float:
     return pages * resource.getpagesize() / 2**20
 
 
+@pytest.mark.long
 @pytest.mark.skipif(not sys.platform.startswith("linux"), reason="memory is read from /proc")
 async def test_memory_does_not_grow_with_the_jobs_delivered(installation: Installation, connection: Connection) -> None:
     requests = 0

@@ -72,6 +72,7 @@ async def test_a_visit_leaves_maintenance_to_an_awake_replica_with_the_same_dest
     assert any(each["event"] == "database_awake" for each in replica.events) == wakes
 
 
+@pytest.mark.long
 async def test_maintenance_that_was_left_to_a_replica_which_has_died_needs_no_regular_visit(site, single):
     await site.configure(single)
     await untidy_beside(site, "shop")
@@ -91,6 +92,7 @@ async def test_a_due_job_is_not_left_to_another_replica(site, single):
     await job.delivered()
 
 
+@pytest.mark.long
 async def test_a_replica_that_has_just_woken_computes_no_fingerprint(site, single):
     await site.configure(single, database={"sleep_after_s": NOT_TIRED_S})
     await untidy_beside(site, "shop")

@@ -102,6 +102,7 @@ async def mail(site):
         yield Mail(site, receiver)
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("way", WAYS)
 async def test_a_healthy_job_waits_for_no_turn_of_the_databases_that_are_held_back(site, mail, several, way):
     await mail.configure(several("first", *HELD, "healthy"), way)
@@ -126,6 +127,7 @@ async def test_a_healthy_job_waits_for_no_turn_of_the_databases_that_are_held_ba
     assert len([name for event, name in earlier if event == "database_asleep" and name in HELD]) <= MAX_AWAKE, earlier
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("way", long_except(WAYS[:-1], "breaker"))
 async def test_databases_whose_jobs_are_held_back_have_no_connection(site, mail, several, way):
     await mail.configure(several(*HELD), way)
@@ -134,6 +136,7 @@ async def test_databases_whose_jobs_are_held_back_have_no_connection(site, mail,
     await site.asleep(*mail.without_a_request(HELD))
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("way", long_except(WAYS, "breaker"))
 async def test_jobs_that_were_held_back_arrive_without_a_request_or_a_visit(site, mail, several, way):
     await mail.configure(several(*HELD), way, retry_after_s=3)
@@ -168,6 +171,7 @@ async def test_a_database_that_sleeps_on_held_jobs_wakes_for_a_healthy_one(site,
     assert len(mail.receiver.arrivals) == 1
 
 
+@pytest.mark.long
 async def test_a_database_with_an_open_request_keeps_its_place_while_others_take_turns(site, mail, several):
     others = [f"other{number}" for number in range(MAX_AWAKE + 1)]
     await mail.configure(several("sending", *others), "hanging")

@@ -56,6 +56,7 @@ async def test_a_sleeping_database_has_a_finding_for_as_long_as_its_job_is_held_
     assert await findings(site, "south") == []
 
 
+@pytest.mark.long
 @pytest.mark.usefixtures("held")
 async def test_a_resume_ends_the_finding_before_a_replica_has_read_it(site):
     await site.command("south", "resume", "--now", "shop")

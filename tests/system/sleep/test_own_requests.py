@@ -2,6 +2,8 @@
 
 import re
 
+import pytest
+
 from tests.integration.portal.customers import BASE, ORIGIN, customer_of
 from tests.support.configuration import SINGLE
 from tests.support.ports import free_port
@@ -22,6 +24,7 @@ async def test_a_redrive_from_the_shell_wakes_the_database(site, single):
     await job.delivered()
 
 
+@pytest.mark.long
 async def test_a_resend_in_the_portal_wakes_the_database(site, several):
     site.installation.environment["RELAY_WEB_ENDPOINTS_TOKEN"] = API_TOKEN
     await site.configure(several("north"), portal={"url": ORIGIN + BASE})

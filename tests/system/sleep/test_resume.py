@@ -54,6 +54,7 @@ async def test_a_resume_during_sleep_ends_a_retry_after_at_the_next_request(site
     await site.deliver(last)
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(("by", "visit_s"), [("request", NEVER_S), ("visit", 0.5)], ids=["request", "visit"])
 async def test_a_resume_releases_the_job_on_which_a_database_has_fallen_asleep(site, single, other, by, visit_s):
     await site.configure(single, other, database={"visit_s": visit_s}, endpoints=None)
@@ -68,6 +69,7 @@ async def test_a_resume_releases_the_job_on_which_a_database_has_fallen_asleep(s
     await site.jobs[-2].delivered()
 
 
+@pytest.mark.long
 async def test_a_resume_ends_no_wait_that_began_after_it(site, several, other):
     await site.configure(several("north", "south"), other, endpoints=None)
     await site.start_asleep()

@@ -30,6 +30,7 @@ async def proxy(own):
         own.start()
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(
     ("by", "delay_s"),
     [("request", 0), ("visit", 0), ("request", CONNECT_TIMEOUT_S + 1)],

@@ -2,6 +2,8 @@
 
 import asyncio
 
+import pytest
+
 from tests.support.configuration import SINGLE
 from tests.system.sleep.sleepers import eventually
 
@@ -22,6 +24,7 @@ async def test_a_sleeping_database_gets_nothing_while_health_and_metrics_are_rea
     assert site.complaints() == []
 
 
+@pytest.mark.long
 async def test_a_database_that_wakes_leaves_the_others_asleep(site, several):
     await site.configure(several("north", "south", "west"))
     await site.start_asleep()

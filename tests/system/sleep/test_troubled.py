@@ -30,6 +30,7 @@ async def test_a_request_for_a_silent_database_yields_its_place_and_is_not_lost(
     assert site.complaints() == []
 
 
+@pytest.mark.long
 async def test_a_request_for_a_locked_database_yields_its_place_without_a_warning(site, several):
     await site.configure(several("locked", "healthy"), database={"max_awake": 1})
     await site.start_asleep()
@@ -41,6 +42,7 @@ async def test_a_request_for_a_locked_database_yields_its_place_without_a_warnin
     assert site.complaints() == []
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("lock", ["SELECT FROM outbox.job FOR UPDATE", "LOCK outbox.job"], ids=["row", "table"])
 async def test_a_database_with_a_locked_outcome_keeps_its_place_and_the_next_one_yields(site, several, lock):
     await site.configure(several("locked", "busy", "waiting"), database={"max_awake": 2})

@@ -3,6 +3,8 @@
 import asyncio
 from collections import Counter
 
+import pytest
+
 from tests.support.configuration import SINGLE
 from tests.support.databases import run
 from tests.system.sleep.sleepers import PATIENCE_S, eventually
@@ -26,6 +28,7 @@ async def test_a_retry_wakes_the_database(site, dsns):
     assert job.attempts == [1, 2]
 
 
+@pytest.mark.long
 async def test_a_scheduled_job_wakes_the_database(site, dsns):
     await site.configure(dsns)
     await site.start_asleep()
@@ -36,6 +39,7 @@ async def test_a_scheduled_job_wakes_the_database(site, dsns):
     assert job.attempts == [1]
 
 
+@pytest.mark.long
 async def test_the_end_of_a_pause_wakes_the_database(site, single):
     await site.configure(single)
     await site.start_asleep()
@@ -118,6 +122,7 @@ async def test_retention_happens_in_a_sleeping_database(site, dsns):
     await site.asleep()
 
 
+@pytest.mark.long
 async def test_more_busy_databases_than_may_be_awake_all_progress_within_the_connections(site, several):
     max_awake, pool_size = 2, 2
     names = [f"busy{number}" for number in range(6)]

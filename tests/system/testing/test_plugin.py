@@ -157,6 +157,7 @@ def test_the_code_of_the_page_passes(new_database: str, tmp_path: Path) -> None:
     assert printed.splitlines()[-1].startswith("3 passed"), printed
 
 
+@pytest.mark.long
 def test_the_code_for_tenants_passes_and_leaves_nothing_to_the_next_test(new_database: str, tmp_path: Path) -> None:
     conftest, catalogue, tests = (snippet("docs/produce/testing.md", n) for n in ("conftest", "catalogue", "tenants"))
     (tmp_path / "conftest.py").write_text(conftest + catalogue)
@@ -165,6 +166,7 @@ def test_the_code_for_tenants_passes_and_leaves_nothing_to_the_next_test(new_dat
     assert printed.splitlines()[-1].startswith("4 passed"), printed
 
 
+@pytest.mark.long
 def test_the_code_for_put_and_delete_passes_and_a_receiver_gets_the_path(new_database: str, tmp_path: Path) -> None:
     asyncio.run(migrate(new_database))
     with psycopg.connect(new_database) as connection:
@@ -176,11 +178,13 @@ def test_the_code_for_put_and_delete_passes_and_a_receiver_gets_the_path(new_dat
     assert printed.splitlines()[-1].startswith("2 passed"), printed
 
 
+@pytest.mark.long
 def test_an_endpoint_without_a_catalogue_is_explained(outbox: "Outbox") -> None:
     with pytest.raises(pytest.fail.Exception, match="define a session fixture outbox_endpoints"):
         outbox.add_endpoint("acme")
 
 
+@pytest.mark.long
 def test_two_processes_share_a_database_with_a_password(postgres: Postgres, new_database: str, tmp_path: Path) -> None:
     rules = postgres.home / "pg_hba.conf"
     rules.write_text("host all ci 127.0.0.1/32 scram-sha-256\n" + rules.read_text())
@@ -194,6 +198,7 @@ def test_two_processes_share_a_database_with_a_password(postgres: Postgres, new_
     assert printed.splitlines()[-1].startswith("6 passed"), printed
 
 
+@pytest.mark.long
 def test_the_relay_starts_after_a_truncation_has_restarted_the_ids(new_database: str, tmp_path: Path) -> None:
     asyncio.run(migrate(new_database))
     with psycopg.connect(new_database) as connection:

@@ -2,6 +2,8 @@
 
 from pathlib import Path
 
+import pytest
+
 from tests.support.pages import snippet
 from tests.system.testing.test_plugin import run_pytest
 
@@ -47,6 +49,7 @@ def test_each_job_is_read_a_few_times(outbox, outbox_dsn, wait):
 """
 
 
+@pytest.mark.long
 def test_no_wait_reads_all_jobs_for_each_job(new_database: str, tmp_path: Path) -> None:
     conftest, catalogue = (snippet("docs/produce/testing.md", name) for name in ("conftest", "catalogue"))
     (tmp_path / "conftest.py").write_text(conftest + catalogue)

@@ -28,12 +28,11 @@ HOOK = {"url": "http://127.0.0.1:9/hook"}
 
 
 async def contents(dsn: str) -> list[Any]:
-    """Returns all rows of all tables of an outbox."""
+    """Returns all rows of all tables of an outbox, without the time that the fixture's heartbeat changes."""
     async with connected(dsn) as connection:
         tables = await rows(connection, "SELECT tablename FROM pg_tables WHERE schemaname = 'outbox' ORDER BY 1")
-        queries = [
-            sql.SQL("SELECT t::text FROM outbox.{} t ORDER BY 1").format(sql.Identifier(*each)) for each in tables
-        ]
+        query = sql.SQL("SELECT (to_jsonb(t) - 'seen_at')::text FROM outbox.{} t ORDER BY 1")
+        queries = [query.format(sql.Identifier(*each)) for each in tables]
         return [await (await connection.execute(query)).fetchall() for query in queries]
 
 
