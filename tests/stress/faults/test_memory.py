@@ -17,7 +17,7 @@ pytestmark = pytest.mark.timeout(180)
 MIB = 1_048_576
 JOBS, KILLS = 150, 3
 BUDGET_MIB = 16
-# What a process needs and its budget (docs/design/performance.md), with room for twice the budget.
+# What a process needs and its budget (docs/reference/measurements.md), with room for twice the budget.
 LIMIT_KIB = (80 + 3 * BUDGET_MIB) * 1024
 # On a busy machine a request may miss its deadline, which is recorded and charged.
 RELEASED_UNCHARGED = """
