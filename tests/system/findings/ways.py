@@ -198,6 +198,11 @@ async def receiver_answers_410(it):
 async def rate_limit_is_too_low(it):
     await it.start({"rate_per_s": 0.001})
     await it.insert(5, created_at=LONG_AGO)
+    # The jobs are late at once. But the remedy names the limit only after the first job has used the one token, and a
+    # heartbeat has reported that or the database has fallen asleep again.
+    await it.until("SELECT bool_or(status = 'done') FROM outbox.job")
+    if it.mode != "sleeping":
+        await it.until("""SELECT bool_or(state @? '$.*.limit') FROM outbox.replica""")
     finding = yield
     assert "limit" in finding["remedy"]
     it.configure()
