@@ -119,13 +119,13 @@ class DatabaseScheduler:
         for name in apply_resumes(self.dispatcher.queues, ages_s, asked_s):
             self.dispatcher.reconsider(name)
 
-    def breakers(self, database: str) -> dict[str, tuple[State, float]]:
-        """Returns the state and the remaining seconds of each breaker that keeps a database on a waitlist."""
+    def breakers(self) -> dict[str, tuple[State, float]]:
+        """Returns the state and the remaining seconds of each breaker that is not closed."""
         now_s, found = time.monotonic(), dict[str, tuple[State, float]]()
         for name, each in self._backlogs.items():
             flow = each.queue.flow
-            if database in each.waitlist.databases and (state := flow.state(now_s)) != "closed":
-                # The probe is for another database, and this one may sleep through its failure.
+            if (state := flow.state(now_s)) != "closed":
+                # The probe may be for another database, and the one that records this may sleep through its failure.
                 found[name] = ("open" if state == "half_open" and flow.has_opened else state, flow.wait_s(now_s))
         return found
 

@@ -14,7 +14,7 @@ from relay.database.connection.session import Session, open_session
 from relay.database.row import Row
 from relay.database.schema.migrate import compare
 from relay.database.schema.migration import Comparison, known_migrations
-from relay.database.statements import Parameters, as_jsonb
+from relay.database.statements import Parameters, Statement, as_jsonb
 from relay.databases import visit_schedule
 from relay.databases.directory import identity
 from relay.databases.lifecycle import SOON_S, Work
@@ -70,8 +70,6 @@ class Visitor:
         #: The destinations that were paused when the database last answered.
         self.paused: Sequence[str] = ()
         self._known: _Known | None = None
-        # The destinations whose breakers were written together with the last question.
-        self._recorded: set[str] = set()
         settings = process.settings
         has_dashboard = not process.until_idle and bool(settings.web.admin_token or settings.web.viewer_token)
         has_list = settings.databases.is_present and has_dashboard
@@ -106,32 +104,30 @@ class Visitor:
     async def _ask_on_visit(self, session: Session) -> Answer:
         began_s, known, parameters = time.monotonic(), self._known, self._parameters(waking=True)
         if known is None or began_s >= known.until_s or known.skipping != self._process.skipping:
-            visit, work = await self._ask_whole(session, parameters)
+            [visit], [work], *_ = await session.transact(("visit", parameters), *self._question(parameters))
         else:
-            [[visit]], self._recorded = await session.transact(("visit", parameters)), set()
+            [[visit]] = await session.transact(("visit", parameters))
             if visit.change_token == known.change_token:
                 return self._answer(known.found, began_s)
-            [[work]] = await session.transact(("visit_work", parameters))
+            [work], *_ = await session.transact(*self._question(parameters))
         if (work.schema or 0) < known_migrations()[-1].version:
             await self._compare()
-        return await self._remember(session, visit, work, began_s, parameters)
+        return self._remember(visit, work, began_s, parameters)
 
     async def ask(self, database: Database, *, waking: bool = False) -> Answer:
         """Asks the database for its identity and its work through a pool. `DatabaseScheduler.held` gets `waking`."""
         if not self._section.sleeps:
             return Answer(_ALWAYS, await identity(database))
         began_s, parameters = time.monotonic(), self._parameters(waking=waking)
-        visit, work = await self._ask_whole(database, parameters)
-        return await self._remember(database, visit, work, began_s, parameters)
+        [visit], [work], *_ = await database.transact(("visit", parameters), *self._question(parameters))
+        return self._remember(visit, work, began_s, parameters)
 
-    async def _ask_whole(self, source: Database | Session, parameters: Parameters) -> tuple[Row, Row]:
-        """visit.sql removes the recorded breakers, so those that still hold are written in the same transaction."""
-        statements = [("visit", parameters), ("visit_work", parameters)]
-        if breakers := self._process.scheduler.breakers(self._section.name):
-            statements.append(("visit_breakers", {"breakers": as_jsonb(breakers)}))
-        [visit], [work], *_ = await source.transact(*statements)
-        self._recorded = set(breakers)
-        return visit, work
+    def _question(self, parameters: Parameters) -> list[Statement]:
+        """Returns the statements that ask for work, and that record the breakers again which visit.sql has removed."""
+        statements: list[Statement] = [("visit_work", parameters)]
+        if breakers := self._process.scheduler.breakers():
+            statements.append(("visit_breakers", {"breakers": as_jsonb(breakers), "soon_s": SOON_S}))
+        return statements
 
     async def _compare(self) -> None:
         section = self._section
@@ -152,9 +148,7 @@ class Visitor:
             await self._compare()
             raise
 
-    async def _remember(
-        self, source: Database | Session, visit: Row, work: Row, began_s: float, asked: Parameters
-    ) -> Answer:
+    def _remember(self, visit: Row, work: Row, began_s: float, asked: Parameters) -> Answer:
         self.gauges = [Gauge(*each) for each in work.gauges]
         found, scheduler = work.into(Visited), self._process.scheduler
         self.paused = found.paused or ()
@@ -169,8 +163,6 @@ class Visitor:
             due = [(name, retries) for name, retries, in_s in found.held if in_s <= SOON_S]
             # Sorted, so that first attempts replace the retries of the same destination.
             scheduler.set_waitlists(self._section.name, dict(sorted(due, reverse=True)))
-            if (breakers := scheduler.breakers(self._section.name)).keys() != self._recorded:
-                await source.transact(("visit_breakers", {"breakers": as_jsonb(breakers)}))
         return self._answer(found, began_s)
 
     def _answer(self, found: Visited, began_s: float) -> Answer:

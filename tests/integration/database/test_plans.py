@@ -1,5 +1,6 @@
 """No statement scans a whole table or costs more in a larger one, whatever the planner's statistics are."""
 
+import json
 import re
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import closing
@@ -142,6 +143,15 @@ def one_of_each(planner: Planner) -> Parameters:
     return {"ids": [row[0] for row in found], "cap": 10, "response_bytes": 100}
 
 
+def open_breakers(planner: Planner) -> Parameters:
+    """Also records a visit, since the statement reads no job without one."""
+    planner.fetch(
+        """INSERT INTO outbox.visit (seen_by, version, every_s, destinations, endpoints)
+           VALUES ('r', '1', 300, '{}', false) ON CONFLICT DO NOTHING RETURNING true"""
+    )
+    return {"breakers": json.dumps({name: ["open", 1] for name in DESTINATIONS}), "soon_s": 1.0}
+
+
 def one_blocked(planner: Planner) -> Parameters:
     """Returns the parameters for the last of very many blocked jobs in one lane."""
     found = planner.fetch("SELECT max(id) FROM outbox.job WHERE destination = 'hot' AND status = 'blocked'")
@@ -261,6 +271,7 @@ CASES = {
     "visit_work": given("visit_work", {**NONE_HELD, "destinations": list(DESTINATIONS)}),
     "visit_work, all held": given("visit_work", {**ALL_HELD, "destinations": list(DESTINATIONS)}),
     "visit_work, nothing due": given("visit_work", {**NONE_HELD, "destinations": ["elsewhere"]}),
+    "visit_breakers": Case("visit_breakers", open_breakers),
     "route_failed": given("route_failed", {"width": 64, "actor": "test"}),
     "merge_note": given("merge_note", {**MERGE, "routed_since": SCAN["after"]}),
     # Without statistics, it may look up the subscribers for each of the 64 jobs.

@@ -1,8 +1,10 @@
-"""A short visit may reuse the last answer only while the database has no work and has not changed."""
+"""When a short visit may reuse the last answer, and which breakers a visit records."""
 
+import json
 import re
 
 import pytest
+from psycopg.rows import dict_row
 
 from relay.database.statements import SQL
 
@@ -19,6 +21,8 @@ VISIT["findings"] = None
 JOB = "INSERT INTO outbox.job (topic, destination, payload) VALUES ('t', 'shop', '{}')"
 RUN = "UPDATE outbox.job SET status = 'running', claims = 1, locked_by = 'r', locked_until = now()"
 FINISH = "UPDATE outbox.job SET status = 'done', finished_at = now(), holds_lane = false"
+PAUSE = """INSERT INTO outbox.destination (name, paused_at, paused_why) VALUES ('shop', now(), 'a test')
+           ON CONFLICT (name) DO UPDATE SET paused_at = now(), paused_why = 'a test'"""
 FAIL_ROUTING = "INSERT INTO outbox.routing_failure (job_id) VALUES (1)"
 
 
@@ -64,3 +68,26 @@ def test_a_short_visit_reads_every_table_whose_rows_are_work_at_once():
     at_once = tables(SQL["visit_work"].decode().partition("\ndue AS")[2].partition("THEN now()")[0]) | {"replay"}
 
     assert at_once == tables(SQL["visit"].decode().partition("THEN ROW")[0])
+
+
+@pytest.mark.parametrize(
+    ("change", "recorded"),
+    [
+        ("UPDATE outbox.job SET priority = 3, attempts = 1, claims = 1", ["shop"]),
+        ("UPDATE outbox.job SET run_at = now() + interval '1 min'", ["shop"]),
+        ("UPDATE outbox.job SET run_at = now() + interval '1 day'", []),
+        (PAUSE, []),
+        (FINISH, []),
+    ],
+    ids=["a due retry", "due soon", "due later", "paused", "finished"],
+)
+async def test_a_visit_records_only_a_breaker_whose_end_will_wake_the_database(connection, change, recorded):
+    await connection.execute(JOB)
+    await connection.execute(change)
+    await calm(connection)
+
+    breakers = json.dumps({"shop": ["open", 30], "mail": ["held", 30]})
+    await connection.execute(SQL["visit_breakers"], {"breakers": breakers, "soon_s": 120.0})
+
+    [visit] = await (await connection.cursor(row_factory=dict_row).execute(SQL["last_visit"])).fetchall()
+    assert list(visit["breakers"]) == recorded

@@ -15,15 +15,19 @@ async def held(site, several):
     """Only `north` has met the Retry-After. `south` sleeps on a job, and `west` has none."""
     await site.configure(several("north", "south", "west"), endpoints=None)
     await site.start_asleep()
-    usual, site.receiver.answer = site.receiver.answer, status(503, Retry_After="3600")
-    await site.insert("north")
-    await site.wake("north")
-    await site.until("north", "SELECT EXISTS (SELECT FROM outbox.attempt)")
-    site.receiver.answer = usual
+    await meet_a_retry_after(site, "north")
     job = await site.insert("south")
     for name in ("south", "west"):
         await visit(site, name)
     return job
+
+
+async def meet_a_retry_after(site, name):
+    usual, site.receiver.answer = site.receiver.answer, status(503, Retry_After="3600")
+    await site.insert(name)
+    await site.wake(name)
+    await site.until(name, "SELECT EXISTS (SELECT FROM outbox.attempt)")
+    site.receiver.answer = usual
 
 
 async def visit(site, name):
@@ -68,6 +72,25 @@ async def test_a_resume_ends_the_finding_before_a_replica_has_read_it(site):
 async def test_only_the_database_with_a_waiting_job_names_the_retry_after(site):
     assert "Retry-After" in await printed(site, "south", "job", "show", "2")
     assert "Retry-After" not in await printed(site, "west", "status")
+
+
+async def test_a_database_that_waits_for_its_turn_has_a_finding_for_the_job_that_is_held_back(site, several):
+    others = {name: {"url": site.receiver.url(), "topics": [f"{name}.*"]} for name in ("mail", "audit")}
+    await site.configure(
+        several("north", "south", "west"), others, endpoints=None, database={"max_awake": 1, "visit_s": 1}
+    )
+    await site.start()
+    await meet_a_retry_after(site, "north")
+    hanging = await site.insert("west", topic="mail.send", hangs=True)
+    await eventually(lambda: hanging.arrivals, "west has the only place")
+
+    # In one statement, so that no visit sees the held job without the one for which the database must wake.
+    await run(
+        site.dsns["south"], "INSERT INTO outbox.job (topic, payload) VALUES ('order.paid', '0'), ('audit.log', '0')"
+    )
+    await site.until("south", "SELECT (SELECT seen_at FROM outbox.visit) > max(created_at) FROM outbox.job")
+
+    assert await findings(site, "south") == [("destination_failing", "shop")]
 
 
 async def test_a_short_fault_of_the_list_leaves_no_finding_in_a_database_that_was_visited_meanwhile(site, several):
