@@ -85,7 +85,7 @@ class Fleet:
         """
         found = await self._heartbeat(state, idle=idle, timed=timed) if self._joined else []
         if not found:
-            await self._join()
+            await self._join(state)
             found = await self._heartbeat(state, idle=idle, timed=timed)
         own = next((row for row in found if row.name == self.name), None)
         self._to_compare = own.to_compare if own else ()
@@ -155,11 +155,11 @@ class Fleet:
         self._stored = of_each
         return [row.into(_HeartbeatRow) for row in found]
 
-    async def _join(self) -> None:
+    async def _join(self, state: Mapping[str, object]) -> None:
         published = self._published
         process = {"name": self.name, "version": __version__, "running_s": time.monotonic() - self._started_s}
         self._stored = None
-        [[(salt,)]] = await self._database.transact(("join", {**process, **published}))
+        [[(salt,)]] = await self._database.transact(("join", {**process, **published, "state": as_jsonb(state)}))
         self._fingerprints.use_salt(salt)
         # The destinations may have been replaced meanwhile.
         self._joined = published is self._published

@@ -53,6 +53,17 @@ async def test_a_replica_publishes_its_version_and_destinations(
     assert await value(connection, "SELECT destinations FROM outbox.replica") == ["mail"]
 
 
+async def test_a_joining_replica_is_never_seen_without_its_breakers(join: Join, connection: Connection) -> None:
+    state = {"shop": {"breaker": "open", "until": 1.0}}
+    await connection.execute("ALTER TABLE outbox.replica ADD CONSTRAINT has_state CHECK (state ? 'shop')")
+    try:
+        await (await join("one")).heartbeat(state, idle=False)
+    finally:
+        await connection.execute("ALTER TABLE outbox.replica DROP CONSTRAINT has_state")
+
+    assert await value(connection, "SELECT state FROM outbox.replica") == state
+
+
 async def test_every_replica_seen_after_a_join_knows_the_new_one(join: Join) -> None:
     one, two = await join("one"), await join("two")
     # Its own first beat does not count, since another replica may be joining at the same time.
