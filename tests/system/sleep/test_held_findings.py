@@ -88,9 +88,10 @@ async def test_a_database_that_waits_for_its_turn_has_a_finding_for_the_job_that
     await run(
         site.dsns["south"], "INSERT INTO outbox.job (topic, payload) VALUES ('order.paid', '0'), ('audit.log', '0')"
     )
-    await site.until("south", "SELECT (SELECT seen_at FROM outbox.visit) > max(created_at) FROM outbox.job")
+    await site.until("south", "SELECT findings #> '{(breakers),destinations}' ? 'shop' FROM outbox.visit")
 
     assert await findings(site, "south") == [("destination_failing", "shop")]
+    assert await run(site.dsns["south"], "SELECT max(claims) FROM outbox.job") == [(0,)]
 
 
 async def test_a_short_fault_of_the_list_leaves_no_finding_in_a_database_that_was_visited_meanwhile(site, several):
