@@ -6,7 +6,7 @@ from relay.database.connection.pool import Database, Transaction
 
 #: The difference between the two clocks, in seconds, above which `relay check`, the log and an alert report it.
 TOLERANCE_S = 60.0
-# A slower reply is ignored, because it does not show exactly enough when the database read its clock.
+# A slower reply does not show exactly when the database read its clock. It is used only if nothing better is known.
 _SLOWEST_REPLY_S = 2.0
 # A larger change of this machine's time between two comparisons is a jump. NTP's gradual corrections are smaller.
 _JUMP_S = 5.0
@@ -19,7 +19,8 @@ class Clock:
     """
 
     def __init__(self) -> None:
-        self._epoch_at_zero_s = time.time() - time.monotonic()
+        # The database's time and this machine's, when the monotonic clock read zero.
+        self._epoch_at_zero_s = self._machine_at_zero_s = time.time() - time.monotonic()
         #: How many seconds this machine's clock is ahead of the database's; None before the first comparison.
         self.offset_s: float | None = None
 
@@ -29,21 +30,22 @@ class Clock:
 
     async def compare(self, source: Database | Transaction) -> None:
         """Reads the database's clock."""
-        sent_s = time.monotonic()
+        # This machine's time is read before the query, so that a jump during the query is noticed too.
+        machine_s, sent_s = time.time(), time.monotonic()
         [(database_epoch_s,)] = await source.fetch("clock", {})
         received_s = time.monotonic()
-        if received_s - sent_s > _SLOWEST_REPLY_S and self.offset_s is not None:
+        if received_s - sent_s > _SLOWEST_REPLY_S and self.offset_s is not None and not self.has_jumped():
             return
         self._epoch_at_zero_s = database_epoch_s - (sent_s + received_s) / 2
-        self.offset_s = time.time() - self.epoch_s()
+        self._machine_at_zero_s = machine_s - sent_s
+        self.offset_s = self._machine_at_zero_s - self._epoch_at_zero_s
 
-    @property
     def has_jumped(self) -> bool:
         """Whether this machine's time has jumped since the last comparison.
 
         Either it was set, or the machine was suspended and the monotonic clock stood still. Only the database can tell.
         """
-        return abs(time.time() - self.epoch_s() - (self.offset_s or 0.0)) > _JUMP_S
+        return abs(time.time() - time.monotonic() - self._machine_at_zero_s) > _JUMP_S
 
     @property
     def differs(self) -> bool:

@@ -170,7 +170,7 @@ class Engine:
         claim = payloads.counted(Claimer(self.claim_store, policy, on_claimed=self._on_claimed).step)
 
         async def step() -> float:
-            if self.clock.has_jumped:
+            if self.clock.has_jumped():
                 await self.clock.compare(self.database)
             return await claim()
 
@@ -178,9 +178,14 @@ class Engine:
 
     def deliver_with(self, send: Send, review: Review | None = None) -> Deliver:
         """Returns the function that makes one attempt through `send`."""
-        rng, remaining_s = self.context.rng, self.leases.remaining_s
         deliverer = Deliverer(
-            send, rng, self._traces, epoch_s=self.clock.epoch_s, remaining_s=remaining_s, review=review
+            send,
+            self.context.rng,
+            self._traces,
+            epoch_s=self.clock.epoch_s,
+            has_jumped=self.clock.has_jumped,
+            remaining_s=self.leases.remaining_s,
+            review=review,
         )
         return deliverer.deliver
 

@@ -40,10 +40,11 @@ Review = Callable[[AttemptResult, Result, Destination], AttemptResult]
 class Deliverer:
     """Makes attempts. Every failure is returned as a value; only cancellation is raised.
 
-    `epoch_s` returns the time in seconds since the epoch, for signatures and for dates in Retry-After. With `traces`,
-    each attempt has a span, and the receiver gets its context instead of the producer's. `remaining_s` returns how
-    long a job's lease still lasts, which limits how long its attempt may wait for the replica's CPU. With `review`,
-    destinations that have rules of their own can change each outcome.
+    `epoch_s` returns the time in seconds since the epoch, for signatures and for dates in Retry-After, and `has_jumped`
+    says whether that time is in doubt. With `traces`, each attempt has a span, and the receiver gets its context
+    instead of the producer's. `remaining_s` returns how long a job's lease still lasts, which limits how long its
+    attempt may wait for the replica's CPU. With `review`, destinations that have rules of their own can change each
+    outcome.
     """
 
     def __init__(
@@ -53,12 +54,14 @@ class Deliverer:
         traces: "Traces | None" = None,
         *,
         epoch_s: Callable[[], float] = time.time,
+        has_jumped: Callable[[], bool] = lambda: False,
         remaining_s: Callable[[Job], float] = lambda _job: math.inf,
         review: Review | None = None,
     ) -> None:
         self._review = review
         self._send = send
         self._epoch_s = epoch_s
+        self._has_jumped = has_jumped
         self._remaining_s = remaining_s
         self._rng = rng
         self._traces = traces
@@ -92,6 +95,9 @@ class Deliverer:
                 if form.body or form.content_type:  # `is_shaped`, without a call for each attempt
                     outgoing, wait = await self._shaped(job, destination, form)
                     started_s, now_epoch_s = time.monotonic(), self._epoch_s()
+                if self._has_jumped():
+                    # After a suspension the signature would be too old, and the lease may have ended unnoticed.
+                    return _released(job, "neutral", attempt)
                 sent = headers(outgoing, destination, int(now_epoch_s), *context)
                 result = await self._send(destination, sent, outgoing.body, expires_s(job, destination), wait, form)
         except UnusableBodyError as why:

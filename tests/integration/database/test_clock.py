@@ -1,8 +1,11 @@
 """The time in signatures follows the database's clock."""
 
+import asyncio
 import logging
 import math
 import random
+import time
+from types import SimpleNamespace
 
 import pytest
 
@@ -11,6 +14,11 @@ from relay.database.clock import Clock
 from relay.maintenance.gauges import Sampler
 from relay.telemetry.tally import Tally
 from tests.support.logged import records
+
+
+def jump_an_hour(monkeypatch: pytest.MonkeyPatch) -> None:
+    later = SimpleNamespace(time=lambda: time.time() + 3_600, monotonic=time.monotonic)
+    monkeypatch.setattr(clock_module, "time", later)
 
 
 async def test_a_slow_reply_does_not_move_a_clock_that_was_compared_before(
@@ -24,6 +32,25 @@ async def test_a_slow_reply_does_not_move_a_clock_that_was_compared_before(
         await clock.compare(transaction)
     assert first_s is not None
     assert clock.offset_s == first_s
+
+
+async def test_a_slow_reply_is_used_after_a_jump(open_database, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(clock_module, "_SLOWEST_REPLY_S", -1.0)
+    database, clock = await open_database(), Clock()
+    async with database.transaction() as transaction:
+        await clock.compare(transaction)
+        jump_an_hour(monkeypatch)
+        await clock.compare(transaction)
+    assert not clock.has_jumped()
+
+
+async def test_a_jump_during_a_comparison_needs_another_one(open_database, monkeypatch: pytest.MonkeyPatch) -> None:
+    """The database may have read its clock before the machine was suspended."""
+    database, clock = await open_database(), Clock()
+    async with database.transaction() as transaction:
+        asyncio.get_running_loop().call_soon(jump_an_hour, monkeypatch)
+        await clock.compare(transaction)
+    assert clock.has_jumped()
 
 
 async def test_clocks_that_differ_and_agree_again_are_logged_once_each(

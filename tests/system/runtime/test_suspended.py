@@ -1,6 +1,7 @@
 """A replica whose machine was suspended, so that its monotonic clock has stood still."""
 
 import time
+from collections.abc import AsyncIterator
 from pathlib import Path
 from types import SimpleNamespace
 
@@ -15,25 +16,62 @@ from relay.runtime.senders import Senders
 from relay.tasks import running
 from tests.conftest import Connection
 from tests.support.configuration import write
-from tests.support.receiver import Receiver
+from tests.support.receiver import Arrival, Receiver, accept
 from tests.support.replica import SECRET
-from tests.support.table import until
+from tests.support.table import rows, until
 
 INSERT = "INSERT INTO outbox.job (topic, destination, payload) VALUES ('t', 'shop', '{}')"
+INSERT_ORDERED = """
+INSERT INTO outbox.job (topic, destination, entity_key, payload)
+SELECT 't', 'shop', 'e', '{}' FROM generate_series(1, 2)
+"""
 SAMPLED_AND_SENT = "SELECT bool_and(status = 'done') AND EXISTS (SELECT FROM outbox.sample) FROM outbox.job"
 
 
-async def test_the_first_signature_afterwards_has_the_present_time(
-    database: str, connection: Connection, receiver: Receiver, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
+@pytest.fixture
+async def replica(database: str, receiver: Receiver, tmp_path: Path) -> AsyncIterator[Replica]:
     shop = {"url": receiver.url(), "secrets": [{"env": "SECRET"}]}
     write(tmp_path / "relay.yaml", {"database": {"dsn": database}, "destinations": {"shop": shop}})
     settings = load(tmp_path / "relay.yaml", {"SECRET": SECRET})
     process = Process(settings, settings.resolved_destinations(), Senders(Sender()))
-    async with process.senders.opened(), running(Replica(process).run(), "replica"):
+    async with process.senders.opened():
+        yield Replica(process)
+
+
+def suspend_for_an_hour(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(clock, "time", SimpleNamespace(time=time.time, monotonic=lambda: time.monotonic() - 3_600))
+
+
+def age_s(arrival: Arrival) -> float:
+    return abs(time.time() - int(arrival.headers["webhook-timestamp"]))
+
+
+async def test_the_first_signature_afterwards_has_the_present_time(
+    replica: Replica, connection: Connection, receiver: Receiver, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    async with running(replica.run(), "replica"):
         await connection.execute(INSERT)
         await until(connection, SAMPLED_AND_SENT)
-        monkeypatch.setattr(clock, "time", SimpleNamespace(time=time.time, monotonic=lambda: time.monotonic() - 3_600))
+        suspend_for_an_hour(monkeypatch)
         await connection.execute(INSERT)
         await until(connection, SAMPLED_AND_SENT)
-    assert abs(int(receiver.arrivals[1].headers["webhook-timestamp"]) - time.time()) < 300
+    assert age_s(receiver.arrivals[1]) < 300
+
+
+async def test_a_job_that_starts_without_a_new_claim_has_the_present_time_and_loses_no_attempt(
+    replica: Replica, connection: Connection, receiver: Receiver, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """The settle of an entity's job starts the next one."""
+
+    async def suspend_and_accept(arrival: Arrival):
+        suspend_for_an_hour(monkeypatch)
+        return await accept(arrival)
+
+    async with running(replica.run(), "replica"):
+        await connection.execute(INSERT)
+        await until(connection, SAMPLED_AND_SENT)
+        receiver.answer = suspend_and_accept
+        await connection.execute(INSERT_ORDERED)
+        await until(connection, SAMPLED_AND_SENT)
+    assert age_s(receiver.arrivals[2]) < 300
+    assert await rows(connection, "SELECT attempts FROM outbox.job") == [(1,)] * 3
