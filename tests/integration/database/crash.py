@@ -14,6 +14,7 @@ from tests.conftest import MAJOR, OPTIONS, Connection
 from tests.support.majors import binaries
 from tests.support.postgres import Postgres
 from tests.support.table import PATIENCE_S, until, value
+from tests.support.wal_writer import stop_wal_writer
 
 # Only the tested statements write to the disk or wait for it.
 QUIET = {
@@ -23,7 +24,6 @@ QUIET = {
     "wal_level": "minimal",
     "max_wal_senders": "0",
 }
-WRITER = "SELECT pid FROM pg_stat_activity WHERE backend_type = 'walwriter'"
 
 
 @contextlib.contextmanager
@@ -58,8 +58,7 @@ class CrashingDatabase:
     async def hold_back(self) -> None:
         """Stops the WAL writer, so that only commits which wait for the disk are written to it."""
         async with self.connect() as connection:
-            self._writer = int(await value(connection, WRITER))
-        os.kill(self._writer, signal.SIGSTOP)
+            self._writer = await stop_wal_writer(connection)
 
     async def crash(self) -> None:
         """Kills the WAL writer, whereupon the server restarts all processes and recovers from the WAL."""

@@ -21,8 +21,11 @@ from tests.stress.chaos.incidents import INCIDENTS
 from tests.stress.chaos.installation import FEATURES, REFUSED, Installation, chosen, pairs_missing
 from tests.stress.chaos.oracle import Verdict
 from tests.stress.chaos.run import run
+from tests.stress.chaos.watchdog import watchdog
 
 _SHOWN = 20
+# Besides its random faults, a run takes two or three minutes.
+_HANGS_AFTER_S = 600
 
 
 def _arguments() -> argparse.Namespace:
@@ -46,7 +49,7 @@ def _arguments() -> argparse.Namespace:
 
 async def _verdict(sandbox: Sandbox, installation: Installation, seconds: int) -> Verdict:
     try:
-        async with site.running(sandbox, installation) as running:
+        async with watchdog(seconds + _HANGS_AFTER_S), site.running(sandbox, installation) as running:
             return await run(running, seconds)
     except Exception as error:  # noqa: BLE001 - the next seeds still run, and this one is named
         traceback.print_exc()

@@ -2,7 +2,6 @@
 
 import asyncio
 import json
-import os
 import random
 import signal
 import time
@@ -19,6 +18,7 @@ from tests.stress.chaos.outages import signal_all
 from tests.stress.chaos.producers import INSERT, LOCK, LOCKED
 from tests.stress.chaos.receiver import Receiver
 from tests.support.postgres import Postgres
+from tests.support.wal_writer import stop_wal_writer
 
 _PATIENCE_S = 2.0
 _LOOK_S = 0.002
@@ -28,7 +28,6 @@ _WRITTEN_S = 0.5
 # A job whose claim was forgotten may still wait for a slot, until too little of its lease is left.
 _STARTED_S = 1.0
 _SLOW = json.dumps({"slow": True})
-_LOG_WRITER = b"SELECT pid FROM pg_stat_activity WHERE backend_type = 'walwriter'"
 # What runs as the server has it in memory, up to where its log reaches, and how far that is on the disk.
 _LOOK = b"""
 SELECT clock_timestamp(), pg_current_wal_insert_lsn() - '0/0', pg_current_wal_flush_lsn() - '0/0',
@@ -63,8 +62,7 @@ async def crash(members: Sequence[Member], receiver: Receiver, rng: random.Rando
     """
     postgres, dsn = members[0].server.postgres, members[0].dsn
     async with await AsyncConnection.connect(dsn, autocommit=True) as connection:
-        [[writer]] = await (await connection.execute(_LOG_WRITER)).fetchall()
-        os.kill(writer, signal.SIGSTOP)
+        await stop_wal_writer(connection)
         await asyncio.sleep(rng.uniform(0.2, 1.5))
         await _insert(connection, rng)
         members[0].wake()

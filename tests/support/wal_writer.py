@@ -1,0 +1,32 @@
+"""Stops PostgreSQL's WAL writer, so that a crash loses the commits that did not wait for the disk."""
+
+import asyncio
+import os
+import signal
+from pathlib import Path
+
+from psycopg import AsyncConnection
+
+_WRITER = b"""
+SELECT pid, wait_event IS NOT DISTINCT FROM 'WalWriterMain' FROM pg_stat_activity WHERE backend_type = 'walwriter'
+"""
+
+
+async def stop_wal_writer(connection: AsyncConnection) -> int:
+    """Stops the writer between two writes, and returns its process id. The connection must be in autocommit.
+
+    During a write it holds a lock for which every commit would wait for ever.
+    """
+    while True:
+        [(pid, _)] = await (await connection.execute(_WRITER)).fetchall()
+        os.kill(pid, signal.SIGSTOP)
+        while not _is_stopped(pid):
+            await asyncio.sleep(0.001)
+        [(_, rests)] = await (await connection.execute(_WRITER)).fetchall()
+        if rests:
+            return pid
+        os.kill(pid, signal.SIGCONT)
+
+
+def _is_stopped(pid: int) -> bool:
+    return Path(f"/proc/{pid}/stat").read_text().rpartition(")")[2].split()[0] == "T"
