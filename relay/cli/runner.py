@@ -47,7 +47,8 @@ def async_service(function: AsyncCommand[P]) -> Callable[P, None]:
 
     Until the coroutine sets its own handlers, SIGTERM and SIGINT end the process with code 0, and SIGHUP is ignored.
     """
-    end = lambda *_: sys.exit(0)  # noqa: E731
+    # Python would ignore a SystemExit that is raised inside a finalizer, and a platform sends only one SIGTERM.
+    end = lambda *_: os._exit(0)  # noqa: E731
     return _command(function, {signal.SIGTERM: end, signal.SIGINT: end, signal.SIGHUP: signal.SIG_IGN})
 
 

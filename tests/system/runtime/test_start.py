@@ -23,6 +23,20 @@ from tests.support.table import until
 
 HOOK = {"shop": {"url": "http://127.0.0.1:1/"}}
 NUMBERS = count(1)
+# For a sitecustomize.py. Python ignores an exception in a finalizer, and every import runs one for its lock.
+_SIGNAL_IN_A_FINALIZER = """
+import signal, sys
+
+class Signal:
+    def __del__(self):
+        signal.raise_signal(signal.SIGTERM)
+
+def on_event(name, arguments):
+    if name == "import" and arguments[0] in ("relay.runtime.run", "relay.runtime.portal"):
+        Signal()
+
+sys.addaudithook(on_event)
+"""
 
 
 def assert_refused(done: Done, code: int, *words: str) -> None:
@@ -128,6 +142,18 @@ async def test_after_a_signal_during_the_imports_the_exit_code_is_0(
     replica.signal(number)
     assert await replica.ended() == 0
     assert replica.logged("replica_started") == []
+
+
+@pytest.mark.parametrize("command", ["run", "portal"])
+async def test_a_signal_that_arrives_in_a_finalizer_is_not_lost(
+    command: str, installation: Installation, tmp_path: Path
+) -> None:
+    (tmp_path / "sitecustomize.py").write_text(_SIGNAL_IN_A_FINALIZER)
+    installation.environment["PYTHONPATH"] += f":{tmp_path}"
+    # A command that goes on refuses this file, with the code 2.
+    installation.configure({"shop": {"url": "ftp://a/"}})
+    done = await installation.command(command)
+    assert (done.code, done.error) == (0, "")
 
 
 @pytest.mark.parametrize("number", [signal.SIGTERM, signal.SIGINT])
