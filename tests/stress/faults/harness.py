@@ -32,6 +32,7 @@ _HISTORY = Path(tests.stress.chaos.__path__[0]) / "history.sql"
 _PROBE = b"INSERT INTO outbox.job (topic, entity_key, idempotency_key, payload) VALUES ('event', %s, %s, '{}')"
 # What may have reached the receiver although the relay knows of no answer.
 _UNANSWERED = b"SELECT count(*) FROM outbox.attempt WHERE status IS NULL"
+_GIVEN_UP = b"SELECT job_id, attempt, extract(epoch FROM failed_at)::float8 FROM outbox.attempt WHERE status IS NULL"
 
 
 @dataclass
@@ -78,19 +79,32 @@ class Harness:
             )
             await asyncio.sleep(0.02)
 
+    async def _close_given_up(self) -> None:
+        """Ends each request at its deadline, or when its replica has recorded that it got no answer.
+
+        The record can be the earlier time, since lost packets can delay a request's arrival until its deadline.
+        """
+        async with self.connected() as connection:
+            given_up = await (await connection.execute(_GIVEN_UP)).fetchall()
+        to_monotonic_s = time.monotonic() - time.time()
+        for each in self.receiver.arrivals:
+            times_s = [at_s + to_monotonic_s for *key, at_s in given_up if key == [each.sequence, each.attempt]]
+            # A redrive repeats the numbers of attempts.
+            recorded_s = [at_s for at_s in times_s if at_s >= each.began_s]
+            each.closed_s = min(each.closed_s or math.inf, each.began_s + DEADLINE_S, *recorded_s)
+
     async def judged(self, *, closes_lost: bool = False) -> oracle.Verdict:
         """Stops the producers, waits until nothing moves and asks the oracle; its verdict, which names no fault.
 
         With `closes_lost`, the fault may have kept the receiver from hearing that a replica gave a request up. Such a
-        request counts as open only until its deadline.
+        request counts as open only until its deadline; see `_close_given_up`.
         """
         for producer in self.producers:
             producer.stopping = True
         self.receiver.calm = True
         await drained(self.dsn, redrives=True)
         if closes_lost:
-            for each in self.receiver.arrivals:
-                each.closed_s = min(each.closed_s or math.inf, each.began_s + DEADLINE_S)
+            await self._close_given_up()
         verdict = oracle.Verdict(seed=0, healed=self.fleet.events("lane_healed"))
         async with self.connected() as connection:
             [verdict.in_flight_at_kills] = await (await connection.execute(_UNANSWERED)).fetchone() or (0,)
