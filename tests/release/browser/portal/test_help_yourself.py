@@ -4,6 +4,7 @@ import asyncio
 import json
 import re
 import subprocess
+from datetime import UTC, datetime, timedelta
 
 import pytest
 from aiohttp import web
@@ -169,6 +170,7 @@ async def test_resend_all_that_failed_since_a_time_in_order(page, acme, receiver
     await page.reload()
     await follow(page, "ERP")
     await follow(page, "Resend")
+    await page.get_by_label("Failed since").fill(f"{datetime.now(UTC) - timedelta(days=1):%Y-%m-%dT%H:%M}")
     await press(page, "Resend failed events")
     await expect(page.get_by_role("status")).to_contain_text("3 events will be sent again")
     await settled(connection, old="dead", a="done", b="done", c="done")
