@@ -111,7 +111,7 @@ site: $(SITE) ## build site/ from the pages; fails on a broken link
 bench: $(READY) ## compare the relay with a textbook queue and with peers; QUICK=1 JOBS= JSON=1
 	@$(BIN)/python -m tests.bench $(if $(QUICK),--quick) $(if $(JOBS),--jobs $(JOBS)) $(if $(JSON),--json)
 
-nightly: ## run every check that .ci/run leaves out, as root, in about two hours; ONLY=chaos for one part
+nightly: ## run every check that .ci/run leaves out, as root, in two to three hours; ONLY=chaos for one part
 	@bash .ci/nightly $(ONLY)
 
 extended: ## run the very long forms, and the measurements behind the published figures; takes hours; ONLY=bench for one part
