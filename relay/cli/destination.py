@@ -19,6 +19,7 @@ from relay.cli.voice import remark, say
 from relay.config import Settings
 from relay.database.connection.faults import ERRORS, explained
 from relay.errors import RelayError
+from relay.model.fleet import HEARTBEAT_S
 from relay.operator.destinations.registry import Destinations
 from relay.text.escaping import escaped
 
@@ -128,6 +129,6 @@ async def resume(
 
 def _probes(settings: Settings, *, asleep: bool) -> str:
     if not asleep:
-        return "; every replica sends it a request within 5 s"
+        return f"; every replica sends it a request within {HEARTBEAT_S:g} s"
     when = "after the wake request" if settings.web.wake_url else "at the next visit, or after a wake request"
     return f"; the database sleeps, so a replica sends it a request {when}"

@@ -1,9 +1,12 @@
 """Loads the relay's SQL statements. Each is a file `NAME.sql`, and is looked up by NAME, whatever its folder."""
 
 from collections.abc import Iterator, Mapping
+from datetime import timedelta
 from pathlib import Path
 
 from psycopg.types.json import Jsonb
+
+from relay.model.fleet import ALIVE_S
 
 Parameters = Mapping[str, object]
 #: The name of a statement, and its parameters.
@@ -19,6 +22,8 @@ def _files() -> Iterator[Path]:
 
 
 SQL = {file.stem: file.read_bytes() for file in _files()}
+#: The parameters that have the same value in every statement, so that no caller passes them.
+CONSTANTS: Parameters = {"alive": timedelta(seconds=ALIVE_S)}
 
 
 def as_jsonb(value: object) -> object:

@@ -7,6 +7,12 @@ from typing import Literal
 
 from relay.model.destination import Destination
 
+#: The pause between two heartbeats, in seconds.
+HEARTBEAT_S = 5.0
+#: For how long a replica counts after its last heartbeat, in seconds. Statements get it as the parameter `alive`.
+#: Replicas of all releases must agree on it, and so must the schema's functions, which run without the relay.
+ALIVE_S = 3 * HEARTBEAT_S
+
 
 @dataclass(frozen=True, slots=True)
 class Peer:

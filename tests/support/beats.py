@@ -4,12 +4,12 @@ import asyncio
 import contextlib
 from collections.abc import AsyncIterator
 
-from relay.engine.flow.fleet_rate_limit import HEARTBEAT_S
+from relay.model.fleet import ALIVE_S, HEARTBEAT_S
 from relay.tasks import running
 from tests.support.databases import run
 
 # A row that the test has aged, or moved into the future, stays as it is.
-_BEAT = "UPDATE outbox.replica SET seen_at = now() WHERE seen_at BETWEEN now() - interval '15 s' AND now()"
+_BEAT = "UPDATE outbox.replica SET seen_at = now() WHERE seen_at BETWEEN now() - make_interval(secs => %s) AND now()"
 
 
 @contextlib.asynccontextmanager
@@ -20,7 +20,7 @@ async def beating(*dsns: str) -> AsyncIterator[None]:
         while True:
             await asyncio.sleep(HEARTBEAT_S)
             for dsn in dsns:
-                await run(dsn, _BEAT)
+                await run(dsn, _BEAT, ALIVE_S)
 
     async with running(beat(), "beats"):
         yield

@@ -15,9 +15,11 @@ from signal import SIGTERM
 from typing import Any
 
 from relay.local.sandbox import Sandbox
+from relay.model.fleet import HEARTBEAT_S
 from tests.support.command import Forked, can_fork, read_pipe, run_relay
 from tests.support.configuration import Groups, merged, write
 from tests.support.program import Done, Program, environment_with
+from tests.support.warm import HEARTBEAT
 
 SECRET = "whsec_" + "QUJD" * 8
 PATIENCE_S = 60.0
@@ -99,6 +101,8 @@ class Installation:
         self.dsn = dsn
         #: Whether every process starts as `python -m relay`, for a test of the start itself.
         self.fresh = fresh
+        #: The pause between the heartbeats of a forked replica. Its row counts as alive for as long as usual.
+        self.heartbeat_s = HEARTBEAT_S
         #: Settings that `configure` adds to each configuration.
         self.groups: Groups = {}
         self.replicas: list[Replica] = []
@@ -160,7 +164,7 @@ class Installation:
         log = self._folder / f"{name}-{next(self._numbers)}.log"
         os.mkfifo(log)
         end = os.open(log, os.O_RDONLY | os.O_NONBLOCK)
-        environment = {**self.environment, "RELAY_REPLICA_NAME": name}
+        environment = {**self.environment, "RELAY_REPLICA_NAME": name, HEARTBEAT: str(self.heartbeat_s)}
         if self._forks():
             with log.open("ab") as output:
                 both = output.fileno()

@@ -21,8 +21,11 @@ from typing import Any, NoReturn
 
 from relay.__main__ import main
 from relay.cli.commands import ENTRIES
+from relay.engine.fleet import heartbeat
 
 NUMBER = struct.Struct("i")
+#: The variable that shortens the pause between a forked replica's heartbeats. The relay itself does not read it.
+HEARTBEAT = "TESTS_HEARTBEAT_S"
 # The OpenTelemetry SDK is not among them, because it reads its variables when it is imported.
 MODULES = (
     *(f"relay.cli.{each.place.partition(':')[0]}" for each in ENTRIES.values()),
@@ -93,6 +96,7 @@ def _become(request: dict[str, Any], streams: list[int]) -> NoReturn:
         os.chdir(request["folder"])
         os.environ.clear()
         os.environ.update(request["environment"])
+        heartbeat.HEARTBEAT_S = float(os.environ.get(HEARTBEAT, heartbeat.HEARTBEAT_S))
         sys.argv = ["relay", *request["arguments"]]
         main()
     except SystemExit as ending:

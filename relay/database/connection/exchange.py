@@ -18,7 +18,7 @@ from psycopg.waiting import Wait
 
 from relay.database.connection.adapters import numbered
 from relay.database.row import Row, RowMaker, row_maker
-from relay.database.statements import Parameters
+from relay.database.statements import CONSTANTS, Parameters
 
 # Each prepared statement takes memory on the server, and a statement with optional filters has many variants.
 MOST_PREPARED = 100
@@ -70,7 +70,8 @@ class Exchange:
 
     def _bind(self, text: bytes, parameters: Parameters) -> _Bound:
         text, names = numbered(text)
-        values = self._transformer.dump_sequence([parameters[name] for name in names], [_AUTO] * len(names))
+        given = [parameters[name] if name in parameters else CONSTANTS[name] for name in names]
+        values = self._transformer.dump_sequence(given, [_AUTO] * len(names))
         return _Bound((text, self._transformer.types), values, self._transformer.formats)
 
     def _round_trip(self, statements: Sequence[_Bound]) -> PQGen[list[PGresult]]:

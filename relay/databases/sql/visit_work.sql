@@ -125,7 +125,7 @@ SELECT (SELECT extract(epoch FROM d.at - now())::float8 FROM due d WHERE isfinit
        EXISTS (SELECT
                  FROM outbox.replica o
                 WHERE o.name <> %(name)s
-                  AND o.seen_at BETWEEN now() - interval '15 s' AND statement_timestamp() + interval '15 s'
+                  AND o.seen_at BETWEEN now() - %(alive)s::interval AND statement_timestamp() + %(alive)s::interval
                   AND o.destinations = %(destinations)s::text[]) AS attended,
        coalesce((SELECT m.gauges FROM outbox.sample m), '[]') AS gauges,
        (SELECT concat_ws(' ', extract(epoch FROM pg_postmaster_start_time()), b.oid)

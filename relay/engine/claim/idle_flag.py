@@ -12,7 +12,7 @@ from collections import deque
 from collections.abc import Callable
 from weakref import WeakSet, WeakValueDictionary
 
-from relay.engine.flow.fleet_rate_limit import HEARTBEAT_S
+from relay.model.fleet import HEARTBEAT_S
 from relay.model.notification import CommitTime, Producers
 
 # If the lock is busy for this share of the time, a commit waits for a sixth of its own duration on average.

@@ -10,7 +10,7 @@ SELECT f.key AS destination,
   FROM outbox.replica r
  CROSS JOIN LATERAL jsonb_each(r.fingerprints) f
  CROSS JOIN LATERAL (SELECT extract(epoch FROM now())::float8 - (f.value ->> 'since')::float8 AS age_s) a
- WHERE r.seen_at BETWEEN now() - interval '15 s' AND statement_timestamp() + interval '15 s'
+ WHERE r.seen_at BETWEEN now() - %(alive)s::interval AND statement_timestamp() + %(alive)s::interval
    AND a.age_s >= %(for_s)s::float8
  GROUP BY f.key
 HAVING count(DISTINCT f.value - 'since') > 1

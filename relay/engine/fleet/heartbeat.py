@@ -8,8 +8,8 @@ from collections.abc import Callable, Mapping, Sequence
 from relay.database.clock import Clock
 from relay.engine.dispatch.queue import DestinationQueue, apply_resumes
 from relay.engine.fleet.store import Fleet
-from relay.engine.flow.fleet_rate_limit import HEARTBEAT_S, Share, Shares
-from relay.model.fleet import Peer
+from relay.engine.flow.fleet_rate_limit import Share, Shares
+from relay.model.fleet import HEARTBEAT_S, Peer
 from relay.model.loop import LoopName
 from relay.model.notification import CommitTime
 from relay.slices import slices

@@ -5,11 +5,12 @@
 -- end of each wait that a receiver requested from another replica by Retry-After, and `held_since` its beginning, in
 -- seconds since the epoch.
 --
--- `resumed` says how many seconds ago an operator last ended all waits of a destination (resume_now.sql). For
--- 15 s after that, its waits are missing in `held`, since a replica before 1.3.0 does not say when they began.
+-- `resumed` says how many seconds ago an operator last ended all waits of a destination (resume_now.sql). For the
+-- interval `alive` after that, its waits are missing in `held`, since a replica before 1.3.0 does not say when they
+-- began.
 --
 -- After the clock was set back, the heartbeats of the others lie in the future. They still count here, or the shares of
--- a limit could exceed it. Their `seen_at` is set to now, so that a killed replica expires after 15 s for every reader,
+-- a limit could exceed it. Their `seen_at` is set to now, so that a killed replica expires in time for every reader,
 -- including outbox.longest_wait_s() and earlier releases.
 --
 -- `to_compare`, in this replica's own row, has the destinations that it shares with a replica whose `fingerprint`
@@ -29,7 +30,7 @@ WITH beat AS (
        -- least() ignores NULL, and replaces a time in the future, from which the clock was set back.
        SET seen_at = now(), joined_at = least(r.joined_at, now()), state = %(state)s,
            fingerprint = %(fingerprint)s, fingerprints = coalesce(%(fingerprints)s, r.fingerprints)
-     WHERE r.name = %(name)s AND r.seen_at > now() - interval '15 s'
+     WHERE r.name = %(name)s AND r.seen_at > now() - %(alive)s::interval
     RETURNING r.name, r.joined_at, r.fingerprint
 ),
 redated AS (
@@ -37,7 +38,8 @@ redated AS (
        SET seen_at = now()
      WHERE r.name = ANY (ARRAY(SELECT k.name
                                  FROM outbox.replica k
-                                WHERE k.seen_at > statement_timestamp() + interval '15 s' AND k.name <> %(name)s
+                                WHERE k.seen_at > statement_timestamp() + %(alive)s::interval
+                                  AND k.name <> %(name)s
                                   FOR UPDATE SKIP LOCKED))
 ),
 ended AS (
@@ -68,14 +70,15 @@ SELECT r.name, r.seen_at >= b.joined_at AS knows, r.rate_totals,
            AND NOT EXISTS (SELECT
                              FROM outbox.destination d
                             WHERE d.name = s.key
-                              AND d.resumed_at BETWEEN now() - interval '15 s' AND clock_timestamp())) AS held,
+                              AND d.resumed_at BETWEEN now() - %(alive)s::interval AND clock_timestamp())) AS held,
        (SELECT jsonb_object_agg(s.key, s.value -> 'since')
           FROM jsonb_each(r.state) s
          WHERE s.value -> 'since' IS NOT NULL AND r.name <> b.name) AS held_since,
        CASE WHEN r.name = b.name
             THEN ARRAY(SELECT unnest(o.destinations)
                          FROM outbox.replica o
-                        WHERE o.seen_at > now() - interval '15 s' AND o.name <> b.name AND o.fingerprint <> b.fingerprint
+                        WHERE o.seen_at > now() - %(alive)s::interval AND o.name <> b.name
+                          AND o.fingerprint <> b.fingerprint
                     INTERSECT
                        SELECT unnest(r.destinations)
                         ORDER BY 1)
@@ -90,5 +93,5 @@ SELECT r.name, r.seen_at >= b.joined_at AS knows, r.rate_totals,
        (SELECT max(e.check_at) FROM outbox.expiry e) IS NOT NULL AS expiring,
        EXISTS (SELECT FROM outbox.replay p WHERE p.ended_at IS NULL) AS replaying
   FROM beat b
-  JOIN outbox.replica r ON r.seen_at > now() - interval '15 s'
+  JOIN outbox.replica r ON r.seen_at > now() - %(alive)s::interval
  ORDER BY r.name

@@ -7,4 +7,4 @@
 SELECT setval('outbox.idle', 0)
  WHERE NOT EXISTS (SELECT
                      FROM outbox.replica r
-                    WHERE r.seen_at BETWEEN now() - interval '15 s' AND statement_timestamp() + interval '15 s')
+                    WHERE r.seen_at BETWEEN now() - %(alive)s::interval AND statement_timestamp() + %(alive)s::interval)

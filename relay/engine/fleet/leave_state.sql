@@ -6,5 +6,5 @@
 -- locks   the row.
 -- index   replica_pkey.
 INSERT INTO outbox.replica (name, version, started_at, seen_at, destinations, state, knows_rules, knows_endpoints)
-VALUES (%(name)s, %(version)s, now(), now() - interval '30 s', '{}', %(state)s, true, true)
+VALUES (%(name)s, %(version)s, now(), now() - 2 * %(alive)s::interval, '{}', %(state)s, true, true)
     ON CONFLICT (name) DO UPDATE SET seen_at = excluded.seen_at, state = excluded.state

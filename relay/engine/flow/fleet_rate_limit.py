@@ -19,13 +19,8 @@ import math
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, replace
 
-from relay.model.fleet import Peer
+from relay.model.fleet import ALIVE_S, HEARTBEAT_S, Peer
 
-#: The pause between two heartbeats, in seconds.
-HEARTBEAT_S = 5.0
-#: For how long a replica counts after its last heartbeat, in seconds. The statements on outbox.replica have the same
-#: number.
-ALIVE_S = 3 * HEARTBEAT_S
 #: How long a share lasts after the next heartbeat was sent, in seconds.
 REPLY_S = 1.0
 

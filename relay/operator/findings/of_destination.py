@@ -3,9 +3,10 @@
 from collections.abc import Iterator
 from datetime import datetime
 
-from relay.engine.flow.fleet_rate_limit import ALIVE_S, first_request_s
+from relay.engine.flow.fleet_rate_limit import first_request_s
 from relay.model.captures import FAULT_DESTINATION
 from relay.model.finding import Code, Finding, finding
+from relay.model.fleet import ALIVE_S
 from relay.operator.findings.facts import Facts, FailingTopics, NamedJobs
 from relay.operator.ping_advice import remedy_for
 from relay.operator.status.snapshot import DestinationStatus, Status

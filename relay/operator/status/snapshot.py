@@ -15,7 +15,7 @@ from relay.engine.vacuum import marks, unfinished_jobs
 from relay.model.captures import FAULT_DESTINATION
 from relay.model.endpoints import ALL_ENDPOINTS
 from relay.model.finding import Finding
-from relay.model.fleet import Disagreement
+from relay.model.fleet import HEARTBEAT_S, Disagreement
 from relay.model.marks import Listing
 from relay.model.traffic import Traffic
 from relay.operator.status import backlog
@@ -373,7 +373,7 @@ def forecast(status: Status, destination: str, verb: Literal["pause", "resume"],
         effects.append(f"{jobs} could start" + (f", but {reason}" if reason else when))
     if now:
         woken = ", if the database were awake" if status.asleep else ""
-        effects.append(f"every replica would send it a request within 5 s{woken}")
+        effects.append(f"every replica would send it a request within {HEARTBEAT_S:g} s{woken}")
     state = f"paused: {paused_why}" if paused_why else "not paused"
     return Forecast(changes=bool(effects), sentence="; ".join([f"{destination} is {state}", *effects]))
 

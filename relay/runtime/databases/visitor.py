@@ -18,9 +18,9 @@ from relay.database.statements import Parameters, Statement, as_jsonb
 from relay.databases import visit_schedule
 from relay.databases.directory import identity
 from relay.databases.lifecycle import SOON_S, Work
-from relay.engine.flow.fleet_rate_limit import ALIVE_S
 from relay.errors import SchemaError
 from relay.model.databases import Outage, Visited
+from relay.model.fleet import ALIVE_S
 from relay.runtime.databases.findings_cache import FindingsCache
 from relay.runtime.process import Process
 from relay.telemetry.tally import Gauge

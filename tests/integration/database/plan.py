@@ -10,6 +10,7 @@ import psycopg
 from psycopg import sql
 from psycopg.types.json import set_json_loads
 
+from relay.database.statements import CONSTANTS
 from tests.integration.database.jobs import statement
 
 Mode = Literal["custom", "generic"]
@@ -72,7 +73,8 @@ class Planner:
             text, self._names[name] = numbered(name)
             self._connection.execute(f"PREPARE {name} AS {text}".encode())
         self._connection.execute(f"SET plan_cache_mode = force_{mode}_plan".encode())
-        values = [parameters[key] for key in self._names[name]]
+        given = {**CONSTANTS, **parameters}
+        values = [given[key] for key in self._names[name]]
         query = sql.SQL("EXPLAIN ({}FORMAT JSON) EXECUTE {}").format(
             sql.SQL("ANALYZE, BUFFERS, TIMING OFF, " if analyze else ""), sql.Identifier(name)
         )

@@ -27,8 +27,8 @@ from aiohttp import web
 from psycopg import AsyncConnection
 
 from relay.database.schema.migrate import migrate
-from relay.engine.flow.fleet_rate_limit import ALIVE_S, HEARTBEAT_S
 from relay.local.sandbox import Sandbox
+from relay.model.fleet import ALIVE_S, HEARTBEAT_S
 from tests.stress.fleet.figures import in_flight, inversions, overlaps, ratio, worst_window
 from tests.support.postgres import Postgres
 from tests.support.receiver import Arrival, Receiver, accept

@@ -14,7 +14,7 @@ import pytest
 import yaml
 from aiohttp import web
 
-from relay.database.statements import SQL
+from relay.database.statements import CONSTANTS, SQL
 from relay.engine.fleet.fingerprints import disagreements
 from tests.conftest import Connection
 from tests.support.endpoints import KEY, OTHER_KEY, SECTION
@@ -157,7 +157,7 @@ async def test_old_and_new_replicas_agree_if_the_new_ones_have_both_secrets(rela
     await relays.merged.start("new")
     south = relays.connections["south"]
     await until(south, "SELECT count(*) = 2 FROM outbox.replica WHERE fingerprints ? 'billing'")
-    differing = await (await south.execute(SQL["fingerprints"], {"for_s": -60})).fetchall()
+    differing = await (await south.execute(SQL["fingerprints"], {**CONSTANTS, "for_s": -60})).fetchall()
     assert ([name for name, _ in differing], disagreements(differing)) == (["billing"], {})
 
 

@@ -15,8 +15,8 @@ from hypothesis.stateful import (
     run_state_machine_as_test,
 )
 
-from relay.engine.flow.fleet_rate_limit import ALIVE_S, HEARTBEAT_S, NO_SHARE, Share, Shares
-from relay.model.fleet import Peer
+from relay.engine.flow.fleet_rate_limit import NO_SHARE, Share, Shares
+from relay.model.fleet import ALIVE_S, HEARTBEAT_S, Peer
 from tests.support.cases import long_except
 
 SHOP = "shop"

@@ -8,4 +8,5 @@ SELECT pg_catalog.pg_postmaster_start_time() AS started_at,
            - coalesce(current_setting('reserved_connections', true)::integer, 0) AS allowed,
        (SELECT count(*)
           FROM outbox.replica r
-         WHERE r.seen_at BETWEEN now() - interval '15 s' AND statement_timestamp() + interval '15 s') AS replicas
+         WHERE r.seen_at BETWEEN now() - %(alive)s::interval AND statement_timestamp() + %(alive)s::interval
+       ) AS replicas

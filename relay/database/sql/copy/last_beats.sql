@@ -4,7 +4,8 @@
 -- locks   none.
 -- index   replica_pkey: one row for each replica; visit_pkey: at most one row.
 -- order   name.
-SELECT r.name, r.seen_at, least(15, 15 - extract(epoch FROM now() - r.seen_at))::float8 AS alive_s
+SELECT r.name, r.seen_at, extract(epoch FROM least(r.seen_at, now()) + %(alive)s::interval - now())::float8
+       AS alive_s
   FROM outbox.replica r
  UNION ALL
 SELECT v.seen_by, v.seen_at, (2 * v.every_s + 30 - greatest(0, extract(epoch FROM now() - v.seen_at)))::float8

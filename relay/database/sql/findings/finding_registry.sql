@@ -11,6 +11,6 @@ SELECT d.name, d.topics, d.generation, greatest(d.registered_at, d.retired_at) A
 SELECT n.name, NULL, NULL, NULL, NULL, NULL, NULL, NULL
   FROM (SELECT unnest(r.destinations) AS name
           FROM outbox.replica r
-         WHERE r.seen_at BETWEEN now() - interval '15 s' AND statement_timestamp() + interval '15 s'
+         WHERE r.seen_at BETWEEN now() - %(alive)s::interval AND statement_timestamp() + %(alive)s::interval
         EXCEPT
         SELECT d.name FROM outbox.destination d) n

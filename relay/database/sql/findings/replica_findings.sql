@@ -6,7 +6,7 @@
 WITH live AS MATERIALIZED (
     SELECT r.name, r.state -> '(replica)' -> 'findings' AS findings
       FROM outbox.replica r
-     WHERE r.seen_at BETWEEN now() - interval '15 s' AND statement_timestamp() + interval '15 s'
+     WHERE r.seen_at BETWEEN now() - %(alive)s::interval AND statement_timestamp() + %(alive)s::interval
 )
 SELECT l.name AS replica, l.findings FROM live l WHERE l.findings IS NOT NULL
  UNION ALL

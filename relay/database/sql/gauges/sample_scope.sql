@@ -5,5 +5,5 @@
 SELECT (SELECT count(*) FROM outbox.destination)::integer AS registered,
        EXISTS (SELECT
                  FROM outbox.replica r
-                WHERE r.seen_at BETWEEN now() - interval '15 s' AND statement_timestamp() + interval '15 s'
+                WHERE r.seen_at BETWEEN now() - %(alive)s::interval AND statement_timestamp() + %(alive)s::interval
                   AND r.fingerprints <> '{}') AS compared

@@ -14,7 +14,7 @@ SELECT n.name, count(*) FILTER (WHERE n.state IS NULL)::integer AS replicas,
         UNION ALL
        SELECT s.key, s.value FROM jsonb_each(r.state) s
        ) n
- WHERE r.seen_at BETWEEN now() - interval '15 s' AND statement_timestamp() + interval '15 s'
+ WHERE r.seen_at BETWEEN now() - %(alive)s::interval AND statement_timestamp() + %(alive)s::interval
    AND (%(destinations)s::text[] IS NULL OR n.name = ANY (%(destinations)s::text[]))
  GROUP BY n.name
 HAVING bool_or(n.state IS NULL)

@@ -11,6 +11,6 @@ SELECT coalesce((SELECT s.generation FROM outbox.endpoint_setting s), 0) AS gene
            AND i.indisvalid) AS indexed,
        ARRAY(SELECT r.name
                FROM outbox.replica r
-              WHERE r.seen_at BETWEEN now() - interval '15 s' AND statement_timestamp() + interval '15 s'
+              WHERE r.seen_at BETWEEN now() - %(alive)s::interval AND statement_timestamp() + %(alive)s::interval
                 AND NOT r.knows_endpoints
               ORDER BY r.name) AS older

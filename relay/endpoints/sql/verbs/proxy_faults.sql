@@ -6,6 +6,6 @@
 -- order   name.
 SELECT r.state -> 'ep.*' ->> 'proxy' AS why
   FROM outbox.replica r
- WHERE r.seen_at BETWEEN now() - interval '15 s' AND statement_timestamp() + interval '15 s'
+ WHERE r.seen_at BETWEEN now() - %(alive)s::interval AND statement_timestamp() + %(alive)s::interval
    AND r.state -> 'ep.*' ? 'proxy'
  ORDER BY r.name

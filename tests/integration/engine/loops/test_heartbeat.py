@@ -10,9 +10,9 @@ from relay.database.connection.pool import Database
 from relay.engine.dispatch.queue import DestinationQueue
 from relay.engine.fleet.heartbeat import Heartbeat
 from relay.engine.fleet.store import Fleet
-from relay.engine.flow.fleet_rate_limit import HEARTBEAT_S
 from relay.model.delivery import AttemptResult, ErrorClass, Failure, Settlement
 from relay.model.destination import Destination
+from relay.model.fleet import HEARTBEAT_S
 from relay.model.served import ServedDestinations
 from relay.operator.destinations.registry import Destinations
 from tests.conftest import Connection
