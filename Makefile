@@ -14,15 +14,10 @@ DEMO := .venv/.demo
 SITE := .venv/.site
 # The gate's tests. `make test-long` and `make test-timed` have the others.
 GATE := -m 'not long and not timed'
+SUITES := tests/unit tests/integration tests/system
+# Paths in ARGS replace those of a target.
+PATHS = $(filter tests tests/% ./tests/% $(CURDIR)/tests/%,$(subst ',,$(subst ",,$(ARGS))))
 SHORT := $(if $(QUICK),-m 'not long')
-# The tests of the statements that a replica sends.
-STATEMENTS := tests/integration/database tests/integration/engine tests/integration/discards tests/integration/replay \
-	tests/integration/databases tests/integration/maintenance
-# `make test` runs the unit tests, and the way of a job from its INSERT to its receiver, without the files that need large
-# tables, thousands of handshakes or a minute of waiting. `make test-rest` ignores exactly that, so each file is in one.
-CORE_FOLDERS := $(STATEMENTS) tests/integration/engine/loops tests/integration/schema tests/system/runtime tests/system/order
-LARGE := %_plans.py %_cost.py %/test_handshakes.py %/test_volume.py %/test_sleep_pages.py
-CORE := tests/unit $(filter-out $(LARGE),$(wildcard $(CORE_FOLDERS:%=%/test_*.py)))
 
 # The tests start the relay hundreds of times, and each start would compile it again.
 unexport PYTHONDONTWRITEBYTECODE
@@ -79,18 +74,17 @@ stand: $(DEMO) ## run a PostgreSQL and a receiver to try the relay with, until C
 psql: $(DEMO) ## open psql in the database of `make stand`
 	@$(BIN)/python -m relay.local.stand psql
 
-# pytest reads testpaths only if ARGS has no path.
-test: $(READY) ## run the unit tests and those of the core; ARGS=tests/integration/cli runs any path instead
-	@$(BIN)/pytest -n $(WORKERS) --no-header $(GATE) -o testpaths='$(CORE)' $(ARGS)
+test: $(READY) ## run the core of the tests, as plain `pytest` does; ARGS=tests/integration/cli runs any path instead
+	@$(BIN)/pytest -n $(WORKERS) --no-header $(if $(PATHS),$(GATE)) $(ARGS)
 
-test-rest: $(READY) ## run the other integration and system tests: commands, web, endpoints, telemetry, plans, pages, packages
-	@$(BIN)/pytest -n $(WORKERS) $(GATE) -o testpaths='tests/integration tests/system' $(CORE:%=--ignore=%) $(ARGS)
+test-rest: $(READY) ## run the other tests of commands, web, endpoints, telemetry, plans, pages and packages (Debian: see .ci/with)
+	@$(BIN)/pytest -n $(WORKERS) -m 'not core and not long and not timed' $(if $(PATHS),,$(SUITES)) $(ARGS)
 
 test-long: $(READY) ## run the slow tests that those two leave out, which have the marker `long`; ARGS=
-	@$(BIN)/pytest -n $(WORKERS) -m 'long and not timed' -o testpaths='tests/unit tests/integration tests/system tests/release/upgrade' $(ARGS)
+	@$(BIN)/pytest -n $(WORKERS) -m 'long and not timed' $(if $(PATHS),,$(SUITES) tests/release/upgrade) $(ARGS)
 
 test-timed: $(READY) ## run the tests that limit a time, which have the marker `timed`, on a quiet machine; ARGS=
-	@$(BIN)/pytest -m timed -o testpaths='tests/unit tests/integration tests/system tests/release/upgrade' $(ARGS)
+	@$(BIN)/pytest -m timed $(if $(PATHS),,$(SUITES) tests/release/upgrade) $(ARGS)
 
 lint: $(READY) ## check style, types, imports, migrations, the manual's length, and that generated files are current
 	@$(BIN)/ruff check .
@@ -145,6 +139,9 @@ coverage: $(READY) ## list the lines and branches of relay/ that the targets OF=
 package-test: $(READY) ## run the wheel's demo in a clean environment with every Python on this machine; QUICK=1: only the newest
 	@$(BIN)/pytest $(SHORT) tests/release/package
 
+bare: ## run `make demo` and `make test` in a Debian 12 with only python3-venv and make, as root (Debian: debootstrap); ONLY=user-clone
+	@bash tests/release/bare.sh $(ONLY)
+
 image-test: $(READY) ## build and run the image, and docker-compose.yml, without a daemon (Debian: see .ci/with)
 	@$(BIN)/pytest tests/release/image
 
@@ -176,7 +173,7 @@ browser: $(READY) ## test the dashboard and the portal in Chromium (Debian: apt-
 OFFLINE = unshare --net $(if $(filter 0,$(shell id -u)),,--map-current-user --keep-caps) sh -c 'ip link set lo up && exec "$$@"' -
 identity: $(READY) ## test cloud identities, proxies and the recipes for bodies against local servers, in a network namespace (micromamba; Debian: see .ci/with); NO_CONDA=1 ARGS=
 	@$(if $(NO_CONDA),true,$(BIN)/python -m tests.release.identity.seaweed && $(BIN)/python -m tests.release.identity.services)
-	@$(OFFLINE) $(BIN)/pytest -o testpaths=tests/release/identity \
+	@$(OFFLINE) $(BIN)/pytest $(if $(PATHS),,tests/release/identity) \
 		$(if $(NO_CONDA),$(foreach each,signature_v4 recipes,--ignore tests/release/identity/test_$(each).py)) $(ARGS)
 
 identity-cost: $(READY) ## compare the CPU time of a request with each kind of authentication and without; REQUESTS= JSON=1
@@ -250,9 +247,10 @@ soak: $(READY) ## run a day in production in MINUTES=90, and check promises, fin
 		$(if $(ONLY),--only $(ONLY)) $(if $(SEED),--seed $(SEED)) $(if $(JSON),--json)
 
 # The tests of the database hear no NOTIFY through a pooler, so `poll` would only repeat them.
+pooled: STATEMENTS = $(addprefix tests/integration/,database engine discards replay databases maintenance)
 pooled: $(READY) ## run the core suite through PgBouncer in transaction mode, with LISTEN bypassing it and with polling; POOLERS=pgpool ARGS=
 	@for how in $(POOLERS); do RELAY_TEST_POOLER=$$how $(BIN)/pytest -n $(WORKERS) -m 'not timed' \
-		$(if $(ARGS),$(ARGS),tests/system/runtime $$(test $$how = poll || echo $(wildcard $(STATEMENTS:%=%/test_*.py)))) || exit 1; done
+		$(if $(ARGS),$(ARGS),tests/system/runtime $$(test $$how = poll || echo $(STATEMENTS) --ignore=tests/integration/engine/loops)) || exit 1; done
 
 ### Measurements (tests/bench)
 

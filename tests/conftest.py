@@ -66,11 +66,6 @@ def pytest_configure(config: pytest.Config) -> None:
             reserved.bind(("127.0.0.1", POSTGRES_PORT))
 
 
-def pytest_itemcollected(item: pytest.Item) -> None:
-    """Marks a test with its tier, so that `-m` chooses tiers."""
-    item.add_marker(item.path.relative_to(Path(__file__).parent).parts[0])
-
-
 @pytest.hookimpl(wrapper=True)
 def pytest_collection() -> Iterator[None]:
     """Keeps the garbage collector away from the modules and tests, which live until the end."""

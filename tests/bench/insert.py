@@ -31,7 +31,7 @@ from relay.database.schema.migration import migrations
 from relay.local.sandbox import Sandbox
 from tests.bench import cpu, gate, textbook
 from tests.bench.rig import PAYLOAD
-from tests.support import majors, pooler
+from tests.support import majors, outside, pooler
 from tests.support.postgres import Postgres
 
 TURNS = 15
@@ -225,7 +225,7 @@ def costs(turns: int = TURNS, major: str = "embedded") -> tuple[dict[str, Cost],
         released, few, many = (_Session(connect(postgres.dsn(name))) for name in ("released", "few", "many"))
         sessions = {"": few, f"_{_DESTINATIONS}": many, f"_schema_{_RELEASED}": released}
         sessions["_libpq"] = _LibpqSession(connect(postgres.dsn("few")))
-        if pooler.PROGRAM.exists():
+        if outside.find("pgbouncer"):
             pooled = stack.enter_context(pooler.pgbouncer(sandbox, postgres.dsn("few"), ["producer"]))
             sessions["_pgbouncer"] = _Session(connect(pooled), prepares=False)
         rows = {

@@ -55,7 +55,7 @@ def main() -> int:
     failed = 0
     found = pythons()
     for name, major in pairs(list(found), arguments.majors):
-        binaries(major)  # fetched here, since the other environments have no pip
+        binaries(major)  # installed here, so that the time is that of the tests
         started_s = time.monotonic()
         done = subprocess.run(
             [environment(name, found[name]), "-m", "pytest", *OPTIONS, *arguments.tests],

@@ -22,6 +22,7 @@ from dataclasses import dataclass
 from pathlib import Path
 
 import relay
+from tests.support.guard.program_guard import guarded
 from tests.support.warm import NUMBER
 
 ROOT = Path(relay.__file__).parents[1]
@@ -62,7 +63,7 @@ class Forked:
         with theirs, Path(os.devnull).open() as null:
             streams = [null.fileno() if stdin is None else stdin, stdout, stderr]
             socket.send_fds(_warm(), [b"!"], [theirs.fileno(), *streams])
-        request = {"arguments": list(arguments), "environment": dict(environment), "folder": str(folder)}
+        request = {"arguments": list(arguments), "environment": guarded(environment), "folder": str(folder)}
         self._channel.sendall(json.dumps(request).encode() + b"\n")
         self.pid = self._read()
 

@@ -1,21 +1,17 @@
 """Runs git for the tests that need the repository or its history."""
 
-import os
 import subprocess
 from pathlib import Path
 
-import pytest
+from tests.support import outside
 
 
 def git(folder: Path, *arguments: str) -> bytes:
     """Returns git's output. If git fails, the test is skipped; under CI, where nobody reads a skip, it fails."""
     done = subprocess.run(["git", *arguments], cwd=folder, capture_output=True, check=False)
     if done.returncode:
-        reason = (
+        outside.unavailable(
             f"needs a checkout with its whole history (`git fetch --unshallow`), and `git {' '.join(arguments)}` "
             f"says: {done.stderr.decode(errors='replace').strip()}"
         )
-        if os.environ.get("CI"):
-            pytest.fail(reason)
-        pytest.skip(reason)
     return done.stdout

@@ -2,12 +2,12 @@
 
 import asyncio
 import contextlib
-import shutil
 import signal
 from collections.abc import AsyncIterator
 from pathlib import Path
 
 from relay.local.sandbox import Sandbox
+from tests.support import outside
 from tests.support.ports import free_port, listens
 
 
@@ -16,7 +16,7 @@ async def four_workers(folder: Path, application: str, port: int = 0) -> AsyncIt
     """Serves a WSGI application of `folder`, and yields its port. Requests wait for a worker in the socket's queue."""
     port = port or free_port()
     options = ("--workers=4", f"--bind=127.0.0.1:{port}", "--backlog=2048", f"--chdir={folder}", "--graceful-timeout=1")
-    argv = [shutil.which("gunicorn") or "gunicorn", *options, application]
+    argv = [outside.program("gunicorn"), *options, application]
     with Sandbox() as sandbox:
         process = sandbox.start(argv, log=folder / "gunicorn.log", end=signal.SIGTERM)
         await listens(port)

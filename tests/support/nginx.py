@@ -2,9 +2,9 @@
 
 import asyncio
 import contextlib
-import shutil
 
 from relay.local.sandbox import Sandbox, last_lines
+from tests.support import outside
 from tests.support.ports import free_port
 
 _NGINX = """
@@ -37,7 +37,7 @@ async def nginx(folder, location, http="", certificate=None):
     port = free_port()
     tls = f" ssl; ssl_certificate {certificate}; ssl_certificate_key {certificate}" if certificate else ""
     (folder / "nginx.conf").write_text(_NGINX.format(port=port, tls=tls, location=location, http=http))
-    argv = [shutil.which("nginx") or "/usr/sbin/nginx", "-p", str(folder), "-c", "nginx.conf", "-e", "stderr"]
+    argv = [outside.program("nginx"), "-p", str(folder), "-c", "nginx.conf", "-e", "stderr"]
     with Sandbox() as sandbox:
         process = sandbox.start(argv, log=folder / "nginx.log")
         # nginx writes this file once it listens.

@@ -26,6 +26,6 @@ def modules(name: str = "producers", packages: Sequence[str] = PACKAGES) -> Path
         complete, wanted = folder / "complete", "\n".join(packages)
         if not complete.exists() or complete.read_text() != wanted:
             install = ["npm", "install", "--no-save", "--no-package-lock", "--no-audit", "--no-fund"]
-            subprocess.run([*install, "--prefix", folder, *packages], capture_output=True, check=True, timeout=120)
+            subprocess.run([*install, "--prefix", folder, *packages], capture_output=True, check=True)
             complete.write_text(wanted)
     return folder / "node_modules"

@@ -3,14 +3,12 @@
 import os
 from collections.abc import Iterator
 from contextlib import contextmanager
-from pathlib import Path
 
 import psycopg
 
 from relay.local.sandbox import NOBODY, Sandbox, is_root
+from tests.support import outside
 from tests.support.ports import free_port
-
-PROGRAM = Path("/usr/sbin/pgpool")
 
 
 @contextmanager
@@ -34,7 +32,8 @@ def pgpool(sandbox: Sandbox, dsn: str) -> Iterator[str]:
     )
     access.write_text("host all all 127.0.0.1/32 trust\n")
     log = sandbox.path / f"pgpool-{port}.log"
-    process = sandbox.start([str(PROGRAM), "-n", "-f", str(settings), "-a", str(access)], log=log, nobody=True)
+    argv = [outside.program("pgpool"), "-n", "-f", str(settings), "-a", str(access)]
+    process = sandbox.start(argv, log=log, nobody=True)
     try:
         pooled = f"postgresql://postgres@127.0.0.1:{port}/{server['dbname']}"
         while True:

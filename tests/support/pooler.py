@@ -5,16 +5,15 @@ import subprocess
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 from functools import cache
-from pathlib import Path
 
 import psycopg
 
 from relay.database.schema.upgrade import script
 from relay.database.statements import SQL
 from relay.local.sandbox import Sandbox
+from tests.support import outside
 from tests.support.ports import free_port
 
-PROGRAM = Path("/usr/sbin/pgbouncer")
 #: For `further`: two server connections, which take turns, so that a client's next transaction gets the other one.
 TWO_SESSIONS = "default_pool_size = 2\nserver_round_robin = 1\n"
 
@@ -57,7 +56,8 @@ def pgbouncer(
         # Reconnect to a restarted database after 1 s instead of 15 s.
         f"server_login_retry = 1\nmax_client_conn = 500\n{further}"
     )
-    server = sandbox.start([str(PROGRAM), str(settings)], log=sandbox.path / f"pgbouncer-{port}.log", nobody=True)
+    argv = [outside.program("pgbouncer"), str(settings)]
+    server = sandbox.start(argv, log=sandbox.path / f"pgbouncer-{port}.log", nobody=True)
     try:
         pooled = f"postgresql://postgres@127.0.0.1:{port}/pooled"
         _wait_until_ready(server, pooled)

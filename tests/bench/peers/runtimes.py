@@ -8,6 +8,7 @@ import sys
 from collections.abc import Callable
 from pathlib import Path
 
+from tests.support import outside
 from tests.support.pythons import pythons
 
 CACHE = Path(__file__).parents[3] / ".cache"
@@ -38,7 +39,7 @@ def pgrelay_python() -> str | None:
 
 def has_npm() -> bool:
     """Whether the peers that need Node.js can be installed."""
-    return shutil.which("npm") is not None
+    return outside.find("npm") is not None
 
 
 @functools.cache

@@ -12,7 +12,7 @@ from psycopg import sql
 
 from relay.local.sandbox import Sandbox
 from tests.integration.cli.conftest import SECRETS, Connection, Relay, Result, configure, rows
-from tests.support.pooler import PROGRAM, pgbouncer
+from tests.support.pooler import pgbouncer
 
 
 def verdicts(result: Result) -> dict[str, tuple[str, str]]:
@@ -263,7 +263,7 @@ async def test_a_registry_that_differs_is_a_warning(relay: Relay, configured: Pa
     assert (level, sentence.split(";")[0]) == ("warning", "registered with other topics or on_dead: billing")
 
 
-@pytest.mark.skipif(not PROGRAM.exists(), reason=f"{PROGRAM} is not installed (Debian: pgbouncer)")
+@pytest.mark.needs("pgbouncer")
 @pytest.mark.parametrize("key", ["RELAY_DATABASE_DSN", "RELAY_DATABASE_LISTEN_DSN"])
 async def test_listen_through_a_pooler_is_a_warning(relay: Relay, sandbox: Sandbox, database: str, key: str) -> None:
     with pgbouncer(sandbox, database) as pooled:
@@ -275,7 +275,7 @@ async def test_listen_through_a_pooler_is_a_warning(relay: Relay, sandbox: Sandb
     assert verdicts(result)["privileges"][0] == "ok"
 
 
-@pytest.mark.skipif(not PROGRAM.exists(), reason=f"{PROGRAM} is not installed (Debian: pgbouncer)")
+@pytest.mark.needs("pgbouncer")
 async def test_a_direct_or_disabled_listen_passes_the_check(relay: Relay, sandbox: Sandbox, database: str) -> None:
     with pgbouncer(sandbox, database) as pooled:
         past = await relay("check", "--json", RELAY_DATABASE_DSN=pooled, RELAY_DATABASE_LISTEN_DSN=database)

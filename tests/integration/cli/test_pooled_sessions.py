@@ -22,12 +22,12 @@ from tests.release.upgrade.surfaces.outbox import Outbox
 from tests.support.cases import long_except
 from tests.support.command import start_relay
 from tests.support.endpoints import enable
-from tests.support.pooler import PROGRAM, TWO_SESSIONS, left_behind, pgbouncer
+from tests.support.pooler import TWO_SESSIONS, left_behind, pgbouncer
 from tests.support.ports import free_port
 from tests.support.receiver import Receiver
 from tests.support.replica import PATIENCE_S, Installation
 
-pytestmark = pytest.mark.skipif(not PROGRAM.exists(), reason=f"{PROGRAM} is not installed (Debian: pgbouncer)")
+pytestmark = pytest.mark.needs("pgbouncer")
 
 OF_ENDPOINTS = tuple(f"endpoint {each}" for each in endpoints.COMMANDS)
 ALONE = ("disarm-copy {database} --despite-sessions", "sync", "run --until-idle --time-limit 1m")

@@ -12,6 +12,8 @@ from relay.model.claim import Range
 from relay.operator.status.snapshot import what_to_count
 from tests.integration.database.plan import Planner, Statistics, buffers, scanned
 
+pytestmark = pytest.mark.rest
+
 FEW, MANY = 60, 3_000
 BROKEN, HEALTHY = "ep.00000000000000000005", "ep.00000000000000000006"
 KEYS = {"key_ids": ["key"]}

@@ -29,6 +29,8 @@ from tests.integration.database.jobs import LEASE_S, dead, done, ranges, retry, 
 from tests.integration.database.plan import Mode, Planner, Statistics, buffers, indexes, nodes, scanned
 from tests.support.postgres import Postgres
 
+pytestmark = pytest.mark.rest
+
 MANY, FEW = 30_000, 200
 UNSEEN = 20_000
 DESTINATIONS = ("plain", "lanes", "backoff", "hot", "flight", "expired", "dead")

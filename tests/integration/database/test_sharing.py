@@ -13,10 +13,10 @@ from relay.database.connection.pool import Database
 from relay.database.connection.sharing import is_shared
 from relay.local.sandbox import Sandbox
 from tests.support.databases import connected
-from tests.support.pooler import PROGRAM, TWO_SESSIONS, left_behind, pgbouncer
+from tests.support.pooler import TWO_SESSIONS, left_behind, pgbouncer
 from tests.support.ports import free_port
 
-pytestmark = pytest.mark.skipif(not PROGRAM.exists(), reason=f"{PROGRAM} is not installed (Debian: pgbouncer)")
+pytestmark = pytest.mark.needs("pgbouncer")
 
 
 async def judged(dsn: str, timeout_s: float = 30) -> bool | None:

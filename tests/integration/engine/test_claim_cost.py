@@ -19,6 +19,8 @@ from tests.integration.database.plan import Mode, Planner, Statistics, buffers
 from tests.support.postgres import Postgres
 from tests.support.store import Store
 
+pytestmark = pytest.mark.rest
+
 FREE = 64
 MOST_RATIO = 1.5
 LARGE = {"hot": 100_000, "backoff": 20_000, "blocked": 5_000, "broken": 50_000, "refused": 20_000, "churned": 20_000}

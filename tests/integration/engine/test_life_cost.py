@@ -23,6 +23,8 @@ from tests.bench.stage import OPTIONS, Stage, watched
 from tests.integration.database.jobs import BUDGET, LEASE_S, done
 from tests.support.store import Store
 
+pytestmark = pytest.mark.rest
+
 JOBS = 16 * SLOTS
 SIDES = {"unordered": RELAY, "ordered": ONE_A_LANE}
 # What was measured, and how many times as much passes.

@@ -1,7 +1,6 @@
 """What a capture with `columns` costs follows those columns."""
 # ruff: noqa: S608
 
-import os
 import re
 from pathlib import Path
 
@@ -9,6 +8,8 @@ import pytest
 
 from tests.integration.schema.captured import Shop, one
 from tests.integration.schema.test_capture_tools import problems, warnings
+
+pytestmark = pytest.mark.rest
 
 #: Converting a `mood` to JSON draws a number, and so is counted.
 COUNTED = """
@@ -22,11 +23,10 @@ CHOSEN = "SELECT outbox.capture('orders', columns => '{id,total}')"
 
 def peak_kib(session) -> int:
     status = Path(f"/proc/{session.info.backend_pid}/status")
-    if not os.access(status, os.R_OK):
-        pytest.skip("needs /proc")
     return int(re.search(r"VmHWM:\s+(\d+)", status.read_text())[1])
 
 
+@pytest.mark.linux
 def test_a_large_json_value_that_is_not_sent_is_not_parsed(shop: Shop) -> None:
     shop.owner.execute("ALTER TABLE orders ADD document json")
     shop.owner.execute("INSERT INTO orders (document) SELECT ('[' || repeat('1,', 2000000) || '1]')::json")

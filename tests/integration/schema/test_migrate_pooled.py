@@ -12,9 +12,9 @@ from tests.integration.schema.catalog import catalog
 from tests.integration.schema.rows import column, connected, value
 from tests.integration.schema.steps import NAMES, following
 from tests.integration.schema.test_migrate import CONCURRENT
-from tests.support.pooler import PROGRAM, TWO_SESSIONS, left_behind, pgbouncer
+from tests.support.pooler import TWO_SESSIONS, left_behind, pgbouncer
 
-pytestmark = pytest.mark.skipif(not PROGRAM.exists(), reason=f"{PROGRAM} is not installed (Debian: pgbouncer)")
+pytestmark = pytest.mark.needs("pgbouncer")
 
 ONE_SESSION = "default_pool_size = 1\nquery_wait_timeout = 30\n"
 VERSION = "SELECT max(version) FROM outbox.migration"

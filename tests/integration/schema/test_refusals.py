@@ -16,7 +16,7 @@ from tests.integration.schema.steps import NAMES, following
 from tests.integration.schema.test_packaging import relay
 from tests.support.cases import long_except
 from tests.support.command import start_relay
-from tests.support.pooler import PROGRAM, pgbouncer
+from tests.support.pooler import pgbouncer
 from tests.support.postgres import Postgres
 
 NOTHING = "SELECT count(*) FROM pg_namespace WHERE nspname = 'outbox'"
@@ -154,7 +154,7 @@ async def test_a_waiting_migration_reports_the_blocking_session(new_database: st
         assert NAMES[before] in rest
 
 
-@pytest.mark.skipif(not PROGRAM.exists(), reason=f"{PROGRAM} is not installed (Debian: pgbouncer)")
+@pytest.mark.needs("pgbouncer")
 @pytest.mark.parametrize("mode", long_except(["session", "transaction"], "session"))
 async def test_behind_a_proxy_that_makes_up_process_ids_only_the_blocker_is_named(
     copy: str, sandbox: Sandbox, mode: str

@@ -1,13 +1,14 @@
 """The accessibility rules of axe-core, installed from npm once for each working copy."""
 
 import fcntl
-import shutil
 import subprocess
 from pathlib import Path
 from typing import Any
 
 import pytest
 from playwright.async_api import Page
+
+from tests.support import outside
 
 _CACHE = Path(__file__).parents[3] / ".cache" / "npm-axe"
 _SCRIPT = _CACHE / "node_modules" / "axe-core" / "axe.min.js"
@@ -28,7 +29,7 @@ def axe() -> str:
     with (_CACHE / "lock").open("w") as lock:
         fcntl.flock(lock, fcntl.LOCK_EX)
         if not _SCRIPT.exists():
-            npm = shutil.which("npm")
+            npm = outside.find("npm")
             assert npm, "npm is not installed; it is needed to install axe-core"
             command = [
                 npm,

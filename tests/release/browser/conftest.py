@@ -3,7 +3,6 @@
 import asyncio
 import contextlib
 import os
-import shutil
 from collections.abc import AsyncIterator, Callable
 from typing import Any
 
@@ -14,6 +13,7 @@ from tests.conftest import Connection
 from tests.integration.web.dashboard import TOKENS, Site, site
 from tests.integration.web.seed import Seeded, record_traffic, seed
 from tests.release.browser.axe import axe
+from tests.support import outside
 
 # In CI, Chromium runs as root and without a GPU. It must connect only to the dashboard.
 FLAGS = [
@@ -31,7 +31,7 @@ Open = Callable[..., contextlib.AbstractAsyncContextManager[Page]]
 @contextlib.asynccontextmanager
 async def launched(kind: BrowserType, **options: Any) -> AsyncIterator[Browser]:
     """Runs the machine's Chromium, with these further options of Playwright."""
-    path = os.environ.get("CHROMIUM") or shutil.which("chromium") or "/usr/bin/chromium"
+    path = os.environ.get("CHROMIUM") or outside.program("chromium")
     async with await kind.launch(executable_path=path, args=FLAGS, **options) as browser:
         yield browser
 

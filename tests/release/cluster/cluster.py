@@ -3,13 +3,14 @@
 import json
 import os
 import shlex
-import shutil
 import socket
 import subprocess
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
+
+from tests.support import outside
 
 #: How a context's name begins, and the command that loads a file with an image into that cluster.
 LOADERS = {"kind-": "kind load image-archive --name", "k3d-": "k3d image import --cluster"}
@@ -85,7 +86,7 @@ def _address_towards(node: str) -> str:
 
 
 def _on_path(program: str) -> Path:
-    found = shutil.which(program)
+    found = outside.find(program)
     if found is None:
         raise UnavailableError(f"{program} is not on PATH; with KUBECONFIG named, the programs on PATH are used")
     return Path(found).absolute()

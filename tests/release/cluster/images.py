@@ -5,7 +5,6 @@ import io
 import json
 import os
 import platform
-import shutil
 import subprocess
 import sys
 import tarfile
@@ -16,6 +15,7 @@ from relay.local.sandbox import Sandbox, is_root
 from tests.release.cluster import page
 from tests.release.cluster.cluster import UnavailableError
 from tests.release.image.archive import REPOSITORY, file_of
+from tests.support import outside
 from tests.support.pages import ROOT
 
 #: As in node/containerd.toml.
@@ -55,7 +55,7 @@ def with_buildah(tree: Path, tag: str) -> Path:
 
 def pause(folder: Path) -> Path:
     """Writes the image of the process that holds a pod's namespaces. Debian's catatonit needs no library."""
-    layer = _tar({"catatonit": Path(str(shutil.which("catatonit"))).read_bytes()})
+    layer = _tar({"catatonit": Path(outside.program("catatonit")).read_bytes()})
     configuration = {
         "os": "linux",
         "architecture": {"x86_64": "amd64", "aarch64": "arm64"}[platform.machine()],

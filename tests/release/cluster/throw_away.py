@@ -17,6 +17,7 @@ from pathlib import Path
 from relay.local.sandbox import Sandbox, is_root, last_lines
 from tests.release.cluster import images, programs
 from tests.release.cluster.cluster import UNAVAILABLE, Cluster, UnavailableError
+from tests.support.conda import from_conda_forge
 
 NODE = Path(__file__).resolve().with_name("node")
 ADDRESS = "10.244.0.1"
@@ -51,8 +52,8 @@ def started() -> Iterator[Cluster]:
 
 
 def _start(sandbox: Sandbox) -> Cluster:
-    kubernetes = programs.from_conda_forge(*programs.KUBERNETES)
-    helms = {major: programs.from_conda_forge(helm) for major, helm in programs.HELMS.items()}
+    kubernetes = from_conda_forge(*programs.KUBERNETES)
+    helms = {major: from_conda_forge(helm) for major, helm in programs.HELMS.items()}
     folder = sandbox.path / "node"
     folder.mkdir(mode=0o700)
     argv = [*_isolation(sandbox, folder), str(NODE / "kubernetes.sh")]

@@ -7,8 +7,8 @@ from collections.abc import Iterator
 from pathlib import Path
 
 from relay.local.sandbox import Sandbox
-from tests.release.cluster.programs import from_conda_forge
 from tests.release.identity.listening import listening
+from tests.support.conda import from_conda_forge
 
 PACKAGE = "seaweedfs==4.18"
 #: The namespace has no other users of these ports.

@@ -2,7 +2,7 @@
 
 from pathlib import Path
 
-from tests.release.cluster.programs import from_conda_forge
+from tests.support.conda import from_conda_forge
 
 MOTO, MEILISEARCH = ("moto==5.1.22", "python=3.13"), ("meilisearch==1.5.1",)
 #: The namespace has no other users of these ports.

@@ -15,6 +15,8 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
+from tests.support import outside
+
 ROOT = Path(__file__).parents[3]
 BASE = "docker.io/library/python:3.13-slim"
 IMAGE = "localhost/outbox-relay:test"
@@ -118,7 +120,7 @@ def missing(folder: Path) -> list[str]:
     """What this machine lacks to build and run an image in `folder`, each with what to do."""
     if os.getuid():
         return ["run it as root"]
-    if tools := [tool for tool in TOOLS if shutil.which(tool) is None]:
+    if tools := [tool for tool in TOOLS if outside.find(tool) is None]:
         return [f"apt-get install {' '.join(tools)}"]
     names = ("lower", "upper", "work", "merged")
     for name in names:

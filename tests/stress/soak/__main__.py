@@ -20,6 +20,7 @@ from tests.stress.soak import site
 from tests.stress.soak.day import DAY, FULL_MINUTES, QUICK_MINUTES, Phase, planned
 from tests.stress.soak.run import Run
 from tests.stress.soak.timeline import Timeline
+from tests.support import outside
 from tests.support.program import ROOT
 
 # A phase that breaks something, and the one that mends it.
@@ -43,7 +44,7 @@ def _arguments() -> argparse.Namespace:
         if (one in arguments.only) != (other in arguments.only):
             parser.error(f"--only: {other} mends what {one} breaks; name both or neither")
     needed = ["gunicorn", "/usr/sbin/nginx", "/usr/sbin/pgbouncer", *([] if arguments.quick else ["prometheus"])]
-    if missing := [each for each in needed if not shutil.which(each)]:
+    if missing := [each for each in needed if not outside.find(each)]:
         parser.error(f"{', '.join(missing)} not found; on Debian, `.ci/with soak true` installs what the day needs")
     return arguments
 

@@ -3,7 +3,6 @@
 import asyncio
 import contextlib
 import json
-import shutil
 from collections.abc import Collection
 from pathlib import Path
 from typing import Any
@@ -13,6 +12,7 @@ import yaml
 
 from relay.local.sandbox import Sandbox, last_lines
 from tests.stress.soak.day import TARGET_DOWN
+from tests.support import outside
 from tests.support.configuration import write
 from tests.support.ports import free_port
 from tests.support.program import ROOT
@@ -38,7 +38,7 @@ class Prometheus:
         }
         write(settings, content)
         options = (f"--web.listen-address=127.0.0.1:{self._port}", f"--storage.tsdb.path={logs / 'prometheus'}")
-        program = shutil.which("prometheus") or "prometheus"
+        program = outside.program("prometheus")
         self._process = sandbox.start([program, f"--config.file={settings}", *options], log=self._log)
 
     async def scrape(self, ports: Collection[int]) -> None:

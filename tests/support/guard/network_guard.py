@@ -26,6 +26,12 @@ from pathlib import Path
 from types import ModuleType
 from typing import Any
 
+# A child has this folder on its path, and not the package `tests`.
+if __package__:
+    from tests.support.guard import program_guard
+else:
+    import program_guard
+
 FOLDER = Path(__file__).parent
 SETTINGS = "NETWORK_GUARD_FOLDER"
 REFUSAL = "refused by the tests' network guard"
@@ -198,6 +204,7 @@ def _guard_subprocess(subprocess: ModuleType) -> None:
         start(process, *arguments, env=env, **options)
 
     subprocess.Popen.__init__ = guarded
+    program_guard.guard_subprocess(subprocess)
 
 
 _GUARDS = {"socket": _guard_socket, "uvloop": _guard_uvloop, "psycopg": _guard_psycopg, "subprocess": _guard_subprocess}

@@ -169,6 +169,7 @@ def test_every_file_that_a_design_page_names_exists(path: str) -> None:
     assert missing == []
 
 
+@pytest.mark.needs("git")
 def test_no_file_names_a_package_registry() -> None:
     hosts = ("pypi" + ".org", "files.python" + "hosted", "npm" + "js.", "yarn" + "pkg", "crates" + ".io")
     pattern = re.compile("|".join(map(re.escape, hosts)) + r"|\bregistry\.[a-z0-9-]+\.(?:com|org|io|net)\b")

@@ -2,7 +2,6 @@
 
 import base64
 import json
-import shutil
 import subprocess
 import time
 from collections.abc import Callable
@@ -37,9 +36,6 @@ def _python(name: str) -> Verified:
 
 
 def _javascript(tmp_path: Path) -> Verified:
-    node = shutil.which("node")
-    if node is None:
-        pytest.skip("node is not installed")
     module = tmp_path / "verified.mjs"
     # No built-in fetches anything here: the module has nothing but node:crypto.
     module.write_text(snippet(SIGNATURES, "javascript"))
@@ -53,7 +49,7 @@ def _javascript(tmp_path: Path) -> Verified:
     def verified(secrets: list[str], headers: dict[str, str], body: bytes) -> bool:
         given = json.dumps({"secrets": secrets, "headers": headers, "body": base64.b64encode(body).decode()})
         done = subprocess.run(
-            [node, "--input-type=module", "--eval", program],
+            ["node", "--input-type=module", "--eval", program],
             input=given, capture_output=True, check=True, text=True, timeout=60,
         )  # fmt: skip
         answer: bool = json.loads(done.stdout)
@@ -62,7 +58,9 @@ def _javascript(tmp_path: Path) -> Verified:
     return verified
 
 
-@pytest.fixture(params=["python library", "python by hand", "javascript"])
+@pytest.fixture(
+    params=["python library", "python by hand", pytest.param("javascript", marks=pytest.mark.needs("node"))]
+)
 def verified(request: pytest.FixtureRequest, tmp_path: Path) -> Verified:
     """The function of one snippet."""
     return _javascript(tmp_path) if request.param == "javascript" else _python(request.param)

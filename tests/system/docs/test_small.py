@@ -4,7 +4,6 @@ import asyncio
 import json
 import re
 import shlex
-import shutil
 import signal
 import subprocess
 import sys
@@ -114,9 +113,8 @@ async def test_the_containers_entrypoint_passes_the_signal_to_the_relay(machine:
     assert process.returncode == 0
 
 
+@pytest.mark.needs("systemd-analyze")
 async def test_systemd_accepts_the_unit(machine: Machine) -> None:
-    if shutil.which("systemd-analyze") is None:
-        pytest.skip("needs systemd-analyze")
     (machine.folder / "relay.service").write_text(machine.example("systemd"))
     verified = await machine.run("systemd-analyze", "verify", "--man=no", "./relay.service")
     # An unknown key is only a warning.

@@ -66,6 +66,7 @@ def test_each_package_is_published_from_an_environment_of_its_name() -> None:
     assert environments == {tomllib.loads(each.read_text())["project"]["name"] for each in projects}
 
 
+@pytest.mark.needs("git")
 def test_no_file_has_a_placeholder_for_the_repository_or_a_contact() -> None:
     placeholder = re.compile(rb"\bOWNER[/]|outbox-relay[.]example")
     assert [path for path in tracked() if path.is_file() and placeholder.search(path.read_bytes())] == []

@@ -13,7 +13,9 @@ from tests.system.receivers.hostile import NEW_SECRET, Receivers
 from tests.system.receivers.test_payloads import JSON
 from tests.system.receivers.verifiers import Delivery, Verified, javascript, python
 
-LIBRARIES = pytest.mark.parametrize("verified", [python, javascript])
+LIBRARIES = pytest.mark.parametrize(
+    "verified", [python, pytest.param(javascript, marks=pytest.mark.needs("node", "npm"))]
+)
 
 # The example in the libraries' documentation.
 SECRET_OF_THE_LIBRARIES = "whsec_MfKQ9r8GKYqrTwjUPD8ILPZIo2LaLaSw"

@@ -11,6 +11,8 @@ from tests.support.pages import snippet
 from tests.support.table import rows, until
 from tests.system.runtime.conftest import installation
 
+pytestmark = pytest.mark.needs("nginx")
+
 __all__ = ["installation"]
 
 PAGE = "docs/produce/mirroring.md"

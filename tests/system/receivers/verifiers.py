@@ -1,10 +1,7 @@
 """Verify deliveries with the public Standard Webhooks libraries for Python and JavaScript."""
 
 import base64
-import fcntl
-import functools
 import json
-import shutil
 import subprocess
 import time
 from collections.abc import Callable
@@ -13,12 +10,11 @@ from datetime import datetime, tzinfo
 from pathlib import Path
 from unittest.mock import patch
 
-import pytest
 from standardwebhooks import Webhook, WebhookVerificationError
 
+from tests.support.npm import modules
+
 ROOT = Path(__file__).parents[3]
-CACHE = ROOT / ".cache" / "npm"
-LIBRARY = CACHE / "node_modules" / "standardwebhooks"
 
 
 @dataclass(frozen=True)
@@ -40,17 +36,15 @@ def python(deliveries: list[Delivery]) -> list[bool]:
 
 
 def javascript(deliveries: list[Delivery]) -> list[bool]:
-    """Returns for each delivery whether the npm library accepts it; skips the test if that is not available."""
-    node, fault = shutil.which("node"), _install()
-    if node is None or fault:
-        pytest.skip(fault or "node is not installed")
+    """Returns for each delivery whether the npm library accepts it."""
+    library = modules("verifier", ["standardwebhooks@1"]) / "standardwebhooks"
     cases = [
         {"secret": each.secret, "headers": each.headers, "body": base64.b64encode(each.body).decode(),
          "now_s": each.now_s} for each in deliveries
     ]  # fmt: skip
     done = subprocess.run(
-        [node, Path(__file__).parent / "javascript" / "verify.cjs"],
-        input=json.dumps({"library": str(LIBRARY), "cases": cases}),
+        ["node", Path(__file__).parent / "javascript" / "verify.cjs"],
+        input=json.dumps({"library": str(library), "cases": cases}),
         capture_output=True,
         text=True,
         check=True,
@@ -72,25 +66,3 @@ def _python(delivery: Delivery) -> bool:
     except WebhookVerificationError:
         return False
     return True
-
-
-@functools.cache
-def _install() -> str:
-    """Installs the npm library once for this working copy; returns an error, or nothing."""
-    npm = shutil.which("npm")
-    CACHE.mkdir(parents=True, exist_ok=True)
-    with (CACHE / "lock").open("w") as lock:
-        fcntl.flock(lock, fcntl.LOCK_EX)  # other test processes may install it as well
-        if (LIBRARY / "package.json").exists():
-            return ""
-        if npm is None:
-            return "npm is not installed"
-        command = [npm, "install", "--no-save", "--no-audit", "--no-fund", "--fetch-retries=0", "--fetch-timeout=20000"]
-        try:
-            subprocess.run(
-                [*command, "--prefix", CACHE, "standardwebhooks@1"], capture_output=True, check=True, timeout=60
-            )
-        except subprocess.SubprocessError as error:
-            shutil.rmtree(CACHE / "node_modules", ignore_errors=True)
-            return f"npm could not install standardwebhooks: {error}"
-    return ""

@@ -17,7 +17,6 @@ from tests.support.table import rows, until, value
 
 INSERT = "INSERT INTO outbox.job (topic, destination, payload) SELECT 't', %s, '{}' FROM generate_series(1, %s)"
 ALL_DONE = "SELECT bool_and(status = 'done') FROM outbox.job WHERE destination LIKE %s"
-linux = pytest.mark.skipif(sys.platform != "linux", reason="reads and sets the limits of another process")
 
 
 async def test_destinations_that_hang_leave_slots_to_one_that_answers_and_their_jobs_name_the_budget(
@@ -88,7 +87,7 @@ async def test_with_endpoints_the_replica_and_check_warn_of_a_destination_that_n
     assert warning in logged["why"]
 
 
-@linux
+@pytest.mark.linux
 async def test_a_replica_raises_its_soft_limit_of_files_as_far_as_its_budget_needs(
     installation: Installation, receiver: Receiver
 ) -> None:
@@ -110,7 +109,7 @@ async def test_a_replica_raises_its_soft_limit_of_files_as_far_as_its_budget_nee
         await process.communicate()
 
 
-@linux
+@pytest.mark.linux
 async def test_without_descriptors_no_attempt_is_charged_and_the_remedy_is_logged_once(
     installation: Installation, connection: Connection, receiver: Receiver
 ) -> None:
@@ -131,7 +130,7 @@ async def test_without_descriptors_no_attempt_is_charged_and_the_remedy_is_logge
     assert (len(replica.logged("resources_exhausted")), replica.logged("breaker_opened")) == (1, [])
 
 
-@linux
+@pytest.mark.linux
 async def test_a_replica_without_descriptors_stops_with_code_0(installation, receiver):
     installation.configure({"shop": {"url": receiver.url()}})
     replica = await installation.start()

@@ -24,6 +24,8 @@ from tests.support.postgres import Postgres
 from tests.support.receiver import Receiver
 from tests.support.replica import Installation
 
+pytestmark = pytest.mark.needs("postgresql-15")
+
 # The tests' superuser needs no TLS. The relay does, and has two ways to log in.
 ACCESS = """\
 host    all   postgres    127.0.0.1/32 trust

@@ -22,6 +22,8 @@ from tests.support.table import value
 from tests.unit.http.test_handshakes import answer_and_close
 from tests.unit.http.test_tls import Authority
 
+pytestmark = pytest.mark.rest
+
 JOBS = 2_000
 # A request may wait in line until what is left of its lease (90 s) only just covers its deadline (60 s) and its settle.
 MAY_WAIT = dt.timedelta(seconds=25)

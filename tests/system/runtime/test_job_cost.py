@@ -25,6 +25,8 @@ from tests.bench.stage import OPTIONS, Stage, watched
 from tests.support.receiver import Arrival, Receiver
 from tests.support.replica import Installation
 
+pytestmark = pytest.mark.rest
+
 WAVES = 20
 # About a seventh more than a job takes.
 MOST_CALLS = 285

@@ -17,6 +17,8 @@ from tests.support.replica import PATIENCE_S
 from tests.support.web import client, origin_of
 from tests.system.sleep.proxy import Counting
 
+pytestmark = pytest.mark.rest
+
 # Within a test only a wake request leads to a visit.
 SLEEP = {"sleep_after_s": 1, "visit_s": 1_000_000}
 FORGOTTEN = "UPDATE outbox.portal_session SET expires_at = now() - interval '2 d'"

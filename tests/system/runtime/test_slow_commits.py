@@ -120,6 +120,7 @@ async def test_a_replica_polls_when_another_has_lowered_the_flag(installation, n
     await receiver.wait_for(1)
 
 
+@pytest.mark.needs("pgbouncer")
 async def test_a_replica_whose_listen_is_pooled_asks_for_no_notify(installation, north, receiver, sandbox):
     with pgbouncer(sandbox, installation.dsn) as pooled:
         installation.configure({"shop": {"url": receiver.url()}}, database={"listen_dsn": pooled})

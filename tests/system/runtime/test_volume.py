@@ -2,7 +2,6 @@
 
 import asyncio
 import resource
-import sys
 from pathlib import Path
 
 import pytest
@@ -11,6 +10,8 @@ from tests.conftest import Connection
 from tests.support.replica import Installation, Replica
 from tests.support.sink import ANSWER, Sink, header, listening
 from tests.support.table import until
+
+pytestmark = pytest.mark.rest
 
 # Memory grows at first, until the connections are open and the queue of outcomes has reached its limit.
 FEW, ALL = 5_000, 15_000
@@ -25,7 +26,7 @@ def resident_mib(replica: Replica) -> float:
 
 
 @pytest.mark.long
-@pytest.mark.skipif(not sys.platform.startswith("linux"), reason="memory is read from /proc")
+@pytest.mark.linux
 async def test_memory_does_not_grow_with_the_jobs_delivered(installation: Installation, connection: Connection) -> None:
     requests = 0
     jobs: set[int] = set()

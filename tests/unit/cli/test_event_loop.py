@@ -20,6 +20,6 @@ print(event_loop.run(connect()))
 """
 
 
-@pytest.mark.skipif(sys.platform != "linux", reason="counts threads in /proc")
+@pytest.mark.linux
 def test_a_connection_to_an_address_needs_no_thread():
     assert subprocess.check_output([sys.executable, "-c", THREADS_FOR_A_CONNECT], text=True) == "0\n"

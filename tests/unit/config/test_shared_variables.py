@@ -98,6 +98,7 @@ def test_the_variable_of_an_overridden_reference_is_not_unknown(loaded: Load):
     assert loaded("database: {dsn: {env: RELAY_MY_DSN}}", RELAY_MY_DSN="host=other").database.dsn
 
 
+@pytest.mark.needs("git")
 def test_the_keys_of_each_release_are_those_of_its_recorded_list():
     known: set[str] = set()
     for commit, added in zip(("c051702", "1bb7ded", "09d82df", "5682305"), ADDED, strict=True):

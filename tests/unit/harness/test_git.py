@@ -6,6 +6,8 @@ import pytest
 
 from tests.support.git import git
 
+pytestmark = pytest.mark.needs("git")
+
 
 @pytest.mark.parametrize(("ci", "outcome"), [("true", pytest.fail.Exception), ("", pytest.skip.Exception)])
 def test_a_refused_checkout_fails_under_ci_and_is_skipped_elsewhere(tmp_path, monkeypatch, ci, outcome):

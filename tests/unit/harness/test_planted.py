@@ -1,6 +1,4 @@
-"""The planted faults still fit the code, the tests and the page."""
-
-import re
+"""The planted faults still fit the code and the tests."""
 
 import pytest
 
@@ -25,12 +23,6 @@ def test_the_test_of_a_fault_exists(fault: Fault) -> None:
         assert f"def {name.partition('[')[0]}" in text(file)
 
 
-def test_the_page_names_each_fault_once() -> None:
-    named = re.findall(r"\*\*`([\w-]+)`\*\*", text("docs/design/evidence.md"))
-    assert sorted(named) == sorted(fault.name for fault in faults())
-    assert len(set(named)) == len(named)
-
-
 @pytest.mark.parametrize(
     ("old", "program", "verdict"),
     [
@@ -41,6 +33,7 @@ def test_the_page_names_each_fault_once() -> None:
     ],
     ids=["caught", "passed", "another failure", "outdated"],
 )
+@pytest.mark.needs("git")
 def test_a_fault_is_caught_only_by_a_failure_with_its_text(old: str, program: str, verdict: str) -> None:
     git(ROOT, "rev-parse", "HEAD")  # the runner needs a checkout
     edit = Replacement("relay/__init__.py", old, "fault = __version__ = 'it is planted'; _ =")

@@ -29,6 +29,8 @@ from tests.support.receiver import Arrival, Receiver, status
 from tests.support.replica import Installation
 from tests.unit.endpoints.test_counts import NOTHING
 
+pytestmark = pytest.mark.needs("promtool")
+
 RULES = ROOT / "charts/relay/rules/relay.yaml"
 DASHBOARD = ROOT / "charts/relay/dashboards/relay.json"
 MINUTES = 60

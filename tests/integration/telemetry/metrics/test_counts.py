@@ -4,6 +4,7 @@ import asyncio
 import subprocess
 from concurrent.futures import ThreadPoolExecutor
 
+import pytest
 from aiohttp import web as http
 
 from relay.telemetry import prometheus
@@ -170,6 +171,7 @@ async def test_the_gauges_of_slots_and_the_breaker_are_correct(
     await web.scraped(lambda s: s.value("relay_breaker_state", destination="shop", reason="held") == 1)
 
 
+@pytest.mark.needs("promtool")
 async def test_promtool_accepts_the_page_and_it_has_every_metric(
     installation: Installation, web: Web, receiver: Receiver, connection: Connection
 ) -> None:

@@ -19,6 +19,8 @@ from tests.integration.telemetry.metrics.test_alerts import (
     firing,
 )
 
+pytestmark = pytest.mark.needs("promtool")
+
 LOOKED = "relay_database_looked_age_seconds"
 GROWING, FRESH = f"0+60x{MINUTES}", f"3x{MINUTES}"
 OF_A_DATABASE = {name_of(each) for each in INSTRUMENTS if "database" in each.labels}

@@ -7,6 +7,7 @@ import subprocess
 from collections.abc import Callable
 from pathlib import Path
 
+import pytest
 from psycopg.conninfo import make_conninfo
 
 from relay.telemetry.instruments import INSTRUMENTS
@@ -39,6 +40,7 @@ def ever_looked_at(scrape: Scrape) -> set[str]:
     return {name for name, age_s in by("database", scrape, LOOKED).items() if age_s < math.inf}
 
 
+@pytest.mark.needs("promtool")
 async def test_each_database_has_its_own_values_and_one_that_is_never_served_its_alert(
     tmp_path: Path, installation: Installation, web: Web, receiver: Receiver, several: Several
 ) -> None:

@@ -85,6 +85,7 @@ def test_what_needs_a_connection_is_shown_only_for_a_database_that_is_awake(metr
 
 
 @pytest.mark.parametrize(("name", "most"), [("", 0), ("north", 1), ("north", 0)], ids=["single", "named", "others"])
+@pytest.mark.needs("promtool")
 async def test_only_what_lasts_keeps_its_alert_while_a_database_sleeps(tmp_path: Path, name: str, most: int) -> None:
     outboxes = {name: sleeping(*PASSING, Gauge("relay.destination.paused", "shop", "", 1))}
     lasting, passing = {"RelayDestinationPaused"}, {"RelayVacuumHeldBack", "RelayReplicasDisagree"}
@@ -92,6 +93,7 @@ async def test_only_what_lasts_keeps_its_alert_while_a_database_sleeps(tmp_path:
     assert await firing(tmp_path, for_an_hour(page(outboxes, {name: WORKS}, most)), lasting | passing) == ""
 
 
+@pytest.mark.needs("promtool")
 async def test_a_database_that_may_sleep_is_unread_only_if_the_visits_of_all_replicas_fail(tmp_path: Path) -> None:
     # For each replica: the seconds since it saw the database, and since a visit or a sample is due.
     visited_daily = (f"0+60x{MINUTES}", ZERO)
@@ -125,6 +127,7 @@ async def test_a_database_that_may_sleep_is_unread_only_if_the_visits_of_all_rep
     assert await finds(tmp_path, series, {alerting("RelayDatabaseUnread", by="namespace, job, database"): unread}) == ""
 
 
+@pytest.mark.needs("promtool")
 async def test_other_databases_that_have_just_woken_are_not_taken_for_deaf(tmp_path: Path) -> None:
     cases = {"waking": ("(others)", ZERO), "failing": ("(others)", f"0+1x{MINUTES}"), "deaf": ("north", ZERO)}
     series = [
@@ -141,6 +144,7 @@ async def test_other_databases_that_have_just_woken_are_not_taken_for_deaf(tmp_p
     assert await finds(tmp_path, series, {alerting("RelayPollingOnly", by="job"): expected}) == ""
 
 
+@pytest.mark.needs("promtool")
 async def test_a_lane_that_stays_blocked_through_a_sleep_makes_its_alert_fire(tmp_path: Path) -> None:
     courses = {
         "": (ALWAYS, ALWAYS),
@@ -165,6 +169,7 @@ async def test_a_lane_that_stays_blocked_through_a_sleep_makes_its_alert_fire(tm
 
 
 @pytest.mark.parametrize("name", ["", "north"])
+@pytest.mark.needs("promtool")
 async def test_the_panels_about_sleep_have_values(tmp_path: Path, name: str) -> None:
     shown = {f"group({each})": ["{}"] for each in all_panels() if ASLEEP in each or SEEN in each}
     assert len(shown) == 3

@@ -32,6 +32,7 @@ async def prepare(installation: Installation, receiver: Receiver, **groups: dict
 
 
 @pytest.mark.parametrize("is_named", [False, True], ids=["single", "named"])
+@pytest.mark.needs("promtool")
 async def test_a_database_that_sleeps_after_its_work_makes_no_alert_fire(
     tmp_path: Path, installation: Installation, web: Web, receiver: Receiver, *, is_named: bool
 ) -> None:
@@ -45,6 +46,7 @@ async def test_a_database_that_sleeps_after_its_work_makes_no_alert_fire(
     assert await firing(tmp_path, seen.series(lambda _: True), set()) == ""
 
 
+@pytest.mark.needs("promtool")
 async def test_the_jobs_of_a_paused_destination_are_not_orphaned_in_sleep(
     tmp_path: Path, installation: Installation, web: Web, receiver: Receiver
 ) -> None:
@@ -72,6 +74,7 @@ async def test_a_replica_that_stays_asleep_learns_the_sample_of_another(
         await each.scraped(asleep_with("relay_destination_paused", 0))
 
 
+@pytest.mark.needs("promtool")
 async def test_a_single_database_whose_visits_fail_is_unread(
     tmp_path: Path, installation: Installation, web: Web, receiver: Receiver
 ) -> None:

@@ -1,0 +1,102 @@
+"""The pytest plugin that decides which tests run, and what they may use. `pyproject.toml` explains each marker.
+
+Without a path, pytest runs the *core*: the folders of `testpaths`, except the tests with a marker of NOT_CORE. With a
+path, it runs every test there.
+"""
+
+import os
+import sys
+import tempfile
+from collections.abc import Generator
+from pathlib import Path
+
+import pytest
+
+from tests.support import outside
+
+NOT_CORE = {"long", "needs", "rest", "timed"}
+#: The other tiers exist to use further tools, which `.ci/with` installs.
+GUARDED_TIERS = {"unit", "integration", "system"}
+#: Each of these puts an outside program behind the usual fixtures, so it turns the guard of programs off.
+VARIANTS = ("RELAY_TEST_POSTGRES", "RELAY_TEST_POOLER", "RELAY_TEST_CITUS")
+#: More than two cores have, because the tests of whole replicas mostly wait.
+WORKERS = 4
+
+_PROGRAMS = pytest.StashKey[Path]()
+
+
+def _markers(item: pytest.Item) -> set[str]:
+    return {marker.name for marker in item.iter_markers()}
+
+
+def _needed(item: pytest.Item) -> list[str]:
+    return [name for marker in item.iter_markers("needs") for name in marker.args]
+
+
+def _is_guarded(item: pytest.Item) -> bool:
+    return bool(_markers(item) & GUARDED_TIERS) and not any(map(os.environ.get, VARIANTS))
+
+
+def _has_no_path(config: pytest.Config) -> bool:
+    return config.args_source is pytest.Config.ArgsSource.TESTPATHS
+
+
+@pytest.hookimpl(tryfirst=True)
+def pytest_xdist_auto_num_workers(config: pytest.Config) -> int:
+    """A path runs in one process unless `-n` says otherwise, since it may measure something."""
+    return WORKERS if _has_no_path(config) else 0
+
+
+def pytest_configure(config: pytest.Config) -> None:
+    """Creates this process's folder of allowed programs."""
+    folder = tempfile.TemporaryDirectory(prefix="outbox-relay-programs-")
+    config.add_cleanup(folder.cleanup)
+    config.stash[_PROGRAMS] = Path(folder.name)
+    outside.link_bare(Path(folder.name))
+
+
+def pytest_itemcollected(item: pytest.Item) -> None:
+    """Marks a test with its tier, and with `core`, so that `-m` can choose both."""
+    item.add_marker(item.nodeid.split("/")[1])
+    in_core_folder = item.nodeid.startswith(tuple(f"{each}/" for each in item.config.getini("testpaths")))
+    if in_core_folder and not _markers(item) & NOT_CORE:
+        item.add_marker("core")
+
+
+def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item]) -> None:
+    """Keeps only the core, unless a path or `-m` chooses the tests."""
+    if _has_no_path(config) and not config.option.markexpr:
+        config.hook.pytest_deselected(items=[item for item in items if "core" not in _markers(item)])
+        items[:] = [item for item in items if "core" in _markers(item)]
+
+
+@pytest.hookimpl(wrapper=True)
+def pytest_runtest_protocol(item: pytest.Item) -> Generator[None, object, object]:
+    """Guards the test and its fixtures."""
+    if not _is_guarded(item):
+        return (yield)
+    with outside.only(item.config.stash[_PROGRAMS], _needed(item)):
+        return (yield)
+
+
+@pytest.hookimpl(tryfirst=True)
+def pytest_runtest_setup(item: pytest.Item) -> None:
+    """Ends a test for which the machine lacks something, before its fixtures are built."""
+    if "linux" in _markers(item) and sys.platform != "linux":
+        pytest.skip("needs Linux")
+    for name in _needed(item):
+        try:
+            outside.program(name)
+        except FileNotFoundError as error:
+            outside.unavailable(str(error))
+
+
+@pytest.hookimpl(wrapper=True)
+def pytest_runtest_makereport(item: pytest.Item) -> Generator[None, pytest.TestReport, pytest.TestReport]:
+    """Under CI on Linux, fails a skipped test of the core, since `make test` skips nothing there."""
+    report = yield
+    is_strict = os.environ.get("CI") and sys.platform == "linux"
+    if report.skipped and is_strict and "core" in _markers(item) and _is_guarded(item):
+        report.outcome = "failed"
+        report.longrepr = f"`make test` may skip nothing; give the test the marker `needs` or `rest`: {report.longrepr}"
+    return report

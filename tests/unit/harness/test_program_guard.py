@@ -1,0 +1,61 @@
+"""A test cannot start a program that it has not asked for, although the machine has it."""
+
+import os
+import shlex
+import subprocess
+import sys
+
+import pytest
+
+from tests.support import outside
+from tests.support.guard.program_guard import DOWNLOAD, REFUSAL, VARIABLE
+
+# Every machine has it, and it is not in outside.BARE.
+UNLISTED = "expr"
+WAYS = {
+    "name": "expr 42",
+    "path": "{path} 42",
+    "name in a shell": "sh -c 'expr 42'",
+    "path in a shell": "sh -c '{path} 42'",
+    "path in a Python": '{python} -c \'import subprocess; subprocess.run([bytes.fromhex("{hidden}"), "42"])\'',
+}
+each_way = pytest.mark.parametrize("way", WAYS)
+
+
+@pytest.fixture(autouse=True)
+def _guarded():
+    if VARIABLE not in os.environ:
+        pytest.skip("another PostgreSQL or a pooler turns the guard off")
+
+
+def output(way, environment):
+    path = outside.program(UNLISTED)
+    command = WAYS[way].format(path=path, hidden=path.encode().hex(), python=shlex.quote(sys.executable))
+    try:
+        done = subprocess.run(shlex.split(command), env=environment, capture_output=True, text=True, check=False)
+    except FileNotFoundError as error:
+        return error.strerror
+    return done.stdout + done.stderr
+
+
+@each_way
+@pytest.mark.needs(UNLISTED)
+def test_the_marker_allows_a_program(way):
+    assert output(way, None) == "42\n"
+
+
+@each_way
+@pytest.mark.parametrize("environment", [None, {}, {"PATH": "/usr/bin:/bin"}], ids=["inherited", "empty", "own"])
+def test_without_the_marker_it_is_refused(way, environment):
+    assert ("not found" if way == "name in a shell" else REFUSAL) in output(way, environment)
+
+
+@pytest.mark.parametrize("installer", ["pip", "uv"])
+def test_an_installer_is_refused(installer):
+    with pytest.raises(FileNotFoundError, match=DOWNLOAD):
+        subprocess.run([sys.executable, "-m", installer, "--version"], check=False)
+
+
+@pytest.mark.linux
+def test_this_machine_has_every_program_of_a_bare_one():
+    assert [name for name in outside.BARE if not outside.find(name)] == []

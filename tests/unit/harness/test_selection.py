@@ -1,0 +1,70 @@
+"""Which tests pytest runs, tried in a small project with the real configuration."""
+
+import re
+import shutil
+import subprocess
+import sys
+
+import pytest
+
+from tests.support.pages import ROOT
+
+# Each test starts a pytest.
+pytestmark = pytest.mark.rest
+
+MARKED = """
+def test_plain(): pass
+@pytest.mark.needs("true")
+def test_needs(): pass
+@pytest.mark.rest
+def test_rest(): pass
+@pytest.mark.long
+def test_long(): pass
+@pytest.mark.timed
+def test_timed(): pass
+"""
+
+
+@pytest.fixture
+def outcomes(tmp_path):
+    """Runs pytest with these tests in a folder of the core, and one test outside it."""
+
+    def run(tests, *arguments, **variables):
+        shutil.copy(ROOT / "pyproject.toml", tmp_path)
+        for file, content in {"unit/test_a.py": tests, "integration/web/test_b.py": "def test_web(): pass"}.items():
+            (tmp_path / "tests" / file).parent.mkdir(parents=True)
+            (tmp_path / "tests" / file).write_text(f"import pytest\n{content}")
+        argv = [sys.executable, "-m", "pytest", "-v", *arguments]
+        environment = {"PYTHONPATH": str(ROOT), **variables}
+        done = subprocess.run(argv, cwd=tmp_path, env=environment, capture_output=True, text=True, check=False)
+        return dict(re.findall(r"::test_(\w+) ([A-Z]+)\b", done.stdout))  # workers print another form
+
+    return run
+
+
+@pytest.mark.parametrize(
+    ("arguments", "expected"),
+    [
+        (["-n0"], "plain"),
+        (["tests/unit"], "plain needs rest long timed"),
+        (["tests", "-m", "not core and not long and not timed"], "needs rest web"),
+    ],
+    ids=["no path", "a path", "the rest"],
+)
+def test_folders_and_markers_choose_the_tests(outcomes, arguments, expected):
+    assert outcomes(MARKED, *arguments) == dict.fromkeys(expected.split(), "PASSED")
+
+
+@pytest.mark.parametrize(("ci", "outcome"), [("true", "ERROR"), ("", "SKIPPED")])
+def test_a_missing_program_fails_under_ci_and_is_skipped_elsewhere(outcomes, ci, outcome):
+    assert outcomes("@pytest.mark.needs('absent')\ndef test_it(): pass", "tests/unit", CI=ci) == {"it": outcome}
+
+
+@pytest.mark.linux
+def test_a_skip_in_the_core_fails_under_ci(outcomes):
+    assert outcomes("def test_it(): pytest.skip('no reason')", "-n0", CI="true") == {"it": "FAILED"}
+
+
+def test_a_test_for_linux_is_skipped_on_another_system(outcomes):
+    tests = "import sys\nsys.platform = 'darwin'\n@pytest.mark.linux\ndef test_it(): pass"
+    assert outcomes(tests, "-n0", CI="true") == {"it": "SKIPPED"}
