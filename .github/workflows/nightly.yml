@@ -16,7 +16,7 @@ jobs:
   # These runners have cgroup v2, so the part `cluster` is skipped. The job of that name in ci.yml covers it.
   nightly:
     runs-on: ubuntu-24.04
-    timeout-minutes: 180
+    timeout-minutes: 300
     container:
       image: debian:12
       options: --privileged # the tests create network namespaces, and build and run the image
@@ -26,5 +26,8 @@ jobs:
         with: {persist-credentials: false, fetch-depth: 0} # several parts install earlier commits
       # The checkout belongs to the runner's user, so git refuses it to the container's root.
       - run: git config --system --add safe.directory "$GITHUB_WORKSPACE"
+      # The other majors of PostgreSQL come from conda-forge.
+      - uses: mamba-org/setup-micromamba@d7c9bd84e824b79d2af72a2d4196c7f4300d3476 # v3.0.0
+        with: {init-shell: none}
       - run: make nightly
         env: {ONLY: "${{ inputs.only }}"}

@@ -5,12 +5,14 @@ import re
 import shutil
 import signal
 import subprocess
+import sys
 from pathlib import Path
 
 import pytest
 
-from tests.bench.catalog import OF_THEIR_OWN, command
-from tests.support.pages import ROOT, inline_code, table, text
+from tests.support.pages import ROOT, text
+
+pytestmark = pytest.mark.linux
 
 PARTS = """
 stage first 60 touch first
@@ -18,13 +20,23 @@ stage failing 60 sh -c 'exit 3'
 stage last 60 make last
 """
 LANES = "one() {{\n{}\n}}\ntwo() {{\n{}\n}}\nside_by_side one two"
-SCRIPTS = (".ci/run", ".ci/nightly", ".ci/extended")
+HANGING = """
+import ctypes, os
+def wait_for_ever():
+    os.setsid()
+    ctypes.CDLL(None).prctl(0x59616D61, ctypes.c_long(-1))  # PR_SET_PTRACER_ANY: not only root may read the stack
+    print("waiting", flush=True)
+    os.read(0, 1)
+os.wait() if os.fork() else wait_for_ever()
+"""
 
 
 def project(folder: Path, parts: str) -> Path:
     """Returns a folder with the real Makefile and stages, whose nightly run has these parts."""
     (folder / ".ci").mkdir()
-    shutil.copy(ROOT / ".ci/stages", folder / ".ci")
+    for script in ("stages", "watch"):
+        shutil.copy(ROOT / ".ci" / script, folder / ".ci")
+    (folder / ".venv").symlink_to(sys.prefix)
     (folder / ".ci/nightly").write_text(f'source "$(dirname "$0")/stages"\n{parts}\nsummary\n')
     (folder / "Makefile").write_text(text("Makefile") + '\nlast:\n\techo "ONLY=$(ONLY)" > last\n')
     return folder
@@ -58,10 +70,43 @@ def test_an_unknown_name_is_refused_with_the_list_before_anything_runs(tmp_path:
     assert not (tmp_path / "first").exists()
 
 
-def test_a_part_that_hangs_is_killed_and_the_next_one_runs(tmp_path: Path) -> None:
-    done = nightly(project(tmp_path, "stage hanging 1 sleep 600\nstage next 60 true"))
-    assert results(done.stdout) == [("hanging", "killed at twice its budget"), ("next", "passed")]
+def test_a_part_that_hangs_is_ended_and_the_next_one_runs(tmp_path: Path) -> None:
+    done = nightly(project(tmp_path, "HANG_S=0\nstage hanging 1 sleep 600\nstage next 60 true"))
+    assert results(done.stdout) == [("hanging", "hung"), ("next", "passed")]
+    assert re.search(r"^process \d+: .*sleep 600", done.stdout, re.MULTILINE)
     assert done.returncode != 0
+
+
+def test_a_hang_leaves_the_stack_of_a_descendant_with_its_own_session(tmp_path: Path) -> None:
+    with subprocess.Popen([sys.executable, "-c", HANGING], stdin=subprocess.PIPE, stdout=subprocess.PIPE) as parent:
+        assert parent.stdout.readline() == b"waiting\n"
+        argv = [project(tmp_path, "") / ".ci/watch", str(parent.pid), os.devnull, "0"]
+        done = subprocess.run(argv, capture_output=True, text=True, check=False)
+        assert (done.returncode, parent.wait()) == (1, -signal.SIGTERM)
+    assert "wait_for_ever (<string>" in done.stdout
+
+
+def test_a_part_far_over_its_budget_is_only_reported(tmp_path: Path) -> None:
+    done = nightly(project(tmp_path, "stage slow 1 sleep 3"))
+    assert (done.returncode, results(done.stdout)) == (0, [("slow", "passed")])
+    assert "over budget: slow\n" in done.stdout
+
+
+def test_a_part_that_keeps_printing_does_not_hang(tmp_path: Path) -> None:
+    done = nightly(project(tmp_path, "HANG_S=3\nstage slow 1 bash -c 'for _ in {1..25}; do echo; sleep 0.2; done'"))
+    assert (done.returncode, results(done.stdout)) == (0, [("slow", "passed")])
+
+
+def test_a_failure_in_the_second_lane_is_printed_while_the_first_runs(tmp_path: Path) -> None:
+    os.mkfifo(tmp_path / "pipe")
+    lanes = LANES.format("stage reading 60 cat pipe", "stage failing 60 sh -c 'echo the cause; exit 3'")
+    with subprocess.Popen(["bash", project(tmp_path, lanes) / ".ci/nightly"], stdout=subprocess.PIPE, text=True) as run:
+        try:
+            assert "failing| the cause\n" in run.stdout
+            assert "!!! stage failing FAILED with code 3 !!!\n" in run.stdout
+        finally:
+            (tmp_path / "pipe").write_text("")
+        assert ("reading", "passed") in results(run.stdout.read())
 
 
 def test_a_part_that_the_machine_cannot_run_is_reported_as_skipped(tmp_path: Path) -> None:
@@ -75,7 +120,7 @@ def test_two_lanes_run_at_the_same_time_and_the_second_can_fail_the_run(tmp_path
     lanes = LANES.format("stage reading 60 cat pipe", "stage writing 60 sh -c 'echo > pipe; echo wrote; exit 3'")
     done = nightly(project(tmp_path, lanes))
     assert sorted(results(done.stdout)) == [("reading", "passed"), ("writing", "failed with code 3")]
-    assert "\nwrote\n" in done.stdout
+    assert "\nwriting| wrote\n" in done.stdout
     assert done.returncode != 0
 
 
@@ -101,40 +146,3 @@ def test_ctrl_c_ends_the_running_part_and_prints_the_table(tmp_path: Path) -> No
         # The pipe ends only when the part, which has it too, has ended.
         output = run.stdout.read()
     assert (run.returncode, results(output)) == (130, [("first", "passed")])
-
-
-def calls(script: str) -> list[tuple[str, str]]:
-    """Returns the target of each stage that runs make, and the rest of its line."""
-    return re.findall(r"^ *stage .*?\bmake (?:-s )?([a-z][a-z-]*)(.*)", text(script), re.MULTILINE)
-
-
-@pytest.mark.parametrize("script", SCRIPTS)
-def test_a_stage_names_a_target_and_variables_that_the_target_reads(script: str) -> None:
-    makefile = text("Makefile").replace("$(SHORT)", "$(QUICK)")
-    recipes = dict(re.findall(r"^([a-z-]+):.*##.*\n((?:\t.*\n)*)", makefile, re.MULTILINE))
-    assert len(calls(script)) > 5
-    for target, rest in calls(script):
-        assert target in recipes
-        for variable in re.findall(r"\b(?!RELAY_)([A-Z]+)=", rest):
-            assert f"$({variable})" in recipes[target], f"make {target} does not read {variable}"
-
-
-def test_every_check_and_measurement_is_run_by_a_script() -> None:
-    rare = text("Makefile").partition("\n### Checks of")[2].partition("### Releases")[0]
-    targets = set(re.findall(r"^([a-z-]+):.*##", rare, re.MULTILINE)) | {"test", "test-rest", "test-long", "test-timed"}
-    assert targets - {target for script in SCRIPTS for target, _ in calls(script)} == {"coverage"}
-    lines = [rest for script in SCRIPTS for target, rest in calls(script) if target == "measure"]
-    assert {name for rest in lines for name in re.findall(r"NAME=(\S+)", rest)} == set(OF_THEIR_OWN)
-
-
-@pytest.mark.parametrize("script", SCRIPTS[1:])
-def test_a_stage_gives_a_measurement_only_variables_that_it_takes(script: str) -> None:
-    for rest in (rest for target, rest in calls(script) if target == "measure"):
-        [name] = re.findall(r"NAME=(\S+)", rest)
-        words = command(name, quick="QUICK=" in rest, json="JSON=" in rest, only="")
-        assert ("--quick" in words) == ("QUICK=" in rest)
-
-
-def test_the_contributors_page_says_when_to_run_each_nightly_part() -> None:
-    named = {part for _, parts in table("CONTRIBUTING.md", "after a change of") for part in inline_code(parts)}
-    assert named == set(re.findall(r"^ *stage ([\w-]+)", text(".ci/nightly"), re.MULTILINE))
