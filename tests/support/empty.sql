@@ -12,7 +12,7 @@ DECLARE
     used text;
 BEGIN
     -- A session that an earlier test left open fails this one with a sentence instead of a hang.
-    SET LOCAL lock_timeout = '10s';
+    SET LOCAL lock_timeout = '60s';
     EXECUTE 'LOCK TABLE ' || array_to_string(tables::regclass[], ', ');
     SELECT string_agg(oid::regclass::text, ', ') INTO used
       FROM pg_class

@@ -4,6 +4,7 @@ pydantic could add these texts itself, but would read the source for them at the
 """
 
 import ast
+import functools
 import inspect
 from itertools import pairwise
 from typing import Any
@@ -26,6 +27,7 @@ def described_schema() -> dict[str, Any]:
     return schema
 
 
+@functools.cache
 def _texts(section: type[Section]) -> list[tuple[str, str]]:
     found = []
     for pair in pairwise(ast.parse(inspect.getsource(section)).body[0].body):

@@ -20,7 +20,7 @@ from relay.database.schema.blockers import blockers_reported
 from relay.database.schema.citus import confine_to_node, refuse_citus
 from relay.database.schema.collisions import refuse_collisions
 from relay.database.schema.endpoints import build_limits, missing_indexes, set_up_endpoints
-from relay.database.schema.migration import Comparison, Migration, judge, migrations
+from relay.database.schema.migration import Comparison, Migration, judge, known_migrations
 from relay.database.schema.migrator import DIRECT_ADDRESS, Migrator
 from relay.database.schema.ownership import repair_ownership
 from relay.database.schema.preflight import HIDDEN, Preflight, preflight, refuse_database, refuse_user
@@ -59,7 +59,7 @@ async def migrate(
     or if a table stays locked. Only the last, and a timeout for an index of a first installation through a pooler, can
     happen after it has begun to change the schema.
     """
-    wanted = migrations() if wanted is None else wanted
+    wanted = known_migrations() if wanted is None else wanted
     connect = functools.partial(_connect, dsn, connect_timeout_s)
     async with (
         connect() as guard,
@@ -191,7 +191,7 @@ async def _repair(worker: Migrator, tell: Callable[[str], None], *, add_roles: b
     It leaves another version's schema alone, because its objects and grants are not known.
     """
     async with worker.transaction() as connection:
-        comparison, applied = await _compare(connection, migrations())
+        comparison, applied = await _compare(connection, known_migrations())
     if comparison.verdict != "same":
         return
     await retried("the owners", lambda: repair_ownership(worker, max(applied), tell))
@@ -262,7 +262,7 @@ async def compare(dsn: str, *, endpoints: bool = False, connect_timeout_s: float
             if not found.has_migrations:
                 return Comparison("missing", "the database has no outbox schema; run `relay migrate`", usable=False)
             try:
-                comparison, _ = await _compare(connection, migrations())
+                comparison, _ = await _compare(connection, known_migrations())
             except errors.InsufficientPrivilege as error:
                 note_login(error, connection.info.user)
                 raise
