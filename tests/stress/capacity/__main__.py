@@ -3,7 +3,10 @@
 A *share* is the deliveries of 45 s, divided by what the receiver can take in that time. The backlog is inserted while
 the replicas run, so the time in which they learn the limit counts; for gunicorn, the first minute is left out. For a
 large receiver, the capacity is what the replica's slots can deliver. A *wait* is the longest time from the INSERT of a
-good job to its delivery. Several cases run at a time, since each mostly waits. The exit code is 1 if a limit is missed.
+good job to its delivery. The exit code is 1 if a limit is missed.
+
+Most cases mostly wait, so several run at a time. A case with many deliveries a second runs alone: beside others its
+receiver would answer late, and so have less capacity than its share is divided by.
 """
 
 import argparse
@@ -24,6 +27,7 @@ from tests.support.postgres import Postgres
 from tests.support.receiver import Receiver
 
 _AT_ONCE = 5
+_ALONE_FROM_PER_S = 50
 _MEASURED = """
 SELECT (SELECT count(*) FROM outbox.job WHERE status = 'done' AND finished_at - t.at BETWEEN t.since AND t.until),
        (SELECT count(*) FROM outbox.attempt WHERE failed_at - t.at BETWEEN t.since AND t.until)
@@ -137,7 +141,9 @@ async def _measure(only):
 
     with Sandbox() as sandbox, Postgres(sandbox, options={"max_connections": "200", "fsync": "off"}) as postgres:
         chosen = [case for case in _cases() if any(each in _title(case) for each in only.split("|"))]
-        return dict(await asyncio.gather(*map(one, chosen)))
+        busy = [case for case in chosen if isinstance(case, Share) and case.per_s >= _ALONE_FROM_PER_S]
+        together = await asyncio.gather(*(one(case) for case in chosen if case not in busy))
+        return dict(together + [await one(case) for case in busy])
 
 
 def main():
