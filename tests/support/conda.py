@@ -1,4 +1,4 @@
-"""Pinned programs from conda-forge, which micromamba installs once into .cache."""
+"""Pinned programs from conda-forge, which micromamba installs once."""
 
 import fcntl
 import hashlib
@@ -7,9 +7,13 @@ import subprocess
 from collections.abc import Sequence
 from pathlib import Path
 
+from relay.local.sandbox import is_root, nobody_can_reach
 from tests.support import outside
 
-CACHE = Path(__file__).parents[2] / ".cache/conda"
+_ROOT = Path(__file__).parents[2]
+# Root runs PostgreSQL as `nobody`, and even a copy of it reads its time zones from where it was installed.
+_IS_HIDDEN = is_root() and not nobody_can_reach(_ROOT)
+CACHE = Path("/var/cache/outbox-relay-tests") if _IS_HIDDEN else _ROOT / ".cache/conda"
 
 
 def is_available(*packages: str) -> bool:
