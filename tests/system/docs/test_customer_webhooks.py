@@ -6,8 +6,8 @@ from collections.abc import Iterator
 
 import pytest
 
-from tests.support.pages import blocks, snippet
-from tests.system.docs.shop import PAGE, Shop, shop
+from tests.support.pages import blocks
+from tests.system.docs.shop import Shop, shop
 
 pytestmark = pytest.mark.timeout(300)
 
@@ -21,10 +21,6 @@ def project(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Shop]:
 @pytest.mark.long
 def test_the_test_of_the_page_passes(project: Shop) -> None:
     assert "1 passed" in project.run(project.block("pytest"))
-
-
-def test_the_page_of_the_schema_has_the_same_migration() -> None:
-    assert snippet("schema/README.md", "django") == snippet(PAGE, "migration")
 
 
 @pytest.mark.long

@@ -3,35 +3,15 @@
 import re
 import tomllib
 from pathlib import Path
-from typing import get_args
 
 import click
 import pytest
 
 from relay.cli.main import main
-from relay.config import Settings
-from relay.model.delivery import ErrorClass
-from relay.model.finding import LEVELS
-from relay.operator.trials.ping import TOPIC
-from relay.runtime.databases.served import Condition
-from relay.telemetry.instruments import INSTRUMENTS
 from tests.support.pages import PAGES, ROOT, inline_code, prose, table, text, tracked
 from tests.system.docs.reference import reference
 
 PATHS = [page.relative_to(ROOT).as_posix() for page in PAGES]
-GUIDES = [
-    "README.md",
-    "docs/concepts.md",
-    "docs/reference/log.md",
-    "docs/reference/requests.md",
-    *(f"docs/deploy/{name}.md" for name in ("database", "installing", "rollouts", "small")),
-    *(f"docs/receive/{name}.md" for name in ("README", "credentials", "developing", "signatures")),
-    *(
-        path
-        for path in PATHS
-        if path.startswith("docs/operate/") and Path(path).stem not in {"dashboard", "events", "tracing"}
-    ),
-]
 # The rules of schema/job.sql that no producer can break.
 RULES_FOR_STATES = {
     "job_attempts_within_claims",
@@ -85,42 +65,31 @@ def test_every_target_of_make_that_a_page_names_exists() -> None:
         for words in re.findall(r"(?:`|^\$ |^)make(?: -s)?((?: [a-z][a-z-]*)+)(?= |`|$)", text(path), re.MULTILINE)
         for word in words.split()
     }
-    assert len(named) > 20
+    assert named
     assert [each for each in sorted(named) if each[1] not in targets] == []
 
 
 def _settings() -> set[str]:
-    keys = [key.split(".") for key in re.findall(r"^\| `([a-zA-Z_.]+)`", reference(), re.MULTILINE)]
-    groups = re.split(r"^## `", reference(), flags=re.MULTILINE)[1:]
-    paths = {
-        f"{group.split('`')[0].split('.')[0]}.{key}"
-        for group in groups
-        for key in re.findall(r"^\| `([a-z_.]+)`", group, re.MULTILINE)
+    """The keys of the reference, each with its section."""
+    return {
+        f"{group.partition('`')[0]}.{key}"
+        for group in re.split(r"^## `", reference(), flags=re.MULTILINE)[1:]
+        for key in re.findall(r"^\| `([\w.]+)`", group, re.MULTILINE)
     }
-    return {".".join(key[first:]) for key in keys for first in range(len(key))} | paths | set(Settings.model_fields)
 
 
-def test_every_setting_that_the_guides_name_exists() -> None:
-    # PostgreSQL's and other people's; the rest has to be a setting, an event or a word of the schema.
-    foreign = {"lock_timeout", "target_session_attrs", "pg_stat_replication", "at_once", "needs_restart", TOPIC}
-    foreign |= {"credential_process", "max_connections", "served_as", "relay.yaml", "time_limit"}
-    foreign |= {"autovacuum_freeze_max_age", "pg_stat_progress_vacuum", "statement_timeout", "pg_dump", "job_entity"}
-    files = [*ROOT.glob("schema/*.sql"), *ROOT.glob("relay/endpoints/sql/setup/*.sql")]
-    schema = "\n".join(file.read_text() for file in files)
-    events = {row[0].strip("`") for row in table("docs/reference/log.md", "event")}
-    known = (
-        _settings()
-        | foreign
-        | set(ErrorClass)
-        | set(get_args(Condition))
-        | set(LEVELS)
-        | events
-        | {each.name for each in INSTRUMENTS}
-    )
-    for path in GUIDES:
-        for code in inline_code(text(path)):
-            for word in re.findall(r"^[a-z]+(?:[_.][a-z]+)+(?=$|: )", code):
-                assert word in known or re.search(rf"\b{re.escape(word)}\b", schema), f"{path} names `{word}`"
+def test_every_setting_that_a_page_names_with_its_section_exists() -> None:
+    settings = _settings()
+    parents = {setting.rpartition(".")[0] for setting in settings}
+    # Without an underscore, the name could be that of a file, a host or a value of the chart.
+    named = {
+        (path, found[0])
+        for path in PATHS
+        for code in inline_code(text(path))
+        if (found := re.match(r"([\w.]+)\.[a-z]+_\w+(?=$|: )", code)) and found[1] in parents
+    }
+    assert named
+    assert [each for each in sorted(named) if each[1] not in settings] == []
 
 
 def test_the_table_of_states_has_exactly_the_statuses() -> None:

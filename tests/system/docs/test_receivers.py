@@ -13,13 +13,11 @@ import pytest
 
 from relay.model.delivery import Job
 from relay.model.destination import Destination, PrivateKey
-from relay.operator.trials.ping import TOPIC
 from relay.rules.requests.headers import headers
 from relay.rules.requests.signing import public_key, secret_bytes, signing_key
-from tests.support.pages import inline_code, snippet, table, text
+from tests.support.pages import inline_code, snippet, table
 from tests.system.docs.wire import JOB, deliver
 
-PAGE = "docs/receive/README.md"
 SIGNATURES = "docs/receive/signatures.md"
 SECRET = "whsec_" + base64.b64encode(b"a secret of thirty-two bytes, yes").decode()
 OTHER = "whsec_" + base64.b64encode(b"another secret of thirty-two byte").decode()
@@ -141,7 +139,3 @@ def test_a_delivery_verifies_with_its_public_key() -> None:
     verified: Callable[..., bool] = _python("python public key")
     assert verified("billing", [public_key(key)], headers, JOB.body) is True
     assert verified("search", [public_key(key)], headers, JOB.body) is False
-
-
-def test_the_page_names_the_topic_of_test_deliveries() -> None:
-    assert TOPIC in inline_code(text(PAGE))

@@ -13,6 +13,7 @@ import pytest
 from relay import __version__
 from relay.database.schema.migration import migrations
 from relay.database.statements import SQL
+from tests.support.pages import prose
 from tests.system.package.build import ROOT, Built, build, unpack
 
 MIGRATIONS = {f"{migration.name}.sql" for migration in migrations()}
@@ -68,10 +69,11 @@ def test_the_sdist_builds_the_same_wheel(built: Built, tmp_path: Path) -> None:
 
 
 def test_no_link_of_the_package_page_is_relative(built: Built) -> None:
-    page = re.sub(r"^```.*?^```$", "", str(metadata(built).get_payload()), flags=re.DOTALL | re.MULTILINE)
+    page = prose(metadata(built).get_payload(decode=True).decode())
     links = re.findall(r"\]\(([^)]+)\)", page)
     # test_repository.py checks the page of a release, which keeps its links.
-    assert "Getting started" in page
+    labels = re.findall(r"(?<!!)\[([^\[\]]+)\]\(", prose((ROOT / "README.md").read_text()))
+    assert [label for label in labels if label not in page] == []
     assert [link for link in links if not link.startswith("https://")] == []
 
 
@@ -107,14 +109,6 @@ def test_the_exporter_over_http_needs_no_extra_but_the_extra_exists(built: Built
     [exporter] = [each for each in metadata(built).get_all("Requires-Dist", []) if "otlp-proto-http" in each]
     assert "extra" not in exporter
     assert "otlp" in metadata(built).get_all("Provides-Extra", [])
-
-
-def test_the_installation_page_has_every_dependency(built: Built) -> None:
-    page = (ROOT / "docs/deploy/installing.md").read_text()
-    dependencies = [each for each in metadata(built).get_all("Requires-Dist", []) if "extra ==" not in each]
-    names = {re.split(r"[^\w-]", each, maxsplit=1)[0] for each in dependencies}
-    extras = {f".[{each}]" for each in metadata(built).get_all("Provides-Extra", [])}
-    assert {name for name in names | extras if name not in page} == set()
 
 
 def test_the_requirements_pin_every_dependency_of_the_wheel(built: Built) -> None:

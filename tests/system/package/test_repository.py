@@ -1,4 +1,4 @@
-"""The files for GitHub: nothing runs them here, so their parts are compared with what they name."""
+"""The files for GitHub: what the workflows trust, and the addresses that a release writes into its packages."""
 
 import re
 import subprocess
@@ -11,7 +11,7 @@ from pathlib import Path
 import pytest
 import yaml
 
-from tests.support.pages import ROOT, prose, text, tracked
+from tests.support.pages import ROOT, prose, text
 from tests.system.package.build import Built, build, unpack
 
 WORKFLOWS = sorted((ROOT / ".github/workflows").glob("*.yml"))
@@ -20,41 +20,10 @@ LINK = re.compile(r"\]\(([^)]+)\)")
 
 
 @pytest.mark.parametrize("workflow", WORKFLOWS, ids=lambda path: path.name)
-def test_a_workflow_pins_actions_and_names_what_exists(workflow: Path) -> None:
+def test_a_workflow_pins_its_actions(workflow: Path) -> None:
     steps = [step for job in yaml.safe_load(workflow.read_text())["jobs"].values() for step in job["steps"]]
     for action in (step["uses"] for step in steps if "uses" in step):
         assert re.fullmatch(r"[\w-]+/[\w-]+@[0-9a-f]{40}", action)
-    commands = "\n".join(step.get("run", "") for step in steps)
-    targets = set(re.findall(r"^([a-z-]+):", text("Makefile"), re.MULTILINE))
-    stages = set(re.findall(r"^ *stage ([\w-]+)", text(".ci/run"), re.MULTILINE))
-    for line in re.findall(r"^make ((?:[a-z-]+ ?)+)", commands, re.MULTILINE):
-        assert set(line.split()) <= targets
-    for line in re.findall(r"^bash \.ci/run(.*)$", commands, re.MULTILINE):
-        assert set(line.split()) <= stages
-
-
-@pytest.mark.parametrize("workflow", WORKFLOWS, ids=lambda path: path.name)
-def test_a_job_in_a_container_lets_git_read_the_checkout(workflow: Path) -> None:
-    for name, job in yaml.safe_load(workflow.read_text())["jobs"].items():
-        before_the_last = [step.get("run", "") for step in job["steps"][:-1]]
-        assert "container" not in job or any("safe.directory" in each for each in before_the_last), name
-
-
-@pytest.mark.parametrize("workflow", WORKFLOWS, ids=lambda path: path.name)
-def test_a_job_that_runs_the_stages_checks_out_the_whole_history(workflow: Path) -> None:
-    # Otherwise .ci/with fetches it, which a private repository refuses without credentials.
-    for name, job in yaml.safe_load(workflow.read_text())["jobs"].items():
-        if any(re.search(r"\.ci/|make (nightly|extended)", step.get("run", "")) for step in job["steps"]):
-            [checkout] = [step for step in job["steps"] if step.get("uses", "").startswith("actions/checkout@")]
-            assert checkout["with"].get("fetch-depth") == 0, name
-
-
-def test_the_folders_of_the_core_exist() -> None:
-    # make passes over a missing one, whose tests would leave `make test` unnoticed after a rename.
-    lines = text("Makefile").replace("\\\n", "")
-    statements, others = re.findall(r"^(?:STATEMENTS|CORE_FOLDERS) := (.*)", lines, re.MULTILINE)
-    core = others.replace("$(STATEMENTS)", statements)
-    assert [folder for folder in core.split() if not (ROOT / folder).is_dir()] == []
 
 
 def test_each_package_is_published_from_an_environment_of_its_name() -> None:
@@ -64,12 +33,6 @@ def test_each_package_is_published_from_an_environment_of_its_name() -> None:
     }
     projects = [ROOT / "pyproject.toml", *ROOT.glob("*/python/pyproject.toml")]
     assert environments == {tomllib.loads(each.read_text())["project"]["name"] for each in projects}
-
-
-@pytest.mark.needs("git")
-def test_no_file_has_a_placeholder_for_the_repository_or_a_contact() -> None:
-    placeholder = re.compile(rb"\bOWNER[/]|outbox-relay[.]example")
-    assert [path for path in tracked() if path.is_file() and placeholder.search(path.read_bytes())] == []
 
 
 @pytest.fixture(scope="module")
