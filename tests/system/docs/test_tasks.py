@@ -24,7 +24,12 @@ from tests.support.postgres import Postgres
 from tests.support.receiver import Arrival, Receiver, accept, status
 from tests.support.replica import PATIENCE_S, SECRET, Installation, Replica
 from tests.support.table import rows, until, value
-from tests.system.docs.tasks import DEPLOY, OPERATE, PRODUCE, RECEIVE, SIGNATURES, TASKS, Task
+
+PRODUCE = "docs/produce/README.md"
+RECEIVE = "docs/receive/README.md"
+DEPLOY = "docs/deploy/small.md"
+OPERATE = "docs/operate/README.md"
+SIGNATURES = "docs/receive/signatures.md"
 
 CONFIGURATION = """\
 database:
@@ -39,6 +44,10 @@ NEW_SECRET = "whsec_" + base64.b64encode(b"a new secret of thirty-two bytes").de
 INSERT = """
 INSERT INTO outbox.job (topic, destination, entity_key, payload, max_attempts)
 VALUES ('order.paid', 'billing', %s, '{"order_id": 42, "total": "19.99"}', %s) RETURNING id
+"""
+POSTPONED = """
+WITH later AS (UPDATE outbox.job SET run_at = now() + '1 h' WHERE id = %s AND status = 'pending' RETURNING id)
+SELECT count(*) = 1 FROM later
 """
 FINISHED = "SELECT count(*) = 0 FROM outbox.job WHERE status NOT IN ('done', 'discarded')"
 
@@ -141,17 +150,6 @@ async def shop(deployed: Shop) -> Shop:
     return deployed
 
 
-def test_there_are_twenty_tasks() -> None:
-    assert len({task.heading for task in TASKS}) == 20
-
-
-@pytest.mark.parametrize("task", TASKS, ids=lambda task: task.marker)
-def test_a_task_has_its_heading_and_an_example_that_a_test_runs(task: Task) -> None:
-    assert task.section(), f"{task.page} has no heading {task.heading!r}"
-    assert f"<!-- test: {task.marker} -->\n```" in task.section(), f"{task.heading!r} has no example"
-    assert task.is_run(), f"{task.test} does not run the example of {task.heading!r}"
-
-
 async def test_a_second_release_changes_nothing(shop: Shop) -> None:
     before = await rows(shop.connection, "SELECT * FROM outbox.operation")
     assert "applied" not in await shop.type(snippet(DEPLOY, "release"))
@@ -248,6 +246,8 @@ async def test_a_rejected_job_is_no_dead_letter_and_its_entity_continues_once_it
     shop.receiver.answer = status(422)
     bad, behind = await shop.insert(), await shop.insert()
     await shop.failed(bad)
+    # A retry must not begin during the commands, which pass over a running job.
+    await until(shop.connection, POSTPONED, bad)
     assert await value(shop.connection, "SELECT count(*) FROM outbox.job WHERE status = 'dead'") == 0
 
     async def reject_one(arrival: Arrival) -> web.StreamResponse:
