@@ -9,6 +9,7 @@ import psycopg
 import pytest
 
 from tests.support.pages import snippet
+from tests.support.table import PATIENCE_S
 
 PAGE = "docs/receive/deduplication.md"
 Receive = Callable[..., int]
@@ -25,9 +26,9 @@ def receiver(new_database: str) -> Iterator[psycopg.Connection[Any]]:
 
 @pytest.fixture
 def receive() -> Receive:
-    """The function of the page."""
+    """The function of the page, in which a copy waits however long the first request takes."""
     names: dict[str, Any] = {}
-    exec(snippet(PAGE, "python"), names)  # noqa: S102
+    exec(snippet(PAGE, "python").replace("'5s'", "0"), names)  # noqa: S102
     found: Receive = names["receive"]
     return found
 
@@ -50,7 +51,7 @@ def test_copies_that_come_at_once_have_one_effect(
 
     def copy(key: str) -> int:
         with psycopg.connect(new_database, autocommit=True) as connection:
-            together.wait(20)
+            together.wait(PATIENCE_S)
             return receive(connection, key, b"10", credit)
 
     with ThreadPoolExecutor(8) as copies:
@@ -67,7 +68,7 @@ def test_a_copy_is_processed_if_the_first_was_rolled_back(
     def fail(connection: psycopg.Connection[Any], body: bytes) -> None:
         credit(connection, body)
         inside.set()
-        assert go.wait(20)
+        assert go.wait(PATIENCE_S)
         raise RuntimeError("after the effect, before the commit")
 
     def copy(effect: Callable[[psycopg.Connection[Any], bytes], None]) -> int:
@@ -76,7 +77,7 @@ def test_a_copy_is_processed_if_the_first_was_rolled_back(
 
     with ThreadPoolExecutor(2) as copies:
         first = copies.submit(copy, fail)
-        assert inside.wait(20)
+        assert inside.wait(PATIENCE_S)
         second = copies.submit(copy, credit)
         _until_one_waits(receiver)
         go.set()

@@ -14,6 +14,7 @@ import pytest
 
 from relay.local.stand import DSN
 from tests.support.pages import ROOT, text
+from tests.support.ports import listens
 from tests.support.table import rows, until
 
 END = "that was the block"
@@ -102,9 +103,13 @@ async def test_the_commands_of_the_page_work_one_after_the_other(clone: Path) ->
                 await until(connection, "SELECT status = 'done' FROM outbox.job WHERE topic = 'order.updated'")
                 await shop.paste(program)
                 await shop.paste(fail)
-                await until(connection, "SELECT count(*) > 0 FROM outbox.attempt WHERE job_id = 6")
+                # An attempt may come before `relay listen` has started, and then has another error.
+                await until(connection, "SELECT count(*) > 0 FROM outbox.attempt WHERE job_id = 6 AND status = 502")
                 assert "no answer from http://127.0.0.1:8101" in await shop.paste(explain)
                 await shop.paste(serve)
+                await listens(8101)
+                # After a slow start, the next attempt is minutes away. After a quick one, the job may be done already.
+                await shop.paste("relay job retry 6 --yes || true")
                 await until(connection, "SELECT status = 'done' FROM outbox.job WHERE id = 6")
                 assert (await shop.paste(result)).count("POST /hooks") == 2
                 assert await rows(connection, "SELECT * FROM invoice") == [(43,)]

@@ -47,41 +47,51 @@ async def _hanging(it):
     ended.set()
 
 
+def symptoms():
+    """Returns each command of the table of symptoms, with what to look for in its output."""
+    return {inline_code(command)[0]: inline_code(seen) for _, command, seen, _ in table(PAGE, "symptom")}
+
+
+async def shows(it, command, codes=(0,)):
+    out = await it.type(command, codes)
+    assert [code for code in symptoms()[command] if code not in out] == [], (command, out)
+
+
 @pytest.mark.usefixtures("_hanging")
-async def test_every_symptom_has_a_command_that_shows_it(it):
-    it.installation.environment["ENDPOINT_KEY"] = KEY
-    endpoints = SECTION | {"deadline_s": 2}
-    it.configure(endpoints=endpoints)
-    await it.type("relay migrate")
-    # The lease is short, since the test waits for it to expire.
-    replica = await it.start(defaults={"deadline_s": 2}, endpoints=endpoints, replica={"lease_s": 8})
-    stuck = await it.insert("order-42")
+async def test_the_command_for_duplicates_shows_the_job_of_a_killed_replica(it):
+    replica = await it.start({"deadline_s": 600}, replica={"lease_s": 900, "termination_grace_s": 900})
+    await it.insert()
     await it.receiver.wait_arrived(1)
     replica.signal(signal.SIGKILL)
-    await it.insert("order-42")
-    await it.insert(topic="invoice.sent")
-    await it.connection.execute("SELECT outbox.add_endpoint('acme', %s)", [it.receiver.url()])
-    it.receiver.answer = status(503)
+    await replica.ended()
     await it.type("relay pause billing")
+    await it.connection.execute("UPDATE outbox.job SET locked_until = now() - interval '1 h'")
+    it.configure()
     await it.installation.start("two")
     await until(it.connection, "SELECT count(*) > 0 FROM outbox.attempt WHERE error_class = 'lease_expired'")
+    [command] = [each for each in symptoms() if "lease_expired" in each]
+    await shows(it, command)
 
-    rows = {symptom: (command, seen) for symptom, command, seen, _ in table(PAGE, "symptom")}
 
-    async def shows(symptom, codes=(0,)):
-        command, seen = rows.pop(symptom)
-        out = await it.type(*inline_code(command), codes)
-        assert [code for code in inline_code(seen) if code not in out] == [], (symptom, out)
-
-    await shows("a receiver gets duplicates")
-    await it.type("relay resume billing")
+async def test_every_other_symptom_has_a_command_that_shows_it(it):
+    it.installation.environment["ENDPOINT_KEY"] = KEY
+    endpoints = SECTION | {"deadline_s": 15}
+    it.configure(endpoints=endpoints)
+    await it.type("relay migrate")
+    it.receiver.answer = status(503)
+    await it.start(endpoints=endpoints)
+    stuck, _ = await it.insert("order-42"), await it.insert("order-42")
+    await it.insert(topic="invoice.sent")
+    await it.connection.execute("SELECT outbox.add_endpoint('acme', %s)", [it.receiver.url()])
     await it.fail(stuck)
+    await it.reach("pending", "blocked", "unrouted")
     # A replica reports its failures with its next heartbeat.
     await until(it.connection, "SELECT failing_since IS NOT NULL FROM outbox.destination WHERE name = 'billing'")
-    for symptom in [each for each in rows if each != "a replica does not start"]:
-        await shows(symptom)
+    for command in symptoms():
+        if command != "relay check" and "lease_expired" not in command:
+            await shows(it, command)
     it.installation.environment["SECRET"] = ""
-    await shows("a replica does not start", (1,))
+    await shows(it, "relay check", (1,))
 
 
 async def test_a_certificate_has_expired(it, tmp_path):
@@ -100,9 +110,12 @@ async def test_a_certificate_has_expired(it, tmp_path):
 
 @pytest.mark.usefixtures("_hanging")
 async def test_a_receiver_hangs(it):
-    await it.start({"deadline_s": 1})  # four attempts would take a minute with the default
+    replica = await it.start({"deadline_s": 1})  # four attempts would take a minute with the default
     await it.fail(await it.insert())
     await diagnose(it, "hang")
+    it.configure()  # the delivery may take longer than that second
+    replica.signal(signal.SIGHUP)
+    await replica.event("configuration_read")
     it.receiver.answer = accept
     await it.follow(PAGE, "hang repair")
     await it.reach("done")

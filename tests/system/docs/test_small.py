@@ -26,6 +26,8 @@ from tests.support.replica import PATIENCE_S, SECRET
 
 PAGE = "docs/deploy/small.md"
 BIN = Path(sys.executable).parent
+# Honcho kills its processes 5 s after a SIGTERM, and has no option for that.
+PATIENT_HONCHO = f"from honcho import command, manager; manager.KILL_WAIT = {PATIENCE_S}; command.main()"
 JOB = "INSERT INTO outbox.job (topic, destination, payload) VALUES ('order.paid', 'billing', '{}')"
 
 
@@ -79,7 +81,9 @@ async def test_the_procfile_releases_and_serves_on_the_port_that_it_is_given(
     released = await machine.run(BIN / "honcho", "start", "release", **machine.variables)
     assert released.returncode == 0, released.stdout
     port = free_port()
-    async with machine.running(BIN / "honcho", "-d", machine.folder, "start", "--port", port, "relay"):
+    async with machine.running(
+        sys.executable, "-c", PATIENT_HONCHO, "-d", machine.folder, "start", "--port", port, "relay"
+    ):
         await receiver.wait_for(1)
         async with httpx.AsyncClient(trust_env=False) as client:
             assert (await client.get(f"http://127.0.0.1:{port}/livez")).status_code == 200

@@ -11,7 +11,7 @@ import pytest
 from relay.local.sandbox import Sandbox
 from tests.conftest import Connection
 from tests.stress.fuzz.rows import Request, recording, sequence
-from tests.support.replica import Installation
+from tests.support.replica import PATIENCE_S, Installation
 from tests.support.sink import listening
 
 LOGIN = "security_producer"
@@ -26,7 +26,7 @@ class Wire:
 
     async def wait_for(self, *jobs: int) -> list[Request]:
         """Waits for the requests of these jobs, and returns them in this order."""
-        async with asyncio.timeout(30):
+        async with asyncio.timeout(PATIENCE_S):
             while not {*jobs} <= {sequence(each) for each in self.requests}:
                 await asyncio.sleep(0.01)
         return [next(each for each in self.requests if sequence(each) == job) for job in jobs]
