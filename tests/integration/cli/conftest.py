@@ -19,6 +19,7 @@ from relay.engine.fleet.store import Fleet
 from relay.model.destination import Destination
 from relay.model.served import ServedDestinations
 from tests.support.command import run_relay as run_command
+from tests.support.table import PATIENCE_S
 
 Connection = psycopg.AsyncConnection[TupleRow]
 
@@ -190,7 +191,7 @@ async def replica(database: str, _beats: None) -> AsyncIterator[str]:
         yield "r1-0badcafe"
 
 
-async def until(true: Callable[[], Awaitable[object]], timeout_s: float = 20.0) -> None:
+async def until(true: Callable[[], Awaitable[object]], timeout_s: float = PATIENCE_S) -> None:
     """Polls until `true` returns true, for events that send no signal, such as a session that waits for a lock."""
     async with asyncio.timeout(timeout_s):
         while not await true():

@@ -114,6 +114,7 @@ async def test_a_ping_sends_the_body_of_its_entry_and_a_dry_run_withholds_the_se
 
 
 @pytest.mark.parametrize("entry", [{"body": {}}, {"content_type": "a/b"}, {"send_body": False}])
+@pytest.mark.usefixtures("_beats")
 async def test_sync_refuses_a_body_while_a_replica_of_an_earlier_release_runs(relay, configured, connection, entry):
     configure(configured, requests={"*": entry})
     await connection.cursor().executemany(REPLICA, [("earlier", "1.4.9"), ("first", "1.5.0"), ("later", "1.10.0")])
@@ -124,6 +125,7 @@ async def test_sync_refuses_a_body_while_a_replica_of_an_earlier_release_runs(re
     assert (await relay("sync")).code == 0
 
 
+@pytest.mark.usefixtures("_beats")
 async def test_an_earlier_release_that_only_visits_counts_beside_a_connected_replica(relay, connection):
     await connection.execute(REPLICA, ["new", "1.5.0"])
     await connection.execute(

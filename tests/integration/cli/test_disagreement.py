@@ -1,11 +1,14 @@
 """`relay check` and `relay status` report replicas that disagree on a destination."""
 
+import pytest
+
 from tests.integration.cli.conftest import Connection, Relay, rows, until
 from tests.integration.database.fleets import disagree
 
 AGE = "UPDATE outbox.replica SET fingerprints = jsonb_set(fingerprints, '{shop,since}', '0')"
 
 
+@pytest.mark.usefixtures("_beats")
 async def test_check_and_status_name_the_replicas_on_each_side(relay: Relay, connection: Connection):
     await relay("sync")
     await disagree(connection, "billing")
@@ -30,7 +33,7 @@ async def test_two_running_fleets_with_different_urls_are_reported(relay: Relay,
     for name in ("one", "two"):
         installation.environment["SHOP_URL"] = f"http://127.0.0.1:9/{name}"
         await installation.start(name)
-    await until(published, timeout_s=60)
+    await until(published)
     assert "different URLs" not in (await relay("check")).out
     await connection.execute(AGE)
     assert "shop: replicas have had different URLs" in (await relay("check")).out

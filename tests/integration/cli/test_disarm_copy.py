@@ -8,6 +8,7 @@ import pytest
 from psycopg.conninfo import make_conninfo
 
 from relay.database.statements import SQL
+from relay.model.fleet import ALIVE_S
 from tests.integration.cli.conftest import DONE, Connection, Insert, Relay, Result, rows
 from tests.integration.cli.shards import VISIT
 
@@ -83,7 +84,7 @@ async def test_a_database_whose_replicas_beat_is_refused(disarm: Relay, connecti
 
 
 async def test_a_beat_that_was_only_copied_is_waited_out(disarm: Relay, connection: Connection) -> None:
-    await connection.execute(BEAT, ("13 s",))
+    await connection.execute(BEAT, (f"{ALIVE_S - 2} s",))
     assert (await disarm()).code == 0
     assert await rows(connection, "SELECT name FROM outbox.replica") == []
 

@@ -62,6 +62,7 @@ async def test_the_status_of_a_destination_lists_its_entries(relay):
     assert "request for * DELETE /{entity_id}; also delivered: 404" in shown
 
 
+@pytest.mark.usefixtures("_beats")
 async def test_sync_refuses_requests_while_a_replica_of_an_earlier_release_runs(relay, connection):
     await connection.execute(
         "INSERT INTO outbox.replica (name, version, started_at, destinations, seen_at, knows_rules)"

@@ -4,6 +4,7 @@ from pathlib import Path
 
 from relay.cli.job_output import attempt_text
 from relay.database.connection.pool import Database
+from relay.model.fleet import ALIVE_S
 from relay.operator.jobs.tail import newest
 from tests.integration.cli.conftest import DEAD, DONE, Connection, Insert, Relay, configure, fail, rows, status_of
 
@@ -147,5 +148,7 @@ async def test_sync_switches_no_rule_on_while_a_replica_of_an_earlier_release_li
         assert f"billing has {rule.partition(':')[0]}, but replicas of an earlier release run (earlier)" in refused.err
     assert "replicas of an earlier release run" in (await relay("check")).out
     assert await rows(connection, "SELECT FROM outbox.destination") == []
-    await connection.execute("UPDATE outbox.replica SET seen_at = now() - interval '20 s' WHERE name <> %s", [replica])
+    await connection.execute(
+        "UPDATE outbox.replica SET seen_at = now() - %s * interval '1 s' WHERE name <> %s", [ALIVE_S + 1, replica]
+    )
     assert (await relay("sync")).code == 0

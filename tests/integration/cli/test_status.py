@@ -101,6 +101,7 @@ async def test_as_text(relay: Relay) -> None:
     assert lines[-1] == f"replicas: r1-0badcafe ({__version__}, 1 h 30 min)"
 
 
+@pytest.mark.usefixtures("_beats")
 async def test_the_cause_is_in_status_and_in_the_job(relay: Relay, insert: Insert, connection: Connection) -> None:
     await connection.execute("INSERT INTO outbox.destination (name) VALUES ('billing')")
     await connection.execute(

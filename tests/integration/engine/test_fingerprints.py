@@ -8,6 +8,7 @@ import pytest
 from relay.engine.fleet.fingerprints import FINGERPRINTS, disagreements
 from relay.engine.fleet.store import Fleet
 from relay.model.destination import Destination
+from relay.model.fleet import ALIVE_S
 from relay.model.served import ServedDestinations
 from relay.rules.diagnosis.fingerprints import ROLLOUT_S
 from tests.integration.database.fleets import compare
@@ -55,7 +56,9 @@ async def test_different_urls_are_found_until_a_reload_ends_them(connections, fl
 async def test_different_secrets_are_found_while_both_replicas_live(connections, connection, fleets):
     await compare(*fleets([SHOP], [replace(SHOP, secrets=(b"other",))]))
     assert await found(connections) == {"shop": (["secrets"], [["a"], ["b"]])}
-    await connection.execute("UPDATE outbox.replica SET seen_at = now() - interval '16 s' WHERE name = 'b'")
+    await connection.execute(
+        "UPDATE outbox.replica SET seen_at = now() - %s * interval '1 s' WHERE name = 'b'", [ALIVE_S + 1]
+    )
     assert await found(connections) == {}
 
 

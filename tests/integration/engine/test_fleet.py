@@ -9,12 +9,13 @@ from relay import __version__
 from relay.database.connection.pool import Database
 from relay.engine.fleet.store import Fleet
 from relay.model.destination import Destination
+from relay.model.fleet import ALIVE_S
 from relay.model.served import ServedDestinations
 from tests.conftest import Connection
 from tests.support.table import rows, until, value
 
 Join = Callable[[str], Awaitable[Fleet]]
-EXPIRE = "UPDATE outbox.replica SET seen_at = now() - interval '16 s' WHERE name = %s"
+EXPIRE = f"UPDATE outbox.replica SET seen_at = now() - interval '{ALIVE_S + 1} s' WHERE name = %s"  # noqa: S608
 SET_BACK = "UPDATE outbox.replica SET seen_at = seen_at + interval '1 h', joined_at = joined_at + interval '1 h'"
 IDLE = "SELECT pg_sequence_last_value('outbox.idle') > 0"
 
@@ -114,7 +115,9 @@ async def test_a_replica_killed_before_the_clock_was_set_back_counts_for_15_s(
     await connection.execute(SET_BACK)
     for _ in range(2):
         assert (await known(one)).keys() == {"one", "killed"}
-    await connection.execute("UPDATE outbox.replica SET seen_at = seen_at - interval '15 s' WHERE name = 'killed'")
+    await connection.execute(
+        "UPDATE outbox.replica SET seen_at = seen_at - %s * interval '1 s' WHERE name = 'killed'", [ALIVE_S]
+    )
     assert await known(one) == {"one": True}
 
 

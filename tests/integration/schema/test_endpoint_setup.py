@@ -10,10 +10,12 @@ from psycopg import errors, sql
 from relay.database.schema.migrate import migrate
 from relay.database.schema.migration import migrations
 from relay.local.sandbox import Sandbox
+from relay.model.fleet import ALIVE_S
 from tests.integration.schema.restored import dump, restore
 from tests.integration.schema.rows import Connection, column, connected, insert, rows, subscribe, value
 from tests.integration.schema.tenants import add, call, publish, until_blocked, write_catalogue
 from tests.integration.schema.test_roles import accepted, refused
+from tests.support.beats import beating
 from tests.support.endpoints import KEY, SECTION, enable
 from tests.support.postgres import Postgres
 from tests.support.replica import Installation
@@ -92,7 +94,7 @@ async def test_sync_is_refused_without_the_indexes(installation: Installation, o
     assert await column(owner, TOPICS) == []
 
 
-@pytest.mark.parametrize("dead", ["-16 s", "1 h"], ids=["silent", "before the clock was set back"])
+@pytest.mark.parametrize("dead", [f"-{ALIVE_S + 1} s", "1 h"], ids=["silent", "before the clock was set back"])
 async def test_sync_is_refused_while_a_replica_of_an_earlier_release_lives(
     copy: str, installation: Installation, owner: Connection, dead: str
 ) -> None:
@@ -101,7 +103,8 @@ async def test_sync_is_refused_while_a_replica_of_an_earlier_release_lives(
         "INSERT INTO outbox.replica (name, version, started_at, seen_at, destinations, knows_rules)"
         " VALUES ('old', '0.1.0', now(), now(), '{}', true)"
     )
-    await assert_sync_is_refused(installation, owner, "replicas of an earlier release run (old)")
+    async with beating(copy):
+        await assert_sync_is_refused(installation, owner, "replicas of an earlier release run (old)")
     assert await column(owner, TOPICS) == []
     await owner.execute("UPDATE outbox.replica SET seen_at = now() + %s::interval", [dead])
     assert (await installation.command("sync")).code == 0

@@ -15,7 +15,7 @@ VALUES (%s, '1', now(), now() - %s * interval '1 s', '{shop,mail}', %s)
 
 
 @pytest.fixture
-async def replica(connection: Connection) -> None:
+async def replica(connection: Connection, _beats: None) -> None:
     """A replica that sends to `shop` and `mail`."""
     await connection.execute(REPLICA, ("one", 0, Jsonb({"mail": {"error": {"detail": "503"}}})))
 

@@ -3,9 +3,11 @@
 import pytest
 from psycopg import errors
 
+from relay.model.fleet import ALIVE_S
 from tests.integration.schema.rows import Connection, insert, rows, subscribe
 
 IDLE = "SELECT setval('outbox.idle', extract(epoch FROM clock_timestamp())::bigint)"
+EXPIRED = f"SELECT setval('outbox.idle', (date_part('epoch', clock_timestamp()) - {ALIVE_S + 1})::bigint)"
 
 
 async def heard(listener: Connection, producer: Connection) -> list[str]:
@@ -56,7 +58,7 @@ async def test_the_idle_flag_of_an_older_relay_counts(listener: Connection, prod
 
 
 async def test_an_expired_idle_flag_does_not_count(listener: Connection, producer: Connection) -> None:
-    await listener.execute("SELECT setval('outbox.idle', extract(epoch FROM clock_timestamp())::bigint - 16)")
+    await listener.execute(EXPIRED)
     await insert(producer)
     assert await heard(listener, producer) == []
 
@@ -137,7 +139,7 @@ async def test_postgresql_refuses_prepare_transaction_after_a_notify(
 
 
 async def test_prepare_transaction_works_after_a_killed_relay(producer: Connection, connection: Connection) -> None:
-    await connection.execute("SELECT setval('outbox.idle', extract(epoch FROM clock_timestamp())::bigint - 16)")
+    await connection.execute(EXPIRED)
     await producer.execute("BEGIN")
     await insert(producer)
     await producer.execute("PREPARE TRANSACTION 'order-1'")

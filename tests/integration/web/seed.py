@@ -108,7 +108,7 @@ class Seeded:
 
 
 async def seed(connection: Connection) -> Seeded:
-    """Fills an empty outbox. Its replica needs `beating` to live longer than 15 s."""
+    """Fills an empty outbox. Its replica needs `beating` to live longer than ALIVE_S."""
     await connection.execute(_DESTINATIONS)
     await connection.execute(_REPLICA)
     await connection.execute(_REPLAY)

@@ -5,6 +5,7 @@ import re
 from typing import Any
 
 import httpx
+import pytest
 from jsonschema import Draft202012Validator  # type: ignore[import-untyped]
 from psycopg.conninfo import conninfo_to_dict, make_conninfo
 
@@ -26,7 +27,7 @@ _PAUSED = "SELECT name, paused_why FROM outbox.destination WHERE name = 'billing
 
 
 async def well(dsn: str) -> str:
-    """Gives a database the configured destinations and a replica; returns its DSN."""
+    """Gives a database the configured destinations and a replica, which needs `_beats`; returns its DSN."""
     async with connected(dsn) as connection:
         await connection.execute(_REGISTER)
     return dsn
@@ -41,6 +42,7 @@ async def listed(site: Site, until_answered: str | None = None) -> dict[str, Any
                 return found
 
 
+@pytest.mark.usefixtures("_beats")
 async def test_troubled_databases_come_first_each_with_its_cause(
     twins: dict[str, str], database: str, new_database: str
 ) -> None:
@@ -72,6 +74,7 @@ async def test_a_database_that_was_never_synced_needs_attention(database: str) -
     assert "run `relay sync --database north`" in unsynced[0]["sentence"]
 
 
+@pytest.mark.usefixtures("_beats")
 async def test_a_silent_database_is_named_and_hides_no_other(database: str) -> None:
     async with (
         silent_server() as silent,

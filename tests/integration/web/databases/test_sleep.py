@@ -31,6 +31,7 @@ VALUES (now(), 'relay-7', '1', 300, '{billing,search}', false)
 _CONNECTED = "SELECT count(*) = %s FROM pg_stat_activity WHERE application_name = %s AND datname = current_database()"
 
 
+@pytest.mark.usefixtures("_beats")
 async def test_the_list_shows_a_thousand_sleeping_databases_and_asks_only_the_awake_one(database: str) -> None:
     names = [f"shop-{number}" for number in range(1_000)]
     known = Known({**dict.fromkeys(names, ASLEEP), "awake": AWAKE}, dict.fromkeys(names, QUIET))
