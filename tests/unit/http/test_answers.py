@@ -9,6 +9,7 @@ import pytest
 from relay.http.sender import Sender
 from relay.model.delivery import Answer
 from tests.support.receiver import HEADERS, OK, UNSENDABLE, Connection, answering, receiving
+from tests.unit.http.conftest import CLOSE_S
 
 
 async def answer(sender: Sender, *segments: bytes) -> Answer:
@@ -62,7 +63,7 @@ async def test_101_is_returned_and_closes_the_connection(sender: Sender) -> None
         result = await sender.send(receiver.destination(), HEADERS, b"{}")
         assert isinstance(result, Answer)
         assert result.status == 101
-        await asyncio.wait_for(receiver.connections[0].lost.wait(), 5)
+        await asyncio.wait_for(receiver.connections[0].lost.wait(), CLOSE_S)
 
 
 async def test_an_http_1_0_body_ends_when_the_connection_closes(sender: Sender) -> None:
@@ -85,7 +86,7 @@ async def test_an_early_response_closes_the_connection(sender: Sender, rest: byt
         answered.set()
         assert isinstance(result, Answer)
         assert (result.status, result.body) == (413, rest)
-        await asyncio.wait_for(receiver.connections[0].lost.wait(), 5)
+        await asyncio.wait_for(receiver.connections[0].lost.wait(), CLOSE_S)
     assert receiver.connections[0].read < UNSENDABLE, "the rest of the body was sent although nobody reads it"
 
 
@@ -105,7 +106,7 @@ async def test_a_huge_body_is_not_read(sender: Sender) -> None:
 
     async with receiving(handler) as receiver:
         result = await sender.send(receiver.destination(), HEADERS, b"{}")
-        await asyncio.wait_for(receiver.connections[0].lost.wait(), 5)
+        await asyncio.wait_for(receiver.connections[0].lost.wait(), CLOSE_S)
     assert isinstance(result, Answer)
     assert (result.status, result.body) == (200, bytes(4096))
     assert written < 2**25, "the sender read more than what is in the kernel's buffers"
@@ -158,15 +159,16 @@ async def test_a_malformed_body_does_not_change_the_status(sender: Sender, segme
     assert (result.status, result.body) == (status, b"hello")
 
 
-async def test_a_stalled_body_is_returned_at_the_deadline(sender: Sender) -> None:
+async def test_a_stalled_body_is_returned_at_the_deadline(sender: Sender, start_clock) -> None:
     async def handler(connection: Connection) -> None:
         await connection.request()
         await connection.write(b"HTTP/1.1 200 OK\r\nContent-Length: 100\r\n\r\nhal")
+        start_clock()
         await connection.until_lost()
 
     async with receiving(handler) as receiver:
         result = await sender.send(receiver.destination(deadline_s=0.5), HEADERS, b"{}")
-        await asyncio.wait_for(receiver.connections[0].lost.wait(), 5)
+        await asyncio.wait_for(receiver.connections[0].lost.wait(), CLOSE_S)
     assert isinstance(result, Answer)
     assert (result.status, result.body) == (200, b"hal")
 

@@ -14,6 +14,7 @@ from relay.http.sender import Sender
 from relay.model.delivery import Answer
 from relay.model.destination import Tls
 from tests.support.receiver import HEADERS, OK, UNSENDABLE, Connection, keep_answering, receiving
+from tests.unit.http.conftest import CLOSE_S
 from tests.unit.http.test_tls import Authority
 
 
@@ -61,7 +62,7 @@ async def test_cancel_while_waiting_for_the_response(sender: Sender, written: by
         if kept:
             assert isinstance(await sender.send(receiver.destination(), HEADERS, b"{}"), Answer)
         await cancelled(sender.send(receiver.destination(), HEADERS, b"{}"), reached)
-        await asyncio.wait_for(receiver.connections[0].lost.wait(), 5)
+        await asyncio.wait_for(receiver.connections[0].lost.wait(), CLOSE_S)
         assert isinstance(await sender.send(receiver.destination(), HEADERS, b"{}"), Answer)
     assert len(receiver.connections) == 2
 
@@ -77,7 +78,7 @@ async def test_cancel_while_the_receiver_does_not_read(sender: Sender) -> None:
     async with receiving(handler, buffer_bytes=4096) as receiver:
         await cancelled(sender.send(receiver.destination(), HEADERS, bytes(UNSENDABLE)), reached)
         released.set()
-        await asyncio.wait_for(receiver.connections[0].lost.wait(), 5)
+        await asyncio.wait_for(receiver.connections[0].lost.wait(), CLOSE_S)
     assert receiver.connections[0].read < UNSENDABLE, "the rest was sent although nobody reads it"
 
 
@@ -97,7 +98,7 @@ async def test_data_in_the_socket_buffer_is_discarded(sender: Sender) -> None:
     async with receiving(handler, buffer_bytes=4096) as receiver:
         await cancelled(sender.send(receiver.destination(), HEADERS, bytes(UNSENDABLE)), reached)
         released.set()
-        await asyncio.wait_for(reset.wait(), 5)
+        await asyncio.wait_for(reset.wait(), CLOSE_S)
 
 
 async def test_cancel_while_the_name_is_resolved(sender: Sender, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -107,7 +108,7 @@ async def test_cancel_while_the_name_is_resolved(sender: Sender, monkeypatch: py
     def resolve(host: object, *arguments: object, **options: object) -> object:
         if host == b"slow.test":
             loop.call_soon_threadsafe(reached.set)
-            release.wait(10)
+            release.wait(60)
             host = b"127.0.0.1"
         return original(host, *arguments, **options)  # type: ignore[arg-type]
 
@@ -146,7 +147,7 @@ async def test_cancel_during_the_tls_handshake(sender: Sender, tmp_path: Path) -
     async with receiving(handler) as receiver:
         destination = receiver.destination(url=f"https://localhost:{receiver.port}/", tls=Tls(ca_file=authority.file))
         await cancelled(sender.send(destination, HEADERS, b"{}"), reached)
-        await asyncio.wait_for(receiver.connections[0].lost.wait(), 5)
+        await asyncio.wait_for(receiver.connections[0].lost.wait(), CLOSE_S)
 
 
 @pytest.mark.parametrize("answered", [False, True], ids=["CONNECT", "TLS"])
@@ -163,7 +164,7 @@ async def test_cancel_while_a_tunnel_is_opened(sender: Sender, *, answered: bool
     async with receiving(handler) as proxy:
         destination = proxy.destination(url="https://receiver.invalid/", proxy=f"http://127.0.0.1:{proxy.port}")
         await cancelled(sender.send(destination, HEADERS, b"{}"), reached)
-        await asyncio.wait_for(proxy.connections[0].lost.wait(), 5)
+        await asyncio.wait_for(proxy.connections[0].lost.wait(), CLOSE_S)
 
 
 async def test_cancel_after_the_response_has_arrived(sender: Sender) -> None:
@@ -196,6 +197,6 @@ async def test_cancel_on_a_reused_tls_connection(sender: Sender, tmp_path: Path)
         destination = receiver.destination(url=f"https://localhost:{receiver.port}/", tls=Tls(ca_file=authority.file))
         assert isinstance(await sender.send(destination, HEADERS, b"{}"), Answer)
         await cancelled(sender.send(destination, HEADERS, b"{}"), reached)
-        await asyncio.wait_for(receiver.connections[0].lost.wait(), 5)
+        await asyncio.wait_for(receiver.connections[0].lost.wait(), CLOSE_S)
         assert isinstance(await sender.send(destination, HEADERS, b"{}"), Answer)
     assert len(receiver.connections) == 2

@@ -12,6 +12,7 @@ from relay.http.sender import Sender
 from relay.model.delivery import Answer, Fault
 from relay.model.destination import Destination, Tls
 from tests.support.receiver import HEADERS, OK, Connection, Receiver, keep_answering, receiving
+from tests.unit.http.conftest import CLOSE_S
 from tests.unit.http.test_tls import Authority
 
 
@@ -52,7 +53,7 @@ async def test_requests_in_flight_finish_before_the_connection_ends(sender: Send
         assert not receiver.connections[0].lost.is_set()
         answering.set()
         assert isinstance(await sending, Answer)
-        await asyncio.wait_for(receiver.connections[0].lost.wait(), 5)
+        await asyncio.wait_for(receiver.connections[0].lost.wait(), CLOSE_S)
 
 
 async def test_a_change_of_limits_keeps_the_connection(sender: Sender) -> None:

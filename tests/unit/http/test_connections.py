@@ -10,6 +10,7 @@ import pytest
 from relay.http.sender import Sender
 from relay.model.delivery import Answer, ErrorClass, Fault, Result
 from tests.support.receiver import HEADERS, OK, Connection, Receiver, keep_answering, receiving
+from tests.unit.http.conftest import CLOSE_S
 
 
 async def send(sender: Sender, receiver: Receiver, **settings: object) -> Result:
@@ -173,10 +174,14 @@ async def test_a_long_request_that_is_reset_halfway_is_repeated(sender: Sender) 
 
 
 @pytest.mark.parametrize("earlier_s", [1.0, 600.0])
-async def test_a_request_on_a_reused_connection_has_its_own_deadline(sender: Sender, earlier_s: float) -> None:
+async def test_a_request_on_a_reused_connection_has_its_own_deadline(
+    sender: Sender, start_clock, earlier_s: float
+) -> None:
     async def handler(connection: Connection) -> None:
         await connection.request()
         await connection.write(OK)
+        await connection.request()
+        start_clock()
         await connection.until_lost()
 
     clock = asyncio.get_running_loop().time
@@ -215,7 +220,7 @@ async def test_unsolicited_data_does_not_become_the_next_response(sender: Sender
 
     async with receiving(handler) as receiver:
         assert isinstance(await send(sender, receiver), Answer)
-        await asyncio.wait_for(receiver.connections[0].lost.wait(), 5)
+        await asyncio.wait_for(receiver.connections[0].lost.wait(), CLOSE_S)
         result = await send(sender, receiver)
     assert isinstance(result, Answer)
     assert result.status == 200
@@ -265,7 +270,7 @@ async def test_500_requests_succeed_after_500_were_cancelled(sender: Sender) -> 
         results = await asyncio.gather(*(send(sender, receiver, deadline_s=60.0) for _ in range(500)))
         assert all(isinstance(result, Answer) for result in results)
         for connection in receiver.connections[:500]:
-            await asyncio.wait_for(connection.lost.wait(), 5)
+            await asyncio.wait_for(connection.lost.wait(), CLOSE_S)
     assert len(receiver.connections) <= 1000
 
 
@@ -301,4 +306,4 @@ async def test_closing_the_sender_closes_idle_connections() -> None:
     async with receiving(handler) as receiver:
         async with Sender() as sender:
             await send(sender, receiver)
-        await asyncio.wait_for(receiver.connections[0].lost.wait(), 5)
+        await asyncio.wait_for(receiver.connections[0].lost.wait(), CLOSE_S)

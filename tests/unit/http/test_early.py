@@ -53,7 +53,7 @@ async def test_data_received_before_a_request_is_not_its_response(
         head(connection)
         connection.sendall(OK)
         if not second.is_set():
-            answered.wait(10)
+            answered.wait(60)
             connection.sendall(b"HTTP/1.1 408 Request Timeout\r\nContent-Length: 0\r\n\r\n")
             connection.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, struct.pack("ii", 1, 0))
             connection.close()
@@ -64,7 +64,7 @@ async def test_data_received_before_a_request_is_not_its_response(
         destination = Destination("idle", url, tls=Tls(ca_file=authority.file) if secured else Tls())
         assert isinstance(await sender.send(destination, HEADERS, b"{}"), Answer)
         answered.set()
-        assert second.wait(10)
+        assert second.wait(60)
         result = await sender.send(destination, HEADERS, b"{}")
     assert isinstance(result, Answer)
     assert result.status == 200

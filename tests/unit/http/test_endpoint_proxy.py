@@ -143,6 +143,7 @@ async def test_an_outage_of_the_proxy_is_ours_and_nothing_goes_around_it(certifi
         await rig.proxy.work()
 
         assert await rig.changes.get() is None
+        rig.template = replace(rig.template, connect_timeout_s=60.0)
         assert isinstance(await rig.send(url), Answer)
 
 

@@ -10,6 +10,7 @@ from relay.http.sender import Sender
 from relay.model.delivery import ErrorClass, Fault
 from tests.support.ports import free_port
 from tests.support.receiver import HEADERS, UNSENDABLE, Connection, Handler, Receiver, answering, receiving
+from tests.unit.http.conftest import CLOSE_S
 
 
 async def fault(sender: Sender, handler: Handler, body: bytes = b"{}", **settings: object) -> Fault:
@@ -26,60 +27,57 @@ async def never_answer(connection: Connection) -> None:
     await connection.until_lost()
 
 
-async def drip(connection: Connection, start: bytes) -> None:
-    await connection.request()
-    await connection.write(start)
+async def drip_head(connection: Connection) -> None:
+    await connection.write(b"HTTP/1.1 200 OK\r\nX: ")
     while True:
         await connection.write(b"x")
         await asyncio.sleep(0.01)
 
 
-async def drip_head(connection: Connection) -> None:
-    await drip(connection, b"HTTP/1.1 200 OK\r\nX: ")
-
-
-@pytest.mark.parametrize(
-    ("handler", "phase"),
-    [
-        (never_answer, "while waiting for the response"),
-        (drip_head, "while waiting for the response"),
-    ],
-)
+@pytest.mark.parametrize("respond", [Connection.until_lost, drip_head])
 async def test_the_deadline_applies_until_the_headers_are_complete(
-    sender: Sender, handler: Handler, phase: str
+    sender: Sender, start_clock, respond: Handler
 ) -> None:
-    assert await fault(sender, handler, deadline_s=1.0) == Fault(ErrorClass.DEADLINE, f"timed out after 1.0 s {phase}")
-
-
-async def test_the_deadline_closes_a_connection_that_is_never_read(sender: Sender) -> None:
     async def handler(connection: Connection) -> None:
+        await connection.request()
+        start_clock()
+        await respond(connection)
+
+    result = await fault(sender, handler, deadline_s=0.2)
+    assert result == Fault(ErrorClass.DEADLINE, "timed out after 0.2 s while waiting for the response")
+
+
+async def test_the_deadline_closes_a_connection_that_is_never_read(sender: Sender, start_clock) -> None:
+    async def handler(connection: Connection) -> None:
+        await connection.head()
+        start_clock()
         await timed_out.wait()
         await connection.until_lost()
 
     timed_out = asyncio.Event()
     async with receiving(handler, buffer_bytes=4096) as receiver:
-        result = await sender.send(receiver.destination(deadline_s=1.0), HEADERS, bytes(UNSENDABLE))
+        result = await sender.send(receiver.destination(deadline_s=0.2), HEADERS, bytes(UNSENDABLE))
         timed_out.set()
         assert isinstance(result, Fault)
         assert result.error_class is ErrorClass.DEADLINE
         assert result.detail.endswith("while sending the request")
-        await asyncio.wait_for(receiver.connections[0].lost.wait(), 5)
+        await asyncio.wait_for(receiver.connections[0].lost.wait(), CLOSE_S)
     assert receiver.connections[0].read < UNSENDABLE, "the connection was kept open until it was read"
 
 
-async def test_a_long_request_body_is_not_copied(sender: Sender) -> None:
+async def test_a_long_request_body_is_not_copied(sender: Sender, start_clock) -> None:
     async def handler(connection: Connection) -> None:
-        accepted.set()
+        await connection.head()
+        start_clock()
         await timed_out.wait()
         await connection.until_lost()
 
-    accepted, timed_out, body = asyncio.Event(), asyncio.Event(), bytes(UNSENDABLE)
+    timed_out, body = asyncio.Event(), bytes(UNSENDABLE)
     async with receiving(handler, buffer_bytes=4096) as receiver:
         tracemalloc.start()
         result = await sender.send(receiver.destination(deadline_s=0.5), HEADERS, body)
         _, most_bytes = tracemalloc.get_traced_memory()
         tracemalloc.stop()
-        await accepted.wait()
         timed_out.set()
     assert isinstance(result, Fault)
     assert most_bytes < UNSENDABLE / 8
@@ -199,8 +197,12 @@ async def reset_at_once(connection: Connection) -> None:
 
 
 @pytest.mark.parametrize("handler", [answering(), answering(b"nonsense\r\n\r\n"), reset_at_once, never_answer])
-async def test_no_fault_shows_the_path_or_the_user_of_a_url(sender: Sender, handler: Handler) -> None:
-    async with receiving(handler) as receiver:
+async def test_no_fault_shows_the_path_or_the_user_of_a_url(sender: Sender, start_clock, handler: Handler) -> None:
+    async def accept(connection: Connection) -> None:
+        start_clock()
+        await handler(connection)
+
+    async with receiving(accept) as receiver:
         url = f"http://user:pass@127.0.0.1:{receiver.port}/services/T0/token?key=token"
         result = await sender.send(receiver.destination(url=url, deadline_s=1.0), HEADERS, bytes(2**20))
         receiver.connections[0].writer.transport.abort()

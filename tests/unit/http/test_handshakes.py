@@ -49,6 +49,11 @@ class Site:
 
 
 @pytest.fixture
+def _never_late() -> None:
+    """These tests are about late handshakes."""
+
+
+@pytest.fixture
 async def site(tmp_path: Path) -> AsyncIterator[Site]:
     authority = Authority(tmp_path)
     site = Site(authority)

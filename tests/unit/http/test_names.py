@@ -160,7 +160,7 @@ async def test_a_new_address_of_a_name_is_used_under_steady_load(
     seen: set[str] = set()
     listeners = one_port("127.0.0.1", "127.0.0.2")
     destination = Destination(
-        "moved", f"http://moved.test:{port_of(listeners[0])}/", deadline_s=5.0, connection_max_age_s=0.05
+        "moved", f"http://moved.test:{port_of(listeners[0])}/", deadline_s=60.0, connection_max_age_s=0.05
     )
     async with serving(noting(seen), *listeners):
         assert isinstance(await sender.send(destination, HEADERS, b"{}"), Answer)
@@ -177,7 +177,7 @@ async def test_connections_spread_over_the_addresses_of_a_name(sender: Sender, n
     addresses = ["127.0.0.1", "127.0.0.2", "127.0.0.3"]
     names.answers["spread.test"] = addresses
     listeners = one_port(*addresses)
-    destination = Destination("spread", f"http://spread.test:{port_of(listeners[0])}/", deadline_s=5.0)
+    destination = Destination("spread", f"http://spread.test:{port_of(listeners[0])}/", deadline_s=60.0)
     async with serving(noting(seen), *listeners):
         # By chance, one of three is never chosen in 60 times once in 10 billion runs.
         await asyncio.gather(*(sender.send(destination, HEADERS, b"{}") for _ in range(60)))

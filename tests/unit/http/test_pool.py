@@ -8,6 +8,7 @@ from relay.http import transport
 from relay.http.sender import Sender
 from relay.model.delivery import Answer, Result
 from tests.support.receiver import HEADERS, OK, Connection, Receiver, keep_answering, receiving
+from tests.unit.http.conftest import CLOSE_S
 
 
 async def send(sender: Sender, receiver: Receiver) -> Result:
@@ -48,18 +49,21 @@ async def test_the_most_recently_used_connection_is_reused_first(sender: Sender)
     assert len(set(rounds.served)) == 1
 
 
-async def test_only_idle_connections_are_closed_after_a_while(sender: Sender, monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_only_idle_connections_are_closed_after_a_while(
+    sender: Sender, start_clock, monkeypatch: pytest.MonkeyPatch
+) -> None:
     monkeypatch.setattr(transport, "IDLE_S", 0.05)
     rounds = Rounds(2)
     async with receiving(rounds) as receiver:
         await asyncio.gather(*(send(sender, receiver) for _ in range(2)))
         rounds.barrier = asyncio.Barrier(1)
         first, second = receiver.connections
+        start_clock()
         while not (first.reader.at_eof() or second.reader.at_eof()):
             assert isinstance(await send(sender, receiver), Answer)
         assert first.reader.at_eof() != second.reader.at_eof()
         for connection in receiver.connections:
-            await asyncio.wait_for(connection.lost.wait(), 5)
+            await asyncio.wait_for(connection.lost.wait(), CLOSE_S)
     assert len(receiver.connections) == 2
 
 
@@ -70,7 +74,7 @@ async def test_a_busy_connection_is_replaced_when_it_is_old(sender: Sender) -> N
             result = await sender.send(destination, HEADERS, b"{}")
             assert isinstance(result, Answer), result
         for connection in receiver.connections[:3]:
-            await asyncio.wait_for(connection.lost.wait(), 5)
+            await asyncio.wait_for(connection.lost.wait(), CLOSE_S)
 
 
 async def test_a_request_may_outlast_the_age_of_its_connection(sender: Sender) -> None:
@@ -112,7 +116,7 @@ async def test_a_connection_closed_by_the_receiver_is_not_reused(sender: Sender)
     async with receiving(handler) as receiver:
         for number in range(10):
             assert isinstance(await send(sender, receiver), Answer)
-            await asyncio.wait_for(receiver.connections[number].lost.wait(), 5)
+            await asyncio.wait_for(receiver.connections[number].lost.wait(), CLOSE_S)
     assert requests == len(receiver.connections) == 10
 
 
@@ -131,7 +135,7 @@ async def test_unsolicited_data_closes_an_idle_connection(sender: Sender, unsoli
     async with receiving(handler) as receiver:
         assert isinstance(await send(sender, receiver), Answer)
         idle.set()
-        await asyncio.wait_for(receiver.connections[0].lost.wait(), 5)
+        await asyncio.wait_for(receiver.connections[0].lost.wait(), CLOSE_S)
         result = await send(sender, receiver)
     assert isinstance(result, Answer)
     assert (result.status, len(receiver.connections)) == (200, 2)
