@@ -63,7 +63,9 @@ async def fill(jobs: Jobs, table: list[Row]) -> None:
         await jobs.change(id_, f"status = '{status}', {lease}, {end}, run_at = now() + interval '{due_s} s'")
 
 
-@settings(max_examples=40, deadline=None, suppress_health_check=[HealthCheck.function_scoped_fixture])
+@settings(
+    max_examples=40, deadline=None, suppress_health_check=[HealthCheck.function_scoped_fixture, HealthCheck.too_slow]
+)
 @given(table=rows, frees=frees, width=st.integers(1, 50), budget=st.sampled_from([0, 50, 500, 5000, 1 << 20]))
 async def test_a_claim_respects_slots_bytes_and_lanes(
     store: Store, jobs: Jobs, table: list[Row], frees: list[int], width: int, budget: int

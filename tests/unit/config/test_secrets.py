@@ -1,5 +1,6 @@
 """Secrets are read by reference and never shown."""
 
+from functools import cache
 from pathlib import Path
 
 import pytest
@@ -14,6 +15,7 @@ from tests.unit.config.conftest import Load, Refused
 
 SECRET = "whsec_" + "QUJD" * 8
 NO_PASSWORD = "postgresql://relay@db/app"
+reference_once = cache(reference)
 
 
 @pytest.mark.parametrize("end", ["", "\n", "\r\n"])
@@ -134,7 +136,9 @@ PLACES = [
 
 
 @pytest.mark.parametrize("place", PLACES)
-@settings(max_examples=15, deadline=None, suppress_health_check=[HealthCheck.function_scoped_fixture])
+@settings(
+    max_examples=15, deadline=None, suppress_health_check=[HealthCheck.function_scoped_fixture, HealthCheck.too_slow]
+)
 @given(middle=st.text("ABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789", min_size=32, max_size=60))
 def test_a_misplaced_secret_is_refused_and_not_shown(tmp_path: Path, place: str, middle: str) -> None:
     secret = f"whsec_{middle}"
@@ -145,7 +149,9 @@ def test_a_misplaced_secret_is_refused_and_not_shown(tmp_path: Path, place: str,
     assert caught.value.__suppress_context__ or caught.value.__context__ is None
 
 
-@settings(max_examples=25, deadline=None, suppress_health_check=[HealthCheck.function_scoped_fixture])
+@settings(
+    max_examples=25, deadline=None, suppress_health_check=[HealthCheck.function_scoped_fixture, HealthCheck.too_slow]
+)
 @given(st.text("ABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789", min_size=32, max_size=60))
 def test_no_repr_shows_a_secret(tmp_path: Path, secret: str) -> None:
     (tmp_path / "relay.yaml").write_text("""
@@ -167,7 +173,7 @@ def test_no_repr_shows_a_secret(tmp_path: Path, secret: str) -> None:
     loaded = load(tmp_path / "relay.yaml", environ)
     [destination] = loaded.resolved_destinations()
     assert dict(destination.headers)["Authorization"] == f"Bearer {secret}"
-    shown = repr(loaded) + str(loaded) + repr(destination) + str(loaded.model_dump()) + reference()
+    shown = repr(loaded) + str(loaded) + repr(destination) + str(loaded.model_dump()) + reference_once()
     assert secret not in shown
     assert secret[:32] not in shown
     assert str(destination.secrets[0]) not in shown

@@ -3,7 +3,7 @@
 from dataclasses import replace
 
 import pytest
-from hypothesis import given, settings
+from hypothesis import HealthCheck, given, settings
 from hypothesis import strategies as st
 
 from relay.telemetry import prometheus
@@ -124,7 +124,7 @@ def test_a_database_that_is_served_anew_continues_its_counters() -> None:
 CHANGES = st.tuples(st.sampled_from("abcd"), st.sampled_from(["serve", "lose", "leave"]), st.floats(0.001, 30))
 
 
-@settings(deadline=None, max_examples=50)
+@settings(deadline=None, max_examples=50, suppress_health_check=[HealthCheck.too_slow])
 @given(st.lists(CHANGES, max_size=12))
 def test_no_counter_falls(changes: list[tuple[str, str, float]]) -> None:
     outboxes: Outboxes = {}
