@@ -68,13 +68,13 @@ async def test_an_outdated_count_is_not_used(pool: Database, connection: Connect
     assert (await on_a_page(pool)).capped == ["due"]
 
 
-@pytest.mark.parametrize(("age_s", "is_replaced"), [(490, False), (510, True)])
+@pytest.mark.parametrize(("age_s", "is_replaced"), [(4_900, False), (5_100, True)])
 async def test_a_count_is_replaced_only_after_fifty_times_its_duration(
     pool: Database, connection: Connection, age_s: int, *, is_replaced: bool
 ) -> None:
     await current_count(pool, every_s=0.0)
     await connection.execute(
-        "UPDATE outbox.backlog SET took_s = 10, counted_at = now() - %s * interval '1 s'", (age_s,)
+        "UPDATE outbox.backlog SET took_s = 100, counted_at = now() - %s * interval '1 s'", (age_s,)
     )
     count = await current_count(pool, every_s=0.0)
     assert count is not None

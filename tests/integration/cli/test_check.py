@@ -1,5 +1,6 @@
 """`relay check` finds what would keep a replica from working, and says how to fix it."""
 
+import re
 import socket
 import subprocess
 import sys
@@ -99,7 +100,8 @@ def test_a_clock_that_differs_from_the_database_is_a_fault(database: str, config
     assert result.code == 1
     level, sentence = verdicts(result)["clock"]
     assert level == "fault"
-    assert "600 s behind the database's" in sentence
+    # The measurement is off by up to half of its round trip.
+    assert re.search(r"\b(59|60)\d s behind the database's", sentence)
 
 
 async def test_two_destinations_with_one_receiver_are_a_warning(relay: Relay, configured: Path) -> None:

@@ -33,6 +33,7 @@ from tests.integration.cli.races import (
     pause_discards,
     settle_without_commit,
 )
+from tests.support.table import PATIENCE_S
 
 SKIPPED = {**DEAD, "holds_lane": "false"}
 BLOCKING = {**DEAD, "holds_lane": "true"}
@@ -211,18 +212,21 @@ async def test_counts_are_shown_before_the_confirmation(
 
 
 async def test_a_rate_limits_the_jobs_per_second(insert: Insert, connection: Connection, database: str) -> None:
-    """Six jobs at 20 per second, in pairs: the third pair starts 4/20 s after the first, by the database's clock."""
+    """Six jobs at 20 per second, in pairs: the third pair starts after 4/20 s, by the database's clock."""
     for _ in range(6):
         await insert(**SKIPPED)
     async with Database(database, name="test", pool_size=1) as pool:
+        await pool.wait(PATIENCE_S)
+        [(began,)] = await rows(connection, "SELECT now()")
         report = await DeadLetters(pool, actor="test").redrive(Selection(), rate_per_s=20.0)
     assert report.changed == 6
     [(batches, seconds)] = await rows(
         connection,
-        "SELECT count(DISTINCT at), extract(epoch FROM max(at) - min(at))::float8 FROM outbox.operation",
+        "SELECT count(DISTINCT at), extract(epoch FROM max(at) - %s)::float8 FROM outbox.operation",
+        began,
     )
     assert batches == 3
-    assert seconds >= 4 / 20.0 - 0.02
+    assert seconds >= 4 / 20.0
 
 
 async def test_jobs_that_die_after_the_count_are_not_redriven(

@@ -8,6 +8,7 @@ import pytest
 from relay.database.connection.faults import ERRORS
 from relay.database.connection.pool import Database
 from tests.conftest import POOLER
+from tests.support.table import PATIENCE_S
 
 
 @pytest.fixture
@@ -24,14 +25,14 @@ async def test_a_task_can_be_cancelled_at_any_moment(busy: Database) -> None:
                 await busy.transact(("now", {}))
 
     async with busy:
-        await busy.wait(10)
+        await busy.wait(PATIENCE_S)
         for moment in range(60):
             tasks = [asyncio.create_task(loop()) for _ in range(4)]
             for _ in range(moment):
                 await asyncio.sleep(0)
             for task in tasks:
                 task.cancel()
-            _, left = await asyncio.wait(tasks, timeout=10)
+            _, left = await asyncio.wait(tasks, timeout=PATIENCE_S)
             for task in left:
                 task.cancel()
             assert not left, f"{len(left)} of 4 went on after {moment} turns of the event loop"

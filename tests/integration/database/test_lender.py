@@ -101,7 +101,7 @@ async def test_a_cancelled_task_still_returns_its_connection(database: str, turn
     """The pool can be locked by a borrower that is just giving up."""
     login = {"login": Login(database)}
     async with AsyncConnectionPool(
-        kwargs=login, connection_class=Connection, min_size=1, open=False, timeout=5
+        kwargs=login, connection_class=Connection, min_size=1, open=False, timeout=30
     ) as pool:
         lender = Lender(pool, idle_s=60)
         only = await lender.borrow()

@@ -48,7 +48,8 @@ async def test_another_spelling_or_a_default_is_no_difference(acme):
             assert (await changes.add(acme, repeated, idempotency_key=key)).differs == []
 
 
-async def test_a_refused_name_gets_the_same_warning_as_one_that_does_not_exist(acme, names):
+async def test_a_refused_name_gets_the_same_warning_as_one_that_does_not_exist(acme, names, monkeypatch):
+    monkeypatch.setattr(saving, "_LOOK_UP_S", 60.0)
     names |= {"intranet.test": ["10.1.2.3"], "mixed.test": ["10.1.2.3", "127.0.0.1"]}
     refused, unknown, mixed = [
         await Saving().add(acme, Fields(f"https://{host}.test/")) for host in ("intranet", "unknown", "mixed")

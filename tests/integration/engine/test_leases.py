@@ -132,7 +132,7 @@ async def test_a_job_changed_since_its_lease_was_seen_is_not_reclaimed(
     await jobs.change(id_, EXPIRED)
     seen, _ = await other.expired_leases([webhook()], limit=10)
     if since == "renewed":
-        await jobs.change(id_, "locked_until = now() + interval '1 s'")
+        await jobs.change(id_, "locked_until = now() + interval '1 h'")
     else:
         await store.settle([retry(running, 0.0)])
     if since == "claimed anew":

@@ -159,7 +159,7 @@ async def test_a_stopped_replay_undoes_no_redrive(store: Store, jobs: Jobs, repl
     """Neither of a job that the replay has sent, nor of one whose turn had not come."""
     sent, unsent, _ = await jobs.add_many(3)
     await deliver(store)
-    replay = await replaying.start(rate_per_s=1)
+    replay = await replaying.start(rate_per_s=0.01)
     assert [job.id for job in await deliver(store)] == [sent]
     await DeadLetters(replaying.database, actor="ada").redrive(Selection(ids=(sent, unsent)))
     await replaying.replayer.step()
@@ -173,10 +173,10 @@ async def test_a_step_takes_whole_entities(store: Store, jobs: Jobs, replaying: 
     await jobs.add_many(3, "e")
     await jobs.add("f")
     await deliver(store)
-    await replaying.start(rate_per_s=1)
+    await replaying.start(rate_per_s=0.01)
     assert await jobs.statuses() == ["pending"] * 3 + ["done"]
     due = [(await jobs.row(job_id))["scheduled_at"] for job_id in (1, 2, 3)]
-    assert [(at - due[0]).total_seconds() for at in due] == [0, 1, 2]
+    assert [(at - due[0]).total_seconds() for at in due] == [0, 100, 200]
 
 
 async def test_an_entity_with_too_many_jobs_is_refused_by_name(

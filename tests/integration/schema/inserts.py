@@ -65,7 +65,7 @@ _BREAKS = [
     {"payload": None},
     {"priority": 4},
 ]
-_SOON = sql.SQL("now() + interval '2 s'")
+_SOON = sql.SQL("now() + interval '5 s'")
 # For each column of the relay: its default, and other values.
 RELAYS = {
     "id": [1, 1000],

@@ -18,17 +18,18 @@ from tests.integration.schema.catalog import catalog
 from tests.integration.schema.rows import connected, insert, rows, value
 from tests.integration.schema.steps import NAMES, following
 from tests.support.postgres import Postgres
+from tests.support.table import PATIENCE_S
 
 
 async def until(true: Callable[[], Awaitable[bool]]) -> None:
     """Polls until a condition is true, since another session's state gives no signal."""
-    async with asyncio.timeout(20):
+    async with asyncio.timeout(PATIENCE_S):
         while not await true():
             await asyncio.sleep(0.01)
 
 
 async def test_twenty_concurrent_runs_apply_each_migration_once(new_database: str) -> None:
-    applied = await asyncio.gather(*(migrate(new_database) for _ in range(20)))
+    applied = await asyncio.gather(*(migrate(new_database, connect_timeout_s=PATIENCE_S) for _ in range(20)))
     assert sorted(applied, key=len) == [[]] * 19 + [NAMES]
     async with connected(new_database) as connection:
         assert await rows(connection, "SELECT name FROM outbox.migration ORDER BY version") == [(n,) for n in NAMES]
@@ -130,7 +131,6 @@ async def test_an_index_is_built_concurrently_while_others_wait(copy: str, monke
 
 async def test_a_half_built_index_is_built_again(copy: str, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(relay.database.schema.migrate, "LOCK_TIMEOUT_S", 0.2)
-    monkeypatch.setattr(relay.database.schema.apply, "_LOCK_TRIES", 3)
     invalid = "SELECT count(*) = 1 FROM pg_index i JOIN pg_class c ON c.oid = i.indexrelid"
     invalid += " WHERE c.relname = 'job_topic' AND NOT i.indisvalid"
     async with connected(copy) as reader, connected(copy) as observer:

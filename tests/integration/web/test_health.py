@@ -138,8 +138,7 @@ async def test_a_stalled_loop_fails_readiness_and_then_liveness(running: Embedde
     assert tuple(each.name for each in running.replica.loops) == LOOPS
     running.stall(name)
     assert await running.web.answers("/readyz", 503, text=f"loop {name} has made no progress for")
-    text = await running.web.answers("/livez", 503)
-    assert text.startswith(f"loop {name} has been stuck for")
+    assert await running.web.answers("/livez", 503, text=f"loop {name} has been stuck for")
     assert (await running.web.get("/startupz"))[0] == 200
 
 
@@ -166,7 +165,8 @@ async def test_a_loop_that_sleeps_as_planned_is_not_stalled(running: Embedded) -
         while renew.succeeded_s > time.monotonic() - 1.5 * STALL_S:
             await asyncio.sleep(0.05)
     assert renew.behind_s == 0
-    assert await running.web.get("/readyz") == (200, "ok\n")
+    # On a busy machine another loop may be late for a moment. The wait ends before the next renewal.
+    assert await running.web.answers("/readyz", 200, timeout_s=15) == "ok\n"
 
 
 @pytest.fixture

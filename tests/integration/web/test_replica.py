@@ -1,9 +1,8 @@
 """The dashboard of a running replica."""
 
-import httpx
-
 from tests.conftest import Connection
 from tests.integration.web.dashboard import TOKENS, log_in
+from tests.support import web
 from tests.support.ports import free_port
 from tests.support.receiver import Receiver
 from tests.support.replica import Installation
@@ -36,7 +35,7 @@ async def test_a_replica_shows_its_deliveries(installation: Installation, connec
         await until(connection, "SELECT count(*) >= 10 FROM outbox.attempt")
         await until(connection, "SELECT state -> 'closed' ? 'breaker' FROM outbox.replica")
         headers = {"Authorization": f"Bearer {TOKENS['viewer']}"}
-        async with httpx.AsyncClient(base_url=f"http://127.0.0.1:{port}/admin/api/v1", headers=headers) as program:
+        async with web.client(f"http://127.0.0.1:{port}/admin/api/v1", **headers) as program:
             status = (await program.get("/status")).json()
             login = (await program.get(f"http://127.0.0.1:{port}/relay/")).headers["location"]
             traffic = (await program.get("/traffic?destination=billing")).json()
@@ -60,7 +59,7 @@ async def test_without_a_token_there_is_no_dashboard(installation: Installation)
     port = free_port()
     installation.configure({}, web={"port": port})
     replica = await installation.start()
-    async with httpx.AsyncClient(base_url=f"http://127.0.0.1:{port}") as anybody:
+    async with web.client(f"http://127.0.0.1:{port}") as anybody:
         for path in ("/admin/", "/admin/login", "/admin/api/v1/status", "/admin/static/app.css"):
             assert (await anybody.get(path)).status_code == 404
     assert await replica.stop() == 0
@@ -71,7 +70,7 @@ async def test_the_wake_token_alone_starts_no_dashboard(installation: Installati
     installation.environment |= {"RELAY_WEB_WAKE_TOKEN": WAKE}
     installation.configure({}, web={"port": port})
     replica = await installation.start()
-    async with httpx.AsyncClient(base_url=f"http://127.0.0.1:{port}", headers=bearer(WAKE)) as application:
+    async with web.client(f"http://127.0.0.1:{port}", **bearer(WAKE)) as application:
         for path in ("/admin/", "/admin/login", "/admin/api/v1/status"):
             assert (await application.get(path)).status_code == 404
         assert (await application.post("/wake", headers=bearer("wrong"))).status_code == 401
@@ -86,7 +85,7 @@ async def test_the_wake_token_and_the_others_open_nothing_of_each_other(installa
     installation.configure({}, web={"port": port})
     replica = await installation.start()
     origin = f"http://127.0.0.1:{port}"
-    async with httpx.AsyncClient(base_url=origin, headers={"Origin": origin}) as client:
+    async with web.client(origin, Origin=origin) as client:
         for token in others.values():
             assert (await client.post("/wake", headers=bearer(token))).status_code == 401
         assert (await client.get("/admin/api/v1/status", headers=bearer(others["viewer"]))).status_code == 200

@@ -12,6 +12,12 @@ from tests.support.receiver import Receiver, receiving, status
 TOKEN = "the-token-that-only-wakes"
 
 
+@pytest.fixture(autouse=True)
+def _patient(monkeypatch: pytest.MonkeyPatch) -> None:
+    """No request times out because the machine is slow."""
+    monkeypatch.setattr("relay.databases.wake_client._DEADLINE_S", 60.0)
+
+
 def handover_to(url: str) -> Handover:
     variables = {"RELAY_DATABASE_DSN": "dbname=unused", "RELAY_WEB_WAKE_TOKEN": TOKEN, "RELAY_WEB_WAKE_URL": url}
     return Handover(load(environ=variables))

@@ -8,6 +8,7 @@ import pytest
 
 from relay.web import server
 from relay.web.databases import wake
+from tests.support import web
 
 TOKEN = "the-token-that-only-wakes"
 BEARER = {"Authorization": f"Bearer {TOKEN}"}
@@ -29,7 +30,7 @@ async def client(asked: list[str]) -> AsyncIterator[httpx.AsyncClient]:
 
     async with (
         server.serve(wake.routes(TOKEN, record), host="127.0.0.1", port=0) as port,
-        httpx.AsyncClient(base_url=f"http://127.0.0.1:{port}") as client,
+        web.client(web.origin_of(port)) as client,
     ):
         yield client
 
@@ -87,6 +88,6 @@ async def test_a_stopping_replica_accepts_only_the_requests_of_applications(
     asked: list[str], headers: dict[str, str], status: int, names: list[str]
 ) -> None:
     routes = wake.routes(TOKEN, lambda name: not asked.append(name), lambda: True)
-    async with server.serve(routes, host="127.0.0.1", port=0) as port, httpx.AsyncClient(trust_env=False) as client:
-        response = await client.post(f"http://127.0.0.1:{port}/wake", headers=BEARER | headers)
+    async with server.serve(routes, host="127.0.0.1", port=0) as port, web.client(web.origin_of(port)) as client:
+        response = await client.post("/wake", headers=BEARER | headers)
     assert (response.status_code, asked) == (status, names)

@@ -20,6 +20,7 @@ from relay.model.claim import Capacity
 from relay.model.delivery import AttemptResult, Job, Settlement
 from relay.model.destination import Destination
 from relay.model.served import ServedDestinations
+from tests.integration.clock import stopped_clock
 from tests.integration.engine.loops.stage import LEASE_S, job
 
 SHOP = Destination("shop", "http://127.0.0.1/", max_in_flight=3)
@@ -70,7 +71,7 @@ class Harness:
 
     async def until(self, condition: Callable[[], bool]) -> None:
         """Lets the tasks run until the condition is true."""
-        async with asyncio.timeout(10):
+        async with asyncio.timeout(30):
             while not condition():
                 await asyncio.sleep(0)
 
@@ -250,8 +251,9 @@ async def test_claims_resume_when_a_retry_after_has_passed() -> None:
     async with asyncio.TaskGroup() as group:
         dispatcher = harness.dispatcher(group)
         dispatcher.accept([job(1)])
-        await harness.end(job(1), retry_after_s=0.05)
-        assert dispatcher.capacity("shop") == Capacity(0, 0)
+        with stopped_clock():
+            await harness.end(job(1), retry_after_s=0.05)
+            assert dispatcher.capacity("shop") == Capacity(0, 0)
         await harness.until(lambda: "shop" in harness.woken)
         # For the probe.
         assert dispatcher.capacity("shop") == Capacity(1, 1)

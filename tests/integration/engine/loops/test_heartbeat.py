@@ -16,6 +16,7 @@ from relay.model.fleet import HEARTBEAT_S
 from relay.model.served import ServedDestinations
 from relay.operator.destinations.registry import Destinations
 from tests.conftest import Connection
+from tests.integration.clock import stopped_clock
 from tests.integration.engine.loops.stage import job
 from tests.support.logged import records
 from tests.support.table import value
@@ -79,12 +80,13 @@ async def test_only_what_is_not_normal_is_published(connections: Database, conne
     one.fail("shop", retry_after_s=60)
     await one.heartbeat.step()
     published = await value(connection, state)
+    margin_s = 1 + time.time() - now_epoch_s
     error = published["mail"].pop("error")
     assert published["mail"] == {"failures": 1}
-    assert error.pop("at") == pytest.approx(now_epoch_s, abs=5)
+    assert error.pop("at") == pytest.approx(now_epoch_s, abs=margin_s)
     assert error == {"class": "status", "detail": "503 Service Unavailable", "trace_id": "0af7"}
     assert published["shop"]["breaker"] == "held"
-    assert published["shop"]["until"] == pytest.approx(now_epoch_s + 60, abs=5)
+    assert published["shop"]["until"] == pytest.approx(now_epoch_s + 60, abs=margin_s)
 
 
 async def test_a_reached_limit_of_the_fleet_is_published(connections: Database, connection: Connection) -> None:
@@ -139,9 +141,10 @@ async def test_resume_now_ends_the_waits_of_every_replica_once(connections: Data
 
 async def test_an_open_breaker_does_not_stop_other_replicas(connections: Database) -> None:
     one, two = Replica(connections, "one"), Replica(connections, "two")
-    for _ in range(10):
-        one.fail("shop")
-    assert one.waits_s()["shop"] > 0
+    with stopped_clock():
+        for _ in range(10):
+            one.fail("shop")
+        assert one.waits_s()["shop"] > 0
     await one.heartbeat.step()
     await two.heartbeat.step()
     assert two.waits_s()["shop"] == 0

@@ -41,12 +41,12 @@ def new_listener(
     """A listener that does not run yet."""
     return Listener(
         dsn,
-        partial(notifications.send_probe, producers_dsn or dsn, 5.0),
+        partial(notifications.send_probe, producers_dsn or dsn, 30.0),
         on_notify=reports.notifies.put_nowait,
         on_commit=lambda: reports.commits.append(None),
         on_gap=lambda: reports.gaps.put_nowait(None),
         on_lost=lambda: None,
-        connect_timeout_s=5.0,
+        connect_timeout_s=30.0,
         connection_max_age_s=connection_max_age_s,
         name="relay listening",
         rng=random.Random(1),

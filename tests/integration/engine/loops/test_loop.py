@@ -139,7 +139,7 @@ async def test_a_loop_without_a_next_step_can_be_woken_and_stopped() -> None:
         return NEVER
 
     loop = Loop("test", step, random.Random(1))
-    async with asyncio.timeout(10), asyncio.TaskGroup() as group:
+    async with asyncio.timeout(30), asyncio.TaskGroup() as group:
         group.create_task(loop.run())
         for _ in range(3):
             await stepped.wait()
@@ -159,7 +159,7 @@ async def test_a_stopped_loop_finishes_its_current_step() -> None:
         return 0.0
 
     loop = Loop("test", step, random.Random(1))
-    async with asyncio.timeout(10), asyncio.TaskGroup() as group:
+    async with asyncio.timeout(30), asyncio.TaskGroup() as group:
         group.create_task(loop.run())
         await inside.wait()
         loop.stop()

@@ -6,6 +6,7 @@ import math
 import random
 import time
 from collections.abc import Callable, Sequence
+from types import SimpleNamespace
 from unittest.mock import AsyncMock
 
 import psycopg
@@ -154,7 +155,7 @@ async def test_after_an_outage_a_reclaim_waits_longer(
     """The job's replica may have the outcome, and be waiting for its next try to write it."""
     [job] = await expired(store, jobs, "a")
     harness = Harness(store, "a")
-    monkeypatch.setattr(sweep_module, "_AFTER_OUTAGE_S", 0.3)
+    monkeypatch.setattr(sweep_module, "_AFTER_OUTAGE_S", 3_600)
     with monkeypatch.context() as outage:
         outage.setattr(store, "expired_leases", AsyncMock(side_effect=psycopg.OperationalError))
         with pytest.raises(psycopg.OperationalError):
@@ -162,7 +163,7 @@ async def test_after_an_outage_a_reclaim_waits_longer(
     await harness.sweeper.reclaim()
     await harness.sweeper.reclaim()
     assert harness.reclaimed == []
-    await asyncio.sleep(0.3)
+    monkeypatch.setattr(sweep_module, "time", SimpleNamespace(monotonic=lambda: time.monotonic() + 3_600))
     await harness.sweeper.reclaim()
     assert harness.reclaimed == [job.id]
 

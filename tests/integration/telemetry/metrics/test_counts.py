@@ -11,6 +11,7 @@ from relay.telemetry import prometheus
 from relay.telemetry.instruments import DISTRIBUTIONS, INSTRUMENTS
 from relay.telemetry.series import Series
 from tests.conftest import Connection
+from tests.integration.cli.conftest import until as until_true
 from tests.integration.telemetry.metrics.replica import at_rest
 from tests.integration.telemetry.metrics.scrape import Scrape, Web
 from tests.support.receiver import Arrival, Receiver
@@ -124,8 +125,16 @@ async def test_a_lost_lease_is_counted_when_it_is_renewed(
     await installation.start()
     await receiver.wait_arrived(1)
     assert (await web.scrape()).value("relay_leases_lost_total") == 0
-    await connection.execute("UPDATE outbox.job SET locked_by = 'another' WHERE status = 'running'")
-    await web.scraped(lambda s: s.value("relay_leases_lost_total") == 1)
+
+    async def lost() -> float:
+        # On a slow machine an attempt may end before its renewal, so each further one loses its lease too.
+        await connection.execute(
+            "UPDATE outbox.job SET locked_by = 'another' WHERE status = 'running' AND locked_by <> 'another'"
+        )
+        return (await web.scrape()).value("relay_leases_lost_total")
+
+    await until_true(lost)
+    assert await lost() == 1
 
 
 async def test_the_gauges_of_the_connection_pool_are_correct(

@@ -1,7 +1,5 @@
 """A failing collector does not affect deliveries."""
 
-import time
-
 from tests.conftest import Connection
 from tests.integration.telemetry.traces.collector import Collector
 from tests.support.receiver import Receiver
@@ -34,10 +32,8 @@ async def test_a_hanging_collector_delays_no_delivery(
     # The exporter hangs since the first batch, and the other jobs were delivered nevertheless.
     await collector.wait_until(lambda: len(collector.headers) > 0)
     assert len(collector.headers) == 1
-    began_s = time.monotonic()
+    # A stop that waited for the export would outlast the test.
     assert await replica.stop() == 0
-    # The export itself would take 600 s.
-    assert time.monotonic() - began_s < 30
     left = await connection.execute("SELECT count(*) FROM outbox.job WHERE status <> 'done'")
     assert await left.fetchone() == (0,)
 

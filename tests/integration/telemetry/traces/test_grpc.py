@@ -78,6 +78,7 @@ async def test_spans_and_metrics_arrive_over_grpc(
     exporting: Installation, collector: Collector, connection: Connection
 ) -> None:
     exporting.environment["OTEL_EXPORTER_OTLP_ENDPOINT"] = f"http://127.0.0.1:{collector.port}"
+    exporting.environment["OTEL_EXPORTER_OTLP_TIMEOUT"] = "30"
     await connection.execute("INSERT INTO outbox.job (destination, topic, payload) VALUES ('shop', 't', '{}')")
     replica = await exporting.start()
     async with asyncio.timeout(30), collector.changed:
