@@ -134,8 +134,8 @@ async def test_a_minute_without_a_sample_is_not_drawn_as_zero(acme: Scope, conne
     # Five jobs waited; no replica ran; none waited; and a replica has added its attempts before the next sample.
     await connection.execute(
         "INSERT INTO outbox.traffic (step, at, destination, delivered, backlog)"
-        " SELECT 'minute', date_trunc('minute', now()) - ago * interval '1 min', 'ep.*', 1, backlog"
-        " FROM (VALUES (4, 5), (2, 0), (0, 0)) AS v (ago, backlog)"
+        " SELECT 'minute', date_trunc('minute', taken_at) + (1 - ago) * interval '1 min', 'ep.*', 1, backlog"
+        " FROM outbox.sample, (VALUES (4, 5), (2, 0), (0, 0)) AS v (ago, backlog)"
     )
     lines = chart.waiting(await traffic(acme.database, "1h")).lines["backlog"]
     assert [re.findall(r",(\S+)", points) for points in lines] == [["0.0"] * 2, ["120.0"] * 2]

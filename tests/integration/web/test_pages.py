@@ -249,6 +249,11 @@ async def test_a_destination_has_charts_and_its_configuration(
 ) -> None:
     await connection.execute("INSERT INTO outbox.destination (name) VALUES ('billing')")
     await record_traffic(connection)
+    # The next minute or hour may begin before the page is read.
+    await connection.execute(
+        "INSERT INTO outbox.traffic (step, at, destination, delivered)"
+        " SELECT step, max(at) + ('1 ' || step)::interval, 'billing', 60 FROM outbox.traffic GROUP BY step"
+    )
     page = (await admin.get(f"/admin/destinations/billing?period={period}")).text
     assert len(re.findall(r'<rect class="delivered"', page)) == bars
     assert f'<a href="?period={period}" aria-current="page">' in page
@@ -287,6 +292,7 @@ async def test_a_test_delivery_is_explained(admin: httpx.AsyncClient, dashboard:
     assert "has nothing at this path" in page
 
 
+@pytest.mark.usefixtures("_beats")
 async def test_replicas_that_disagree_need_attention(admin: httpx.AsyncClient, connection: Connection) -> None:
     await connection.execute("INSERT INTO outbox.destination (name) VALUES ('billing')")
     assert "different URLs" not in (await admin.get("/admin/")).text
