@@ -57,6 +57,8 @@ def pytest_configure(config: pytest.Config) -> None:
 
 def pytest_itemcollected(item: pytest.Item) -> None:
     """Marks a test with its tier, and with `core`, so that `-m` can choose both."""
+    if not item.nodeid.startswith("tests/"):
+        return
     item.add_marker(item.nodeid.split("/")[1])
     in_core_folder = item.nodeid.startswith(tuple(f"{each}/" for each in item.config.getini("testpaths")))
     if in_core_folder and not _markers(item) & NOT_CORE:

@@ -1,0 +1,25 @@
+"""The pytest plugin that prints a failure when it happens under CI, where the summary may be many minutes away.
+
+pytest-instafail would do that, but with several workers it prints a line for almost every test.
+"""
+
+import os
+from dataclasses import dataclass
+
+import pytest
+
+
+@dataclass(frozen=True)
+class _Printer:
+    terminal: pytest.TerminalReporter
+
+    def pytest_runtest_logreport(self, report: pytest.TestReport) -> None:
+        if report.failed:
+            self.terminal.write(f"\n!!! {report.nodeid} failed !!!\n{report.longreprtext}\n", flush=True)
+
+
+def pytest_sessionstart(session: pytest.Session) -> None:
+    """Adds the printer to the process that has the terminal."""
+    plugins = session.config.pluginmanager
+    if os.environ.get("CI") and not hasattr(session.config, "workerinput"):
+        plugins.register(_Printer(plugins.get_plugin("terminalreporter")))
