@@ -6,7 +6,7 @@ import ssl
 from cryptography import x509
 from cryptography.hazmat.primitives import hashes, serialization
 
-from tests.system.receivers.hostile import HostileSettings
+from tests.system.receivers.hostile import SHORT_CONNECT, HostileSettings
 from tests.unit.http.test_tls import Authority
 
 
@@ -40,4 +40,5 @@ def secure(authority: Authority, revocations: str) -> HostileSettings:
     client = {**trusting, "tls": {"ca_file": authority.file, "client_certificate_file": certificate,
                                   "client_key_file": key}}  # fmt: skip
     names = ("fine", "expired", "self-signed", "wrong-host", "old", "plain", "silent", "anonymous")
-    return {**dict.fromkeys(names, trusting), "client": client, "revoked": listed}
+    impatient = {**trusting, **SHORT_CONNECT}
+    return {**dict.fromkeys(names, trusting), "client": client, "revoked": listed, "silent-impatient": impatient}

@@ -17,11 +17,20 @@ from tests.support.postgres import Postgres
 from tests.support.receiver import Receiver, receiving
 from tests.support.replica import Installation
 from tests.system.receivers import certificates
-from tests.system.receivers.hostile import NEW_SECRET, USUAL, Hostile, HostileSettings, Receivers
+from tests.system.receivers.hostile import (
+    NEW_SECRET,
+    SHORT_CONNECT,
+    SHORT_DEADLINE,
+    USUAL,
+    Hostile,
+    HostileSettings,
+    Receivers,
+)
 from tests.system.receivers.hosts import NAMES, closed, filtering, has_ipv6, named, one_port, port_of
 from tests.unit.http.test_tls import Authority
 
 PLAIN: HostileSettings = {f"plain-{number}": {} for number in range(1, 201)}
+IMPATIENT: HostileSettings = {f"impatient-{number}": SHORT_DEADLINE for number in range(1, 11)}
 
 
 @pytest.fixture(scope="session")
@@ -61,11 +70,14 @@ def destinations(
     with filtering(listeners["filtered"][0]), closed() as closed_port:
         yield {
             **PLAIN,
+            **IMPATIENT,
+            "ten-seconds": {"deadline_s": 10},
             "two": {"max_in_flight": 2},
             "rotating": {"secrets": [{"env": "NEW_SECRET"}, {"env": "SECRET"}]},
             "later": {"retry": {"base_s": 1.5, "cap_s": 1.5}},
             "closed": {"url": f"http://127.0.0.1:{closed_port}/"},
             "filtered": {"url": f"http://127.0.0.1:{ports['filtered']}/"},
+            "filtered-impatient": {"url": f"http://127.0.0.1:{ports['filtered']}/", **SHORT_CONNECT},
             **named(ports),
             **certificates.secure(authority, revoked[1]),
         }
@@ -90,7 +102,7 @@ async def shared(
         installation.environment["NEW_SECRET"] = NEW_SECRET
         _answer_names(installation.environment, folder)
         settings = {name: _settings(own, built[name].receiver.port) for name, own in destinations.items()}
-        installation.configure({"good": {"url": good.url(), **USUAL, "deadline_s": 30}, **settings})
+        installation.configure({"good": {"url": good.url(), **USUAL}, **settings})
         stack.push_async_callback(installation.close)
         replica = await installation.start()
         connection = await stack.enter_async_context(await psycopg.AsyncConnection.connect(dsn, autocommit=True))

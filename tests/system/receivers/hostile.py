@@ -13,15 +13,16 @@ from tests.support.receiver import Connection, Handler, Receiver
 from tests.support.replica import Replica
 from tests.support.table import rows, until, value
 
-DEADLINE_S = 1.0
 GROWTH_KIB = 30 * 1024  # most memory that all receivers together may add to the relay's peak
 GOOD_JOBS = 3  # jobs for the good destination with each job for a hostile one
 BUGS = ("attempt_crashed", "loop_crashed", "lane_healed", "outcomes_not_written")
 USUAL: dict[str, object] = {
-    "deadline_s": DEADLINE_S,
-    "connect_timeout_s": 0.5,
+    "deadline_s": 60,
+    "connect_timeout_s": 50,
     "retry": {"base_s": 0.02, "factor": 1, "cap_s": 0.05},
 }
+# Only for attempts that must time out: on a busy machine, any other might too.
+SHORT_DEADLINE, SHORT_CONNECT = {"deadline_s": 0.5}, {"connect_timeout_s": 0.3}
 
 NEW_SECRET = "whsec_" + base64.b64encode(bytes(range(64))).decode()
 
@@ -77,11 +78,11 @@ class Receivers:
         self._started_kib = 0
         self._seen = 0  # events of the replica that were checked after earlier tests
 
-    def destination(self, name: str | None = None) -> Hostile:
-        """Returns the destination with this name, or a plain one that no test has used."""
+    def destination(self, name: str | None = None, *, kind: str = "plain") -> Hostile:
+        """Returns the destination with this name, or one of this kind that no test has used."""
         if name is not None:
             return self._destinations[name]
-        return self._destinations.pop(next(plain for plain in self._destinations if plain.startswith("plain-")))
+        return self._destinations.pop(next(each for each in self._destinations if each.startswith(f"{kind}-")))
 
     async def job(
         self, destination: Hostile, *, max_attempts: int = 1, count: int = 1, **row: Unpack[Row]
@@ -134,19 +135,19 @@ class Receivers:
         [job] = await self.job(destination, max_attempts=max_attempts, **row)
         return await self.result(job)
 
-    async def good_jobs_came_first(self, result: Result) -> bool:
-        """Whether the good jobs that were inserted with this one were settled before its first attempt failed."""
-        return bool(
-            await value(
-                self.database,
-                "SELECT count(*) FILTER (WHERE g.finished_at < (SELECT min(failed_at) FROM outbox.attempt"
-                "                                                WHERE job_id = h.id)) = %s"
-                "  FROM outbox.job h JOIN outbox.job g ON g.created_at = h.created_at AND g.destination = 'good'"
-                " WHERE h.id = %s",
-                GOOD_JOBS,
-                result.job,
-            )
-        )
+    async def delays_nobody(
+        self, destination: Hostile, handler: Handler | None, *, count: int = 1, **row: Unpack[Row]
+    ) -> bool:
+        """Whether a later good job is delivered before any attempt of this destination ends. Hangs up afterwards."""
+        destination.handler = handler
+        jobs = await self.job(destination, count=count, **row)
+        await until(self.database, "SELECT bool_or(attempts > 0) FROM outbox.job WHERE id = ANY (%s)", jobs)
+        await self._good_delivery()
+        ended = await value(self.database, "SELECT count(finished_at) FROM outbox.job WHERE id = ANY (%s)", jobs)
+        destination.handler = None
+        for connection in destination.connections:
+            connection.writer.transport.abort()
+        return ended == 0
 
     async def warm(self) -> None:
         """Delivers a good job, and measures memory from here on."""

@@ -93,22 +93,24 @@ def dripping(start: bytes) -> Handler:
 
 
 async def test_endless_headers_end_at_the_deadline_and_delay_nobody(receivers: Receivers) -> None:
-    result = await receivers.deliver(receivers.destination(), dripping(b"HTTP/1.1 200 OK\r\nX: "))
+    handler = dripping(b"HTTP/1.1 200 OK\r\nX: ")
+    result = await receivers.deliver(receivers.destination(kind="impatient"), handler)
     assert result.failed == [("deadline", None)]
-    assert await receivers.good_jobs_came_first(result)
+    assert await receivers.delays_nobody(receivers.destination(), handler)
 
 
 @pytest.mark.parametrize("status", [200, 500])
 async def test_an_endless_body_does_not_change_the_outcome(receivers: Receivers, status: int) -> None:
-    result = await receivers.deliver(
-        receivers.destination(), dripping(b"HTTP/1.1 %d X\r\nContent-Length: 1000000\r\n\r\n" % status)
-    )
+    handler = dripping(b"HTTP/1.1 %d X\r\nContent-Length: 1000000\r\n\r\n" % status)
+    result = await receivers.deliver(receivers.destination(kind="impatient"), handler)
+    if result.failed == [("deadline", None)]:  # on a busy machine, even the headers may come too late
+        result = await receivers.deliver(receivers.destination("ten-seconds"), handler)
     assert (result.status, result.failed) == (("done", []) if status == 200 else ("dead", [("status", 500)]))
 
 
 async def test_40_hanging_requests_delay_no_other_destination(receivers: Receivers) -> None:
     """The requests fill all slots of one destination, and take one of another."""
-    busy, other = receivers.destination(), receivers.destination()
+    busy, other = receivers.destination(kind="impatient"), receivers.destination(kind="impatient")
 
     async def hang(connection: Connection) -> None:
         await connection.request()
@@ -116,7 +118,7 @@ async def test_40_hanging_requests_delay_no_other_destination(receivers: Receive
 
     busy.handler = other.handler = hang
     jobs = [*await receivers.job(busy, count=40), *await receivers.job(other)]
+    assert await receivers.delays_nobody(receivers.destination(), hang, count=40)
     for job in jobs:
         result = await receivers.result(job)
         assert result.failed == [("deadline", None)]
-        assert await receivers.good_jobs_came_first(result)

@@ -9,11 +9,12 @@ async def test_a_receiver_that_never_responds_delays_nobody(receivers: Receivers
         await connection.request()
         await connection.until_lost()
 
-    destination = receivers.destination()
+    destination = receivers.destination(kind="impatient")
     result = await receivers.deliver(destination, handler)
     assert result.failed == [("deadline", None)]
-    assert await receivers.good_jobs_came_first(result)
-    await destination.connections[0].lost.wait()
+    assert await receivers.delays_nobody(receivers.destination(), handler)
+    for connection in destination.connections:
+        await connection.lost.wait()
 
 
 async def test_a_receiver_that_never_reads_delays_nobody(receivers: Receivers) -> None:
@@ -21,9 +22,13 @@ async def test_a_receiver_that_never_reads_delays_nobody(receivers: Receivers) -
         connection.writer.transport.pause_reading()  # type: ignore[attr-defined]
         await never()
 
-    result = await receivers.deliver(receivers.destination(), handler, body=bytes(2**20), content_type="image/x-raw")
+    result = await receivers.deliver(
+        receivers.destination(kind="impatient"), handler, body=bytes(2**20), content_type="image/x-raw"
+    )
     assert result.failed == [("deadline", None)]
-    assert await receivers.good_jobs_came_first(result)
+    assert await receivers.delays_nobody(
+        receivers.destination(), handler, body=bytes(2**20), content_type="image/x-raw"
+    )
 
 
 async def test_closing_before_the_response_is_a_read_fault(receivers: Receivers) -> None:
@@ -119,10 +124,10 @@ async def test_a_closed_port_is_a_connect_fault(receivers: Receivers) -> None:
 
 
 async def test_a_filtered_port_is_a_connect_fault_and_delays_nobody(receivers: Receivers) -> None:
-    [job] = await receivers.job(receivers.destination("filtered"))
+    [job] = await receivers.job(receivers.destination("filtered-impatient"))
     result = await receivers.result(job)
     assert result.failed == [("connect", None)]
-    assert await receivers.good_jobs_came_first(result)
+    assert await receivers.delays_nobody(receivers.destination("filtered"), None)
 
 
 async def test_data_before_the_request_is_not_a_response(receivers: Receivers) -> None:

@@ -85,7 +85,7 @@ class Listening:
 
     def destination(self, host: str, egress: str | tuple[str, ...]) -> Destination:
         url = f"http://{host}:{self.port}/"
-        return Destination("receiver", url, egress=egress, deadline_s=5.0, connect_timeout_s=0.5)
+        return Destination("receiver", url, egress=egress, deadline_s=60.0, connect_timeout_s=30.0)
 
 
 @pytest.fixture(scope="module")

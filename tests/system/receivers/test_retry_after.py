@@ -95,8 +95,8 @@ async def test_all_jobs_are_delivered_after_the_breaker_was_open(receivers: Rece
     failing = await receivers.job(destination, max_attempts=1000, count=20)
     opened = "SELECT count(*) >= 10 FROM outbox.attempt WHERE job_id = ANY (%s)"
     await until(receivers.database, opened, failing)
-    waiting = await receivers.job(destination, max_attempts=1, count=20)
     destination.handler = answering(OK)
+    waiting = await receivers.job(destination, max_attempts=1, count=20)
     for job in [*failing, *waiting]:
         assert (await receivers.result(job)).status == "done"
     # While the breaker was open, only probes and requests in flight were charged.

@@ -92,9 +92,9 @@ async def test_an_endless_tls_handshake_delays_nobody(receivers: Receivers) -> N
     async def handler(connection: Connection) -> None:
         await connection.until_lost()
 
-    result = await receivers.deliver(receivers.destination("silent"), handler)
+    result = await receivers.deliver(receivers.destination("silent-impatient"), handler)
     assert result.failed == [("connect", None)]
-    assert await receivers.good_jobs_came_first(result)
+    assert await receivers.delays_nobody(receivers.destination("silent"), handler)
 
 
 async def test_revocation_lists_are_ignored(receivers: Receivers, revoked: tuple[ssl.SSLContext, str]) -> None:
