@@ -18,6 +18,7 @@ SELECT 't', 'shop', 'entity-' || n %% 20, '{}' FROM generate_series(1, %s) n
 async def test_an_outage_of_the_provider_charges_no_attempt(
     installation: Installation, receiver: Receiver, connection: Connection
 ) -> None:
+    installation.heartbeat_s = 0.5
     provider = Provider()
     receiver.answer = provider.protect
     async with Receiver(status(503)) as identity:
@@ -28,11 +29,12 @@ async def test_an_outage_of_the_provider_charges_no_attempt(
         replica = await installation.start()
         why = f"no access token from 127.0.0.1:{identity.port}: status 503"
         await replica.event("breaker_opened", destination="shop", why=why)
-        await until(connection, "SELECT count(*) = 0 FROM outbox.job WHERE status = 'running'")
-        assert await rows(connection, "SELECT max(attempts) FROM outbox.job") == [(0,)]
-        assert await rows(connection, "SELECT DISTINCT error_class, detail FROM outbox.attempt") == [("token", why)]
         # The destination is held at once, and not after ten failures.
         assert len(identity.arrivals) <= 3
+        await until(connection, "SELECT count(*) = 0 FROM outbox.job WHERE status = 'running'")
+        # A probe may be running by now.
+        assert await rows(connection, "SELECT max(attempts) FROM outbox.job WHERE status <> 'running'") == [(0,)]
+        assert await rows(connection, "SELECT DISTINCT error_class, detail FROM outbox.attempt") == [("token", why)]
         await until(connection, "SELECT count(*) > 0 FROM outbox.replica WHERE state #> '{shop,breaker}' IS NOT NULL")
         shown = await installation.command("status")
         assert re.search(rf"^shop .* token: {re.escape(why)}$", shown.output, re.MULTILINE)

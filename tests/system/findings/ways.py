@@ -196,6 +196,7 @@ async def receiver_answers_410(it):
 
 @way("pending", "jobs_overdue")
 async def rate_limit_is_too_low(it):
+    it.installation.heartbeat_s = 0.5
     await it.start({"rate_per_s": 0.001})
     await it.insert(5, created_at=LONG_AGO)
     # The jobs are late at once. But the remedy names the limit only after the first job has used the one token, and a

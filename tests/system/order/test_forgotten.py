@@ -70,7 +70,9 @@ async def replica(
     """A replica process that no longer writes anything unless there are jobs."""
     del held
     installation = Installation(sandbox, tmp_path, crashing.dsn)
-    installation.configure({"shop": {"url": receiver.url()}}, retention={"sweep_s": 3600})
+    # A heartbeat's commit would write the claim to the disk too. Polls find the jobs once the idle flag is lost.
+    installation.heartbeat_s = 3600
+    installation.configure({"shop": {"url": receiver.url()}}, replica={"idle_poll_s": 0.5}, retention={"sweep_s": 3600})
     replica = await installation.start()
     async with crashing.connect() as connection:
         await until(connection, "SELECT count(*) = 1 FROM outbox.sample")

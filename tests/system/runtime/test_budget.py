@@ -31,6 +31,7 @@ async def test_destinations_that_hang_leave_slots_to_one_that_answers_and_their_
 
     receiver.answer = answer
     hanging = {f"hangs-{number}": {"url": receiver.url("/hangs")} for number in range(20)}
+    installation.heartbeat_s = 0.5
     installation.configure({"shop": {"url": receiver.url()}, **hanging}, replica={"connection_budget": 16})
     assert (await installation.command("sync")).code == 0
     await connection.execute(INSERT, ("shop", 1))

@@ -19,6 +19,7 @@ async def test_a_destination_that_fails_for_pause_after_s_is_paused_until_resume
     installation: Installation, connection: Connection, receiver: Receiver, mode: Mode
 ) -> None:
     receiver.answer = status(500)
+    installation.heartbeat_s = 0.5
     installation.configure({"shop": {"url": receiver.url(), "retry": RETRY, "pause_after_s": 0.5}})
     assert (await installation.command("sync")).code == 0
     await connection.execute(JOB)

@@ -93,6 +93,7 @@ async def test_jobs_expire_where_no_claim_reaches_them(
     installation: Installation, connection: Connection, receiver: Receiver
 ) -> None:
     receiver.answer = status(503, Retry_After="3600")
+    installation.heartbeat_s = 0.5
     installation.configure({"held": {"url": receiver.url()}, "paused": {"url": receiver.url(), "max_age_s": 0.1}})
     await installation.command("pause", "paused")
     await installation.start()

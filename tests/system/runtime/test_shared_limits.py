@@ -1,6 +1,7 @@
 """A receiver does not notice how many databases a replica serves, and no database delays another."""
 
 import asyncio
+import time
 from collections import Counter
 from itertools import groupby
 
@@ -108,10 +109,11 @@ async def test_the_job_of_a_quiet_database_does_not_wait_for_the_backlog_of_anot
 async def test_the_rate_counts_for_all_databases(installation, receiver: Receiver, several):
     dsns = several("north", "south", "west")
     await serve(installation, receiver, dsns, rate_per_s=20, max_in_flight=2)
+    began_s = time.monotonic()
     await asyncio.gather(*(insert(dsn, 14) for dsn in dsns.values()))
     arrivals = await receiver.wait_for(42)
     # A busy machine can only lower the rate. With a limit for each database it would be 60.
-    assert 40 / (arrivals[-1].started - arrivals[0].started) < 40
+    assert 40 / (arrivals[-1].started - began_s) < 21
 
 
 async def test_a_retry_after_holds_the_jobs_of_every_database_and_its_text_stays_in_its_own(
@@ -119,6 +121,7 @@ async def test_a_retry_after_holds_the_jobs_of_every_database_and_its_text_stays
 ):
     dsns = several("north", "south")
     receiver.answer = status(429, Retry_After="3600")
+    installation.heartbeat_s = 2
     await serve(installation, receiver, dsns)
     await insert(dsns["north"])
     await wait(dsns["north"], "SELECT EXISTS (SELECT FROM outbox.attempt)")

@@ -104,6 +104,7 @@ async def test_a_paused_destination_keeps_no_database_awake(installation, connec
 
 async def test_the_limits_of_a_fleet_work_in_a_database_that_sleeps(installation, receiver):
     limited = {"shop": {**shop(receiver)["shop"], "max_in_flight_total": 2, "rate_per_s_total": 50}}
+    installation.heartbeat_s = 0.5
     installation.configure(limited, database=QUICK)
     await installation.command("sync")
     await (await installation.start()).event("database_asleep")

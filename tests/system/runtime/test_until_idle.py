@@ -10,6 +10,7 @@ from typing import Any
 import pytest
 from aiohttp import web
 
+from relay.model.fleet import HEARTBEAT_S
 from tests.conftest import Connection
 from tests.support import databases
 from tests.support.configuration import serving
@@ -118,7 +119,7 @@ async def test_a_run_says_that_it_ends_before_its_share_of_a_rate_begins(install
     installation.configure({name: {"url": "http://127.0.0.1:9/", **each} for name, each in limits.items()})
     done = await installation.command("run", "--until-idle", "--time-limit", "1m")
     errors = [each for each in map(json.loads, done.error.splitlines()) if each["event"] == "time_limit_too_short"]
-    assert [(each["destination"], each["needed_s"]) for each in errors] == [("slow", 105)]
+    assert [(each["destination"], each["needed_s"]) for each in errors] == [("slow", HEARTBEAT_S + 100)]
 
 
 async def test_jobs_that_are_overdue_since_runs_end_before_their_share_have_that_remedy(

@@ -62,6 +62,7 @@ async def assert_logged_once(replica: Replica, event: str, loop: str) -> None:
 async def test_a_missing_object_is_logged_once_and_when_restored(
     away: str, back: str, loop: str, installation: Installation, connection: Connection, receiver: Receiver
 ) -> None:
+    installation.heartbeat_s = 0.5
     installation.configure({"shop": {"url": receiver.url()}})
     replica = await installation.start()
     await assert_delivers(connection)

@@ -1,9 +1,11 @@
 """What a waking asks of the server, counted in connections and statements."""
 
 import asyncio
+import contextlib
 
 import pytest
 
+from tests.support.beats import beating
 from tests.support.configuration import SINGLE
 from tests.support.databases import run
 from tests.system.sleep.sleepers import PATIENCE_S, eventually
@@ -21,7 +23,7 @@ async def test_a_waking_opens_no_connection_that_it_does_not_use(site, single):
 
 @pytest.mark.parametrize("statement", ["retain_jobs", "sample_write"])
 async def test_a_short_stay_does_its_maintenance_once(site, single, statement):
-    await site.configure(single, database=LEGIBLE)
+    await site.configure(single, database=LEGIBLE, retention={"sweep_s": 3_600})
     await site.start_asleep()
     assert site.proxy.count(statement) == 1
 
@@ -53,12 +55,15 @@ async def test_a_visit_that_notices_a_change_asks_for_the_work_on_the_same_conne
     assert (visit.is_visit, visit.round_trips) == (True, 2)
 
 
+@contextlib.asynccontextmanager
 async def untidy_beside(site, destination):
     """Leaves a job that no sample has counted, and the row of a live replica that has this destination."""
     await site.insert(SINGLE, after_s=3_600)
     other = """INSERT INTO outbox.replica (name, version, started_at, seen_at, destinations)
                VALUES ('other', '1', now(), now(), %s)"""
     await run(site.dsns[SINGLE], other, [destination])
+    async with beating(site.dsns[SINGLE]):
+        yield
 
 
 @pytest.mark.parametrize(("destination", "wakes"), [("shop", False), ("elsewhere", True)])
@@ -66,9 +71,9 @@ async def test_a_visit_leaves_maintenance_to_an_awake_replica_with_the_same_dest
     site, single, destination, wakes
 ):
     await site.configure(single)
-    await untidy_beside(site, destination)
-    replica = await site.start()
-    await eventually(lambda: any(each["event"] == "database_asleep" for each in replica.events), "the database sleeps")
+    async with untidy_beside(site, destination):
+        replica = await site.start()
+        await replica.event("database_asleep")
     assert any(each["event"] == "database_awake" for each in replica.events) == wakes
 
 
@@ -86,10 +91,10 @@ async def test_maintenance_that_was_left_to_a_replica_which_has_died_needs_no_re
 
 async def test_a_due_job_is_not_left_to_another_replica(site, single):
     await site.configure(single)
-    await untidy_beside(site, "shop")
-    job = await site.insert(SINGLE)
-    await site.start()
-    await job.delivered()
+    async with untidy_beside(site, "shop"):
+        job = await site.insert(SINGLE)
+        await site.start()
+        await job.delivered()
 
 
 @pytest.mark.long

@@ -2,12 +2,13 @@
 
 import pytest
 
+from relay.model.fleet import ALIVE_S
 from tests.support.configuration import SINGLE
 from tests.support.receiver import status
 from tests.system.sleep.sleepers import NEVER_S
 
 #: Longer than the row of a replica counts as alive.
-SLEPT_THROUGH = "SELECT resumed_at < now() - interval '16 s' FROM outbox.destination WHERE name = 'shop'"
+SLEPT_THROUGH = f"SELECT resumed_at < now() - interval '{ALIVE_S + 1} s' FROM outbox.destination WHERE name = 'shop'"  # noqa: S608
 
 
 async def refuse_for_an_hour(site, database):

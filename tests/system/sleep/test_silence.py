@@ -1,15 +1,17 @@
 """What a sleeping database gets: nothing between visits, and one round trip for each."""
 
 import asyncio
+import time
 
 import pytest
 
+from relay.model.fleet import HEARTBEAT_S
 from tests.support.configuration import SINGLE
 from tests.system.sleep.sleepers import eventually
 
 PATHS = ("/startupz", "/readyz", "/livez", "/metrics")
-# Together longer than five seconds, the default of the idle poll and of maintenance.
-READINGS, PAUSE_S = 55, 0.1
+# Longer than the pause between heartbeats, and than five seconds, the default of the idle poll and of maintenance.
+READING_S, PAUSE_S = max(HEARTBEAT_S, 5) + 1, 0.1
 
 
 async def test_a_sleeping_database_gets_nothing_while_health_and_metrics_are_read(site, dsns):
@@ -17,7 +19,8 @@ async def test_a_sleeping_database_gets_nothing_while_health_and_metrics_are_rea
     await site.start_asleep()
     before = site.proxy.traffic()
     assert min(before) > 0
-    for _ in range(READINGS):
+    until_s = time.monotonic() + READING_S
+    while time.monotonic() < until_s:
         assert [(await site.get(path)).status_code for path in PATHS] == [200] * len(PATHS)
         await asyncio.sleep(PAUSE_S)
     assert site.proxy.traffic() == before
