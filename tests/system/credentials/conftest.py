@@ -33,6 +33,7 @@ class Setting:
         keys = {"token_url": self.identity.url("/token"), "client_id": ID, "client_secret": SECRET, **self.oauth2}
         client = OAuth2(**keys)  # type: ignore[arg-type]
         url, headers = self.receiver.url(), (("Authorization", ""),)
+        settings = {"deadline_s": 60, "connect_timeout_s": 60, **settings}
         return Destination("shop", url, headers=headers, auth=client, **settings)  # type: ignore[arg-type]
 
     async def send(self, **settings: object) -> Result:

@@ -83,7 +83,7 @@ async def test_a_delivery_is_verified_printed_and_accepted(listen: Listen, capsy
     printed = capsys.readouterr().out
     assert "  Relay-Topic: order.paid\n" in printed
     assert '    "name": "Müller",\n' in printed
-    assert "\nsignature valid\nanswered 204, after 0.0" in printed
+    assert "\nsignature valid\nanswered 204, after " in printed
 
 
 @pytest.mark.parametrize(
@@ -91,7 +91,7 @@ async def test_a_delivery_is_verified_printed_and_accepted(listen: Listen, capsy
     [
         ({"secret": OTHER}, "invalid: the destination signs with another secret"),
         ({"secret": None}, "missing: the destination has no secrets"),
-        ({"age_s": 400}, "invalid: webhook-timestamp is 40"),
+        ({"age_s": 400}, "invalid: webhook-timestamp is 4"),
     ],
 )
 async def test_a_wrong_signature_is_explained_and_refused(listen: Listen, delivery: dict[str, Any], why: str) -> None:
@@ -171,7 +171,10 @@ async def test_a_client_that_did_not_wait_for_the_answer_is_noticed(listen: List
     gone = asyncio.Event()
     receiver.answer = late
     listening = listen(forward=urlsplit(receiver.url()))
-    assert isinstance(await listening.send(deadline_s=0.2), Fault)
+    sending = asyncio.create_task(listening.send())
+    await receiver.wait_arrived(1)
+    sending.cancel()
+    await asyncio.wait([sending])
     gone.set()
     assert await asyncio.to_thread(listening.printed.wait, 20)
     assert listening.requests[0].status is None

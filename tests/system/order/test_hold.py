@@ -51,4 +51,7 @@ async def test_pauses_open_breakers_and_retry_after_hold_jobs_back(
     assert spent == {name: (number, number) for name, number in sent.items()}
     assert (sent["paused"], sent["busy"], sent["fine"]) == (0, 1, JOBS)
     # Ten failures in a row open the breaker. A few more requests may be in flight.
-    assert 10 <= sent["broken"] < JOBS
+    # Probes and extra requests follow for as long as the replica runs, so only one more second counts.
+    started_s = [arrival.started for arrival in receiver.arrivals if arrival.path == "/broken"]
+    assert len(started_s) >= 10
+    assert sum(each < started_s[9] + 1 for each in started_s) < JOBS

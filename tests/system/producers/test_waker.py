@@ -80,7 +80,7 @@ async def run(*command: str) -> None:
 async def test_the_request_has_the_name_and_the_token(
     relay: Receiver, caplog: pytest.LogCaptureFixture, base: str, name: str, path: str
 ) -> None:
-    waker = Waker(relay.url(base), f"{TOKEN}\n")
+    waker = Waker(relay.url(base), f"{TOKEN}\n", timeout_s=30)
     waker.wake(name)
     assert await sent(waker, relay) == [path]
     assert (relay.arrivals[0].headers["authorization"], relay.arrivals[0].body) == (f"Bearer {TOKEN}", b"")
@@ -125,7 +125,7 @@ async def test_a_refusal_is_logged_without_the_token_and_no_redirect_is_followed
     relay: Receiver, caplog: pytest.LogCaptureFixture, code: int, says: str
 ) -> None:
     relay.answer = status(code, Location=relay.url("/elsewhere"))
-    waker = Waker(relay.url(""), TOKEN)
+    waker = Waker(relay.url(""), TOKEN, timeout_s=30)
     waker.wake("north")
     assert await sent(waker, relay) == ["/wake/north"]
     [warning] = warnings(caplog)
@@ -208,6 +208,7 @@ async def test_an_unanswered_request_does_not_keep_the_process_alive(relay: Rece
     release.set()
 
 
+@pytest.mark.needs("curl")
 async def test_the_pages_curl_sends_the_request(relay: Receiver) -> None:
     await run("sh", "-c", snippet("docs/produce/waking.md", "curl"))
     [arrival] = relay.arrivals

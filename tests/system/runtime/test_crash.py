@@ -25,9 +25,7 @@ async def never(_arrival: Arrival) -> web.StreamResponse:
 async def test_another_replica_delivers_the_jobs_of_a_killed_one(
     installation: Installation, connection: Connection, receiver: Receiver
 ) -> None:
-    installation.configure(
-        {"shop": {"url": receiver.url(), "max_in_flight": SLOTS}}, replica=SHORT, defaults={"deadline_s": DEADLINE_S}
-    )
+    installation.configure({"shop": {"url": receiver.url(), "max_in_flight": SLOTS}})
     receiver.answer = never
     killed = await installation.start("killed")
     await connection.execute(
@@ -41,6 +39,7 @@ async def test_another_replica_delivers_the_jobs_of_a_killed_one(
     running = {row[0] for row in await rows(connection, "SELECT id FROM outbox.job WHERE status = 'running'")}
     assert running == in_flight
 
+    await connection.execute("UPDATE outbox.job SET locked_until = now() WHERE status = 'running'")
     receiver.answer = accept
     other = await installation.start("other")
     await until(connection, "SELECT count(*) = 30 FROM outbox.job WHERE status = 'done'")
@@ -78,6 +77,8 @@ async def test_a_suspended_replica_cannot_write_its_late_outcome(
     await receiver.wait_arrived(1)
     suspended.signal(signal.SIGSTOP)
     first_answer.set()
+    # Only the first replica needs a short lease, and so a short deadline.
+    installation.configure({"shop": {"url": receiver.url()}})
     other = await installation.start("other")
     await other.event("job_reclaimed", job=1, status="pending")
     await receiver.wait_arrived(2)

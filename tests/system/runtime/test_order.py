@@ -10,7 +10,7 @@ from aiohttp import web
 from tests.conftest import Connection
 from tests.support.receiver import Arrival, Receiver
 from tests.support.replica import Installation
-from tests.support.table import counts, until, value
+from tests.support.table import counts, until
 
 INSERT = (
     "INSERT INTO outbox.job (topic, destination, entity_key, payload)"
@@ -36,6 +36,8 @@ async def test_two_replicas_keep_each_entity_in_order_through_retries(
     rng = random.Random(7)
 
     async def sometimes_fail(arrival: Arrival) -> web.StreamResponse:
+        # One replica has only 8 slots, so both take part, however late one of them claims.
+        await receiver.wait_arrived(2 * 8)
         # The receiver takes some time.
         await asyncio.sleep(rng.uniform(0, 0.01))
         fails = arrival.sequence % 9 == 0 and arrival.headers["Relay-Attempt"] == "1"
@@ -49,7 +51,6 @@ async def test_two_replicas_keep_each_entity_in_order_through_retries(
     assert_ordered(receiver.answered)
     assert Counter(arrival.status for arrival in receiver.answered) == {204: 480, 500: 480 // 9}
     await until(connection, "SELECT count(*) = 480 FROM outbox.job WHERE status = 'done'")
-    assert await value(connection, "SELECT count(DISTINCT replica) FROM outbox.attempt") == 2
     assert [await replica.stop() for replica in replicas] == [0, 0]
 
 

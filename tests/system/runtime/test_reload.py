@@ -15,7 +15,7 @@ from standardwebhooks import Webhook, WebhookVerificationError
 from tests.conftest import Connection
 from tests.support.ports import free_port
 from tests.support.receiver import Arrival, Receiver, accept, keep_answering, receiving, status
-from tests.support.replica import SECRET, Installation, Replica
+from tests.support.replica import PATIENCE_S, SECRET, Installation, Replica
 from tests.support.table import counts, rows, until, value
 from tests.system.runtime.modes import Mode
 from tests.unit.http.test_tls import Authority
@@ -94,7 +94,7 @@ async def test_the_next_attempt_trusts_a_replaced_authority(
     old.ca.cert_pem.write_to_path(str(file))
     async with receiving(keep_answering, tls=new.server("localhost")) as receiver:
         shop = {"url": f"https://localhost:{receiver.port}/", "tls": {"ca_file": str(file)}}
-        installation.configure({"shop": shop})
+        installation.configure({"shop": {**shop, "retry": {"max_attempts": 1_000}}})
         replica = await installation.start()
         await connection.execute(ONE)
         await until(connection, "SELECT count(*) > 0 FROM outbox.attempt WHERE error_class = 'tls'")
@@ -121,7 +121,7 @@ async def test_an_invalid_file_is_refused_and_the_old_one_stays_in_use(
     )
     await connection.execute(ONE)
     assert [arrival.path for arrival in await receiver.wait_for(1)] == ["/hook"]
-    async with httpx.AsyncClient(base_url=f"http://127.0.0.1:{port}") as client:
+    async with httpx.AsyncClient(base_url=f"http://127.0.0.1:{port}", timeout=PATIENCE_S) as client:
         assert (await client.get("/readyz")).status_code == 200
         assert "\nrelay_config_outdated 1.0\n" in (await client.get("/metrics")).text
         installation.configure({"shop": {"url": receiver.url("/changed")}})
@@ -151,7 +151,7 @@ async def test_a_file_that_cannot_be_parsed_is_refused(
         ),
         "[" * 5_000: "1: not YAML: while increasing flow level, exceeded maximum nesting depth",
     }
-    async with httpx.AsyncClient(base_url=f"http://127.0.0.1:{port}") as client:
+    async with httpx.AsyncClient(base_url=f"http://127.0.0.1:{port}", timeout=PATIENCE_S) as client:
         for text, why in invalid.items():
             file.write_text(text)
             replica.signal(signal.SIGHUP)

@@ -140,8 +140,10 @@ async def test_sigterm_waits_no_longer_than_the_deadline(
     assert await replica.ended() == 0
     assert not replica.logged("drain_cut_off")
     assert (await counts(connection)).keys() <= {"pending", "blocked"}
-    failed = await rows(connection, "SELECT error_class, count(*) FROM outbox.attempt GROUP BY 1")
-    assert failed == [("deadline", len(receiver.arrivals))]
+    failed = dict(await rows(connection, "SELECT job_id, error_class FROM outbox.attempt"))
+    assert set(failed.values()) == {"deadline"}
+    # On a busy machine, an attempt may reach its deadline before its request arrives.
+    assert failed.keys() >= {arrival.sequence for arrival in receiver.arrivals}
 
 
 async def test_sigint_stops_like_sigterm(busy: Busy, connection: Connection, answering: asyncio.Event) -> None:

@@ -64,7 +64,7 @@ def test_a_signal_that_an_older_thread_receives_stops_in_order() -> None:
     before = "import signal; agent = threading.Thread(target=forever, daemon=True); agent.start()"
     body = "signal.pthread_kill(agent.ident, signal.SIGINT); await stopping.wait(); event(20, 'drained')"
     done = subprocess.run(
-        [sys.executable, "-c", PROGRAM.format(body=body, before=before)],
+        [sys.executable, "-c", PROGRAM.format(body=body, before=before).replace("Watchdog(1.3)", "Watchdog(60)")],
         capture_output=True,
         text=True,
         timeout=PATIENCE_S,

@@ -14,7 +14,7 @@ from tests.support.databases import insert
 from tests.support.ports import free_port
 from tests.support.postgres import Postgres
 from tests.support.receiver import Receiver
-from tests.support.replica import Installation
+from tests.support.replica import PATIENCE_S, Installation
 from tests.support.table import until
 
 _BEFORE = ("migrate", "sync --json")
@@ -55,7 +55,9 @@ async def of_databases(sandbox: Sandbox, postgres: Postgres, folder: Path) -> se
 
 async def _wake(port: int) -> set[str]:
     headers = {"Authorization": f"Bearer {WAKE_TOKEN}"}
-    async with httpx.AsyncClient(base_url=f"http://127.0.0.1:{port}", headers=headers, trust_env=False) as client:
+    async with httpx.AsyncClient(
+        base_url=f"http://127.0.0.1:{port}", headers=headers, timeout=PATIENCE_S, trust_env=False
+    ) as client:
         paths = ("/wake/north", "/wake/unknown", "/wake")
         return {f"http POST {path} with databases: {(await client.post(path)).status_code}" for path in paths}
 
