@@ -15,6 +15,7 @@ from pathlib import Path
 import jinja2
 import psycopg
 import pytest
+from hypothesis import HealthCheck, settings
 from psycopg.rows import TupleRow
 
 from relay.database.schema.migrate import migrate
@@ -47,6 +48,10 @@ MEMORY = Path("/dev/shm")
 EMPTY = (Path(__file__).parent / "support/empty.sql").read_bytes()
 
 Connection = psycopg.AsyncConnection[TupleRow]
+
+# Hypothesis tries the same examples in every run. By default it fails one that takes 200 ms, as any may under load.
+settings.register_profile("repeatable", derandomize=True, deadline=None, suppress_health_check=[HealthCheck.too_slow])
+settings.load_profile("repeatable")
 
 # A shell starts background commands with SIGINT ignored. The tests' processes would inherit that, and not see a Ctrl-C.
 if signal.getsignal(signal.SIGINT) == signal.SIG_IGN:

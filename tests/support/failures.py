@@ -13,6 +13,7 @@ import pytest
 class _Printer:
     terminal: pytest.TerminalReporter
 
+    @pytest.hookimpl(trylast=True)
     def pytest_runtest_logreport(self, report: pytest.TestReport) -> None:
         if report.failed:
             self.terminal.write(f"\n!!! {report.nodeid} failed !!!\n{report.longreprtext}\n", flush=True)

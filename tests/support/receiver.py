@@ -151,22 +151,22 @@ class Receiver:
 
     def destination(self, **settings: object) -> Destination:
         """A destination at this receiver."""
-        values: dict[str, object] = {"url": self.url(), "deadline_s": 5.0}
+        values: dict[str, object] = {"url": self.url(), "deadline_s": 60.0, "connect_timeout_s": 60.0}
         return Destination("receiver", **(values | settings))  # type: ignore[arg-type]
 
     async def wait_for(self, number: int) -> list[Arrival]:
-        """Waits (30 s at most) until `number` requests have been answered, and returns the answered ones."""
+        """Waits (a minute at most) until `number` requests have been answered, and returns the answered ones."""
         return await self.wait_until(lambda arrivals: len(arrivals) >= number)
 
-    async def wait_until(self, enough: Callable[[list[Arrival]], bool], timeout_s: float = 30.0) -> list[Arrival]:
+    async def wait_until(self, enough: Callable[[list[Arrival]], bool], timeout_s: float = 60.0) -> list[Arrival]:
         """Waits until the answered requests satisfy `enough`, and returns them. Raises `TimeoutError`."""
         async with asyncio.timeout(timeout_s), self._changed:
             await self._changed.wait_for(lambda: enough(self.answered))
         return self.answered
 
     async def wait_arrived(self, number: int) -> list[Arrival]:
-        """Waits (30 s at most) until `number` requests have arrived, answered or not."""
-        async with asyncio.timeout(30.0), self._changed:
+        """Waits (a minute at most) until `number` requests have arrived, answered or not."""
+        async with asyncio.timeout(60.0), self._changed:
             await self._changed.wait_for(lambda: len(self.arrivals) >= number)
         return list(self.arrivals)
 

@@ -19,7 +19,7 @@ NOT_CORE = {"long", "needs", "rest", "timed"}
 GUARDED_TIERS = {"unit", "integration", "system"}
 #: Each of these puts an outside program behind the usual fixtures, so it turns the guard of programs off.
 VARIANTS = ("RELAY_TEST_POSTGRES", "RELAY_TEST_POOLER", "RELAY_TEST_CITUS")
-#: More than two cores have, because the tests of whole replicas mostly wait.
+#: Tests of whole replicas often wait, so it takes four workers to fill two cores.
 WORKERS = 4
 
 _PROGRAMS = pytest.StashKey[Path]()

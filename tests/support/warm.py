@@ -24,7 +24,7 @@ from relay.cli.commands import ENTRIES
 from relay.engine.fleet import heartbeat
 
 NUMBER = struct.Struct("i")
-#: The variable that shortens the pause between a forked replica's heartbeats. The relay itself does not read it.
+#: The variable that sets the pause between a forked replica's heartbeats. The relay itself does not read it.
 HEARTBEAT = "TESTS_HEARTBEAT_S"
 # The OpenTelemetry SDK is not among them, because it reads its variables when it is imported.
 MODULES = (

@@ -60,6 +60,7 @@ PRINTING = [
 
 
 @pytest.mark.parametrize("verb", PRINTING)
+@pytest.mark.linux
 async def test_a_full_disk_exits_with_6(redirected: Shell, insert: Insert, connection: Connection, verb: str) -> None:
     await insert()
     await connection.execute("INSERT INTO outbox.operation (actor, verb) VALUES ('ada', 'sync')")
@@ -68,6 +69,7 @@ async def test_a_full_disk_exits_with_6(redirected: Shell, insert: Insert, conne
     assert (result.code, result.err) == (6, "relay: cannot write to standard output: No space left on device\n")
 
 
+@pytest.mark.linux
 async def test_a_change_is_kept_if_its_output_cannot_be_written(
     shell: Shell, insert: Insert, connection: Connection
 ) -> None:
@@ -101,6 +103,7 @@ async def test_a_closed_pipe_ends_the_command_silently(redirected: Shell, verb: 
         pytest.param("nonsense", 2, marks=pytest.mark.long),
     ],
 )
+@pytest.mark.linux
 async def test_an_unwritable_standard_error_keeps_the_exit_code(shell: Shell, verb: str, code: int, to: str) -> None:
     assert (await shell(f"{verb} {to}")).code == code
 

@@ -134,6 +134,7 @@ async def test_a_silent_first_host_leaves_time_for_the_second(port: socket.socke
         await closed_by_client(accepted)
 
 
+@pytest.mark.linux
 async def test_a_silent_first_address_of_a_name_leaves_time_for_the_second(database: str, names) -> None:
     names["primary.test"] = ["127.0.0.2", "127.0.0.1"]
     with socket.create_server(("127.0.0.2", int(str(conninfo_to_dict(database)["port"])))):

@@ -13,7 +13,10 @@ from tests.integration.database.jobs import LEASE_S, Jobs, claim, done
 from tests.support.postgres import Postgres
 from tests.support.store import Store
 
-pytestmark = pytest.mark.skipif(bool(POOLER), reason="the pooler leads to the tests' shared server")
+pytestmark = [
+    pytest.mark.linux,
+    pytest.mark.skipif(bool(POOLER), reason="the pooler leads to the tests' shared server"),
+]
 
 PREPARED_AFTER = 6
 Crash = Callable[[Callable[[Jobs], Awaitable[None]]], Awaitable[list[str]]]

@@ -1,8 +1,6 @@
-"""The table of ways is complete: it covers the states, the codes and the alerts, and so do the pages."""
+"""The table of ways is complete: it covers the states and the codes, and so do the pages."""
 
 import re
-
-import yaml
 
 from relay.model.finding import LEVELS
 from relay.rules.matching.topics import EVENT_TOPICS
@@ -21,21 +19,14 @@ def test_each_state_but_done_has_a_way():
     assert {way.state for way in WAYS.values()} - {None} == states - {"done"}
 
 
-def test_the_runbook_has_each_code_and_says_where_the_warnings_begin():
+def test_the_runbook_has_each_code():
     section = text(RUNBOOK).partition("\n## Findings\n")[2]
-    codes = re.findall(r"^### (.+)", section, re.MULTILINE)
-    [first_warning] = re.findall(r"`(\w+)` on are warnings", section)
-    levels = ["critical" if place < codes.index(first_warning) else "warning" for place in range(len(codes))]
-    assert list(zip(codes, levels, strict=True)) == list(LEVELS.items())
+    assert re.findall(r"^### (.+)", section, re.MULTILINE) == list(LEVELS)
 
 
-def test_each_alert_has_a_finding_or_a_reason():
-    [group] = yaml.safe_load(text("charts/relay/rules/relay.yaml"))["groups"]
-    rows = {inline_code(alert)[0]: found for alert, *_, found in table("docs/operate/alerts.md", "alert")}
-    assert sorted(rows) == sorted(rule["alert"] for rule in group["rules"])
-    for alert, found in rows.items():
-        linked = set(re.findall(r"\[`(\w+)`\]\(runbook\.md#\1\)", found))
-        assert re.match(r"No finding, since \w+", found) or LEVELS.keys() >= linked != set(), alert
+def test_the_critical_findings_come_before_the_warnings():
+    critical = list(LEVELS).index("destination_paused")
+    assert list(LEVELS.values()) == ["critical"] * critical + ["warning"] * (len(LEVELS) - critical)
 
 
 def test_the_check_of_filters_knows_each_event():

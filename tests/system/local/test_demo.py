@@ -12,6 +12,8 @@ import pytest
 from tests.support.cases import long_except
 from tests.system.local.processes import processes_in, wait_until
 
+pytestmark = pytest.mark.linux
+
 REQUIRED = {"committed", "delivered", "lost", "duplicates", "inversions", "dead", "retries", "killed_replicas"}
 
 

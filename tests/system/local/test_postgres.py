@@ -39,6 +39,7 @@ def test_postgres_listens_on_a_unix_socket_or_loopback(tcp: bool) -> None:  # no
         assert (connection.info.host == "127.0.0.1") is tcp
 
 
+@pytest.mark.linux
 def test_postgres_is_removed_with_its_sandbox() -> None:
     with Sandbox() as sandbox, Postgres(sandbox) as postgres:
         pid = postgres.pid
@@ -48,6 +49,7 @@ def test_postgres_is_removed_with_its_sandbox() -> None:
 
 
 @pytest.mark.parametrize("number", [signal.SIGKILL, signal.SIGTERM, signal.SIGINT], ids=lambda n: n.name)
+@pytest.mark.linux
 def test_postgres_is_removed_when_its_owner_is_killed(number: signal.Signals) -> None:
     with subprocess.Popen([sys.executable, "-c", OWNER], stdout=subprocess.PIPE, stderr=subprocess.DEVNULL) as owner:
         assert owner.stdout is not None

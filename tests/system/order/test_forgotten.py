@@ -17,7 +17,10 @@ from tests.support.receiver import Arrival, Receiver
 from tests.support.replica import Installation, Replica
 from tests.support.table import rows, until, value
 
-pytestmark = pytest.mark.skipif(bool(POOLER), reason="the pooler leads to the tests' shared server")
+pytestmark = [
+    pytest.mark.linux,
+    pytest.mark.skipif(bool(POOLER), reason="the pooler leads to the tests' shared server"),
+]
 
 TOKEN = "SELECT locked_by, claims FROM outbox.job WHERE id = %s"
 

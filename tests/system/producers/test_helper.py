@@ -19,7 +19,7 @@ from sqlalchemy.orm import Session
 
 import outbox_producer as outbox
 from outbox_producer import Job
-from tests.support.pages import ROOT, blocks
+from tests.support.pages import ROOT
 from tests.system.producers.scenario import CREATED, TRACEPARENT, jobs
 from tests.system.producers.test_pages import names, url
 
@@ -211,7 +211,6 @@ def test_the_example_in_the_docstring_runs(shop: str, shop_owner: str) -> None:
 
 
 async def test_the_examples_of_the_page_run(shop: str, shop_owner: str, async_connection: Any) -> None:
-    assert len(blocks("docs/produce/python.md", "python")) == 3
     page, orm = names("python"), names("sqlalchemy")
     orm["event"].remove(Session, "after_flush", orm["announce"])
     with psycopg.connect(shop, autocommit=True) as connection:

@@ -7,6 +7,8 @@ import pytest
 from tests.support.receiver import OK, Connection, Handler, answering
 from tests.system.receivers.hostile import Receivers, never
 
+pytestmark = pytest.mark.linux
+
 NO_BODY = b"Content-Length: 0\r\n\r\n"
 
 

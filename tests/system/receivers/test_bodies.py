@@ -8,6 +8,8 @@ from tests.support.receiver import Connection, answering
 from tests.support.table import rows, until, value
 from tests.system.receivers.hostile import Receivers
 
+pytestmark = pytest.mark.linux
+
 DONE = b"HTTP/1.1 200 OK\r\n"
 NO_BODY = b"Content-Length: 0\r\n\r\n"
 GIGABYTE = 2**30

@@ -1,7 +1,11 @@
 """Receivers that do not accept the connection, or do not respond."""
 
+import pytest
+
 from tests.support.receiver import OK, Connection, answering, keep_answering
 from tests.system.receivers.hostile import Receivers, never
+
+pytestmark = pytest.mark.linux
 
 
 async def test_a_receiver_that_never_responds_delays_nobody(receivers: Receivers) -> None:

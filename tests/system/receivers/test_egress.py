@@ -17,6 +17,8 @@ from relay.model.destination import Destination
 from tests.support.receiver import HEADERS, Connection, keep_answering
 from tests.system.receivers.hosts import has_ipv6, one_port, port_of, serving
 
+pytestmark = pytest.mark.linux
+
 # Notations of the loopback address, or of one that embeds it. The operating system's own connect understands the
 # first ones, so each of them could be used to reach it.
 WAYS_IN = ["127.0.0.1", "localhost", "2130706433", "017700000001", "0x7f000001", "0x7F.0.0.1", "0177.0.0.1", "127.1",

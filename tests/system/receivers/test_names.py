@@ -11,6 +11,8 @@ from tests.support.receiver import OK, Connection, answering, keep_answering
 from tests.system.receivers.hostile import Receivers
 from tests.system.receivers.hosts import filtering, has_ipv6, port_of, serving
 
+pytestmark = pytest.mark.linux
+
 needs_ipv6 = pytest.mark.skipif(not has_ipv6(), reason="this machine has no ::1")
 
 

@@ -12,6 +12,8 @@ from tests.support.receiver import OK, Connection
 from tests.support.replica import SECRET
 from tests.system.receivers.hostile import Receivers, Row
 
+pytestmark = pytest.mark.linux
+
 JSON = {
     "emoji": '{"mood": "\U0001f984 \U0001f468\u200d\U0001f469\u200d\U0001f467"}',
     "escaped null": r'{"name": "a\u0000b"}',

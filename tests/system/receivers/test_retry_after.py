@@ -10,6 +10,8 @@ from tests.support.receiver import OK, Connection, Handler, answering
 from tests.support.table import rows, until, value
 from tests.system.receivers.hostile import Receivers
 
+pytestmark = pytest.mark.linux
+
 NO_BODY = b"Content-Length: 0\r\n\r\n"
 
 

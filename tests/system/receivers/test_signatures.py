@@ -13,6 +13,8 @@ from tests.system.receivers.hostile import NEW_SECRET, Receivers
 from tests.system.receivers.test_payloads import JSON
 from tests.system.receivers.verifiers import Delivery, Verified, javascript, python
 
+pytestmark = pytest.mark.linux
+
 LIBRARIES = pytest.mark.parametrize(
     "verified", [python, pytest.param(javascript, marks=pytest.mark.needs("node", "npm"))]
 )

@@ -10,6 +10,8 @@ from tests.support.receiver import Connection, Handler, keep_answering
 from tests.system.receivers.hostile import Hostile, Receivers
 from tests.unit.http.test_tls import Authority
 
+pytestmark = pytest.mark.linux
+
 
 def speaking(server: ssl.SSLContext) -> Handler:
     """A handler that begins TLS and then responds to every request."""

@@ -75,6 +75,7 @@ async def test_with_another_versions_schema_the_exit_code_is_4(
     assert_refused(await installation.command("run"), 4, word)
 
 
+@pytest.mark.rest
 async def test_after_30_s_without_a_database_the_exit_code_is_3(installation: Installation) -> None:
     with socket.socket() as closed:
         closed.bind(("127.0.0.1", 0))
@@ -131,6 +132,7 @@ async def test_removing_the_last_destination_is_logged_as_an_error(installation:
 
 
 @pytest.mark.parametrize("number", [signal.SIGTERM, signal.SIGINT])
+@pytest.mark.linux
 async def test_after_a_signal_during_the_imports_the_exit_code_is_0(
     number: signal.Signals, installation: Installation
 ) -> None:

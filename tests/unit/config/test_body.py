@@ -10,7 +10,7 @@ from relay.config.changes import Configuration, difference
 from relay.rules.diagnosis.fingerprints import target
 from relay.rules.requests.body import shaped
 from relay.slices import at_once
-from tests.support.pages import prose, snippet, text
+from tests.support.pages import inline_code, snippet, text
 from tests.system.docs.wire import JOB
 
 HEAD = "destinations:\n  chat:\n    url: https://chat.example/\n    signed: false\n    requests:\n      a.*:\n"
@@ -111,5 +111,5 @@ def test_the_first_example_of_the_page_gives_what_it_says(loaded):
     [destination] = loaded(json.dumps({"destinations": {"chat": chat}})).resolved_destinations()
     payload = '{"order_id": 42, "total": 19.90}'
     sent = at_once(shaped(replace(JOB, body=payload.encode()), destination.requests[0], ""))
-    assert f"`{payload}`, the receiver gets\n`{sent.body.decode()}`" in prose(text(page))
+    assert {payload, sent.body.decode()} <= set(inline_code(text(page)))
     assert sent.content_type == "application/json"

@@ -5,7 +5,7 @@ import pytest
 
 from relay.http import transport
 from relay.http.sender import Sender
-from tests.integration.clock import stopped_clock
+from tests.support.clock import stopped_clock
 
 #: How long a test waits for a connection to close. After IDLE_S, it would be closed for being idle.
 CLOSE_S = transport.IDLE_S - 5

@@ -49,6 +49,7 @@ async def test_a_connection_that_the_receiver_closes_no_longer_counts(sender: Se
             await asyncio.sleep(0)
 
 
+@pytest.mark.linux
 async def test_without_spare_sockets_addresses_are_tried_in_turn(names: Names, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(dial, "STAGGER_S", 3_600.0)
     async with Sender(8) as sender, receiving(keep_answering) as receiver:

@@ -122,6 +122,7 @@ async def test_cancel_while_the_name_is_resolved(sender: Sender, monkeypatch: py
     assert len(receiver.connections) == 1
 
 
+@pytest.mark.linux
 async def test_cancel_while_connecting(sender: Sender) -> None:
     before = sockets()
     with socket.create_server(("127.0.0.1", 0), backlog=0) as full, socket.socket() as only_client:

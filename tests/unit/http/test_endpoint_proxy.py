@@ -91,6 +91,7 @@ async def test_the_certificate_must_be_that_of_the_name_and_not_of_the_address(n
 
 
 @pytest.mark.parametrize(("host", "enforces"), [("inside.test", False), (FORBIDDEN, False), (FORBIDDEN, True)])
+@pytest.mark.linux
 async def test_the_proxy_is_not_asked_for_a_forbidden_address(names, host, enforces):
     names["inside.test"] = [FORBIDDEN]
     async with rigged(enforces=enforces) as rig, Receiver(host=FORBIDDEN) as inside:
@@ -106,6 +107,7 @@ async def test_a_proxy_that_enforces_the_policy_gets_the_name():
 
 
 @pytest.mark.parametrize("spare_sockets", [True, False])
+@pytest.mark.linux
 async def test_addresses_that_are_silent_or_refused_do_not_hide_one_that_answers(names, spare_sockets):
     names["hooks.test"] = ["::1", "127.0.0.2", "127.0.0.1"]
     async with rigged() as rig, Receiver() as host:
@@ -116,6 +118,7 @@ async def test_addresses_that_are_silent_or_refused_do_not_hide_one_that_answers
     assert len(host.arrivals) == 1
 
 
+@pytest.mark.linux
 async def test_a_name_with_many_addresses_costs_the_proxy_only_a_few_connections(names):
     names["hooks.test"], port = [f"127.0.0.{number}" for number in range(2, 14)], free_port()
     async with rigged() as rig:
@@ -188,6 +191,7 @@ async def test_a_refusal_for_one_host_is_its_failure_and_tells_nothing_of_the_pr
 
 @pytest.mark.parametrize("limit", [429, "overloaded"])
 @pytest.mark.parametrize("addresses", [["127.0.0.2"], ["127.0.0.2", "127.0.0.3"]], ids=["one", "two"])
+@pytest.mark.linux
 async def test_a_limit_of_the_proxy_is_ours_although_its_test_passes(names, limit, addresses):
     names["hooks.test"] = addresses
     async with rigged() as rig:
@@ -236,6 +240,7 @@ async def test_attempts_that_fail_together_share_their_tests():
     assert 1 <= len(rig.site.arrivals) <= 5
 
 
+@pytest.mark.linux
 async def test_while_only_the_test_url_is_down_healthy_hosts_get_their_requests():
     async with rigged() as rig, Receiver(host="127.0.0.2") as host:
         rig.proxy.for_host["127.0.0.1"] = 503

@@ -118,6 +118,7 @@ async def test_a_hanging_look_up_ends_at_an_earlier_deadline(sender: Sender, nam
 
 
 @pytest.mark.parametrize("answer", [["127.0.0.3", "127.0.0.1"], ["127.0.0.1", "127.0.0.3"], ["::1", "127.0.0.1"]])
+@pytest.mark.linux
 async def test_the_next_address_is_tried_if_one_refuses(sender: Sender, names: Names, answer: list[str]) -> None:
     names.answers["two.test"] = answer
     async with receiving(keep_answering) as receiver:
@@ -125,6 +126,7 @@ async def test_the_next_address_is_tried_if_one_refuses(sender: Sender, names: N
     assert len(receiver.connections) == 1
 
 
+@pytest.mark.linux
 async def test_it_is_a_connect_fault_if_all_addresses_refuse(sender: Sender, names: Names) -> None:
     names.answers["dead.test"] = ["127.0.0.3", "127.0.0.4", "127.0.0.5"]
     async with receiving(keep_answering) as receiver:
@@ -132,6 +134,7 @@ async def test_it_is_a_connect_fault_if_all_addresses_refuse(sender: Sender, nam
     assert result == Fault(ErrorClass.CONNECT, f"cannot connect to dead.test:{receiver.port}: Connection refused")
 
 
+@pytest.mark.linux
 async def test_unresponsive_addresses_fit_into_one_connect_timeout(sender: Sender, names: Names) -> None:
     async with receiving(keep_answering) as receiver:
         silent = [socket.create_server((f"127.0.0.{n}", receiver.port), backlog=0) for n in (6, 7, 8)]
@@ -153,6 +156,7 @@ def noting(seen: set[str]) -> Handler:
     return handler
 
 
+@pytest.mark.linux
 async def test_a_new_address_of_a_name_is_used_under_steady_load(
     sender: Sender, names: Names, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -172,6 +176,7 @@ async def test_a_new_address_of_a_name_is_used_under_steady_load(
         listener.close()
 
 
+@pytest.mark.linux
 async def test_connections_spread_over_the_addresses_of_a_name(sender: Sender, names: Names) -> None:
     seen: set[str] = set()
     addresses = ["127.0.0.1", "127.0.0.2", "127.0.0.3"]

@@ -16,8 +16,8 @@ from relay.model.fleet import HEARTBEAT_S
 from relay.model.served import ServedDestinations
 from relay.operator.destinations.registry import Destinations
 from tests.conftest import Connection
-from tests.integration.clock import stopped_clock
 from tests.integration.engine.loops.stage import job
+from tests.support.clock import stopped_clock
 from tests.support.logged import records
 from tests.support.table import value
 
