@@ -18,6 +18,7 @@ from relay.model.delivery import ErrorClass, Fault
 from relay.model.destination import Destination, Tls
 from relay.model.endpoints import EndpointProxy
 from tests.support import names as resolving
+from tests.support import outside
 from tests.support.endpoints import enable
 from tests.support.pages import snippet
 from tests.support.ports import free_port, listens
@@ -87,7 +88,7 @@ class RealProxy:
 
     async def start(self):
         file = str(self._folder / self.kind)
-        squid = ["/usr/sbin/squid", "-N", "-n", self._folder.name, "-f", file]
+        squid = [outside.program("squid"), "-N", "-n", self._folder.name, "-f", file]
         command = squid if self.kind == "squid" else ["/usr/bin/tinyproxy", "-d", "-c", file]
         self.process = self._sandbox.start(command, log=self._folder / "log", nobody=True, end=signal.SIGTERM)
         await listens(self.port)

@@ -85,7 +85,7 @@ async def test_the_procfile_releases_and_serves_on_the_port_that_it_is_given(
         sys.executable, "-c", PATIENT_HONCHO, "-d", machine.folder, "start", "--port", port, "relay"
     ):
         await receiver.wait_for(1)
-        async with httpx.AsyncClient(trust_env=False) as client:
+        async with httpx.AsyncClient(trust_env=False, timeout=PATIENCE_S) as client:
             assert (await client.get(f"http://127.0.0.1:{port}/livez")).status_code == 200
     assert "replica_stopped" in (machine.folder / "log").read_text()
 

@@ -19,7 +19,7 @@ from tests.support.endpoints import enable
 from tests.support.ports import free_port
 from tests.support.postgres import Postgres
 from tests.support.receiver import Arrival, Receiver
-from tests.support.replica import Installation
+from tests.support.replica import PATIENCE_S, Installation
 from tests.support.table import until
 from tests.system.credentials.test_leaks import forms
 from tests.system.receivers.hosts import closed
@@ -121,7 +121,7 @@ async def written(
                 await connection.execute(INSERT, [list(WAYS)])
                 await until(connection, "SELECT bool_and(status = 'dead') FROM outbox.job WHERE tenant IS NOT NULL")
             await collector.wait_until(lambda: sum(span.failed for span in collector.spans) >= 2 * len(bases))
-            async with httpx.AsyncClient(trust_env=False) as client:
+            async with httpx.AsyncClient(trust_env=False, timeout=PATIENCE_S) as client:
                 places = {"metrics": (await client.get(f"http://127.0.0.1:{port}/metrics", timeout=60)).text}
             assert await replica.stop() == 0
         finally:

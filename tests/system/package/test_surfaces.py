@@ -25,12 +25,14 @@ async def test_every_surface_of_every_release_still_exists(
     assert not missing, "these are gone; bring them back, if need be as aliases:\n" + "\n".join(missing)
 
 
+@pytest.mark.needs("git")
 def test_the_list_has_every_line_that_an_earlier_commit_had() -> None:
     removed = lists.removed(lists.FILE, FIRST_RELEASE)
     assert not removed, f"{lists.FILE.name} may only grow; bring these lines back:\n" + "\n".join(removed)
 
 
 @pytest.mark.parametrize("later", ["header A\n", "header A\nheader C\n"], ids=["removed", "changed"])
+@pytest.mark.needs("git")
 def test_a_line_is_missed_even_after_its_removal_was_committed(later: str, tmp_path: Path) -> None:
     file, author = tmp_path / "surfaces.txt", ("-c", "user.name=test", "-c", "user.email=test@localhost")
     git(tmp_path, "init")

@@ -16,7 +16,7 @@ from tests.integration.schema.rows import column
 from tests.integration.web.dashboard import form_token, log_in
 from tests.support.ports import free_port
 from tests.support.receiver import Arrival, Receiver
-from tests.support.replica import Installation
+from tests.support.replica import PATIENCE_S, Installation
 from tests.support.table import until
 
 SECRETS = {
@@ -91,7 +91,7 @@ async def read(origin: str, jobs: list[int]) -> list[str]:
     """Returns the responses of the dashboard and the API to an administrator."""
     said = []
     token = {"Authorization": f"Bearer {SECRETS['ADMIN']}"}
-    async with httpx.AsyncClient(base_url=origin, headers={"Origin": origin}) as browser:
+    async with httpx.AsyncClient(base_url=origin, headers={"Origin": origin}, timeout=PATIENCE_S) as browser:
         said.append((await browser.post("/admin/login", data={"token": SECRETS["ADMIN"]})).text)
         assert (await log_in(browser, SECRETS["ADMIN"])).status_code == 303
         assert form_token(await browser.get("/admin/"))
