@@ -89,7 +89,7 @@ class RealProxy:
     async def start(self):
         file = str(self._folder / self.kind)
         squid = [outside.program("squid"), "-N", "-n", self._folder.name, "-f", file]
-        command = squid if self.kind == "squid" else ["/usr/bin/tinyproxy", "-d", "-c", file]
+        command = squid if self.kind == "squid" else [outside.program("tinyproxy"), "-d", "-c", file]
         self.process = self._sandbox.start(command, log=self._folder / "log", nobody=True, end=signal.SIGTERM)
         await listens(self.port)
 

@@ -43,7 +43,7 @@ def _arguments() -> argparse.Namespace:
     for one, other in _PAIRS if arguments.only else ():
         if (one in arguments.only) != (other in arguments.only):
             parser.error(f"--only: {other} mends what {one} breaks; name both or neither")
-    needed = ["gunicorn", "/usr/sbin/nginx", "/usr/sbin/pgbouncer", *([] if arguments.quick else ["prometheus"])]
+    needed = ["gunicorn", "nginx", "pgbouncer", *([] if arguments.quick else ["prometheus"])]
     if missing := [each for each in needed if not outside.find(each)]:
         parser.error(f"{', '.join(missing)} not found; on Debian, `.ci/with soak true` installs what the day needs")
     return arguments

@@ -80,9 +80,9 @@ async def test_a_visit_leaves_maintenance_to_an_awake_replica_with_the_same_dest
 @pytest.mark.long
 async def test_maintenance_that_was_left_to_a_replica_which_has_died_needs_no_regular_visit(site, single):
     await site.configure(single)
-    await untidy_beside(site, "shop")
-    await site.start()
-    await eventually(lambda: any(link.is_visit for link in site.proxy.links), "the first visit has ended")
+    async with untidy_beside(site, "shop"):
+        await site.start()
+        await eventually(lambda: any(link.is_visit for link in site.proxy.links), "the first visit has ended")
     await run(single[SINGLE], "UPDATE outbox.replica SET seen_at = now() WHERE name = 'other'")
     async with asyncio.timeout(2 * PATIENCE_S):
         while not site.proxy.count("sample_write"):
@@ -100,11 +100,11 @@ async def test_a_due_job_is_not_left_to_another_replica(site, single):
 @pytest.mark.long
 async def test_a_replica_that_has_just_woken_computes_no_fingerprint(site, single):
     await site.configure(single, database={"sleep_after_s": NOT_TIRED_S})
-    await untidy_beside(site, "shop")
-    await site.start()
-    await site.deliver(SINGLE)
-    after_second_beat = "SELECT fingerprint FROM outbox.replica WHERE seen_at > joined_at"
-    async with asyncio.timeout(PATIENCE_S):
-        while not (published := await run(single[SINGLE], after_second_beat)):
-            await asyncio.sleep(0.1)
+    async with untidy_beside(site, "shop"):
+        await site.start()
+        await site.deliver(SINGLE)
+        after_second_beat = "SELECT fingerprint FROM outbox.replica WHERE seen_at > joined_at"
+        async with asyncio.timeout(PATIENCE_S):
+            while not (published := await run(single[SINGLE], after_second_beat)):
+                await asyncio.sleep(0.1)
     assert published == [(None,)]
