@@ -15,8 +15,9 @@ SITE := .venv/.site
 # The gate's tests. `make test-long` and `make test-timed` have the others.
 GATE := -m 'not long and not timed'
 SUITES := tests/unit tests/integration tests/system
-# Paths in ARGS replace those of a target.
-PATHS = $(filter tests tests/% ./tests/% $(CURDIR)/tests/%,$(subst ',,$(subst ",,$(ARGS))))
+# Paths in ARGS replace those of a target, unless they are the value of an option.
+WORDS = $(subst --ignore ,--ignore=,$(subst --deselect ,--deselect=,$(subst ',,$(subst ",,$(ARGS)))))
+PATHS = $(filter tests tests/% ./tests/% $(CURDIR)/tests/%,$(WORDS))
 SHORT := $(if $(QUICK),-m 'not long')
 
 # The tests start the relay hundreds of times, and each start would compile it again.

@@ -1,7 +1,8 @@
 """Programs that a bare machine lacks. The bare machine is a Debian 12 with only `python3-venv` and `make`.
 
 A test asks for one with `@pytest.mark.needs("nginx")`, and then finds it on PATH. The marker also takes the test out of
-`make test`. Without it, `guard/program_guard.py` refuses the program, also where it is installed.
+`make test`. Without it, `guard/program_guard.py` refuses the program, also where it is installed. If a fixture
+of the module starts the program, mark the whole module.
 """
 
 import contextlib

@@ -7,7 +7,8 @@ path, it runs every test there.
 import os
 import sys
 import tempfile
-from collections.abc import Generator
+from collections.abc import Generator, Iterable
+from contextlib import AbstractContextManager, nullcontext
 from pathlib import Path
 
 import pytest
@@ -16,7 +17,7 @@ from tests.support import outside
 
 NOT_CORE = {"long", "needs", "rest", "timed"}
 #: The other tiers exist to use further tools, which `.ci/with` installs.
-GUARDED_TIERS = {"unit", "integration", "system"}
+GUARDED = ("tests/unit", "tests/integration", "tests/system")
 #: Each of these puts an outside program behind the usual fixtures, so it turns the guard of programs off.
 VARIANTS = ("RELAY_TEST_POSTGRES", "RELAY_TEST_POOLER", "RELAY_TEST_CITUS")
 #: Tests of whole replicas often wait, so it takes four workers to fill two cores.
@@ -24,17 +25,38 @@ WORKERS = 4
 
 _PROGRAMS = pytest.StashKey[Path]()
 
+Node = pytest.Item | pytest.Collector
 
-def _markers(item: pytest.Item) -> set[str]:
-    return {marker.name for marker in item.iter_markers()}
+
+def _markers(node: Node) -> set[str]:
+    return {marker.name for marker in node.iter_markers()}
 
 
 def _needed(item: pytest.Item) -> list[str]:
     return [name for marker in item.iter_markers("needs") for name in marker.args]
 
 
-def _is_guarded(item: pytest.Item) -> bool:
-    return bool(_markers(item) & GUARDED_TIERS) and not any(map(os.environ.get, VARIANTS))
+def _is_in(node: Node, folders: Iterable[str]) -> bool:
+    return f"{node.nodeid}/".startswith(tuple(f"{each}/" for each in folders))
+
+
+def _is_guarded(node: Node) -> bool:
+    return _is_in(node, GUARDED) and not any(map(os.environ.get, VARIANTS))
+
+
+def _is_core(node: Node) -> bool:
+    return _is_in(node, node.config.getini("testpaths")) and not _markers(node) & NOT_CORE
+
+
+def _guard(node: Node, needed: Iterable[str] = ()) -> AbstractContextManager[None]:
+    return outside.only(node.config.stash[_PROGRAMS], needed) if _is_guarded(node) else nullcontext()
+
+
+def _refuse_skip(node: Node, report: pytest.TestReport | pytest.CollectReport) -> None:
+    """Under CI on Linux, turns a skip in the core into a failure, since `make test` skips nothing there."""
+    if report.skipped and os.environ.get("CI") and sys.platform == "linux" and _is_core(node) and _is_guarded(node):
+        report.outcome = "failed"
+        report.longrepr = f"`make test` may skip nothing; give the test the marker `needs` or `rest`: {report.longrepr}"
 
 
 def _has_no_path(config: pytest.Config) -> bool:
@@ -55,19 +77,27 @@ def pytest_configure(config: pytest.Config) -> None:
     outside.link_bare(Path(folder.name))
 
 
+@pytest.hookimpl(wrapper=True)
+def pytest_make_collect_report(collector: pytest.Collector) -> Generator[None, pytest.CollectReport, object]:
+    """Guards the import of a file, which happens whatever its markers are."""
+    with _guard(collector):
+        report = yield
+    _refuse_skip(collector, report)
+    return report
+
+
 def pytest_itemcollected(item: pytest.Item) -> None:
     """Marks a test with its tier, and with `core`, so that `-m` can choose both."""
     if not item.nodeid.startswith("tests/"):
         return
     item.add_marker(item.nodeid.split("/")[1])
-    in_core_folder = item.nodeid.startswith(tuple(f"{each}/" for each in item.config.getini("testpaths")))
-    if in_core_folder and not _markers(item) & NOT_CORE:
+    if _is_core(item):
         item.add_marker("core")
 
 
 def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item]) -> None:
-    """Keeps only the core, unless a path or `-m` chooses the tests."""
-    if _has_no_path(config) and not config.option.markexpr:
+    """Keeps only the core, unless a path chooses the tests."""
+    if _has_no_path(config):
         config.hook.pytest_deselected(items=[item for item in items if "core" not in _markers(item)])
         items[:] = [item for item in items if "core" in _markers(item)]
 
@@ -75,9 +105,7 @@ def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item
 @pytest.hookimpl(wrapper=True)
 def pytest_runtest_protocol(item: pytest.Item) -> Generator[None, object, object]:
     """Guards the test and its fixtures."""
-    if not _is_guarded(item):
-        return (yield)
-    with outside.only(item.config.stash[_PROGRAMS], _needed(item)):
+    with _guard(item, _needed(item)):
         return (yield)
 
 
@@ -95,10 +123,7 @@ def pytest_runtest_setup(item: pytest.Item) -> None:
 
 @pytest.hookimpl(wrapper=True)
 def pytest_runtest_makereport(item: pytest.Item) -> Generator[None, pytest.TestReport, pytest.TestReport]:
-    """Under CI on Linux, fails a skipped test of the core, since `make test` skips nothing there."""
+    """Applies `_refuse_skip` to each phase of a test."""
     report = yield
-    is_strict = os.environ.get("CI") and sys.platform == "linux"
-    if report.skipped and is_strict and "core" in _markers(item) and _is_guarded(item):
-        report.outcome = "failed"
-        report.longrepr = f"`make test` may skip nothing; give the test the marker `needs` or `rest`: {report.longrepr}"
+    _refuse_skip(item, report)
     return report

@@ -77,12 +77,13 @@ def test_a_part_that_hangs_is_ended_and_the_next_one_runs(tmp_path: Path) -> Non
     assert done.returncode != 0
 
 
-def test_a_hang_leaves_the_stack_of_a_descendant_with_its_own_session(tmp_path: Path) -> None:
+def test_a_hang_ends_a_descendant_with_its_own_session_and_leaves_its_stack(tmp_path: Path) -> None:
     with subprocess.Popen([sys.executable, "-c", HANGING], stdin=subprocess.PIPE, stdout=subprocess.PIPE) as parent:
         assert parent.stdout.readline() == b"waiting\n"
         argv = [project(tmp_path, "") / ".ci/watch", str(parent.pid), os.devnull, "0"]
         done = subprocess.run(argv, capture_output=True, text=True, check=False)
         assert (done.returncode, parent.wait()) == (1, -signal.SIGTERM)
+        assert parent.stdout.read() == b""  # the descendant has the pipe too
     assert "wait_for_ever (<string>" in done.stdout
 
 

@@ -7,6 +7,7 @@ import sys
 
 import pytest
 
+from tests.support.guard.program_guard import REFUSAL
 from tests.support.pages import ROOT
 
 # Each test starts a pytest.
@@ -37,6 +38,8 @@ def outcomes(tmp_path):
         argv = [sys.executable, "-m", "pytest", "-v", *arguments]
         environment = {"PYTHONPATH": str(ROOT), **variables}
         done = subprocess.run(argv, cwd=tmp_path, env=environment, capture_output=True, text=True, check=False)
+        if done.returncode == pytest.ExitCode.INTERRUPTED:  # by an error in the collection
+            return done.stdout
         return dict(re.findall(r"::test_(\w+) ([A-Z]+)\b", done.stdout))  # workers print another form
 
     return run
@@ -46,10 +49,11 @@ def outcomes(tmp_path):
     ("arguments", "expected"),
     [
         (["-n0"], "plain"),
+        (["-n0", "-m", "not linux"], "plain"),
         (["tests/unit"], "plain needs rest long timed"),
         (["tests", "-m", "not core and not long and not timed"], "needs rest web"),
     ],
-    ids=["no path", "a path", "the rest"],
+    ids=["no path", "a marker", "a path", "the rest"],
 )
 def test_folders_and_markers_choose_the_tests(outcomes, arguments, expected):
     assert outcomes(MARKED, *arguments) == dict.fromkeys(expected.split(), "PASSED")
@@ -68,3 +72,14 @@ def test_a_skip_in_the_core_fails_under_ci(outcomes):
 def test_a_test_for_linux_is_skipped_on_another_system(outcomes):
     tests = "import sys\nsys.platform = 'darwin'\n@pytest.mark.linux\ndef test_it(): pass"
     assert outcomes(tests, "-n0", CI="true") == {"it": "SKIPPED"}
+
+
+@pytest.mark.linux
+def test_a_skipped_file_of_the_core_fails_under_ci(outcomes):
+    assert "may skip nothing" in outcomes("pytest.importorskip('absent')", "-n0", CI="true")
+
+
+# The marker lets the inner pytest find the program.
+@pytest.mark.needs("expr")
+def test_a_program_is_refused_during_an_import(outcomes):
+    assert REFUSAL in outcomes("import subprocess\nsubprocess.run(['expr', '1'])", "-n0")
