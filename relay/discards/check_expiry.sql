@@ -30,7 +30,7 @@ taken AS (
 ),
 renewed AS (
     INSERT INTO outbox.expiry (check_at, job_id)
-    SELECT CASE WHEN f.expires_at <= now() THEN now() + %(alive)s::interval
+    SELECT CASE WHEN f.expires_at <= now() THEN now() + interval '15 s'
                 ELSE least(f.expires_at, now() + interval '1 h') END, f.job_id
       FROM found f
      WHERE f.expires_at IS NOT NULL
