@@ -146,4 +146,4 @@ def test_ctrl_c_ends_the_running_part_and_prints_the_table(tmp_path: Path) -> No
         run.send_signal(signal.SIGINT)
         # The pipe ends only when the part, which has it too, has ended.
         output = run.stdout.read()
-    assert (run.returncode, results(output)) == (130, [("first", "passed")])
+    assert (run.returncode, results(output)) == (130, [("first", "passed"), ("long", "interrupted")])
