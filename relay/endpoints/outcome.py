@@ -57,7 +57,7 @@ def judged(attempt: AttemptResult, result: Result, destination: Destination) -> 
     settlement, signal = attempt.settlement, attempt.signal
     if signal == "neutral" or (tenancy := destination.tenancy) is None:
         return attempt
-    if isinstance(result, Answer) and result.status in _UNUSABLE:
+    if signal == "success" and isinstance(result, Answer) and result.status in _UNUSABLE:
         signal = "error"
     asked_s = None if settlement.pauses else attempt.retry_after_s
     wait_s = min(asked_s, destination.retry.retry_after_cap_s) if asked_s else None

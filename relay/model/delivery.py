@@ -8,6 +8,7 @@ from typing import Any, Literal, TypeVar, dataclass_transform
 
 from relay.model.destination import Learned
 from relay.model.discard import Discard
+from relay.model.signal import Signal
 
 _T = TypeVar("_T")
 
@@ -19,8 +20,6 @@ JobStatus = Literal["pending", "running", "blocked", "done", "dead", "discarded"
 Token = tuple[int, int, str]
 # Identifies one job: (id, idempotency_key, source).
 Key = tuple[int, str, str]
-#: What an attempt says about its destination; see `relay.engine.deliver.outcome.signal`.
-Signal = Literal["success", "error", "failure", "outage", "neutral", "shortage"]
 
 
 @dataclass_transform(frozen_default=True, field_specifiers=(field,))
@@ -58,7 +57,7 @@ class Job:
     subtracted from the time when the claim was sent. `expires_s` is its `expires_at` on the same clock. A `revived` job
     was replayed or redriven, so no rule discards it. `endpoint_version` is what outbox.endpoint_version has returned.
     `source` is the name of its database, and empty if there is a single one. An `extra` attempt is one that is made
-    although the breaker is open; see sifting in `relay.engine.flow.flow_control`.
+    although the breaker is open; see sifting in `relay.engine.flow.breaker`.
     """
 
     id: int

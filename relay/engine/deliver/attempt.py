@@ -9,12 +9,14 @@ from dataclasses import replace
 from typing import TYPE_CHECKING
 
 from relay.config.cross_checks import LEASE_MARGIN_S
-from relay.engine.deliver.outcome import decide, ended
+from relay.engine.deliver.outcome import decide
+from relay.engine.deliver.signal import ended
 from relay.errors import UnsentError
 from relay.http.resources.cpu_wait import Wait
 from relay.http.resources.shortage import shortage
-from relay.model.delivery import AttemptResult, ErrorClass, Fault, Job, Result, Settlement, Signal
+from relay.model.delivery import AttemptResult, ErrorClass, Fault, Job, Result, Settlement
 from relay.model.destination import Destination, RequestForm
+from relay.model.signal import Signal
 from relay.rules.matching.discard import expires_s
 from relay.rules.requests.body import UnusableBodyError, shaped
 from relay.rules.requests.headers import headers
@@ -134,7 +136,7 @@ class Deliverer:
         )
         if waited_s > _LINGERS_AFTER_S:
             settlement = replace(settlement, linger_s=min(_LINGER_SHARE * waited_s, _LONGEST_LINGER_S))
-        outcome = ended(settlement, result, now_epoch_s)
+        outcome = ended(settlement, result, destination.permanent_statuses, now_epoch_s)
         if self._review is not None:
             outcome = self._review(outcome, result, destination)
         return outcome if attempt is None else replace(outcome, settlement=_traced(attempt, result, outcome.settlement))

@@ -21,7 +21,6 @@ from typing import assert_never
 
 from relay.model.delivery import (
     Answer,
-    AttemptResult,
     ErrorClass,
     Failed,
     Failure,
@@ -30,20 +29,14 @@ from relay.model.delivery import (
     Refused,
     Result,
     Settlement,
-    Signal,
     Unauthorized,
 )
 from relay.model.destination import Destination, RequestForm
 from relay.rules.backoff import delay_s
-from relay.rules.outcomes.classify import classify_failure, delivers, requested_wait_s
+from relay.rules.outcomes.classify import classify_failure, delivers
 from relay.rules.outcomes.redact import credentials
 from relay.rules.outcomes.response_body import kept_body
 from relay.rules.requests.method_and_path import PLAIN, with_path
-
-# Proxies and overloaded servers answer with these, whatever the job is.
-_UNAVAILABLE = frozenset({429, 502, 503, 504})
-# After a 410 a short hold is enough: the settle pauses the destination, and claims then find none of its jobs.
-_GONE_HOLD_S = 1.0
 
 
 def decide(
@@ -105,29 +98,3 @@ def decide(
             )
         case impossible:
             assert_never(impossible)
-
-
-def ended(settlement: Settlement, result: Result, now_epoch_s: float) -> AttemptResult:
-    """Adds to a settlement what flow control has to learn from the attempt."""
-    if settlement.status == "done":
-        return AttemptResult(settlement, "success")
-    if settlement.pauses:
-        return AttemptResult(settlement, "failure", _GONE_HOLD_S)
-    return AttemptResult(settlement, signal(result), requested_wait_s(result, now_epoch_s))
-
-
-def signal(result: Result) -> Signal:
-    """Returns what an attempt's result says about the health of its destination.
-
-    Failure: no usable answer, 429, or 502 to 504. Error: any other 5xx, or a status outside 200 to 599. Success:
-    any other answer, 4xx included, since the receiver works and refuses only this job. Outage: there is no access
-    token, and no other job can be sent either. Neutral: the fault is the relay's own, or the job has no usable path.
-    """
-    if isinstance(result, Answer):
-        if result.status in _UNAVAILABLE:
-            return "failure"
-        return "success" if 200 <= result.status <= 499 else "error"
-    if result.error_class is ErrorClass.TOKEN:
-        return "outage"
-    ours = result.error_class in {ErrorClass.INTERNAL, ErrorClass.LEASE_EXPIRED, ErrorClass.PATH, ErrorClass.BODY}
-    return "neutral" if ours else "failure"

@@ -7,7 +7,7 @@ from collections.abc import Awaitable, Callable, Iterable
 from relay.engine.dispatch.queue import DestinationQueue
 from relay.engine.flow.fair_slots import RECENT_S, FairSlots
 from relay.model.claim import Capacity
-from relay.model.delivery import Signal
+from relay.model.signal import Signal
 
 _LAPSE_S = 1.0
 

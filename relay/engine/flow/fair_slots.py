@@ -6,7 +6,7 @@ keeps parts of the budget free for the destinations that have not asked yet. Wha
 
 | standing  | its last attempt                                                |
 |-----------|-----------------------------------------------------------------|
-| answering | succeeded (`relay.engine.deliver.outcome.signal`)               |
+| answering | succeeded (`relay.model.signal`)                                |
 | slow      | succeeded, but its answers take more than a second on average   |
 | untried   | there was none                                                  |
 | faltering | failed, but one of the two before it succeeded                  |
@@ -50,7 +50,7 @@ import math
 from collections import OrderedDict
 from typing import Literal
 
-from relay.model.delivery import Signal
+from relay.model.signal import UNANSWERED, Signal
 from relay.rules.connection_budget import most_for_one
 
 Standing = Literal["answering", "slow", "untried", "faltering", "failing"]
@@ -178,7 +178,7 @@ class FairSlots:
                 # A success does not count against the crowd's rate, so a crowd that recovers is not slowed down.
                 self._round_left += account.fails and self.crowded
                 self._set_standing(account, standing)
-        elif outcome in {"error", "failure", "outage"}:
+        elif outcome == "error" or outcome in UNANSWERED:
             self._set_standing(account, "faltering" if account.falters_left else "failing")
             account.falters_left = max(0, account.falters_left - 1)
 

@@ -20,7 +20,7 @@ other. A job that is not started uses up no attempt. It tells three causes of fa
 
 The *window* is how many requests may be in flight at once, and a *probe* is a single request that tests whether the
 receiver has recovered. Success, error, failure, outage and neutral are defined in
-`relay.engine.deliver.outcome.signal`.
+`relay.model.signal`.
 
 If the breaker closes after 10 s without an answer, the window is 2, and grows by one with every answer, up to
 `max_in_flight`. So a receiver that recovers gets 1, 2, 4, 8 … requests at once.
@@ -54,8 +54,8 @@ from typing import Literal
 
 from relay.engine.flow.fleet_rate_limit import Share
 from relay.engine.flow.learned_limit import LearnedLimit
-from relay.model.delivery import Signal
 from relay.model.destination import DEFAULT_DEADLINE_S, Learned
+from relay.model.signal import UNANSWERED, Signal
 from relay.rules.backoff import doubled_s
 from relay.rules.token_bucket import TokenBucket
 
@@ -354,11 +354,11 @@ class FlowControl:
             if self.state(now_s) != "held":
                 self._failures_since_error = 0
             self._failed(now_s, rng, opens=probe)
-        elif outcome in {"failure", "outage"}:
+        elif outcome in UNANSWERED:
             self._learned.refused()
             self._was_refused = True
             self._withheld += self.in_flight > 0
-            self._failures_since_error += 1 if outcome == "failure" else math.inf
+            self._failures_since_error += 1 if outcome != "outage" else math.inf
             self._failed(now_s, rng, opens=probe or (self._closed and outcome == "outage"))
             self.hold(now_s, retry_after_s or 0.0)
         elif outcome == "shortage":

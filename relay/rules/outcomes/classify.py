@@ -5,16 +5,17 @@
 | 2xx, or listed in `also_delivered`      | Delivered                                                  |
 | listed in `permanent_statuses`          | Refused, even for 410: the operator's setting comes first  |
 | 410                                     | Gone                                                       |
-| 429, 503                                | Failed, with the longest wait requested by Retry-After     |
+| 429, 503, and 403 with Retry-After      | Failed, with the longest wait requested by Retry-After     |
 | 3xx                                     | Failed; never followed. The detail says what differs       |
 | any other status                        | Failed                                                     |
 | no token or credentials from a provider | Unauthorized                                               |
 | no usable path or body; nothing is sent | Refused                                                    |
 | no usable response                      | Failed, with the sender's error class                      |
 
-Retry-After is used only with 429 and 503, where it applies to the whole destination, which then gets no requests. With
-any other status, such as a 409 while the first request is still being processed, it applies to one request, and the
-delay of `relay.rules.backoff` is long enough for that. The detail quotes a Retry-After that is not valid.
+Retry-After is used only with 429, 503 and 403, where it applies to the whole destination, which then gets no requests.
+With any other status, such as a 409 while the first request is still being processed, it applies to one request, and
+the delay of `relay.rules.backoff` is long enough for that. Cloudflare adds it to every 502 and 504, whatever their
+cause. The detail quotes a Retry-After that is not valid.
 """
 
 import re
@@ -40,6 +41,8 @@ from relay.rules.outcomes.redact import CREDENTIAL_LENGTH, redacted
 DETAIL_CHARACTERS = 500
 
 _SECONDS = re.compile(r"0*([0-9]{1,10}(?:\.[0-9]+)?)")  # 10 digits are 300 years
+# No server asks for a wait of 31 years. So from this number on, a value is a Unix time.
+_UNIX_TIME_S = 1e9
 # The comma that joins the values of a repeated header, unlike the comma after the weekday in a date.
 _COMMA = re.compile(r"(?<!Mon|Tue|Wed|Thu|Fri|Sat|Sun|day),")
 _QUOTED_CHARACTERS = 30
@@ -100,10 +103,15 @@ def classify_failure(
     return Failed(ErrorClass.STATUS, detail, requested_wait_s(result, now_epoch_s))
 
 
-def requested_wait_s(result: Result, now_epoch_s: float) -> float | None:
-    """Return for how many seconds a 429 or 503 asks the relay to send nothing to the destination; no limit is applied.
+def is_rate_limited(answer: Answer) -> bool:
+    """Whether the answer is a 429, or a 403 with a valid Retry-After, which GitHub and others send in its place."""
+    return answer.status == 429 or (answer.status == 403 and requested_wait_s(answer, 0.0) is not None)
 
-    A date is compared with the Date header of the response, so that neither clock needs to be right, or with
+
+def requested_wait_s(result: Result, now_epoch_s: float) -> float | None:
+    """Return for how many seconds an answer asks the relay to send nothing to the destination; no limit is applied.
+
+    A time is compared with the Date header of the response, so that neither clock needs to be right, or with
     `now_epoch_s` if there is no valid Date.
     """
     if not isinstance(result, Answer) or not (values := _retry_after(result)):
@@ -116,7 +124,7 @@ def requested_wait_s(result: Result, now_epoch_s: float) -> float | None:
 
 def _retry_after(answer: Answer) -> list[str]:
     """Return the values of Retry-After if the status is one with which it is used."""
-    joined = answer.headers.get("retry-after") if answer.status in {429, 503} else None
+    joined = answer.headers.get("retry-after") if answer.status in {403, 429, 503} else None
     return [] if joined is None else _COMMA.split(joined)
 
 
@@ -135,13 +143,15 @@ def _invalid_retry_after(answer: Answer, withheld: Iterable[str]) -> str:
 def retry_after_s(value: str, now_epoch_s: float) -> float | None:
     """Return the seconds that a Retry-After value asks for, 0 for a date in the past, or None if it is not valid.
 
-    It is delay-seconds or an HTTP-date (RFC 9110, section 10.2.3) in one of the three formats of section 5.6.7.
+    It is delay-seconds or an HTTP-date (RFC 9110, section 10.2.3) in one of the three formats of section 5.6.7. Some
+    servers send a Unix time instead.
     """
     text = value.strip(" \t")
-    if seconds := _SECONDS.fullmatch(text):
-        return float(seconds[1])
-    date_epoch_s = _http_date_epoch_s(text, now_epoch_s)
-    return None if date_epoch_s is None else max(0.0, date_epoch_s - now_epoch_s)
+    number = float(digits[1]) if (digits := _SECONDS.fullmatch(text)) else None
+    if number is not None and number < _UNIX_TIME_S:
+        return number
+    until_epoch_s = number or _http_date_epoch_s(text, now_epoch_s)
+    return None if until_epoch_s is None else max(0.0, until_epoch_s - now_epoch_s)
 
 
 def _http_date_epoch_s(text: str, now_epoch_s: float) -> float | None:

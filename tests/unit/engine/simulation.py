@@ -9,7 +9,7 @@ from collections import deque
 from dataclasses import dataclass, field
 from functools import partial
 
-from relay.engine.deliver.outcome import signal
+from relay.engine.deliver.signal import signal
 from relay.engine.flow.flow_control import FlowControl
 from relay.model.delivery import Answer
 

@@ -8,7 +8,7 @@ from hypothesis import example, given, settings
 from hypothesis import strategies as st
 
 from relay.engine.flow.fair_slots import CROWD_ABOVE, ROUND_S, SLOTS_A_ROUND, Account, FairSlots
-from relay.engine.flow.flow_control import Signal
+from relay.model.signal import Signal
 
 LATER_S = 100.0
 

@@ -5,10 +5,11 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 from hypothesis.stateful import RuleBasedStateMachine, initialize, invariant, precondition, rule
 
-from relay.engine.deliver.outcome import signal
+from relay.engine.deliver.signal import signal
 from relay.engine.flow.fleet_rate_limit import NO_SHARE, Share
 from relay.engine.flow.flow_control import FAILURES_TO_OPEN, FIRST_OPEN_S, LONGEST_OPEN_S, FlowControl
-from relay.model.delivery import Answer, ErrorClass, Fault, Signal
+from relay.model.delivery import Answer, ErrorClass, Fault
+from relay.model.signal import Signal
 
 
 def take(flow: FlowControl, jobs: int, now_s: float, *, retry: bool = False) -> None:
@@ -431,12 +432,27 @@ def test_an_answer_below_500_counts_as_success(status: int) -> None:
     assert signal(Answer(status, {}, b"")) == "success"
 
 
-@pytest.mark.parametrize("status", [429, 502, 503, 504])
-def test_the_statuses_of_a_receiver_that_is_down_or_full_count_as_failure(status: int) -> None:
+@pytest.mark.parametrize("status", [502, 504, 520, 521, 522, 523, 524, 525, 526, 530])
+def test_the_statuses_of_a_gateway_count_as_failure(status: int) -> None:
     assert signal(Answer(status, {}, b"")) == "failure"
 
 
-@pytest.mark.parametrize("status", [101, 500, 501, 599, 999])
+@pytest.mark.parametrize(
+    ("status", "retry_after", "expected"),
+    [
+        (429, None, "refusal"),
+        (403, "60", "refusal"),
+        (403, "soon", "success"),
+        (403, None, "success"),
+        (503, None, "unavailable"),
+        (502, "60", "failure"),
+    ],
+)
+def test_only_429_and_403_with_a_retry_after_count_as_refusal(status, retry_after, expected) -> None:
+    assert signal(Answer(status, {"retry-after": retry_after} if retry_after else {}, b"")) == expected
+
+
+@pytest.mark.parametrize("status", [101, 500, 501, 527, 599, 999])
 def test_other_5xx_and_improper_answers_count_as_error(status: int) -> None:
     assert signal(Answer(status, {}, b"")) == "error"
 
@@ -445,6 +461,7 @@ def test_other_5xx_and_improper_answers_count_as_error(status: int) -> None:
 def test_every_fault_but_the_relays_own_counts_as_failure(error_class: ErrorClass) -> None:
     special = {ErrorClass.INTERNAL: "neutral", ErrorClass.LEASE_EXPIRED: "neutral", ErrorClass.TOKEN: "outage"}
     special[ErrorClass.PATH] = special[ErrorClass.BODY] = "neutral"
+    special[ErrorClass.DEADLINE] = "timeout"
     assert signal(Fault(error_class, "")) == special.get(error_class, "failure")
 
 

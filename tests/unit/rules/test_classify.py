@@ -210,6 +210,9 @@ def test_a_date_is_compared_with_the_clock_without_a_valid_date() -> None:
         ("1.5", 1.5),
         ("0.0", 0),
         ("0000000000000000000120", 120),
+        (f"{NOW + 120:.0f}", 120),
+        (f"{NOW - 120:.0f}", 0),
+        ("999999999", 999_999_999),
         ("Sun, 01 Mar 2026 12:02:00 GMT", 120),
         ("Sunday, 01-Mar-26 12:02:00 GMT", 120),
         ("Sun Mar  1 12:02:00 2026", 120),
@@ -218,7 +221,7 @@ def test_a_date_is_compared_with_the_clock_without_a_valid_date() -> None:
         ("Mon, 01 Mar 1976 00:00:00 GMT", 0),
     ],
 )
-def test_retry_after_is_seconds_or_a_date_in_three_formats(value: str, wait_s: float) -> None:
+def test_retry_after_is_seconds_a_unix_time_or_a_date_in_three_formats(value: str, wait_s: float) -> None:
     assert retry_after_s(value, NOW) == wait_s
 
 
