@@ -1,12 +1,15 @@
 """The queue of a configured destination, whose slots the jobs of all databases share."""
 
 import logging
+from collections.abc import Callable
 
 from relay.engine.dispatch.queue import BreakerLog, DestinationQueue
-from relay.engine.flow.flow_control import FAILURES_TO_OPEN, FlowControl
+from relay.engine.flow.breaker import FAILURES_TO_OPEN
+from relay.engine.flow.flow_control import FlowControl
 from relay.model.claim import Capacity
-from relay.model.delivery import AttemptResult, Failure
+from relay.model.delivery import AttemptResult, Failure, Job
 from relay.model.destination import Destination
+from relay.model.flow import STORED_WAIT_S
 from relay.telemetry import event
 
 
@@ -59,11 +62,20 @@ class _DatabaseLog(BreakerLog):
 
 
 class SharedQueue(DestinationQueue):
-    """A queue that also tells the databases whether a claim is worthwhile, and whether they may sleep."""
+    """A queue that also tells the databases whether a claim is worthwhile, and whether they may sleep.
 
-    def __init__(self, destination: Destination) -> None:
+    `on_wait` is called with the database whose job has got a Retry-After that has to be stored.
+    """
+
+    def __init__(self, destination: Destination, *, on_wait: Callable[[str], None] = lambda _database: None) -> None:
+        self._on_wait = on_wait
         self._database_log = _DatabaseLog(destination.name)
         super().__init__(destination, log=self._database_log)
+
+    def on_retry_after(self, job: Job, wait_s: float) -> None:
+        """Has a long wait stored at once, since the replica may be killed before its next heartbeat."""
+        if wait_s > STORED_WAIT_S:
+            self._on_wait(job.source)
 
     def has_waiting(self, database: str) -> bool:
         """Whether a claimed job of a database has not started yet."""

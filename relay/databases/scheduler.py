@@ -7,15 +7,16 @@ import asyncio
 import random
 import time
 from collections.abc import Callable, Iterable, Mapping, Sequence
+from functools import partial
 
 from relay.databases.backlogs import Backlogs
 from relay.databases.queue import SharedQueue
 from relay.databases.server_limits import Permits
 from relay.engine.dispatch.budgets import PayloadBudget, SharedSlots
 from relay.engine.dispatch.dispatcher import Dispatcher
-from relay.engine.dispatch.queue import apply_resumes
+from relay.engine.dispatch.queue import apply_resumes, apply_waits
 from relay.engine.flow.flow_control import State
-from relay.model.databases import Outage
+from relay.model.flow import FlowState, StoredWait
 from relay.model.served import ServedDestinations
 
 
@@ -38,11 +39,13 @@ class DatabaseScheduler:
             slots=slots,
             payloads=payloads,
             rng=rng,
-            new_queue=SharedQueue,
+            new_queue=partial(SharedQueue, on_wait=self._on_wait),
         )
         #: For each database in the list, until `forget`: the callback that wakes it when a destination has room for its
         #: jobs.
         self.on_call: dict[str, Callable[[], None]] = {}
+        #: For each of them: the callback that stores a long Retry-After which one of its jobs has got.
+        self.on_wait: dict[str, Callable[[], None]] = {}
         #: For each of them that may sleep: the limit on the awake databases at its server.
         self.permits: dict[str, Permits] = {}
         # For each database that is awake: the callback that makes it claim for a destination.
@@ -126,7 +129,8 @@ class DatabaseScheduler:
             flow = each.queue.flow
             if (state := flow.state(now_s)) != "closed":
                 # The probe may be for another database, and the one that records this may sleep through its failure.
-                found[name] = ("open" if state == "half_open" and flow.has_opened else state, flow.wait_s(now_s))
+                has_opened = flow.save(now_s).has_opened
+                found[name] = ("open" if state == "half_open" and has_opened else state, flow.wait_s(now_s))
         return found
 
     def expects_call(self) -> bool:
@@ -134,31 +138,29 @@ class DatabaseScheduler:
         now_s = time.monotonic()
         return any(each.waitlist.expects_call(now_s) for each in self._backlogs.values())
 
-    def recall(self, outages: Iterable[Outage]) -> None:
-        """Restores the failures that earlier runs have recorded in a database.
+    def restore(self, saved: Iterable[tuple[str, FlowState]]) -> None:
+        """Restores what earlier runs have recorded of each destination in a database."""
+        queues = self.dispatcher.queues
+        for name, state in saved:
+            if name in queues:
+                queues[name].flow.restore(state, time.monotonic())
+                self._reconsider(name)
 
-        A destination whose breaker was not closed waits for the rest of its Retry-After, and then begins with a probe.
-        """
-        now_s, queues = time.monotonic(), self.dispatcher.queues
-        for name, failures, wait_s, age_s, narrowed in outages:
-            if name not in queues:
-                continue
-            flow = queues[name].flow
-            if narrowed:
-                flow.narrow(narrowed)
-            if failures is not None:
-                flow.failures = max(flow.failures, failures)
-            elif flow.state(now_s) == "closed":
-                flow.probe()
-            flow.hold(now_s, wait_s or 0.0, since_s=now_s - (age_s or 0.0))
-            # `held` reports only destinations that have `Backlogs`, so this creates them.
-            self.backlogs(name)
-            self.dispatcher.reconsider(name)
+    def hold(self, waits: Iterable[StoredWait], now_epoch_s: float) -> None:
+        """Respects each Retry-After that is stored in a database; see `apply_waits`."""
+        for name in apply_waits(self.dispatcher.queues, waits, now_epoch_s):
+            self._reconsider(name)
+
+    def _reconsider(self, name: str) -> None:
+        # `held` reports only destinations that have `Backlogs`, so this creates them.
+        self.backlogs(name)
+        self.dispatcher.reconsider(name)
 
     def forget(self, database: str) -> None:
         """Forgets a database that has left the list."""
         self.set_waitlists(database, {})
         del self.on_call[database]
+        self.on_wait.pop(database, None)
         self.permits.pop(database, None)
         for queue in self.dispatcher.queues.values():
             queue.forget(database)
@@ -172,6 +174,10 @@ class DatabaseScheduler:
             wake(name)
         else:
             self.on_call[database]()
+
+    def _on_wait(self, database: str) -> None:
+        if store := self.on_wait.get(database):
+            store()
 
     def _on_capacity(self, name: str) -> None:
         if backlogs := self._backlogs.get(name):

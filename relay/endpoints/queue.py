@@ -10,6 +10,7 @@ from relay.engine.flow.fair_slots import Account, FairSlots
 from relay.engine.flow.flow_control import FlowControl
 from relay.model.delivery import AttemptResult, Job, Settlement
 from relay.model.destination import Destination, Tenancy
+from relay.model.flow import BreakerState, FlowState
 
 # Nothing is known of an endpoint that was just loaded, and it may hang.
 _FIRST_WINDOW = 4
@@ -35,12 +36,10 @@ class EndpointQueue(DestinationQueue):
         kept = kept_flows.pop(destination.name, None)
         super().__init__(
             destination,
-            flow=kept or FlowControl(slots_of(destination), plans_probes=False),
+            flow=kept or FlowControl(slots_of(destination), plans_waits=False),
             account=Account(destination.name, f"{database} {self.tenancy.tenant}", database),
         )
-        self._follow_row()
-        if kept is None:
-            self.flow.narrow(_FIRST_WINDOW)
+        self._follow_row(window=None if kept else _FIRST_WINDOW)
 
     def configure(self, destination: Destination) -> None:
         """Applies the endpoint's row as it was loaded again."""
@@ -48,14 +47,11 @@ class EndpointQueue(DestinationQueue):
         self.tenancy = cast("Tenancy", destination.tenancy)
         self._follow_row()
 
-    def _follow_row(self) -> None:
+    def _follow_row(self, *, window: int | None = None) -> None:
         """The row plans the probes for all replicas, so its state replaces any wait in memory."""
-        if self.tenancy.probing:
-            self.flow.sift(sifts=self.tenancy.sifts)
-        else:
-            self.flow.end_wait(time.monotonic())
-        if self.tenancy.has_probe:
-            self.flow.probe()
+        row = self.tenancy
+        breaker: BreakerState = "half_open" if row.has_probe else "open" if row.probing else "closed"
+        self.flow.restore(FlowState(breaker, sifts=row.sifts, window=window), time.monotonic())
         self._fair_slots.presume(self.account, self.tenancy.failures)
 
     def on_dropped(self) -> None:
@@ -78,7 +74,9 @@ class EndpointQueue(DestinationQueue):
             return settlement
         if health.version != self.tenancy.version and not self.tenancy.sifts:
             # The row ignores an answer of an earlier version, so nothing would end a wait that the answer has caused.
-            self.flow.end_wait(now_s)
+            self.flow.restore(FlowState(), now_s)
+        if result.signal == "timeout" and not self.tenancy.probing and not self.flow.save(now_s).failures:
+            return replace(settlement, health=None)  # the endpoint has answered other jobs while this one hung
         sifts, learned = self.flow.sifts, self.flow.learned(now_s)
         if sifts and settlement.job.extra:
             return replace(settlement, health=None)  # it would postpone the next probe

@@ -7,7 +7,7 @@ from typing import NamedTuple
 from relay.database.connection.pool import Database
 from relay.database.statements import Parameters, Statement
 from relay.endpoints.outcome import EndpointOutcome, outcomes
-from relay.engine.flow.flow_control import FAILURES_TO_OPEN
+from relay.engine.flow.breaker import FAILURES_TO_OPEN
 from relay.model.delivery import Settlement
 from relay.model.endpoints import EndpointPolicy, StoredEndpoint
 

@@ -39,7 +39,7 @@ The other files keep this fast and fair, and can be read when they are needed:
 | claim/schedule.py, search.py                       | when the next claim is sent, and where it searches        |
 | claim/idle_flag.py, notify.py                      | when producers send a NOTIFY                              |
 | dispatch/budgets.py, flow/fair_slots.py            | how destinations share connections and memory             |
-| flow/learned_limit.py                              | how much a small receiver is sent                         |
+| flow/hold.py, breaker.py, pace.py, window.py       | how much a receiver is sent that is full or fails         |
 | fleet/, flow/fleet_rate_limit.py                   | what replicas tell each other, and the limits they share  |
 | lanes/locking.py, repair.py                        | how operators and the sweep change a lane safely          |
 | vacuum/                                            | how readers skip dead rows behind a long transaction      |

@@ -33,16 +33,6 @@ class CachedFindings(NamedTuple):
     duplicate_of: str | None = None
 
 
-class Outage(NamedTuple):
-    """A destination that was failing or full before this run began; see outages.sql."""
-
-    name: str
-    failures: int | None
-    wait_s: float | None
-    age_s: float | None
-    narrowed: int | None = None
-
-
 class Visited(NamedTuple):
     """Whether and when a visited database has work for this replica; visit_work.sql explains the fields."""
 

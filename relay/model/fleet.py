@@ -19,15 +19,12 @@ class Peer:
     """A live replica, as a heartbeat found it.
 
     `knows` is whether it has read the row of the replica that asks. `rate_totals` has the `rate_per_s_total` of each
-    destination that has one, and `held` the end of each wait that a receiver requested from it, in seconds since the
-    epoch. `held_since` has their beginnings, unless it runs a release before 1.3.0.
+    destination that has one.
     """
 
     name: str
     knows: bool
     rate_totals: Mapping[str, float]
-    held: Mapping[str, float]
-    held_since: Mapping[str, float] = field(default_factory=dict)
 
 
 @dataclass(slots=True)

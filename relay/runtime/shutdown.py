@@ -46,8 +46,7 @@ async def write_last_reports(outbox: Outbox, *, until_idle: bool) -> None:
 
     async def write() -> None:
         with contextlib.suppress(*ERRORS):
-            if until_idle:
-                await outbox.configured.heartbeat.leave_breakers()
+            await outbox.configured.heartbeat.leave_state(of_run=until_idle)
             await outbox.sampler.leave()
             await outbox.configured.heartbeat.report()
 

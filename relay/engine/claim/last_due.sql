@@ -2,7 +2,7 @@
 -- attempts count, unless `retries` is set. Returns its range, and the position before it.
 --
 -- A job that is released, or whose probe has failed, moves to the end of its range. So the newest job is the one with
--- the highest id among the last 16 of each range.
+-- the highest id among the last 512 of each range. With default settings, a replica releases at most 256.
 --
 -- locks   none.
 -- index   job_due, backwards from now in each range.
@@ -20,7 +20,7 @@ SELECT n.destination, j.priority, j.retries, j.run_at, j.id - 1 AS id
                  AND d.priority = p.priority AND (d.attempts > 0) = k.retries
                  AND d.run_at <= now() AND (n.retries OR NOT k.retries)
                ORDER BY d.run_at DESC, d.id DESC
-               LIMIT 16
+               LIMIT 512
               ) d
         WHERE date_part('epoch', now()) - date_part('epoch', d.run_at) <= n.within_s
         ORDER BY d.id DESC

@@ -1,20 +1,24 @@
 """The claimed jobs of one destination that wait for a slot, and how many more to claim ahead (the prefetch)."""
 
 import asyncio
+import hashlib
 import logging
 import math
 import time
 from collections import deque
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Iterable, Mapping
 from dataclasses import asdict, replace
 from typing import Self
+from urllib.parse import urlsplit
 
 from relay.engine.flow.fair_slots import Account
 from relay.engine.flow.fleet_rate_limit import NO_SHARE
 from relay.engine.flow.flow_control import SHORTAGE_S, FlowControl
+from relay.engine.flow.permit import Permit
 from relay.model.claim import Capacity, Limit
 from relay.model.delivery import AttemptResult, Failure, Job, Key, Settlement, Token
 from relay.model.destination import Destination
+from relay.model.flow import StoredWait
 from relay.telemetry import event
 from relay.telemetry.sources import Slots
 
@@ -36,12 +40,21 @@ _TIMER_TICK_S = 0.001
 # With bad jobs among good ones, the breaker opens and closes many times a second. So within this time after one
 # opening, another is logged only when its probe has failed.
 _LOG_QUIET_S = 60.0
+# Two replicas convert the end of a Retry-After slightly differently. Without this tolerance, each would take the
+# other's value for a later one, and they would prolong the wait in turn.
+_TOLERANCE_S = 1.0
 
 
 def slots_of(destination: Destination) -> int:
     """Returns how many requests one replica may have in flight at a destination."""
     own, total = destination.max_in_flight, destination.max_in_flight_total
     return own if total is None else min(own, total)
+
+
+def server_of(destination: Destination) -> str:
+    """Identifies the scheme, host and port of a destination. The hash is too short to reveal a secret host name."""
+    url = urlsplit(destination.url)
+    return hashlib.blake2b(f"{url.scheme} {url.hostname} {url.port}".encode(), digest_size=4).hexdigest()
 
 
 class BreakerLog:
@@ -57,7 +70,8 @@ class BreakerLog:
     def record(self, flow: FlowControl, result: AttemptResult, now_s: float) -> None:
         """Logs what has changed with an attempt that `flow` has just finished."""
         failure, state = result.settlement.failure, flow.state(now_s)
-        if state == "open" and not self._is_open and (flow.has_reopened or now_s - self._opened_s >= _LOG_QUIET_S):
+        is_news = state == "open" and not self._is_open
+        if is_news and (flow.save(now_s).probes > 0 or now_s - self._opened_s >= _LOG_QUIET_S):
             self._is_open, self._opened_s = True, now_s
             why, trace_id = (failure.detail, failure.trace_id) if failure else (None, None)
             event(logging.WARNING, "breaker_opened", destination=self._destination, trace_id=trace_id, why=why)
@@ -94,6 +108,9 @@ class DestinationQueue:
         #: The jobs whose request is open, by `Job.key`. The value is None, unless the job was claimed again while its
         #: request was open. Then it is the newest claim.
         self.open_requests: dict[Key, Job | None] = {}
+        self._permits: dict[Key, Permit] = {}
+        # When the destination last moved to another server.
+        self._moved_s = -math.inf
         self.waiting: deque[Job] = deque()
         self.waiting_retries = 0
         #: The jobs of which it is not known yet whether a later one supersedes them. They count as waiting.
@@ -123,8 +140,11 @@ class DestinationQueue:
         self._finished_per_s = 0.0
 
     def configure(self, destination: Destination) -> None:
-        """Applies new settings of the destination. The state of its flow control stays."""
+        """Applies new settings of the destination. Its flow control stays, except for another server's Retry-After."""
         old, self.destination = self.destination, destination
+        if old.url != destination.url and server_of(old) != server_of(destination):
+            self._moved_s = time.monotonic()
+            self.flow.end_hold()
         if (old.rate_per_s_total is None) != (destination.rate_per_s_total is None):
             self._limit_share()
         self._configure_flow()
@@ -137,6 +157,9 @@ class DestinationQueue:
 
     def on_dropped(self) -> None:
         """Is called when the dispatcher forgets this queue, because its destination was removed."""
+
+    def on_retry_after(self, job: Job, wait_s: float) -> None:
+        """Is called when the receiver has answered a job with a Retry-After."""
 
     def _limit_share(self) -> None:
         """If the whole fleet has a rate limit, lets no job start until a heartbeat has given this replica its share."""
@@ -243,16 +266,16 @@ class DestinationQueue:
 
     def start(self, job: Job, now_s: float) -> Job:
         """Takes a slot for the request of a job. Returns the job, marked if its attempt is an extra one."""
-        extra = self.flow.take(now_s, retry=job.is_retry)
+        permit = self._permits[job.key] = self.flow.take(now_s, retry=job.is_retry)
         self.open_requests[job.key] = None
-        return replace(job, extra=True) if extra else job
+        return replace(job, extra=True) if permit.role == "extra" else job
 
     def cut_off(self, job: Job) -> Job | None:
         """Frees the slot of a request that was cut off.
 
         If the job was claimed again while the request was open, returns the newest claim.
         """
-        self.flow.release(retry=job.is_retry, extra=job.extra)
+        self.flow.release(self._permits.pop(job.key))
         return self.open_requests.pop(job.key)
 
     def capacity(self, now_s: float, *, slots: int | None = None, ahead: bool = True) -> Capacity:
@@ -264,12 +287,14 @@ class DestinationQueue:
         return Capacity(max(0, jobs), retries, self._newest_within_s(now_s, probe=retries > 0) if jobs > 0 else 0.0)
 
     def _newest_within_s(self, now_s: float, *, probe: bool) -> float:
-        """Returns `Capacity.newest_s`. While sifting, every second probe is made with the newest job."""
-        if not self.flow.sifts:
+        """Returns `Capacity.newest_s`. The oldest jobs may be bad ones, so every second probe is the newest job."""
+        if self.flow.state(now_s) == "closed":
             self._newest_s = -math.inf
-        elif probe:
-            return math.inf if self.flow.probes % 2 else 0.0
-        elif (since_s := now_s - self._newest_s) >= _NEWEST_EVERY_S:
+            return 0.0
+        saved = self.flow.save(now_s)
+        if probe:
+            return math.inf if saved.has_opened and saved.probes % 2 == 0 else 0.0
+        if saved.sifts and (since_s := now_s - self._newest_s) >= _NEWEST_EVERY_S:
             self._newest_s = now_s
             return since_s
         return 0.0
@@ -320,9 +345,11 @@ class DestinationQueue:
     def finish(self, job: Job, result: AttemptResult, now_s: float, rng: float) -> Settlement:
         """Frees the slot of a finished attempt, and returns what to write about it."""
         settlement, took_s = result.settlement, result.settlement.duration_s or 0.0
-        self.flow.finish(
-            result.signal, now_s, rng, result.retry_after_s, retry=job.is_retry, extra=job.extra, took_s=took_s
-        )
+        permit = self._permits.pop(job.key)
+        wait_s = result.retry_after_s if permit.began_s >= self._moved_s else None
+        self.flow.finish(permit, result.signal, now_s, rng, wait_s, took_s=took_s)
+        if wait_s:
+            self.on_retry_after(job, wait_s)
         self._finished += 1
         if now_s - self._counted_since_s > _AHEAD_S:
             self._finished_per_s = self._rate_per_s(now_s)
@@ -376,14 +403,16 @@ class DestinationQueue:
         return found
 
     def _flow_state(self, now_s: float, now_epoch_s: float) -> dict[str, object]:
-        flow, found = self.flow, dict[str, object]()
-        if (state := flow.state(now_s)) != "closed":
-            found = {"breaker": state, "until": now_epoch_s + flow.wait_s(now_s)}
-        elif flow.failures:
-            found["failures"] = flow.failures
-        if state == "held":
-            found["since"] = now_epoch_s - (now_s - flow.since_s)
-        if flow.sifts:
+        flow, saved, found = self.flow, self.flow.save(now_s), dict[str, object]()
+        if held := flow.held(now_s):
+            since_epoch_s, until_epoch_s = (now_epoch_s + each - now_s for each in held)
+            found = {"breaker": "held", "until": until_epoch_s, "since": since_epoch_s}
+            found["server"] = server_of(self.destination)
+        elif saved.breaker != "closed":
+            found = {"breaker": saved.breaker, "until": now_epoch_s + flow.wait_s(now_s)}
+        elif saved.failures:
+            found["failures"] = saved.failures
+        if saved.sifts:
             found["sifts"] = True
         if learned := flow.learned(now_s):
             found["learned"] = asdict(learned)
@@ -413,3 +442,16 @@ def apply_resumes(queues: Mapping[str, DestinationQueue], ages_s: Mapping[str, f
     return {
         name for name, age_s in ages_s.items() if name in queues and queues[name].flow.resume(asked_s - age_s, now_s)
     }
+
+
+def apply_waits(queues: Mapping[str, DestinationQueue], waits: Iterable[StoredWait], now_epoch_s: float) -> set[str]:
+    """Respects each Retry-After that other replicas have got. Returns the destinations that now wait longer."""
+    now_s, longer = time.monotonic(), set[str]()
+    for name, until_epoch_s, since_epoch_s, server in waits:
+        if (queue := queues.get(name)) is None or server not in {None, server_of(queue.destination)}:
+            continue
+        wait_s, (_, held_until_s) = until_epoch_s - now_epoch_s, queue.flow.held(now_s) or (now_s, now_s)
+        since_s = now_s if since_epoch_s is None else now_s - (now_epoch_s - since_epoch_s)
+        if now_s + wait_s > held_until_s + _TOLERANCE_S and queue.flow.hold(now_s, wait_s, since_s=since_s):
+            longer.add(name)
+    return longer

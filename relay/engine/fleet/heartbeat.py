@@ -1,15 +1,15 @@
 """Tells the other replicas that this one is alive and what is wrong with its destinations, and reads their reports."""
 
 import logging
-import math
 import time
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Mapping
 
 from relay.database.clock import Clock
-from relay.engine.dispatch.queue import DestinationQueue, apply_resumes
-from relay.engine.fleet.store import Fleet
+from relay.engine.dispatch.queue import DestinationQueue, apply_resumes, apply_waits
+from relay.engine.fleet.store import Fleet, stored_waits
 from relay.engine.flow.fleet_rate_limit import Share, Shares
-from relay.model.fleet import HEARTBEAT_S, Peer
+from relay.model.fleet import HEARTBEAT_S
+from relay.model.flow import FlowState
 from relay.model.loop import LoopName
 from relay.model.notification import CommitTime
 from relay.slices import slices
@@ -20,9 +20,6 @@ from relay.telemetry import event
 _MOST_PUBLISHED = 500
 _MOST_BRIEF = 10_000
 _BRIEF = {"short_of", "limited"}
-# Two replicas convert the end of a Retry-After slightly differently. Without this tolerance, each would take the
-# other's value for a later one, and they would prolong the wait in turn.
-_TOLERANCE_S = 1.0
 
 
 class Heartbeat:
@@ -73,7 +70,8 @@ class Heartbeat:
         if self._fleet.commit is not None:
             self._on_measured(time.monotonic(), self._fleet.commit)
         changed = self._share(self._shares.after_heartbeat(sent_s, peers))
-        changed |= apply_resumes(self._queues(), self._fleet.resumed, sent_s) | self._hold(peers)
+        changed |= apply_resumes(self._queues(), self._fleet.resumed, sent_s)
+        changed |= apply_waits(self._queues(), self._fleet.waits, self._clock.epoch_s())
         for name in changed:
             self._on_change(name)
         for loop in self._fleet.due:
@@ -96,12 +94,19 @@ class Heartbeat:
             event(logging.WARNING, "destination_paused", destination=name, why=why)
         reported.until_s = began_s
 
-    async def leave_breakers(self) -> None:
-        """Stores breakers, failures, narrowed windows and Retry-After waits for later runs, when this run ends."""
-        left = {name: each for name, each in (await self._state()).items() if "breaker" in each or "failures" in each}
-        for name, queue in self._queues().items():
-            if window := queue.flow.narrowed:
-                left.setdefault(name, {})["window"] = window
+    async def leave_state(self, *, of_run: bool) -> None:
+        """Stores each long Retry-After, when this replica stops serving the database.
+
+        A run also stores its breakers and narrowed windows, for the next run.
+        """
+        state = await self._state()
+        left = stored_waits(state)
+        if of_run:
+            now_s = time.monotonic()
+            for name, queue in self._queues().items():
+                if (saved := queue.flow.save(now_s)) != FlowState():
+                    kept = {"probes": saved.probes, "window": saved.window}
+                    left[name] = state.get(name, {}) | {key: value for key, value in kept.items() if value}
         if left:
             await self._fleet.leave_state(left)
 
@@ -144,18 +149,3 @@ class Heartbeat:
             if flow.gives_up(now_s) != gave_up:
                 changed.add(name)
         return changed
-
-    def _hold(self, peers: Sequence[Peer]) -> set[str]:
-        """Respects what receivers have requested from other replicas by Retry-After; returns the held destinations."""
-        now_s, now_epoch_s, queues = time.monotonic(), self._clock.epoch_s(), self._queues()
-        held = set()
-        for peer in peers:
-            for name, until_epoch_s in peer.held.items():
-                wait_s, age_s = until_epoch_s - now_epoch_s, now_epoch_s - peer.held_since.get(name, math.inf)
-                if name not in queues:
-                    continue
-                flow = queues[name].flow
-                if wait_s > (0.0 if flow.sifts else flow.wait_s(now_s)) + _TOLERANCE_S:
-                    flow.hold(now_s, wait_s, since_s=now_s - age_s)
-                    held.add(name)
-        return held

@@ -1,13 +1,10 @@
 -- Says that this replica is alive, publishes its state, and returns one row for each live replica, this one included.
 -- Returns nothing if the replica's own row is missing or expired; join.sql writes it again.
 --
--- `knows` is whether that replica has read this one's row; see relay/engine/flow/fleet_rate_limit.py. `held` has the
--- end of each wait that a receiver requested from another replica by Retry-After, and `held_since` its beginning, in
--- seconds since the epoch.
+-- `knows` is whether that replica has read this one's row; see relay/engine/flow/fleet_rate_limit.py. `waits`, in this
+-- replica's own row, has what stored_waits.sql would return of the other rows.
 --
--- `resumed` says how many seconds ago an operator last ended all waits of a destination (resume_now.sql). For the
--- interval `alive` after that, its waits are missing in `held`, since a replica before 1.3.0 does not say when they
--- began.
+-- `resumed` says how many seconds ago an operator last ended all waits of a destination (resume_now.sql).
 --
 -- After the clock was set back, the heartbeats of the others lie in the future. They still count here, or the shares of
 -- a limit could exceed it. Their `seen_at` is set to now, so that a killed replica expires in time for every reader,
@@ -64,16 +61,18 @@ flag AS MATERIALIZED (
      WHERE %(idle)s::boolean OR pg_sequence_last_value('outbox.idle') = 1
 )
 SELECT r.name, r.seen_at >= b.joined_at AS knows, r.rate_totals,
-       (SELECT jsonb_object_agg(s.key, s.value -> 'until')
-          FROM jsonb_each(r.state) s
-         WHERE s.value ->> 'breaker' = 'held' AND r.name <> b.name
-           AND NOT EXISTS (SELECT
-                             FROM outbox.destination d
-                            WHERE d.name = s.key
-                              AND d.resumed_at BETWEEN now() - %(alive)s::interval AND clock_timestamp())) AS held,
-       (SELECT jsonb_object_agg(s.key, s.value -> 'since')
-          FROM jsonb_each(r.state) s
-         WHERE s.value -> 'since' IS NOT NULL AND r.name <> b.name) AS held_since,
+       CASE WHEN r.name = b.name
+            THEN (SELECT jsonb_agg(jsonb_build_array(s.key, s.value -> 'until', s.value -> 'since', s.value -> 'server'))
+                    FROM outbox.replica o
+                   CROSS JOIN LATERAL jsonb_each(o.state) s
+                   WHERE o.name <> b.name AND s.value ->> 'breaker' = 'held'
+                     AND (s.value ->> 'until')::float8 > date_part('epoch', now())
+                     AND NOT EXISTS (SELECT
+                                       FROM outbox.destination d
+                                      WHERE d.name = s.key AND d.resumed_at <= clock_timestamp()
+                                        AND d.resumed_at > coalesce(to_timestamp((s.value ->> 'since')::float8),
+                                                                    o.seen_at - %(alive)s::interval)))
+       END AS waits,
        CASE WHEN r.name = b.name
             THEN ARRAY(SELECT unnest(o.destinations)
                          FROM outbox.replica o

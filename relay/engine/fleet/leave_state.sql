@@ -1,5 +1,5 @@
--- Leaves the breakers and failures of a run behind for the next one (outages.sql). It follows leave.sql and the last
--- outcome.
+-- Leaves each long Retry-After behind for other replicas (stored_waits.sql), and the breakers and failures of a run for
+-- the next one (outages.sql). It takes the place of leave.sql if there is such a wait, and follows the last outcome.
 --
 -- The row is too old to count as a live replica. join.sql deletes it after a minute, or when its last Retry-After ends.
 --
@@ -7,4 +7,4 @@
 -- index   replica_pkey.
 INSERT INTO outbox.replica (name, version, started_at, seen_at, destinations, state, knows_rules, knows_endpoints)
 VALUES (%(name)s, %(version)s, now(), now() - 2 * %(alive)s::interval, '{}', %(state)s, true, true)
-    ON CONFLICT (name) DO UPDATE SET seen_at = excluded.seen_at, state = excluded.state
+    ON CONFLICT (name) DO UPDATE SET seen_at = excluded.seen_at, destinations = excluded.destinations, state = excluded.state

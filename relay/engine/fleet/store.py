@@ -2,7 +2,7 @@
 
 import time
 from collections.abc import Mapping, Sequence
-from typing import NamedTuple
+from typing import Any, NamedTuple
 
 from relay import __version__
 from relay.database.connection.pool import Database
@@ -11,6 +11,7 @@ from relay.database.wake import wake
 from relay.engine.fleet.fingerprints import Fingerprints
 from relay.model.destination import Destination
 from relay.model.fleet import Peer, Reported
+from relay.model.flow import STORED_WAIT_S, StoredWait
 from relay.model.loop import LoopName
 from relay.model.notification import CommitTime
 from relay.model.served import ServedDestinations
@@ -24,8 +25,7 @@ class _HeartbeatRow(NamedTuple):
     name: str
     knows: bool
     rate_totals: Mapping[str, float]
-    held: Mapping[str, float] | None
-    held_since: Mapping[str, float] | None
+    waits: Sequence[Sequence[Any]] | None
     to_compare: Sequence[str]
     unpaused: Sequence[str]
     resumed: Mapping[str, float] | None
@@ -41,6 +41,15 @@ class _HeartbeatRow(NamedTuple):
         return [name for name, has_work in found.items() if has_work]
 
 
+def stored_waits(state: Mapping[str, Any]) -> dict[str, object]:
+    """Returns the entries of a replica's state that have a Retry-After which has to outlast the replica."""
+    return {
+        name: each
+        for name, each in state.items()
+        if each.get("breaker") == "held" and each["until"] - each.get("since", 0) > STORED_WAIT_S
+    }
+
+
 class Fleet:
     """The table outbox.replica, in which the replica `name` has its row."""
 
@@ -54,6 +63,9 @@ class Fleet:
         self._started_s = time.monotonic()
         #: How many seconds before the last heartbeat an operator ended all waits for a destination.
         self.resumed: Mapping[str, float] = {}
+        #: Each Retry-After that the last heartbeat has found in other rows.
+        self.waits: list[StoredWait] = []
+        self._own_waits: Mapping[str, object] = {}
         #: The maintenance loops for which the last heartbeat has found work.
         self.due: list[LoopName] = []
         #: How long the commit of the last heartbeat took; None if it was not timed, or wrote nothing.
@@ -83,6 +95,7 @@ class Fleet:
         `state` has what is not normal at each destination. With `idle` the idle flag is refreshed too. With `timed`,
         the duration of the commit is stored in `commit`.
         """
+        self._own_waits = stored_waits(state)
         found = await self._heartbeat(state, idle=idle, timed=timed) if self._joined else []
         if not found:
             await self._join(state)
@@ -90,10 +103,11 @@ class Fleet:
         own = next((row for row in found if row.name == self.name), None)
         self._to_compare = own.to_compare if own else ()
         self.resumed = (own.resumed or {}) if own else {}
+        self.waits = [StoredWait(*each) for each in own.waits or ()] if own else []
         self.due = own.due if own else []
         self._alone = len(found) < 2
         await wake(self._database, own.unpaused if own else ())
-        return [Peer(row.name, row.knows, row.rate_totals, row.held or {}, row.held_since or {}) for row in found]
+        return [Peer(row.name, row.knows, row.rate_totals) for row in found]
 
     async def fingerprint(self, now_epoch_s: float) -> None:
         """Computes the fingerprints that the last heartbeat showed to be missing; the next heartbeat publishes them.
@@ -127,13 +141,19 @@ class Fleet:
         return [each for each, found in zip(overdue, paused, strict=True) if found]
 
     async def leave(self, *, idle: bool) -> None:
-        """Deletes the row, since this replica starts no more jobs. If it was `idle` and the last, lowers the flag."""
-        await self._database.transact(("leave", {"name": self.name}))
+        """Leaves the fleet, since this replica starts no more jobs. If it was `idle` and the last, lowers the flag.
+
+        Its row is deleted, unless it has a Retry-After that a replica which starts now has to find.
+        """
+        if self._own_waits:
+            await self.leave_state(self._own_waits)
+        else:
+            await self._database.transact(("leave", {"name": self.name}))
         if idle:
             await self._database.transact(("leave_idle", {}))
 
     async def leave_state(self, state: Mapping[str, object]) -> None:
-        """Leaves the `state` of these destinations behind for later runs, after `leave`."""
+        """Leaves the `state` of these destinations behind, in a row that does not count as a live replica."""
         parameters = {"name": self.name, "version": __version__, "state": as_jsonb(state)}
         await self._database.transact(("leave_state", parameters))
 

@@ -183,10 +183,13 @@ class ServedDatabase:
 
     def report(self) -> None:
         """Tells the database at once that the replica's own findings have changed."""
-        if self.outbox is not None:
-            self.outbox.loops.wake(LoopName.HEARTBEAT)
+        self._beat()
         if self.machine.sleeps:
             self.recheck()
+
+    def _beat(self) -> None:
+        if self.outbox is not None:
+            self.outbox.loops.wake(LoopName.HEARTBEAT)
 
     def go_on(self) -> None:
         """Wakes `run`, so that it advances the state machine, for example after the database was given a permit."""
@@ -212,6 +215,7 @@ class ServedDatabase:
         """Runs until `stop`."""
         DATABASE.set(self.name)
         self._process.scheduler.on_call[self.name] = self._on_call
+        self._process.scheduler.on_wait[self.name] = self._beat
         if self.machine.sleeps:
             self._process.scheduler.permits[self.name] = self._server.awake
         try:
@@ -275,6 +279,7 @@ class ServedDatabase:
         outbox = Outbox(process, self.section, database, self.tally, self._reported, on_gap=self.recheck)
         stack.callback(self._forget, outbox)
         await outbox.prepare(schema)
+        await self._visitor.recall_waits(database)
         lacks = self._lacks_sync(answer)
         keeper = RegistryKeeper(
             process,
@@ -342,8 +347,7 @@ class ServedDatabase:
         The reports are written first, since one may insert an event.
         """
         await outbox.configured.heartbeat.report()
-        if self._process.until_idle:
-            await outbox.configured.heartbeat.leave_breakers()
+        await outbox.configured.heartbeat.leave_state(of_run=self._process.until_idle)
         await outbox.sampler.renew()
         self.machine.begin_question(time.monotonic())
         answer = await self._visitor.ask(outbox.database)

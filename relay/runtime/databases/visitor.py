@@ -19,8 +19,9 @@ from relay.databases import visit_schedule
 from relay.databases.directory import identity
 from relay.databases.lifecycle import SOON_S, Work
 from relay.errors import SchemaError
-from relay.model.databases import Outage, Visited
+from relay.model.databases import Visited
 from relay.model.fleet import ALIVE_S
+from relay.model.flow import FlowState, StoredWait
 from relay.runtime.databases.findings_cache import FindingsCache
 from relay.runtime.process import Process
 from relay.telemetry.tally import Gauge
@@ -82,9 +83,8 @@ class Visitor:
             await self._compare()
             return Answer(_ALWAYS)
         async with self._session() as session:
-            if self._process.until_idle and self.seen_s == -math.inf:
-                [outages] = await session.transact(("outages", {}))
-                self._process.scheduler.recall(row.into(Outage) for row in outages)
+            if self.seen_s == -math.inf:
+                await self._recall(session)
             answer = await self._ask_on_visit(session)
             answered_s = time.monotonic()
             # A database with work is about to wake, and must not wait for this.
@@ -100,6 +100,21 @@ class Visitor:
             await findings_cache.read()
         work, took_s = answer.work, time.monotonic() - answered_s
         return answer._replace(work=work._replace(due_in_s=work.due_in_s - took_s, visit_in_s=work.visit_in_s - took_s))
+
+    async def _recall(self, session: Session) -> None:
+        """Reads each stored Retry-After, and for a run what earlier ones have recorded."""
+        of_run: list[Statement] = [("outages", {})] if self._process.until_idle else []
+        waits, *outages = await session.transact(("stored_waits", {}), *of_run)
+        self._hold(waits)
+        self._process.scheduler.restore((row.name, row.into(FlowState)) for rows in outages for row in rows)
+
+    async def recall_waits(self, database: Database) -> None:
+        """Reads each stored Retry-After through a pool. The first claim would be sooner than the first heartbeat."""
+        self._hold(await database.fetch("stored_waits", {}))
+
+    def _hold(self, rows: Sequence[Row]) -> None:
+        if rows:
+            self._process.scheduler.hold([row.into(StoredWait) for row in rows], rows[0].now_epoch_s)
 
     async def _ask_on_visit(self, session: Session) -> Answer:
         began_s, known, parameters = time.monotonic(), self._known, self._parameters(waking=True)

@@ -10,6 +10,7 @@ from relay.database.connection.pool import Database
 from relay.engine.fleet.store import Fleet
 from relay.model.destination import Destination
 from relay.model.fleet import ALIVE_S
+from relay.model.flow import StoredWait
 from relay.model.served import ServedDestinations
 from tests.conftest import Connection
 from tests.support.table import rows, until, value
@@ -140,8 +141,9 @@ async def test_a_resume_from_before_the_clock_was_set_back_hides_no_retry_after(
     await connection.execute(
         "INSERT INTO outbox.destination (name, resumed_at) VALUES ('shop', now() + interval '1 h')"
     )
-    await two.heartbeat({"shop": {"breaker": "held", "until": 1}}, idle=False)
-    assert [each.name for each in await one.heartbeat({}, idle=False) if each.held] == ["two"]
+    await two.heartbeat({"shop": {"breaker": "held", "until": 4e9}}, idle=False)
+    await one.heartbeat({}, idle=False)
+    assert one.waits == [StoredWait("shop", 4e9)]
 
 
 async def test_a_joining_replica_deletes_the_rows_of_killed_ones(join: Join, connection: Connection) -> None:
@@ -179,14 +181,13 @@ async def test_replicas_that_leave_together_lower_the_idle_flag(join: Join, conn
 async def test_the_waits_of_other_replicas_are_returned(join: Join) -> None:
     one, two = await join("one"), await join("two")
     state = {
-        "shop": {"breaker": "held", "until": 1.7e9, "error": {"detail": "503"}},
-        "mail": {"breaker": "open", "until": 1.7e9},
+        "shop": {"breaker": "held", "until": 4e9, "since": 1.7e9, "server": "a", "error": {"detail": "503"}},
+        "past": {"breaker": "held", "until": 1.7e9},
+        "mail": {"breaker": "open", "until": 4e9},
     }
     await one.heartbeat(state, idle=False)
-    assert {each.name: each.held for each in await two.heartbeat(state, idle=False)} == {
-        "one": {"shop": 1.7e9},
-        "two": {},
-    }
+    await two.heartbeat(state, idle=False)
+    assert two.waits == [StoredWait("shop", 4e9, 1.7e9, "a")]
 
 
 async def test_a_heartbeat_ends_the_pauses_whose_time_is_over(join: Join, connection: Connection) -> None:

@@ -29,4 +29,4 @@ class Mode:
     async def rest(self) -> None:
         """If the database can sleep, waits until every replica has let go of it."""
         if self.name == "sleeping":
-            await until(self.connection, "SELECT NOT EXISTS (SELECT FROM outbox.replica)")
+            await until(self.connection, "SELECT NOT EXISTS (SELECT FROM outbox.replica WHERE destinations <> '{}')")

@@ -2,10 +2,12 @@
 
 import json
 import time
+from functools import partial
 
 import pytest
 from aiohttp import web
 
+from tests.support.cases import long_except
 from tests.support.table import counts, rows, until
 
 INSERT = """INSERT INTO outbox.job (topic, destination, entity_key, payload)
@@ -15,8 +17,8 @@ LATE_RETRY = {"base_s": 3_600, "cap_s": 3_600}
 FAILURES_TO_OPEN, EXTRAS_PER_S = 10, 5
 
 
-async def by_topic(arrival):
-    return web.Response(status=204 if arrival.headers["Relay-Topic"] == "good" else 500)
+async def by_topic(arrival, bad=500):
+    return web.Response(status=204 if arrival.headers["Relay-Topic"] == "good" else bad)
 
 
 @pytest.fixture
@@ -68,7 +70,23 @@ async def test_a_new_job_that_has_failed_by_chance_gets_a_probe_before_older_bad
 
     await until(connection, GOOD_ARE_DONE)
 
-    assert [each.status for each in receiver.arrivals].index(204) == FAILURES_TO_OPEN + 1
+    assert [each.status for each in receiver.arrivals].index(204) == FAILURES_TO_OPEN
+
+
+@pytest.mark.usefixtures("mode")
+@pytest.mark.parametrize("bad", long_except([502, 503, 504, 524], 502))
+async def test_the_newest_job_passes_bad_ones_that_look_like_an_outage_within_two_probes(
+    installation, connection, receiver, bad
+):
+    receiver.answer = partial(by_topic, bad=bad)
+    installation.configure({"shop": {"url": receiver.url(), "retry": LATE_RETRY}})
+    await insert(connection, bad=200, good=1)
+    await installation.start()
+
+    await until(connection, GOOD_ARE_DONE)
+
+    # A replica sends 64 at once, and replaces fewer than half of those before its breaker opens.
+    assert [each.status for each in receiver.arrivals].index(204) < 100
 
 
 async def test_an_extra_request_makes_no_dead_letter(shop, installation, connection):
@@ -103,6 +121,17 @@ async def test_one_failure_of_an_earlier_run_is_no_outage(installation, connecti
     assert await run(installation) == (0, 1)
     await insert(connection, bad=4, good=20)
     assert await run(installation) == (20, 4)
+
+
+async def test_runs_take_turns_between_the_oldest_and_the_newest_job(installation, connection, receiver):
+    receiver.answer = partial(by_topic, bad=502)
+    installation.configure({"shop": {"url": receiver.url(), "max_in_flight": 1, "retry": LATE_RETRY}})
+    await installation.command("sync")
+    await insert(connection, bad=100)
+    for _ in range(3):
+        await run(installation)
+    probes = [each.sequence - receiver.arrivals[0].sequence for each in receiver.arrivals[FAILURES_TO_OPEN:]]
+    assert [each > 50 for each in probes[:2]] == [True, False]
 
 
 async def test_a_run_goes_on_behind_bad_jobs_although_the_last_one_has_opened_the_breaker(

@@ -44,6 +44,7 @@ class Job:
     receiver: Receiver
     ends_s: float | None = None
     done_s: float = math.inf
+    permit: object = None
 
 
 class Database:
@@ -125,7 +126,7 @@ class Database:
         for job in [job for job in self.jobs if job.ends_s is None]:
             receiver = job.receiver
             if receiver.flow.free(now_s):
-                receiver.flow.take(now_s)
+                job.permit = receiver.flow.take(now_s)
                 receiver.waitlist.leave(self.name)
                 receiver.attempts += 1
                 job.ends_s = now_s + receiver.behaviour[2]
@@ -136,7 +137,7 @@ class Database:
         now_s = self.world.now_s
         for job in [job for job in self.jobs if job.ends_s is not None and job.ends_s <= now_s]:
             receiver, (outcome, retry_after_s, took_s, _) = job.receiver, job.receiver.behaviour
-            receiver.flow.finish(outcome, now_s, 0.0, retry_after_s, took_s=took_s)
+            receiver.flow.finish(job.permit, outcome, now_s, 0.0, retry_after_s, took_s=took_s)
             job.ends_s, self.settled_s = None, now_s
             if outcome == "success":
                 job.done_s = now_s

@@ -3,15 +3,15 @@
 import pytest
 
 from relay.databases.waitlist import LAPSE_S, Waitlist
-from relay.engine.flow.flow_control import FAILURES_TO_OPEN, FlowControl
+from relay.engine.flow.breaker import FAILURES_TO_OPEN
+from relay.engine.flow.flow_control import FlowControl
 
 
 def after(*outcomes, waiting="ab", retries=False):
     """The waitlist of a destination whose attempts have ended so at 0 s."""
     flow = FlowControl(8)
     for outcome in outcomes:
-        flow.take(0)
-        flow.finish(outcome, 0, 0.0)
+        flow.finish(flow.take(0), outcome, 0, 0.0)
     waitlist = Waitlist(flow)
     for name in waiting:
         waitlist.join(name, retries=retries)

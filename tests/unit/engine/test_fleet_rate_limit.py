@@ -44,7 +44,7 @@ class Table:
             return []
         own.joined_s = joined_s = now_s if own.joined_s is None else own.joined_s
         found = [
-            Peer(other, row.seen_s >= joined_s, {SHOP: row.limit}, {})
+            Peer(other, row.seen_s >= joined_s, {SHOP: row.limit})
             for other, row in self.rows.items()
             if row.seen_s > now_s - ALIVE_S
         ]
@@ -271,5 +271,5 @@ def test_any_fleet_keeps_its_limit(histories: int) -> None:
 
 def test_a_replica_takes_no_share_of_a_limit_that_only_another_has() -> None:
     limits = {"one": {SHOP: 10.0}, "two": {SHOP: 10.0, "mail": 10.0}}
-    peers = [Peer(name, knows=True, rate_totals=totals, held={}) for name, totals in limits.items()]
+    peers = [Peer(name, knows=True, rate_totals=totals) for name, totals in limits.items()]
     assert Shares("one").after_heartbeat(0.0, peers) == {SHOP: Share(5.0, ALIVE_S)}

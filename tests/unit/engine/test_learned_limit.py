@@ -3,7 +3,7 @@
 import pytest
 
 from relay.engine.flow.flow_control import FlowControl
-from relay.engine.flow.learned_limit import KEPT_S
+from relay.engine.flow.pace import KEPT_S
 from tests.unit.engine.simulation import AtOnce, Bucket, Large, Quota, Simulation, Workers
 
 SEEDS = (1, 2)
@@ -68,6 +68,11 @@ def test_one_replica_has_at_most_a_quarter_refused_once_it_knows_the_limit(name)
     assert max(each.refused for each in results(SMALL[name], 5, 45)) <= 0.25
 
 
+@pytest.mark.parametrize("status", [502, 503])
+def test_a_receiver_that_is_full_without_saying_429_has_as_few_refused(status):
+    assert max(each.refused for each in results(lambda: AtOnce(8, 0.1, status=status), 5, 45)) <= 0.25
+
+
 @pytest.mark.parametrize(
     "receiver",
     [
@@ -86,10 +91,11 @@ def test_a_large_receiver_keeps_its_rate(receiver):
     "receiver",
     [
         pytest.param(lambda: Large(1.0, failing=0.33), id="one server in three is down"),
+        pytest.param(lambda: Large(1.0, failing=0.33, status=429), id="one job in three gets 429"),
         pytest.param(lambda: Large(step(1.0, 8.0)), id="becomes slow"),
     ],
 )
-def test_cuts_that_do_not_help_are_taken_back(receiver):
+def test_signs_that_load_does_not_cause_leave_no_limit(receiver):
     assert share(receiver, 120, 240) >= 0.7
 
 
@@ -107,9 +113,8 @@ def test_a_burst_starts_at_full_width_at_first_and_after_a_quiet_minute():
 @pytest.mark.parametrize(("refused_here", "is_cut"), [(True, True), (False, False)])
 def test_only_the_replica_that_got_a_retry_after_cuts_its_limit(refused_here, is_cut):
     flow = FlowControl(64)
-    for outcome, now_s in (("success", 0), ("failure" if refused_here else "neutral", 0), ("success", 1)):
-        flow.take(now_s)
-        flow.finish(outcome, now_s, 0.0)
+    for outcome, now_s in (("success", 0), ("refusal" if refused_here else "neutral", 0), ("success", 1)):
+        flow.finish(flow.take(now_s), outcome, now_s, 0.0, 1.0)
         flow.hold(now_s, 1.0 if outcome != "success" else 0.0)
     assert flow.is_paced is is_cut
 

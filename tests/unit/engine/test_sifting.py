@@ -4,20 +4,15 @@ import random
 
 import pytest
 
-from relay.engine.flow.flow_control import EXTRAS_PER_S, FAILURES_TO_OPEN, FlowControl
-
-
-def attempt(flow, outcome, now_s, *, retry=False, retry_after_s=None):
-    """Returns whether the attempt was an extra one."""
-    extra = flow.take(now_s, retry=retry)
-    flow.finish(outcome, now_s, 0.0, retry_after_s, retry=retry, extra=extra)
-    return extra
+from relay.engine.flow.breaker import EXTRAS_PER_S, FAILURES_TO_OPEN
+from relay.model.flow import FlowState
+from tests.unit.engine.flows import Flow
 
 
 def opened_by(outcome, **settings):
-    flow = FlowControl(64, **settings)
+    flow = Flow(64, **settings)
     for _ in range(FAILURES_TO_OPEN):
-        attempt(flow, outcome, 0)
+        flow.attempt(outcome, 0)
     return flow
 
 
@@ -26,7 +21,7 @@ def requests(flow, outcome, *, seconds, late_s=0.01):
     now_s, first, retries = 0.0, [], []
     while (now_s := now_s + flow.next_change_s(now_s) + late_s) < seconds:
         retry = flow.free_for_retries(now_s) > 0
-        attempt(flow, outcome, now_s, retry=retry)
+        flow.attempt(outcome, now_s, retry=retry)
         (retries if retry else first).append(now_s)
     return first, retries
 
@@ -44,7 +39,7 @@ def test_a_receiver_that_fails_every_job_gets_those_probes_and_five_first_attemp
 
 def test_slow_errors_do_not_lower_that_pace_or_keep_the_probe_waiting():
     flow = opened_by("error")
-    assert [flow.take(tick / 5) for tick in range(1, 11)] == [True] * 10
+    assert [flow.take(tick / 5).role for tick in range(1, 11)] == ["extra"] * 10
     assert flow.free_for_retries(2) == 1
 
 
@@ -55,14 +50,14 @@ def test_a_rate_limit_also_binds_extra_attempts():
 
 def test_the_success_of_an_extra_attempt_closes_the_breaker():
     flow = opened_by("error")
-    assert attempt(flow, "success", 0.5)
+    assert flow.attempt("success", 0.5) == "extra"
     assert (flow.state(0.5), flow.free(0.5)) == ("closed", 2)
 
 
 def test_sifting_outlasts_two_failures_but_not_three():
     flow, sifts = opened_by("error"), []
     for tick in range(3):
-        attempt(flow, "failure", tick / 4)
+        flow.attempt("failure", tick / 4)
         sifts.append(flow.sifts)
     assert sifts == [True, True, False]
 
@@ -70,24 +65,24 @@ def test_sifting_outlasts_two_failures_but_not_three():
 def test_a_retry_after_stops_extra_attempts_however_long_the_breaker_is_open():
     flow = opened_by("error")
     requests(flow, "error", seconds=70)
-    assert attempt(flow, "failure", 71, retry_after_s=5)
-    assert (flow.state(75), flow.free(75), flow.free(76)) == ("held", 0, 1)
+    assert flow.attempt("refusal", 71, retry_after_s=5) == "extra"
+    assert (flow.sifts, flow.free(75), flow.free(71 + flow.wait_s(71))) == (False, 0, 1)
 
 
 def test_a_probe_that_gets_an_error_begins_sifting():
     flow = opened_by("failure")
-    assert not attempt(flow, "error", 1)
+    assert flow.attempt("error", 1) == "probe"
     assert (flow.state(1), flow.free(1), flow.free_for_retries(1)) == ("open", 1, 0)
 
 
 def test_a_learned_limit_ends_although_most_jobs_keep_failing():
-    flow = FlowControl(64)
-    for outcome, now_s in (("success", 0), ("failure", 0), ("success", 1), ("failure", 1), ("success", 2)):
-        attempt(flow, outcome, now_s, retry_after_s=1)
-    assert flow.learned(2)
-    now_s = 2.0
+    flow = Flow(64)
+    for outcome, now_s in (("success", 0), ("refusal", 0), ("success", 1), ("refusal", 1.5), ("success", 3)):
+        flow.attempt(outcome, now_s, retry_after_s=1)
+    assert flow.learned(3)
+    now_s = 3.0
     while (now_s := now_s + flow.next_change_s(now_s) + 0.01) < 120:
-        attempt(flow, "error", now_s)
+        flow.attempt("error", now_s)
     assert not flow.is_paced
 
 
@@ -97,27 +92,29 @@ def test_first_attempts_keep_their_place_while_retries_are_released():
 
 
 def test_an_endpoint_gets_no_probe_that_its_row_has_not_granted():
-    flow = opened_by("error", plans_probes=False)
+    flow = opened_by("error", plans_waits=False)
     assert (flow.free(1e6), flow.free_for_retries(1e6)) == (1, 0)
-    flow.probe()
+    flow.restore(FlowState("half_open", sifts=True), 1e6)
     assert flow.free_for_retries(1e6) == 1
 
 
 @pytest.mark.parametrize("seed", range(20))
 def test_no_history_stalls_a_destination_or_exceeds_its_slots(seed):
-    rng, flow, now_s, in_flight = random.Random(seed), FlowControl(8), 0.0, []
+    rng, flow, now_s, in_flight = random.Random(seed), Flow(8), 0.0, []
     for step in range(2_000):
         if step % 100 == 0:
-            weights = [rng.random() ** 3 for _ in range(4)]
+            weights = [rng.random() ** 3 for _ in range(7)]
         retry = rng.random() < 0.3
         if (flow.free_for_retries if retry else flow.free)(now_s) and rng.random() < 0.7:
-            in_flight.append((retry, flow.take(now_s, retry=retry), now_s))
+            in_flight.append(flow.take(now_s, retry=retry))
         elif in_flight:
             now_s += rng.choice([0.0, 0.01, 0.3, 3.0])
-            retry, extra, began_s = in_flight.pop(rng.randrange(len(in_flight)))
-            [outcome] = rng.choices(["success", "error", "failure", "neutral"], weights)
+            permit = in_flight.pop(rng.randrange(len(in_flight)))
+            [outcome] = rng.choices(
+                ["success", "error", "refusal", "unavailable", "failure", "timeout", "neutral"], weights
+            )
             wait_s = rng.choice([None, None, None, 1.0])
-            flow.finish(outcome, now_s, rng.random(), wait_s, retry=retry, extra=extra, took_s=now_s - began_s)
+            flow.finish(permit, outcome, now_s, rng.random(), wait_s, took_s=now_s - permit.began_s)
         else:
             wait_s = flow.next_change_s(now_s)
             assert wait_s <= 75

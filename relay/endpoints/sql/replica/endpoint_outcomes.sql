@@ -6,7 +6,7 @@
 -- off is rounded to 30 s, so that those of many endpoints share their statements.
 --
 -- If the endpoint has `erred`, it may still accept other jobs. So it sifts, which means that it gets first attempts
--- between its probes, until it has failed for an hour; see relay/engine/flow/flow_control.py. A learned limit is
+-- between its probes, until it has failed for an hour; see relay/engine/flow/breaker.py. A learned limit is
 -- written at most every ten seconds for its own sake.
 --
 -- The time for which it has failed grows only up to `retry_at`, when the next attempt was planned. So an outage of the

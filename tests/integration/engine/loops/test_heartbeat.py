@@ -38,8 +38,9 @@ class Replica:
     def __post_init__(self) -> None:
         destinations = [Destination(name, "", rate_per_s_total=self.rate_per_s_total) for name in NAMES]
         self.queues |= {each.name: DestinationQueue(each) for each in destinations}
+        self.fleet = Fleet(self.connections, ServedDestinations(destinations), name=self.name)
         self.heartbeat = Heartbeat(
-            Fleet(self.connections, ServedDestinations(destinations), name=self.name),
+            self.fleet,
             queues=lambda: self.queues,
             on_change=self.changed.append,
             wake=self.woken.append,
@@ -51,7 +52,7 @@ class Replica:
         """Ends an attempt with a 503."""
         now_s, queue = time.monotonic(), self.queues[name]
         failure = Failure(ErrorClass.STATUS, "503 Service Unavailable", 0.1, 503, trace_id="0af7")
-        queue.flow.take(now_s)
+        queue.start(job(1, destination=name), now_s)
         queue.finish(
             job(1, destination=name),
             AttemptResult(Settlement(job(1), "pending", failure=failure), "failure", retry_after_s),
@@ -108,6 +109,24 @@ async def test_every_replica_respects_a_retry_after_within_a_heartbeat(connectio
     assert [each.waits_s() for each in (two, three)] == [
         {"shop": pytest.approx(left_s, abs=1 + 600 - left_s), "mail": 0}
     ] * 2
+
+
+async def test_a_retry_after_outlasts_the_replica_that_has_got_it(connections: Database) -> None:
+    one, two = Replica(connections, "one"), Replica(connections, "two")
+    one.fail("shop", retry_after_s=600)
+    await one.heartbeat.step()
+    await one.fleet.leave(idle=False)
+    await two.heartbeat.step()
+    assert two.waits_s()["shop"] > 400
+
+
+async def test_a_retry_after_does_not_apply_to_another_server(connections: Database) -> None:
+    one, two = Replica(connections, "one"), Replica(connections, "two")
+    two.queues["shop"].configure(Destination("shop", "https://new.example/hooks"))
+    one.fail("shop", retry_after_s=600)
+    await one.heartbeat.step()
+    await two.heartbeat.step()
+    assert two.waits_s()["shop"] == 0
 
 
 async def test_replicas_do_not_prolong_a_wait_in_turn(connections: Database) -> None:

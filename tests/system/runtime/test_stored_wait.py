@@ -1,0 +1,88 @@
+"""A Retry-After outlasts the replica that has got it, and belongs to the server that has asked for it."""
+
+import signal
+
+import pytest
+from aiohttp import web
+
+from tests.support.receiver import Receiver, accept
+from tests.support.table import until
+
+INSERT = "INSERT INTO outbox.job (topic, destination, payload) SELECT 't', %s, '{}' FROM generate_series(1, %s)"
+IS_STORED = "SELECT EXISTS (SELECT FROM outbox.replica WHERE state -> 'shop' ->> 'breaker' = 'held')"
+LATER_JOBS_ARE_DONE = "SELECT count(*) = 5 FROM outbox.job WHERE destination = 'shop' AND status = 'done'"
+
+
+def configure(installation, receiver, shop=None, **retry):
+    destinations = {"shop": {"url": (shop or receiver).url("/shop"), "retry": retry}, "fine": {"url": receiver.url()}}
+    installation.configure(destinations)
+
+
+@pytest.fixture
+async def held(request, installation, connection, receiver, mode):  # noqa: ARG001 - `mode` configures
+    """A replica that was asked to wait an hour. Five further jobs are due, and the receiver would take them."""
+
+    async def busy(arrival):
+        number = getattr(request, "param", 429) if arrival.path == "/shop" else 204
+        return web.Response(status=number, headers={"Retry-After": "3600"})
+
+    receiver.answer = busy
+    # So the wait has to be stored without a regular heartbeat.
+    installation.heartbeat_s = 3_600
+    configure(installation, receiver)
+    replica = await installation.start()
+    await connection.execute(INSERT, ("shop", 1))
+    await until(connection, IS_STORED)
+    receiver.answer = accept
+    await connection.execute(INSERT, ("shop", 5))
+    return replica
+
+
+async def requests_to_shop(connection, receiver):
+    """Returns their number, once a later job of another destination has shown that claims are made."""
+    await connection.execute(INSERT, ("fine", 1))
+    await until(connection, "SELECT bool_and(status = 'done') FROM outbox.job WHERE destination = 'fine'")
+    await until(connection, "SELECT NOT EXISTS (SELECT FROM outbox.job WHERE status = 'running')")
+    return sum(each.path == "/shop" for each in receiver.arrivals)
+
+
+@pytest.mark.parametrize("ending", [signal.SIGTERM, signal.SIGKILL])
+async def test_a_wait_outlasts_a_deployment(held, installation, connection, receiver, ending):
+    await until(connection, "SELECT NOT EXISTS (SELECT FROM outbox.job WHERE status = 'running')")
+    held.signal(ending)
+    await held.ended()
+    await installation.start("two")
+    assert await requests_to_shop(connection, receiver) == 1
+
+
+@pytest.mark.parametrize("held", [403], indirect=True)
+async def test_a_replica_that_starts_beside_another_respects_its_wait(held, installation, connection, receiver):
+    await installation.start("two")
+    await held.stop()
+    assert await requests_to_shop(connection, receiver) == 1
+
+
+async def test_resume_now_ends_a_stored_wait(held, installation, connection):
+    await held.stop()
+    assert (await installation.command("resume", "--now", "shop")).code == 0
+    await installation.start("two")
+    await until(connection, LATER_JOBS_ARE_DONE)
+
+
+async def test_a_lower_cap_shortens_a_stored_wait(held, installation, connection, receiver):
+    await held.stop()
+    configure(installation, receiver, retry_after_cap_s=1)
+    await installation.start("two")
+    await until(connection, LATER_JOBS_ARE_DONE)
+
+
+@pytest.mark.parametrize("how", ["restart", "reload"])
+async def test_a_new_server_need_not_wait(held, installation, connection, receiver, how):
+    async with Receiver() as new:
+        configure(installation, receiver, new)
+        if how == "reload":
+            held.signal(signal.SIGHUP)
+        else:
+            await held.stop()
+            await installation.start("two")
+        await until(connection, LATER_JOBS_ARE_DONE)

@@ -1,0 +1,33 @@
+"""Flow control for tests that do not care which of the open requests ends."""
+
+from relay.engine.flow.flow_control import FlowControl
+from relay.model.destination import DEFAULT_DEADLINE_S
+
+
+class Flow(FlowControl):
+    """Keeps the permits, and ends the oldest request of a kind."""
+
+    def __init__(self, *arguments, **settings):
+        super().__init__(*arguments, **settings)
+        self.permits = []
+
+    def start(self, jobs, now_s, *, retry=False):
+        self.permits += [self.take(now_s, retry=retry) for _ in range(jobs)]
+
+    def end(self, signal, now_s, retry_after_s=None, *, retry=False, rng=0.0):
+        permit = self._oldest(retry=retry)
+        self.finish(permit, signal, now_s, rng, retry_after_s, took_s=min(now_s - permit.began_s, DEFAULT_DEADLINE_S))
+
+    def cut_off(self, *, retry=False):
+        self.release(self._oldest(retry=retry))
+
+    def attempt(self, signal, now_s=0.0, retry_after_s=None, *, retry=False):
+        """Makes an attempt that ends at once, and returns its role."""
+        permit = self.take(now_s, retry=retry)
+        self.finish(permit, signal, now_s, 0.0, retry_after_s)
+        return permit.role
+
+    def _oldest(self, *, retry):
+        permit = next(each for each in self.permits if each.retry == retry)
+        self.permits.remove(permit)
+        return permit

@@ -1,0 +1,40 @@
+"""Flow control in steady traffic and with several troubles at once, in the simulation of worlds.py."""
+
+import pytest
+
+from tests.unit.engine.worlds import HANGS, INCIDENT_UNTIL_S, Life, Noise, World, drawn, miss
+
+NOISES = {
+    "nothing fails": Noise(),
+    "a topic hangs": Noise(HANGS, 1 / 7, of_topic=True),
+    **{f"a topic gets {status}": Noise(status, 1 / 7, of_topic=True) for status in (500, 502, 503, 504, 524)},
+    **{f"one server of three answers {status}": Noise(status, 1 / 3) for status in (500, 502, 503)},
+}
+
+
+def lives(**world):
+    return [Life(World(seed, replicas=replicas, **world)) for seed in (1, 2, 3) for replicas in (1, 2)]
+
+
+@pytest.mark.parametrize("name", NOISES)
+def test_failures_of_other_jobs_keep_no_first_attempt_waiting_for_10_s(name):
+    assert max(each.longest_wait_s(0) for each in lives(noise=NOISES[name], jobs_per_s=5)) <= 10
+
+
+@pytest.mark.parametrize("name", NOISES)
+def test_slow_answers_keep_no_first_attempt_waiting_during_the_spell_or_after_it(name):
+    found = lives(noise=NOISES[name], incident="slow")
+    assert max(each.longest_wait_s(0) for each in found) <= 10
+    assert max(each.longest_wait_s(INCIDENT_UNTIL_S + 15) for each in found) <= 5
+
+
+def test_at_most_2_of_25_worlds_are_missed():
+    missed = {world: how for world in map(drawn, range(10_000, 10_025)) if (how := miss(world))}
+    assert len(missed) <= 2, missed
+
+
+@pytest.mark.long
+@pytest.mark.timeout(1_200)
+def test_at_most_24_of_300_worlds_are_missed():
+    missed = {world: how for world in map(drawn, range(10_000, 10_300)) if (how := miss(world))}
+    assert len(missed) <= 24, missed
