@@ -11,9 +11,9 @@ from relay.engine.dispatch.budgets import PayloadBudget, SharedSlots
 from relay.engine.dispatch.dispatcher import Source
 from relay.engine.dispatch.queue import DestinationQueue
 from relay.engine.flow.fair_slots import FairSlots
-from relay.model.databases import Outage
 from relay.model.delivery import AttemptResult, Settlement
 from relay.model.destination import Destination
+from relay.model.flow import FlowState, StoredWait
 from relay.model.served import ServedDestinations
 from tests.integration.engine.loops.stage import LEASE_S, job
 
@@ -141,7 +141,8 @@ async def test_a_database_that_stops_may_claim_nothing():
 
 async def test_the_recorded_outage_of_a_removed_destination_hides_no_other():
     async with harness() as it:
-        it.scheduler.recall([Outage(name, failures=None, wait_s=3_600.0, age_s=0.0) for name in ("removed", "shop")])
+        it.scheduler.restore([(name, FlowState("half_open")) for name in ("removed", "shop")])
+        it.scheduler.hold([StoredWait(name, 3_600.0, 0.0) for name in ("removed", "shop")], 0.0)
         assert it.scheduler.held("a", retry=False) == ["shop"]
 
 

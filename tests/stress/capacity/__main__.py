@@ -13,6 +13,8 @@ import argparse
 import asyncio
 import itertools
 import json
+import math
+import random
 import sys
 import time
 from dataclasses import dataclass
@@ -104,6 +106,49 @@ class Wait:
             await asyncio.sleep(0.5)
 
 
+@dataclass
+class Steady:
+    """Steady traffic for 100 s at a receiver without a limit, whose answers take 0.1 s apart from its `trouble`.
+
+    The wait is that of a good job for its first attempt. `later_s` is the longest of those from 15 s after a slow spell.
+    """
+
+    trouble: str
+    mode: str = "destination"
+    replicas: int = 1
+    per_s: float = 5.0
+
+    @property
+    def name(self):
+        return f"steady, {self.trouble}"
+
+    async def measure(self, open_site, _folder):
+        rng, inserted_s, began_s = random.Random(1), {}, math.inf
+
+        async def answer(arrival):
+            if "502" in self.trouble and rng.random() < 1 / 3:
+                return web.Response(status=502)
+            is_slow = "8 s" in self.trouble and 20 < arrival.started - began_s < 60
+            await asyncio.sleep(16 if b"bad" in arrival.body else 8 if is_slow else 0.1)
+            return web.Response(status=204)
+
+        async with Receiver(answer) as receiver, open_site(self.mode, receiver.url()) as it, it.served(self.replicas):
+            began_s = time.monotonic()
+            for number in range(round(100 * self.per_s)):
+                await asyncio.sleep(began_s + number / self.per_s - time.monotonic())
+                topic = "bad" if "hangs" in self.trouble and number % 7 == 0 else "good"
+                inserted_s[f"{topic} {number}"] = time.monotonic()
+                await it.insert(topic, 1, f"{topic} {number}")
+            await asyncio.sleep(11)
+            first_s = {json.loads(each.body): each.started for each in reversed(receiver.arrivals)}
+        now_s = time.monotonic()
+        waits_s = {at_s: first_s.get(job, now_s) - at_s for job, at_s in inserted_s.items() if "good" in job}
+        wait_s = max(waits_s.values())
+        later_s = max(each for at_s, each in waits_s.items() if at_s + each > began_s + 75)
+        is_ok = wait_s <= 10 and ("8 s" not in self.trouble or later_s <= 5)
+        return {"wait_s": round(wait_s, 1), "later_s": round(later_s, 1), "ok": is_ok}
+
+
 def _cases():
     small = [("limit_conn", receivers.limit_conn, 80), ("limit_req", receivers.limit_req, 20)]
     ways = [("destination", 1), ("destination", 2), ("destination", 3), ("endpoint", 2), ("runs", 1)]
@@ -121,6 +166,17 @@ def _cases():
         yield Wait("behind 100 retries", 100, 10, mode, after_s=90)
         yield Wait("behind 10,000 bad", 10_000, 15 + 0.2 * 100, mode)
     yield Wait("behind 100 with 404", 100, 15 + 0.2 * 100, "endpoint", status=404)
+    for mode, status in (("destination", 502), ("destination", 503), ("endpoint", 502), ("runs", 502)):
+        yield Wait(f"behind 100 with {status}", 100, 15 + 0.2 * 100, mode, status=status)
+    for trouble in (
+        "a topic hangs",
+        "a third gets 502",
+        "8 s for 40 s",
+        "a topic hangs, a third gets 502, 8 s for 40 s",
+    ):
+        yield Steady(trouble, replicas=2 if "," in trouble else 1)
+        # An endpoint has a quarter of the slots, which the requests that hang must not fill.
+        yield Steady(trouble, "endpoint", 2 if "," in trouble else 1, per_s=1.25)
 
 
 def _title(case):

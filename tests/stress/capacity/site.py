@@ -66,9 +66,10 @@ class Site:
             run = await self.installation.spawn("run", ("run", "--until-idle", "--json", "--time-limit", "30s"))
             assert await run.ended() == 0, json.dumps(run.events)
 
-    async def insert(self, topic, jobs):
-        """Inserts jobs of different entities."""
-        await run(self.installation.dsn, _INSERT, topic, "acme" if self.mode == "endpoint" else None, topic, jobs)
+    async def insert(self, topic, jobs, text=None):
+        """Inserts jobs of different entities. Their payload is `text`, or the topic."""
+        tenant = "acme" if self.mode == "endpoint" else None
+        await run(self.installation.dsn, _INSERT, topic, tenant, text or topic, jobs)
 
     async def row(self, query, *parameters):
         [found] = await run(self.installation.dsn, query, *parameters)

@@ -208,7 +208,7 @@ def test_an_older_attempt_that_succeeds_does_not_end_a_retry_after() -> None:
         flow.end("failure", 0)
     flow.end("failure", 0, 0.5)
     flow.end("success", 0.1)
-    assert (flow.free(0.4), flow.free(0.5)) == (0, 1)
+    assert (flow.state(0.4), flow.state(0.5)) == ("held", "half_open")
 
 
 def test_after_a_successful_probe_each_success_widens_the_window() -> None:
