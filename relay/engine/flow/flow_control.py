@@ -9,11 +9,13 @@ A job starts when the configured limits and four parts all allow it. A job that 
 | pace.py    | refusals, and other failures if they are the greater part of all attempts        |
 | window.py  | the pace, the end of an outage, and timeouts if the answers are slow too         |
 
-This file hands each signal (`relay.model.signal`) to the parts that it speaks of, and adds three rules:
+This file hands each signal (`relay.model.signal`) to the parts that it speaks of, and adds four rules:
 
 - Retries hold at most three quarters of the window, but at least one slot. So a receiver that keeps failing some jobs
   still gets new ones. Rate tokens, and a window of one, are not divided: there, claims search for either kind first in
   turn (`relay/engine/claim/search.py`).
+- If eight retries in a row have failed while other jobs get answers, the jobs are at fault. Until a retry gets an
+  answer, further ones then move no part.
 - Failures come sooner than answers. So while other requests are open, the slots of failures stay unused until the next
   answer, or for a second.
 - If the replica lacked a resource of its own for an attempt, then for a second jobs start only in place of others.
@@ -44,6 +46,7 @@ SHORTAGE_S = _WITHHELD_S = 1.0
 SLOW_S = 0.5
 # A receiver that has answered within so many seconds is full rather than down.
 _RECENT_S = 10.0
+_BAD_RETRIES = 8
 
 
 class FlowControl:
@@ -72,7 +75,8 @@ class FlowControl:
         #: When an attempt last ended, or began as the only one.
         self.moved_s = self._answered_s = -math.inf
         self._withheld_until_s = self._short_until_s = -math.inf
-        self._short_window, self._was_slow = 0, False
+        self._short_window = self._failed_retries = 0
+        self._was_slow = self._has_bad_retries = False
         self.configure(max_in_flight, rate_per_s, retry_after_cap_s, -math.inf, deadline_s=deadline_s)
 
     # Limits
@@ -222,9 +226,9 @@ class FlowControl:
             if self._breaker.failures or not self._breaker.is_closed:
                 self._close(permit, now_s)
             self._window.answered(took_s)
-            self._answered(now_s)
+            self._answered(permit, now_s)
         elif signal == "error":
-            self._answered(now_s)
+            self._answered(permit, now_s)
             if now_s >= self._hold.until_s:
                 self._breaker.fail(permit, signal, now_s, rng, in_flight=self.in_flight)
         elif signal in UNANSWERED:
@@ -250,14 +254,21 @@ class FlowControl:
         if now_s < self._hold.until_s:
             self._breaker.ask_for_probe()
 
-    def _answered(self, now_s: float) -> None:
+    def _answered(self, permit: Permit, now_s: float) -> None:
         self._answered_s, self._withheld_until_s = now_s, -math.inf
+        if permit.retry:
+            self._failed_retries = 0
+        self._has_bad_retries = self._failed_retries >= _BAD_RETRIES
         if self._pace.answered(now_s, self._window.latency_s, self.in_flight):
             self._follow_pace()
 
     def _unanswered(self, permit: Permit, signal: Signal, now_s: float, rng: float, wait_s: float | None) -> None:
         if wait_s and signal == "unavailable":
             signal = "refusal"
+        self._failed_retries += permit.retry
+        is_bad_job = permit.retry and self._has_bad_retries and signal != "outage" and not wait_s
+        if is_bad_job and self._breaker.is_closed and self.has_answered_lately(now_s):
+            return
         self._pace.refused(signal, permit.began_s, stops=bool(wait_s))
         if signal == "timeout":
             self._window.timed_out(permit, now_s)

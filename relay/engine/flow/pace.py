@@ -6,7 +6,7 @@ receiver has just taken. The pace then rises to a little below the one that was 
 faster until it is gone. A second cut *confirms* it, and the signal that has caused that cut then weighs like a 429.
 
 A full receiver takes about as much after a cut as before it. If it takes far less and still refuses, load is not the
-cause. The pace then ends, and refusals weigh less until they have stopped.
+cause. The cuts are then taken back, and refusals weigh less until they have stopped.
 """
 
 import math
@@ -18,7 +18,7 @@ from relay.rules.token_bucket import TokenBucket
 KEPT_S = 60.0
 # An answer weighs 1. So the evidence grows if over a fifth get 429, over half get 503, or over two thirds fail.
 _WEIGHTS: dict[Signal, float] = {"refusal": 4.0, "unavailable": 1.0, "failure": 0.5}
-_ENOUGH = 8.0
+_ENOUGH = 12.0
 _LOWEST_PER_S = 0.2
 # The pace changes once in a round, which lasts as long as an answer takes, and at least this long.
 _SHORTEST_ROUND_S = 0.25
@@ -29,8 +29,9 @@ _RESTS_AT, _FIRST_RESTS_AT = 0.92, 0.83
 _REST_REQUESTS, _LONGEST_REST_S, _REST_ROUNDS = 120, 20.0, 10
 # What the receiver takes is averaged over a second, a round, or so many requests, whichever is longest.
 _AVERAGED_REQUESTS = 4
-# Cuts have not helped if the receiver takes less than this share of what it took; at lower rates, that is chance.
-_USELESS_BELOW, _USELESS_FROM_PER_S = 1 / 5, 3.0
+# Cuts have not helped if the receiver takes less than this share of what it took, unless that was below this rate,
+# where chance explains it. Nor have they if the pace is near the lowest. An answer then weighs more, up to a limit.
+_USELESS_BELOW, _USELESS_FROM_PER_S, _MOST_ANSWER_WEIGHT = 1 / 4, 1.5, 3.0
 # Refusals have stopped after so many answers in a row.
 _ANSWERS_IN_A_ROW = 30
 # A burst may catch up on the requests that a timer or a claim has delayed by up to this time.
@@ -67,14 +68,15 @@ class Pace:
 
     def refused(self, signal: Signal, began_s: float, *, stops: bool) -> None:
         """Records an attempt without an answer. One that `stops` all requests by a Retry-After is evidence enough."""
-        if weight := _WEIGHTS.get(signal):
-            self._accepted_per_s -= math.e ** ((began_s - self._sent_s) / self._span_s) / self._span_s
-            self._taken_per_s, self._answers_in_a_row = self._accepted_per_s, 0
-            # An attempt that began before the last cut says nothing about the new pace.
-            if began_s > self._cut_s:
-                self._evidence += _WEIGHTS["refusal"] if weight == self._weight_when_full else weight
-                self._heaviest = max(self._heaviest, weight)
-                self._was_stopped |= stops
+        if (weight := _WEIGHTS.get(signal)) is None:
+            return
+        self._accepted_per_s -= math.e ** ((began_s - self._sent_s) / self._span_s) / self._span_s
+        self._taken_per_s, self._answers_in_a_row = self._accepted_per_s, 0
+        # An attempt that began before the last cut says nothing about the new pace.
+        if began_s > self._cut_s:
+            self._evidence += _WEIGHTS["refusal"] if weight == self._weight_when_full else weight
+            self._heaviest = max(self._heaviest, weight)
+            self._was_stopped |= stops
 
     def answered(self, now_s: float, latency_s: float, in_flight: int) -> bool:
         """Records an answer, and returns whether the pace has changed. Attempts `in_flight` count as answers."""
@@ -104,10 +106,9 @@ class Pace:
         self._evidence, self._was_stopped, self._cut_s, self._cut_latency_s = 0.0, False, now_s, latency_s
         if self.bucket is None:
             per_s = max(taken_per_s, 1 / max(1.0, latency_s))
-        elif not was_stopped and self._best_per_s > max(_USELESS_FROM_PER_S, taken_per_s / _USELESS_BELOW):
-            self._answer_weight *= 2
-            self.lift()
-            return
+        elif not was_stopped and self._cuts_are_useless():
+            per_s, self._answer_weight = max(self._best_per_s, 1.0), min(2 * self._answer_weight, _MOST_ANSWER_WEIGHT)
+            self._too_much_per_s, self._best_per_s, self._weight_when_full = math.inf, 0.0, 0.0
         else:
             # Steady traffic may stay far below the pace, which then says little about what is too much.
             most_per_s = math.inf if was_stopped else max(2 * taken_per_s, self.per_s / 2)
@@ -120,6 +121,10 @@ class Pace:
         self._set(max(per_s, _LOWEST_PER_S), now_s, latency_s)
         rest_s = _LONGEST_REST_S if was_stopped else min(_REST_REQUESTS / self.per_s, _LONGEST_REST_S)
         self._rest_s, self._rested_s = max(rest_s, _REST_ROUNDS * max(_SHORTEST_ROUND_S, latency_s)), 0.0
+
+    def _cuts_are_useless(self) -> bool:
+        has_fallen = self._best_per_s > max(_USELESS_FROM_PER_S, self._taken_per_s / _USELESS_BELOW)
+        return has_fallen or self.per_s < 2.5 * _LOWEST_PER_S
 
     def _grown(self, lasted_s: float) -> float:
         resting_per_s = self._rests_at * self._too_much_per_s

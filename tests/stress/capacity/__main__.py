@@ -110,7 +110,7 @@ class Wait:
 class Steady:
     """Steady traffic for 100 s at a receiver without a limit, whose answers take 0.1 s apart from its `trouble`.
 
-    The wait is that of a good job for its first attempt. `later_s` is the longest of those from 15 s after a slow spell.
+    The wait is that of a good job for its first attempt. `later_s` is the longest from 15 s after the slow spell.
     """
 
     trouble: str
@@ -168,12 +168,8 @@ def _cases():
     yield Wait("behind 100 with 404", 100, 15 + 0.2 * 100, "endpoint", status=404)
     for mode, status in (("destination", 502), ("destination", 503), ("endpoint", 502), ("runs", 502)):
         yield Wait(f"behind 100 with {status}", 100, 15 + 0.2 * 100, mode, status=status)
-    for trouble in (
-        "a topic hangs",
-        "a third gets 502",
-        "8 s for 40 s",
-        "a topic hangs, a third gets 502, 8 s for 40 s",
-    ):
+    troubles = ("a topic hangs", "a third gets 502", "8 s for 40 s")
+    for trouble in (*troubles, ", ".join(troubles)):
         yield Steady(trouble, replicas=2 if "," in trouble else 1)
         # An endpoint has a quarter of the slots, which the requests that hang must not fill.
         yield Steady(trouble, "endpoint", 2 if "," in trouble else 1, per_s=1.25)

@@ -8,6 +8,7 @@ NOISES = {
     "nothing fails": Noise(),
     "a topic hangs": Noise(HANGS, 1 / 7, of_topic=True),
     **{f"a topic gets {status}": Noise(status, 1 / 7, of_topic=True) for status in (500, 502, 503, 504, 524)},
+    "a large topic gets 502": Noise(502, 1 / 3, of_topic=True),
     **{f"one server of three answers {status}": Noise(status, 1 / 3) for status in (500, 502, 503)},
 }
 
@@ -26,6 +27,10 @@ def test_slow_answers_keep_no_first_attempt_waiting_during_the_spell_or_after_it
     found = lives(noise=NOISES[name], incident="slow")
     assert max(each.longest_wait_s(0) for each in found) <= 10
     assert max(each.longest_wait_s(INCIDENT_UNTIL_S + 15) for each in found) <= 5
+
+
+def test_a_receiver_that_limits_one_tenant_is_not_slowed_to_a_trickle():
+    assert max(each.longest_wait_s(0) for each in lives(noise=Noise(429, 1 / 7, of_topic=True))) <= 30
 
 
 def test_at_most_2_of_25_worlds_are_missed():
