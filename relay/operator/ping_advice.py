@@ -40,10 +40,23 @@ _STATUSES = {
     504: "A proxy answered, because the receiver took too long.",
 }
 _CLASSES = {
-    3: "The relay follows no redirects: set `url` to the address that the receiver redirects to.",
+    3: "The relay follows no redirects, and this one may drop TLS or lead to a login page, which would accept jobs and "
+    "process none: keep `url` unless the receiver's owner names another, and have them exempt it from any login.",
     4: "The receiver refuses the request: the response or its log may say why.",
     5: "The receiver failed: the response or its log may say why.",
 }
+# The differences of a redirect, in the words of `relay.rules.outcomes.classify`, after which it is the same receiver.
+_HARMLESS = r"(?:https instead of http|port [0-9]+|(?:a|no) trailing slash|(?:a|no) leading www)"
+_MOVED = re.compile(rf"3[0-9]{{2}}\b.*: the new URL has {_HARMLESS}(?: and {_HARMLESS})*")
+_FOLLOW = "The relay follows no redirects: make the same change in `url`, or in the `path` of `requests`."
+# Content-Type tells nothing, since Express, Flask and Django give text/html even to a bare "OK".
+_WEB_PAGE = re.compile(
+    rb"(?:\xef\xbb\xbf)?\s*(?=<).*?<(?:!doctype html|html|head|form)[\s>]", re.IGNORECASE | re.DOTALL
+)
+_NO_RECEIVER = (
+    "Warning: the response is a web page. If `url` leads to a login form or a start page, jobs count as delivered and "
+    "nobody processes them: check in the receiver's log that this request has arrived."
+)
 _AWS_ACTIONS = {
     "lambda": "lambda:InvokeFunctionUrl and lambda:InvokeFunction on the function",
     "execute-api": "execute-api:Invoke on the route",
@@ -54,8 +67,7 @@ _AWS_ACTIONS = {
 
 def advice(result: Result, outcome: Outcome, method: str = "POST", auth: Auth | None = None) -> str:
     """Returns what the result means, and what would happen to a job with this result."""
-    meaning = "" if isinstance(outcome, Delivered) else _meaning(result, method, auth)
-    return f"{meaning} {_consequence(outcome)}".strip()
+    return f"{_meaning(result, outcome, method, auth)} {_consequence(outcome)}".strip()
 
 
 def remedy_for(error: LastError | str | None) -> str:
@@ -65,40 +77,54 @@ def remedy_for(error: LastError | str | None) -> str:
         if status in {401, 403}:
             check = "check that the receiver has this destination's secret, then its credentials and clock"
             return check if status == 401 else f"{check}, unless its response says that it throttles, as AWS does"
-        meaning = (_STATUSES.get(status) or _CLASSES.get(status // 100, "")).format(method="such request")
+        meaning = _of_status(status, detail, "such request")
     else:
         meaning = _BY_CLASS.get(error.error_class, "") if isinstance(error, LastError) else ""
     meaning = meaning.replace("This machine", "A replica").replace(": ", "; ").rstrip(".") or "Repair the receiver"
     return meaning[0].lower() + meaning[1:]
 
 
-def probe_advice(result: Result, auth: Auth | None = None) -> str:
+def probe_advice(result: Result, outcome: Outcome, auth: Auth | None = None) -> str:
     """Returns what the result of an OPTIONS request means, from which little follows for a job."""
     status = result.status if isinstance(result, Answer) else 0
     if status == 404:
         meaning = "The host answers. Either `url` is wrong, or the receiver serves only other methods or paths."
     elif status in {400, 403}:
-        other = _meaning(result, "OPTIONS", auth)
+        other = _meaning(result, outcome, "OPTIONS", auth)
         meaning = (
             "The receiver may refuse only OPTIONS, as S3 and API Gateway do whatever the permissions are, and still "
             f"accept jobs. Otherwise {other[0].lower()}{other[1:]}"
         )
     elif status in {405, 501} or 200 <= status <= 299:
-        meaning = "The receiver answers."
+        meaning = _warning(result) or "The receiver answers."
     else:
-        meaning = _meaning(result, "OPTIONS", auth)
+        meaning = _meaning(result, outcome, "OPTIONS", auth)
     return (
         f"{meaning} The destination has `requests`, so the test was an OPTIONS request, which changes nothing. To test "
         "a write, add an entry for relay.ping (docs/produce/mirroring.md)."
     ).strip()
 
 
-def _meaning(result: Result, method: str, auth: Auth | None) -> str:
+def _meaning(result: Result, outcome: Outcome, method: str, auth: Auth | None) -> str:
+    if isinstance(outcome, Delivered):
+        return _warning(result)
     if isinstance(result, Answer):
         if result.status in {401, 403} and (remedy := _permission(auth)):
             return f"The receiver does not accept the relay's identity, or its signature: {remedy}."
-        return (_STATUSES.get(result.status) or _CLASSES.get(result.status // 100, "")).format(method=method)
+        return _of_status(result.status, outcome.detail, method)
     return _FAULTS.get(result.error_class, "")
+
+
+def _of_status(status: int, detail: str, method: str) -> str:
+    if _MOVED.fullmatch(detail):
+        return _FOLLOW
+    return (_STATUSES.get(status) or _CLASSES.get(status // 100, "")).format(method=method)
+
+
+def _warning(result: Result) -> str:
+    """Returns a warning if the result is a success that hardly comes from a webhook's handler."""
+    is_page = isinstance(result, Answer) and 200 <= result.status <= 299 and _WEB_PAGE.match(result.body)
+    return _NO_RECEIVER if is_page else ""
 
 
 def _permission(auth: Auth | None) -> str | None:

@@ -79,15 +79,13 @@ async def ping(destinations: Iterable[Destination], name: str, database: str = "
     destination = _find(destinations, name)
     job, form = _delivery(destination, database)
     sent = await direct_delivery.send(destination, job, form=form)
-    auth = destination.auth
+    result, outcome, auth = sent.result, sent.outcome, destination.auth
     return Pinged(
         name,
         delivered=sent.delivered,
         status=sent.status,
         duration_s=sent.duration_s,
-        advice=(
-            probe_advice(sent.result, auth) if form == PROBE else advice(sent.result, sent.outcome, form.method, auth)
-        ),
+        advice=probe_advice(result, outcome, auth) if form == PROBE else advice(result, outcome, form.method, auth),
         response=sent.response,
         error_class=sent.error_class,
         detail=sent.detail,

@@ -144,3 +144,18 @@ async def test_an_unknown_destination_exits_with_2_and_a_suggestion(relay: Relay
     result = await relay("ping", "biling")
     assert (result.code, result.out) == (2, "")
     assert result.err == "relay: there is no destination biling; did you mean billing?\n"
+
+
+async def test_a_login_form_is_neither_advised_nor_taken_for_a_receiver(relay: Relay, configured: Path) -> None:
+    async def guard(arrival: Arrival) -> web.Response:
+        if arrival.path == "/login":
+            return web.Response(text="<!doctype html><form></form>", content_type="text/html")
+        return web.Response(status=302, headers={"Location": "/login"})
+
+    async with Receiver(guard) as receiver:
+        point_at(configured, receiver.url("/hook"))
+        guarded = await relay("ping", "billing")
+        point_at(configured, receiver.url("/login"))
+        form = await relay("ping", "billing")
+    assert (guarded.code, "keep `url`" in guarded.out) == (1, True)
+    assert (form.code, "Warning: the response is a web page" in form.out) == (0, True)

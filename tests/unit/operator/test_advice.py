@@ -2,8 +2,8 @@
 
 import pytest
 
-from relay.model.delivery import Answer, ErrorClass, Fault, Result
-from relay.operator.ping_advice import advice, remedy_for
+from relay.model.delivery import Answer, ErrorClass, Failed, Fault, Result
+from relay.operator.ping_advice import advice, probe_advice, remedy_for
 from relay.rules.outcomes.classify import classify
 
 
@@ -52,3 +52,56 @@ def test_a_stored_refusal_points_to_the_secret(detail: str) -> None:
 
 def test_a_403_may_also_be_a_rate_limit() -> None:
     assert ["throttles" in remedy_for(detail) for detail in ("401 Unauthorized", "403 Forbidden")] == [False, True]
+
+
+def redirected(url: str, location: str) -> list[str]:
+    """What `ping`, its OPTIONS request and a finding advise."""
+    result = answer(302, location=location)
+    outcome = classify(result, frozenset(), 0.0, url=url)
+    assert isinstance(outcome, Failed)
+    return [advice(result, outcome), probe_advice(result, outcome), remedy_for(outcome.detail)]
+
+
+@pytest.mark.parametrize(
+    ("url", "location"),
+    [
+        ("http://a.test/hook", "https://a.test/hook"),
+        ("http://a.test:8080/hook", "https://a.test/hook/"),
+        ("https://a.test/hook/?a=1", "/hook?a=1"),
+    ],
+)
+def test_a_redirect_that_keeps_host_and_path_is_advised(url: str, location: str) -> None:
+    assert all("make the same change" in each for each in redirected(url, location))
+
+
+@pytest.mark.parametrize(
+    "location",
+    [
+        "/login",
+        "/login/?next=/hook",
+        "/hook/",
+        "/hook?token=a&login=1",
+        "/hook?token=a",
+        "http://a.test/hook/?token=a",
+        "https://login.a.test/hook?token=a",
+        "https://www.a.test/login",
+    ],
+)
+def test_no_other_redirect_is_advised(location: str) -> None:
+    assert all("keep `url`" in each for each in redirected("https://a.test/hook?token=a", location))
+
+
+@pytest.mark.parametrize(
+    ("body", "warned"),
+    [
+        (b"\xef\xbb\xbf\n<!DOCTYPE html><title>Log in</title>", True),
+        (b"<!-- a comment -->\n<HTML lang=en>", True),
+        (b"<form method=post>", True),
+        (b"OK", False),
+        (b"", False),
+        (b'{"echo": "<html>"}', False),
+        (b'<?xml version="1.0"?><Response/>', False),
+    ],
+)
+def test_a_success_that_is_a_web_page_gets_a_warning(body: bytes, *, warned: bool) -> None:
+    assert ("is a web page" in advised(Answer(200, {"content-type": "text/html"}, body))) == warned
