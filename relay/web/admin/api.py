@@ -21,6 +21,7 @@ from relay.web.admin.operation import Caller, Unnamed, get, post
 from relay.web.admin.params import JOB_FILTERS, filters_in, format_position, parse_position, selection
 from relay.web.admin.service import CHANGES, MOST_AT_ONCE, JobView, Overview, Verb
 
+_DEAD = {"status": "dead"}
 _SELECTION = (
     "Takes either `ids` or a `destination`. Of a destination, one request changes at most 1,000 jobs: repeat it while "
     "`more` is true. `ep.*` is refused. To change the jobs of a tenant, list them and pass their ids."
@@ -77,7 +78,7 @@ class Api(InDatabase):
         steps = await self._service.traffic(parameters.period, destination)
         return _Steps(steps, self._service.replica, self._service.local.minutes(destination))
 
-    @get("/v1/dead", "listDead")
+    @get("/v1/dead", "listDead", implies=_DEAD)
     async def dead(self, parameters: inputs.Dead) -> _Letters:
         """Dead letters, by destination and id.
 
@@ -88,7 +89,7 @@ class Api(InDatabase):
         page = await self._service.dead_letters(selected, after=after, most=parameters.limit)
         return _Letters(page.jobs, format_position(page.after), page.range)
 
-    @get("/v1/dead/groups", "listDeadGroups")
+    @get("/v1/dead/groups", "listDeadGroups", implies=_DEAD)
     async def dead_groups(self, parameters: inputs.Groups) -> DeadGroups:
         """Dead letters by destination, topic and last error, the largest group first.
 
@@ -121,9 +122,11 @@ class Api(InDatabase):
         page = await self._service.jobs(filters, caller.role, after=after, most=parameters.limit)
         if after is None:
             page = await self._service.with_open_jobs(page, filters)
+        if "key" not in filters or parameters.idempotency_key:
+            return page
         if filters.keys() == {"key"} and after is None:
             page = await deprecated.or_by_id(self._service, page, filters["key"])
-        return await deprecated.jobs(self._service, page) if "key" in filters else page
+        return await deprecated.jobs(self._service, page)
 
     @get("/v1/jobs/{id}", "job", returns=JobView)
     async def job(self, parameters: ById, caller: Caller) -> dict[str, Any]:

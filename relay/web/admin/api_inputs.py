@@ -26,7 +26,7 @@ class Traffic(OfDestination):
     """The last hour by minutes, or 24 hours or 7 days by hours."""
 
 
-class _Filters(Input):
+class _Filters(inputs.Filters):
     destination: str = ""
     """Only for this destination or endpoint. `ep.*` means all endpoints."""
     tenant: str = ""
@@ -45,11 +45,14 @@ class _Filters(Input):
 
 class Groups(_Filters):
     limit: _Limit = 50
+    entity_key: inputs.EntityKey = ""
 
 
-class Dead(Groups):
+class Dead(_Filters):
+    limit: _Limit = 50
     after: str = ""
     """`after` of the previous page."""
+    entity_key: inputs.EntityKey = ""
 
 
 class _Status(Input):
@@ -77,6 +80,8 @@ class Jobs(_Filters, _Status):
     """By id instead."""
     limit: _Limit = 50
     cursor: inputs.Cursor = ""
+    entity_key: inputs.EntityKey = ""
+    idempotency_key: inputs.IdempotencyKey = ""
 
 
 class Selected(Input):
@@ -121,6 +126,8 @@ class Erase(Selected):
 
 
 class Unrouted(Input):
+    misleading = (*inputs.SELECTING, "destination")
+
     topic: Annotated[Text, TOPIC] = ""
     dry_run: DryRun = False
     why: Why = ""

@@ -15,7 +15,7 @@ from relay.operator.trials.ping import Pinged, PingRequest
 from relay.web.admin.access import Session
 from relay.web.admin.current import InDatabase
 from relay.web.admin.guard import Guard
-from relay.web.admin.inputs import By, DryRun, Input, Reason, Text, Why, documented
+from relay.web.admin.inputs import SELECTING, By, DryRun, Input, Reason, Text, Why, documented
 from relay.web.admin.operation import Caller, Unnamed, post
 from relay.web.admin.params import duration_s
 from relay.web.admin.templating import Pages, Templating
@@ -42,6 +42,8 @@ class _ByName(Input):
 
 
 class _Pause(Input):
+    misleading = SELECTING
+
     duration: Annotated[Text, Field(alias="for")] = ""
     """End the pause after this time, such as 30m, 2h or 7d."""
     dry_run: DryRun = False
@@ -50,6 +52,8 @@ class _Pause(Input):
 
 
 class _Resume(Input):
+    misleading = (*SELECTING, "for")
+
     now: bool = False
     """Also end the waits of open circuit breakers and of a Retry-After: every replica sends one request within 5 s, and
     more if it succeeds."""

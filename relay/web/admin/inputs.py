@@ -2,7 +2,7 @@
 
 import re
 from collections.abc import Iterable, Mapping
-from typing import Annotated, Any, Self, TypeVar
+from typing import Annotated, Any, ClassVar, Self, TypeVar
 
 import pydantic
 from pydantic import AfterValidator, BeforeValidator, Field, GetPydanticSchema, WithJsonSchema
@@ -30,12 +30,19 @@ _SENTENCES = {
 # PostgreSQL cannot store NUL characters or surrogates.
 _TEXT = re.compile(r"[^\0\ud800-\udfff]{0,1000}")
 _NAME = re.compile(r"[^\x00-\x1f\x7f]{0,80}")
+# The filters whose field has another name in a response.
+_FILTER_OF = {"entity_key": "entity", "idempotency_key": "key"}
+#: The fields by which other changes select some of a destination's jobs.
+SELECTING = ("ids", "topic", "entity", "since", "until", "limit")
 
 
 class Input(pydantic.BaseModel):
     """The parameters of a request's path and query, or its JSON body. The docstring of a field is public."""
 
     model_config = pydantic.ConfigDict(strict=True, frozen=True, defer_build=True, use_attribute_docstrings=True)
+
+    #: The fields of other routes that this one refuses, since it would change more than a client means with them.
+    misleading: ClassVar[tuple[str, ...]] = ()
 
     @classmethod
     def names(cls) -> list[str]:
@@ -45,6 +52,8 @@ class Input(pydantic.BaseModel):
     @classmethod
     def read(cls, given: Mapping[str, Any]) -> Self:
         """Returns the validated input. Raises InvalidFieldError for its first invalid field."""
+        if refused := [name for name in cls.misleading if given.get(name) and name not in cls.names()]:
+            raise InvalidFieldError(refused[0], "not a field of this route, which would change more than that")
         try:
             return cls.model_validate(given)
         except pydantic.ValidationError as invalid:
@@ -55,6 +64,21 @@ class Input(pydantic.BaseModel):
         if within and error["type"] != "int_type":
             sentence += " in each item" if isinstance(within[0], int) else " in each value"
         raise InvalidFieldError(str(field), sentence)
+
+
+class Filters(Input):
+    """The parameters of a list of jobs. A filter also gets the value of the field with its name in the response."""
+
+    @classmethod
+    def read(cls, given: Mapping[str, Any]) -> Self:
+        """Like `Input.read`. Also raises InvalidFieldError if the two names of a filter have different values."""
+        merged = dict(given)
+        for alias, name in _FILTER_OF.items():
+            if value := given.get(alias):
+                if (given.get(name) or value) != value:
+                    raise InvalidFieldError(alias, f"differs from {name}, which is the same filter")
+                merged[name] = value
+        return super().read(merged)
 
 
 def documented(description: str | None = None, **keywords: Any) -> Any:
@@ -111,6 +135,8 @@ By = Annotated[
 Cursor = Annotated[str, documented("`cursor` of the previous page.")]
 Since = Annotated[str, documented("Inserted since: ISO 8601, or an age such as 30m, 2h, 7d.")]
 Until = Annotated[str, documented("Inserted until, in the same formats. A date includes its day.")]
+EntityKey = Annotated[str, documented("The same as `entity`.")]
+IdempotencyKey = Annotated[str, documented("The same as `key`, but never taken for a job's id.")]
 TOPIC = documented("A topic, or a pattern such as `order.*`.")
 
 

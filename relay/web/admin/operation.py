@@ -10,15 +10,17 @@ the rest the description. It asks for what it needs by the names of its argument
 It returns the content of the response, which its return type describes.
 """
 
-from collections.abc import Awaitable, Callable
-from dataclasses import dataclass
-from functools import partial
-from typing import Any
+from collections.abc import Awaitable, Callable, Mapping
+from dataclasses import dataclass, fields, is_dataclass
+from functools import cached_property, partial
+from typing import Any, get_args, get_origin, get_type_hints
 
 from relay.model.destination import Role
 from relay.web.admin.inputs import Input
 
 Handler = Callable[..., Awaitable[object]]
+# What clients know of a job from other routes, and may try on any list of jobs.
+_OF_JOBS = ("id", "job_id", "destination", "status", "state", "key", "idempotency_key", "payload", "discard_reason")
 
 
 @dataclass(frozen=True, slots=True)
@@ -38,7 +40,8 @@ class Operation:
     """One route. Generated clients name their methods after its `operation_id`.
 
     The keywords say what the handler itself does not: the `body` if it needs only the `caller` from it, the dataclass
-    that it `returns` as a dict with added keys, and a `description` that several routes share.
+    that it `returns` as a dict with added keys, and a `description` that several routes share. A list `implies`
+    the values that all its items have, so a client may pass them as filters.
     """
 
     def __init__(
@@ -51,6 +54,7 @@ class Operation:
         body: type[Input] | None = None,
         returns: object = None,
         description: str = "",
+        implies: Mapping[str, str] | None = None,
     ) -> None:
         types = handler.__annotations__
         self.method, self.path, self.id, self.handler = method, path, operation_id, handler
@@ -58,8 +62,21 @@ class Operation:
         self.query = [name for name in self.parameters.names() if f"{{{name}}}" not in path]
         self.body: type[Input] | None = types.get("body", body)
         self.returns: Any = returns or types["return"]
+        self.implies = implies or {}
         summary, _, rest = (handler.__doc__ or "").partition("\n\n")
         self.summary, self.description = summary.removesuffix("."), description or " ".join(rest.split())
+
+    @cached_property
+    def listed_fields(self) -> list[str]:
+        """The fields of the items, if the route reads a list. A response of a list has it as its first key."""
+        if self.method != "GET" or not is_dataclass(self.returns):
+            return []
+        first = get_type_hints(self.returns)[fields(self.returns)[0].name]
+        if get_origin(first) is not list or not is_dataclass(item := get_args(first)[0]):
+            return []
+        # A replay has the field `limit`, but as a parameter that means the size of a page.
+        own = [each.name for each in fields(item) if each.name != "limit"]
+        return [*own, *(_OF_JOBS if "entity" in self.query else ())]
 
 
 def _declare(method: str, path: str, operation_id: str, **keywords: Any) -> Callable[[Handler], Operation]:

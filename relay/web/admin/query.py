@@ -1,11 +1,12 @@
 """What happens to query parameters that a route does not know.
 
-Clients add their own, such as cache busters, so most are ignored. But a filter that is ignored matches every job, so a
-misspelt one is refused, and a change of all matching jobs refuses whatever it does not know.
+Clients add their own, such as cache busters, so most are ignored. But a filter that is ignored matches every job, so
+what looks like one is refused, and a change of all matching jobs refuses whatever it does not know.
 """
 
 import difflib
-from collections.abc import Collection
+import re
+from collections.abc import Collection, Mapping
 
 from starlette.datastructures import QueryParams
 from starlette.exceptions import HTTPException
@@ -14,6 +15,8 @@ from starlette.exceptions import HTTPException
 _SIMILAR = 0.8
 # Comparing names takes the time of the event loop.
 _MOST_NAMES = 100
+# A word of snake_case, camelCase or filter[brackets].
+_WORD = re.compile(r"[A-Z]?[a-z]+|[A-Z]+")
 
 
 def resembling(query: QueryParams, known: Collection[str], names: Collection[str]) -> tuple[str, str] | None:
@@ -25,9 +28,35 @@ def resembling(query: QueryParams, known: Collection[str], names: Collection[str
 
 
 def refuse_misspelt(query: QueryParams, known: Collection[str]) -> None:
-    """Refuses an unknown parameter that resembles a known one."""
-    if found := resembling(query, known, known):
+    """Refuses an unknown parameter that resembles a known one, or begins with its name, as `tenant_id` does."""
+    if found := resembling(query, known, known) or _extending(query, known):
         raise HTTPException(400, f"unknown parameter: {found[0]}; did you mean {found[1]}?")
+
+
+def _extending(query: QueryParams, known: Collection[str]) -> tuple[str, str] | None:
+    for given in _unknown(query, known):
+        # The pages have no `idempotency_key`, whose filter is named after its last word.
+        first, *_ = [word for word in _words(given) if word not in {"filter", "idempotency"}] or [""]
+        if first in known and query[given]:
+            return given, first
+    return None
+
+
+def refuse_fields(
+    query: QueryParams, known: Collection[str], fields: Collection[str], implied: Mapping[str, str]
+) -> None:
+    """Refuses an unknown parameter that names one of `fields`, unless all that is listed has this `implied` value."""
+    plain = {"".join(_words(name)) + plural for name in fields for plural in ("", "s")}
+    for given in _unknown(query, known):
+        if "".join(_words(given)).removeprefix("filter") in plain and query[given] not in {"", implied.get(given)}:
+            accepted = ", ".join(sorted(known)) or "none"
+            raise HTTPException(
+                400, f"unknown parameter: {given}; this list has no such filter; accepted parameters: {accepted}"
+            )
+
+
+def _words(name: str) -> list[str]:
+    return [word.lower() for word in _WORD.findall(name)]
 
 
 def refuse_unknown(query: QueryParams, known: Collection[str]) -> None:

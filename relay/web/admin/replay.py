@@ -55,6 +55,8 @@ def _asked(given: Mapping[str, str]) -> tuple[Selection, int]:
 
 
 class _NewReplay(Input):
+    misleading = inputs.SELECTING
+
     destination: Text
     topic: Annotated[Text, TOPIC] = ""
     entity: Text = ""

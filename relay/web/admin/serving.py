@@ -6,6 +6,7 @@ from collections.abc import Mapping
 from datetime import UTC, datetime
 from functools import partial
 from typing import Any
+from urllib.parse import unquote
 
 from starlette.exceptions import HTTPException
 from starlette.requests import Request
@@ -17,12 +18,12 @@ from relay.text.json_text import write_json
 from relay.web.admin.access import actor
 from relay.web.admin.guard import Guard, body
 from relay.web.admin.operation import Caller, Operation, Unnamed, operations_of
-from relay.web.admin.query import refuse_unknown, resembling
+from relay.web.admin.query import refuse_fields, refuse_unknown, resembling
 from relay.web.databases.paths import PARAMETER
 
 # The fields that limit a change. If one of them were ignored in the query, more would change than was asked for.
 _LIMITING = ("dry_run", "destination", "topic", "entity", "since", "until", "limit", "for")
-# Released clients may send these with any change, so a route ignores those that it does not have.
+# Released clients may send these with any change. So a route ignores those that it lacks, unless they are `misleading`.
 _TOLERATED = {*_LIMITING, "ids", "rate", "force", "delivered", "reset_attempts", "discard", "now"}
 
 
@@ -70,6 +71,8 @@ class Serving:
         return routes
 
     async def _answer(self, operation: Operation, request: Request, role: Role) -> Response:
+        implied = {name: unquote(text) for name, text in request.path_params.items()} | dict(operation.implies)
+        refuse_fields(request.query_params, operation.query, operation.listed_fields, implied)
         model = operation.body
         sent = model.read(await self._fields(request, model.names())) if model else None
         parameters = operation.parameters.read({**self._query(request), **request.path_params})

@@ -104,3 +104,62 @@ async def test_a_preview_of_all_matches_refuses_what_it_would_ignore(admin: http
     }.items():
         answer = await admin.get(f"/admin/{path}")
         assert (answer.status_code, says in answer.text) == (400, True), path
+
+
+async def test_a_filter_may_have_its_name_in_the_response(dashboard: Site, seeded: Seeded) -> None:
+    async with dashboard.program(TOKENS["viewer"]) as program:
+
+        async def get(path, **query):
+            return (await program.get(f"/admin/api/v1/{path}", params=query)).raise_for_status().json()
+
+        [job] = [each for each in (await get("jobs", status="dead"))["jobs"] if each["id"] == seeded.heads[0]]
+        by_key = await get("jobs", idempotency_key=job["idempotency_key"])
+        assert [each["id"] for each in by_key["jobs"]] == [job["id"]]
+        for path in ("jobs", "dead", "dead/groups"):
+            found = await get(path, entity_key=job["entity_key"])
+            assert found == await get(path, entity=job["entity_key"]) != await get(path)
+
+
+async def test_an_idempotency_key_is_never_taken_for_an_id(dashboard: Site, seeded: Seeded) -> None:
+    async with dashboard.program(TOKENS["viewer"]) as program:
+        page = await program.get("/admin/api/v1/jobs", params={"idempotency_key": seeded.heads[0]})
+    assert page.json()["jobs"] == []
+
+
+async def test_a_list_refuses_what_looks_like_a_filter(dashboard: Site, viewer: httpx.AsyncClient) -> None:
+    async with dashboard.program(TOKENS["viewer"]) as program:
+        for path in (
+            *("jobs?id=1", "jobs?ids=1", "jobs?job_id=1", "jobs?createdAt=1", "jobs?endpoint=a", "jobs?attempts=1"),
+            *("jobs?idempotencyKey=a", "jobs?tenant_id=a", "jobs?status__in=dead", "jobs?filter[topic]=a"),
+            *("dead?idempotency_key=a", "dead?key=a", "dead?status=done", "dead/groups?id=1"),
+            *("operations?job_id=1", "replays?destination=a"),
+        ):
+            answer = await program.get(f"/admin/api/v1/{path}")
+            assert (answer.status_code, "unknown parameter" in answer.text) == (400, True), path
+        differing = await program.get("/admin/api/v1/jobs?entity=a&entity_key=b")
+    assert (differing.status_code, "entity_key" in differing.text) == (400, True)
+    for name in ("entity_key", "idempotency_key"):
+        assert (await viewer.get(f"/admin/jobs?{name}=a")).status_code == 400
+
+
+async def test_a_list_ignores_a_parameter_that_would_not_narrow_it(dashboard: Site) -> None:
+    async with dashboard.program(TOKENS["viewer"]) as program:
+        for path in ("dead?status=dead", "jobs?id=", "jobs?api_key=a&request_id=1&uid=2", "replays?limit=5"):
+            assert (await program.get(f"/admin/api/v1/{path}")).status_code == 200, path
+
+
+async def test_a_change_refuses_a_field_that_was_meant_to_limit_it(
+    dashboard: Site, seeded: Seeded, connection: Connection
+) -> None:
+    async with dashboard.program(TOKENS["admin"]) as program:
+        for path, body in (
+            ("replays", {"ids": seeded.heads, "destination": "search"}),
+            ("route", {"entity": "a"}),
+            ("route", {"limit": 1}),
+            ("destinations/billing/pause", {"topic": "a"}),
+            ("destinations/billing/pause", {"until": "2030-01-01"}),
+            ("destinations/billing/resume", {"for": "1h"}),
+        ):
+            answer = await program.post(f"/admin/api/v1/{path}", json=body)
+            assert (answer.status_code, answer.json()["error"].partition(":")[0]) == (400, next(iter(body))), path
+    assert await operations(connection) == 0

@@ -64,7 +64,7 @@ class ByName(Input):
     name: Annotated[str, _NAME]
 
 
-class Jobs(OfTenant):
+class Jobs(OfTenant, inputs.Filters):
     endpoint: Omissible[str] = None
     topic: Annotated[Omissible[str], TOPIC] = None
     entity: Omissible[str] = None
@@ -75,6 +75,8 @@ class Jobs(OfTenant):
     until: inputs.Until = ""
     limit: _Limit = 50
     cursor: inputs.Cursor = ""
+    entity_key: inputs.EntityKey = ""
+    idempotency_key: inputs.IdempotencyKey = ""
 
 
 class Search(Input):
