@@ -5,13 +5,13 @@ If it did, it could look up a part of the password as a host name.
 
 import functools
 import re
-from collections.abc import Mapping
+from collections.abc import Iterator, Mapping
 from typing import Any
 
 import psycopg
 from psycopg.conninfo import conninfo_to_dict, make_conninfo
 
-from relay.config.secrets import Secret
+from relay.config.secrets import REFERENCE, UNEXPANDED, Secret
 from relay.errors import ConfigError
 
 _URI = re.compile(r"postgres(?:ql)?://")
@@ -19,7 +19,19 @@ _URI = re.compile(r"postgres(?:ql)?://")
 _DRIVER = re.compile(r"^(postgres(?:ql)?)\+\w+(?=://)")
 _ANY_SCHEME = re.compile(r"\W*[A-Za-z][\w+:-]*://")
 _DOTNET = re.compile(r"[A-Z][A-Za-z ]*=[^;]*;")
-_UNKNOWN = re.compile(r'(?:invalid URI query parameter:|invalid connection option) "([A-Za-z_]{1,40})"\s*')
+_UNKNOWN = re.compile(r'(?:invalid URI query parameter:|invalid connection option) "([A-Za-z_-]{1,40})"\s*')
+_ABOUT_TLS = re.compile("ssl|tls|encrypt", re.IGNORECASE)
+_HOST_WITH_PORT = re.compile(r"(?:^|&)host=[\w.-]+(?::|%3[Aa])[0-9]+(?:&|$)")
+_EQUALS_IN_OPTIONS = re.compile(r"(?:^|&)options=[^&]*=")
+_PLUS_IN_OPTIONS = re.compile(r"(?:^|&)options=[^&]*(?:-c\+|\+-[c-])")
+# libpq checks these only when it connects, so that a wrong value would look like an outage.
+_CHOICES = {
+    "sslmode": ("disable", "allow", "prefer", "require", "verify-ca", "verify-full"),
+    "channel_binding": ("disable", "prefer", "require"),
+    "gssencmode": ("disable", "prefer", "require"),
+    "target_session_attrs": ("any", "read-write", "read-only", "primary", "standby", "prefer-standby"),
+}
+_SEVERAL_HOSTS = "write postgresql://USER:PASSWORD@HOST1:PORT1,HOST2:PORT2/DATABASE"
 # For libpq, the first "@" ends the user and password, unless a "/" comes before it.
 _URI_PARTS = re.compile(_URI.pattern + r"(?:(?P<user>[^@/]*)@)?(?P<hosts>[^/?]*)(?P<path>[^?]*)")
 _HOST = re.compile(r" *[\w.-]*|[0-9A-Fa-f:.]+(%[\w.-]+)?|[/@].*")  # a name, an IPv6 address, a socket
@@ -40,17 +52,57 @@ def dsn_fault(text: str) -> str | None:
     """
     text = without_driver(text)
     parts = parameters(text)
-    if parts is not None:
-        return _ADVICE if _cut_short(text) or not _plausible(parts) else None
+    if parts is None:
+        return _unreadable(text)
+    if _cut_short(text):
+        return _ADVICE
+    if _HOST_WITH_PORT.search(_query(text)):
+        return f"has a port in the parameter host, which SQLAlchemy reads and libpq does not; {_SEVERAL_HOSTS}"
+    if not _plausible(parts):
+        if UNEXPANDED.search(text):
+            return f"the relay expands no variable within a text; give the whole connection string as {REFERENCE}"
+        return _ADVICE
+    wrong = (name for name, choices in _CHOICES.items() if parts.get(name) and parts[name] not in choices)
+    return next((f"{name} must be one of {', '.join(_CHOICES[name])}" for name in wrong), None)
+
+
+def dsn_warnings(text: str) -> Iterator[str]:
+    """Yield a sentence for each part of a valid connection string that libpq reads differently from SQLAlchemy."""
+    query = _query(without_driver(text))
+    if sum(each.startswith("host=") for each in query.split("&")) > 1:
+        yield f"has the parameter host several times, and libpq uses only the last; {_SEVERAL_HOSTS}"
+    if _PLUS_IN_OPTIONS.search(query):
+        yield "has a + in the parameter options, which libpq does not read as a space; write %20"
+
+
+def _query(text: str) -> str:
+    """Return what follows the "?" of a URI."""
+    uri = _URI_PARTS.match(text)
+    return text[uri.end() + 1 :] if uri else ""
+
+
+def _unreadable(text: str) -> str:
+    """Return what to do about a connection string that libpq refuses."""
     if _ANY_SCHEME.match(text) and not _URI.match(text):
         return "a URL must begin with postgresql://, without quotes, spaces or a prefix such as jdbc:"
     if _DOTNET.match(text):
-        return "separates its parts with semicolons, as .NET does; write postgresql://USER:PASSWORD@HOST:PORT/DATABASE"
-    if name := _unknown_parameter(text):
+        return (
+            "separates its parts with semicolons, as .NET does; write postgresql://USER:PASSWORD@HOST:PORT/DATABASE, "
+            "and keep any demand for TLS as ?sslmode=MODE"
+        )
+    if (name := _unknown_parameter(text)) and _ABOUT_TLS.search(name):
+        return (
+            f"has the parameter {name}, which libpq does not know, and without it TLS may be optional; give the relay "
+            "a connection string of its own, and there write sslmode=require, or sslmode=verify-full to check the "
+            "server's certificate too"
+        )
+    if name:
         return (
             f"has the parameter {name}, which libpq does not know; if your application needs it, give the relay a "
             "connection string of its own without it"
         )
+    if _EQUALS_IN_OPTIONS.search(_query(text)):
+        return 'has "=" within the parameter options; write it as %3D there, and a space as %20'
     return _ADVICE
 
 

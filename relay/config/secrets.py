@@ -13,6 +13,8 @@ from relay.text.encoding import BOM, encoding_of
 REFERENCE = "{env: NAME} or {file: PATH}"
 MAX_SECRET_BYTES = 65_536
 _SURROGATE = re.compile(r"[\ud800-\udfff]")
+#: A variable as a shell, Compose or Kubernetes writes it. The relay expands none.
+UNEXPANDED = re.compile(r"\$\{[A-Za-z_][\w.]*(?:[:?-][^}]*)?\}|\$\([A-Za-z_]\w*\)|(?<!\S)\$[A-Z][A-Z0-9_]+$")
 
 
 class Secret:

@@ -9,8 +9,10 @@ from pydantic import BaseModel
 
 from relay.config.cross_checks import LEASE_MARGIN_S
 from relay.config.destinations import DestinationSettings
+from relay.config.dsn import dsn_warnings
+from relay.config.errors import KeyPath, dotted
 from relay.config.library_files import tls_file_faults
-from relay.config.secrets import Secret, text_of
+from relay.config.secrets import REFERENCE, UNEXPANDED, Secret, text_of
 from relay.config.settings import Settings
 from relay.config.url import origin
 from relay.config.value_types import POSSIBLE_TOPIC, TOPIC_RULE
@@ -30,7 +32,13 @@ _FITS_JSON = re.compile(
 
 def warnings(settings: Settings) -> list[str]:
     """Return one sentence for each warning."""
-    saved = [*settings.origin.warnings, *_suspicious_secrets(settings), *tls_file_faults(settings, os.environ)]
+    saved = [
+        *settings.origin.warnings,
+        *_suspicious_secrets(settings),
+        *tls_file_faults(settings, os.environ),
+        *_misread_connections(settings),
+        *_unexpanded(settings),
+    ]
     if not settings.destinations and settings.endpoints.is_present:
         return saved
     if not settings.destinations:
@@ -45,6 +53,38 @@ def warnings(settings: Settings) -> list[str]:
         *_no_server(settings),
         *overlaps(settings.destinations),
     ]
+
+
+def _misread_connections(settings: Settings) -> Iterator[str]:
+    own = [(("database", key), getattr(settings.database, key)) for key in ("dsn", "listen_dsn")]
+    for path, dsn in (*own, *((path, dsn) for path, dsn, *_ in settings.databases.connections())):
+        for sentence in dsn_warnings(dsn.get_secret_value()) if dsn else ():
+            yield f"{dotted(path)} {sentence}"
+
+
+def _unexpanded(settings: Settings) -> Iterator[str]:
+    """Warns of a value such as `${NAME}`, once for all keys that have it. It may be a secret, so it is not shown."""
+    first: dict[str, KeyPath] = {}
+    for path, value in _values(settings, ()):
+        if isinstance(value, Secret) and UNEXPANDED.fullmatch(value.get_secret_value()):
+            first.setdefault(value.origin, path)
+        elif isinstance(value, str) and UNEXPANDED.search(value):
+            first.setdefault(value, path)
+    for path in first.values():
+        yield (
+            f"{escaped(dotted(path))} has a variable such as ${{NAME}}, which the relay does not expand, so it is used "
+            f"as written; write the value itself or, for a URL, a header or a credential, give all of it as {REFERENCE}"
+        )
+
+
+def _values(value: object, path: KeyPath) -> Iterator[tuple[KeyPath, object]]:
+    """Yields each single value with its key. The catalogue of endpoints is left out, since it has free text."""
+    value = vars(value) if isinstance(value, BaseModel) else value
+    if not isinstance(value, dict | tuple):
+        yield path, value
+    elif path != ("endpoints", "topics"):
+        for key, item in enumerate(value) if isinstance(value, tuple) else value.items():
+            yield from _values(item, (*path, key))
 
 
 def _suspicious_secrets(settings: Settings) -> Iterator[str]:

@@ -7,7 +7,7 @@ from hypothesis import example, given
 from hypothesis import strategies as st
 from psycopg.conninfo import conninfo_to_dict
 
-from relay.config import load
+from relay.config import load, warnings
 from relay.errors import ConfigError
 from tests.unit.config.conftest import Load, Refused
 
@@ -129,6 +129,16 @@ def test_the_driver_of_sqlalchemy_is_ignored(loaded: Load, scheme: str) -> None:
         ("mysql://relay:hunter2@h/app", "must begin with postgresql://"),
         ("Host=h;Port=5432;Database=app;Password=hunter2", "with semicolons, as .NET does"),
         ("Server=h; User Id=relay; Password=hunter2", "with semicolons, as .NET does"),
+        ("postgresql+asyncpg://relay:hunter2@h/app?ssl=require", "write sslmode=require"),
+        ("postgresql://relay:hunter2@h/app?sslaccept=strict", "write sslmode=require"),
+        ("postgresql://relay:hunter2@h/app?ssl-mode=REQUIRED", "write sslmode=require"),
+        ("Host=h;Password=hunter2;SSL Mode=Require", "sslmode"),
+        ("postgresql://relay:hunter2@h/app?sslmode=no-verify", "sslmode must be one of disable,"),
+        ("host=h password=hunter2 target_session_attrs=master", "target_session_attrs must be one of any,"),
+        ("postgresql+psycopg://relay:hunter2@/app?host=one:5432&host=two:5433", "@HOST1:PORT1,HOST2:PORT2/"),
+        ("postgresql://relay:hunter2@/app?host=127.0.0.1:5432&host=127.0.0.2:5432", "@HOST1:PORT1,HOST2:PORT2/"),
+        ("postgresql://relay:hunter2@h/app?options=-c%20search_path=app", "as %3D"),
+        ("postgresql://relay:hunter2@${DB_HOST}/app", "expands no variable"),
         # Here the unknown name may be a part of the password.
         ("postgresql://h/app?password=a&hunter2=b", "percent-encode"),
         ("postgresql://relay:a@b?hunter2=c@h/app", "percent-encode"),
@@ -141,3 +151,19 @@ def test_the_advice_names_the_real_cause(refused: Refused, dsn: str, sentence: s
     [line] = refused("", RELAY_DATABASE_DSN=dsn)
     assert sentence in line
     assert "hunter2" not in line
+
+
+@pytest.mark.parametrize(
+    ("query", "warning"),
+    [
+        ("host=one&host=two", "uses only the last"),
+        ("options=-c+search_path%3Dapp", "%20"),
+        ("options=-csearch_path%3Dapp+-cjit%3Doff", "%20"),
+        ("host=one,two&options=-c%20timezone%3DUTC+1", None),
+        ("host=::1&sslmode=verify-full", None),
+    ],
+)
+def test_what_sqlalchemy_reads_differently_gets_a_warning(loaded: Load, query: str, warning: str | None) -> None:
+    settings = loaded("", RELAY_DATABASE_DSN=f"postgresql://relay:hunter2@/app?{query}")
+    found = [each for each in warnings(settings) if each.startswith("database.dsn")]
+    assert [warning in each for each in found] == ([True] if warning else [])
