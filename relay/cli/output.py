@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING, Any
 import click
 
 from relay.cli.voice import SUBJECT, addressed, say
+from relay.model.endpoints import ALL_ENDPOINTS
 from relay.operator.bulk.route import Routed
 from relay.operator.destinations.registry import Paused, Synced
 from relay.operator.operations.report import Report
@@ -69,6 +70,8 @@ def sync_text(synced: Synced) -> str:
         for word, names in (("registered", synced.registered), ("retired", synced.retired))
     ]
     lines += ["endpoints: the catalogue and the settings are written"] if synced.catalogue else []
+    lines += [_dropped_text(name, topics) for name, topics in synced.dropped.items()]
+    lines += [f"{name} now has on_dead: {value}" for name, value in synced.on_dead.items()]
     lines += [
         f"{name} is registered but not configured; `relay sync --retire {name}` stops routing to it"
         for name in synced.not_configured
@@ -76,6 +79,15 @@ def sync_text(synced: Synced) -> str:
     lines += [each.sentence for each in synced.left]
     lines += [each.sentence for each in synced.inherited]
     return addressed("\n".join(lines))
+
+
+def _dropped_text(name: str, topics: Sequence[str]) -> str:
+    if name == ALL_ENDPOINTS:
+        return f"endpoints no longer get {', '.join(topics)}; all services of a database share one catalogue"
+    return (
+        f"{name} no longer subscribes to {', '.join(topics)}; if another service has a destination of this name, "
+        "rename yours, and sync that service's configuration again"
+    )
 
 
 def paused_text(destination: str, paused: Paused) -> str:

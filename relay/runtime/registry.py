@@ -75,6 +75,8 @@ class RegistryKeeper:
         if found is None:
             return
         self._on_synced()
+        for name, topics in found.dropped.items():
+            event(logging.WARNING, "topics_dropped", destination=name, topics=topics)
         if not found.gaps:
             event(logging.INFO, "database_synced", generation=generation, from_generation=found.from_generation)
             return

@@ -17,18 +17,20 @@ from relay.operator.findings.reading import examine
 from relay.operator.verdict import Verdict
 from relay.replay.backfills import Backfill, all_backfills
 
+_SHARED_NAME = "if another service has a destination of this name, first rename one"
+
 
 async def check_deployment(
     database: Database, settings: Settings, destinations: tuple[Destination, ...]
 ) -> list[Verdict]:
     """Compares the configuration with the registry and the running replicas, and adds the findings."""
     registry = Destinations(database)
-    registered, names = await registry.registered(), settings.destination_names()
+    registered = await registry.registered()
     ignored = await registry.ignored_rules(destinations)
     status = await examine(database, Expected.by(settings), may_count=True)
     tenants = status.endpoints if settings.endpoints.is_present else None
     verdicts = [
-        _registry(registered, destinations, names, status.findings),
+        _registry(registered, destinations, settings, status.findings),
         *_unserved(registered, await registry.served(), settings, status.findings),
         *(_unfinished(each) for each in await all_backfills(database) if not each.ended),
         *([Verdict("replicas", "warning", ignored)] if ignored else []),
@@ -70,17 +72,21 @@ async def _endpoints(database: Database, settings: Settings) -> list[Verdict]:
 def _registry(
     registered: Sequence[RegisteredDestination],
     destinations: Sequence[Destination],
-    names: frozenset[str],
+    settings: Settings,
     findings: Sequence[Finding],
 ) -> Verdict:
     known = {r.name: (set(r.topics), r.on_dead) for r in registered if not r.retired}
     wanted = {d.name: (set(d.topics), d.on_dead) for d in destinations}
     outdated = {name for name in wanted.keys() & known.keys() if wanted[name] != known[name]}
+    names, newest = settings.destination_names(), max((each.generation for each in registered), default=0)
+    sync = "run `relay sync`"
+    if newest > settings.registry.generation:
+        sync = f"unless this configuration is outdated, {sync} with a registry.generation of at least {newest}"
     differences = [
         f"{what}: {', '.join(sorted(found))}; {advice}"
         for what, found, advice in (
-            ("configured, not registered", wanted.keys() - known.keys(), "run `relay sync`"),
-            ("registered with other topics or on_dead", outdated, "run `relay sync`"),
+            ("configured, not registered", wanted.keys() - known.keys(), sync),
+            ("registered with other topics or on_dead", outdated, f"{sync}; {_SHARED_NAME}"),
             ("registered, not configured", known.keys() - names, "configure it here, or `relay sync --retire NAME`"),
         )
         if found

@@ -2,8 +2,8 @@
 
 import asyncio
 import time
-from collections.abc import Sequence
-from dataclasses import dataclass
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass, field
 from datetime import datetime
 
 from relay.database.connection.faults import CONFLICTS, raise_if_audit_id_used
@@ -23,12 +23,14 @@ _POLL_S = 0.05
 class CaughtUp:
     """The result of `catch_up`. `gaps` names the destinations that may have missed jobs inserted before `until`.
 
-    A database that had no registry has no gap: its jobs were all unrouted, and are routed now.
+    A database that had no registry has no gap: its jobs were all unrouted, and are routed now. `dropped` is that of
+    `Synced`.
     """
 
     from_generation: int | None
     gaps: Sequence[str]
     until: datetime
+    dropped: Mapping[str, Sequence[str]] = field(default_factory=dict)
 
 
 async def catch_up(
@@ -62,7 +64,9 @@ async def catch_up(
         await database.transact(("route_later", {}))
     try:
         # A registry with only some of the destinations would count as synced, and never get the others.
-        await registry.sync(destinations, generation=generation, retire=(), endpoints=endpoints, skip_locked=False)
+        synced = await registry.sync(
+            destinations, generation=generation, retire=(), endpoints=endpoints, skip_locked=False
+        )
     except CONFLICTS as error:
         raise_if_audit_id_used(error)
         raise RelayError(
@@ -73,7 +77,7 @@ async def catch_up(
     [[(now,)]] = await database.transact(("now", {}))
     routed = {name: set(each.topics) for name, each in known.items() if not each.retired}
     gaps = [each.name for each in destinations if set(each.topics) - routed.get(each.name, set())]
-    return CaughtUp(None, [], now) if is_new else CaughtUp(newest, gaps, now)
+    return CaughtUp(None, [], now) if is_new else CaughtUp(newest, gaps, now, synced.dropped)
 
 
 async def _route_late_commits(database: Database) -> None:

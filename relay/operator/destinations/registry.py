@@ -3,7 +3,7 @@
 import difflib
 import re
 from collections.abc import Collection, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from datetime import datetime
 from typing import Literal
 
@@ -15,14 +15,15 @@ from relay.database.wake import wake
 from relay.databases.sleep_status import asleep, is_visited, visited_every_s
 from relay.errors import RelayError, UnknownDestinationError
 from relay.model.destination import Destination
-from relay.model.endpoints import EndpointPolicy, is_endpoint
+from relay.model.endpoints import ALL_ENDPOINTS, EndpointPolicy, is_endpoint
 from relay.model.notification import Command
 from relay.operator.destinations.remaining_jobs import Inherited, Remaining, remaining
-from relay.operator.endpoints.catalogue import refuse_obstacle, sync_catalogue
+from relay.operator.endpoints.catalogue import refuse_obstacle, sync_catalogue, topics
 from relay.operator.endpoints.oversight import tenant_of
 from relay.operator.status.snapshot import Forecast, Status, forecast, status
 from relay.replay.backfills import being_backfilled
 from relay.rules.matching.discard import rules_of
+from relay.rules.matching.topics import uncovered
 from relay.text.escaping import escaped
 
 # The first release that knows the setting `requests`.
@@ -64,7 +65,8 @@ class Synced:
     `locked` destinations are unchanged, because another session holds their row locks. `not_configured` destinations
     are registered, but missing from the configuration. `left` tells what remains of each destination to retire, even
     if it was retired before. `inherited` has the jobs that were there for a name before it was registered now.
-    `catalogue` says whether the topics or settings of endpoints were changed.
+    `catalogue` says whether the topics or settings of endpoints were changed. `dropped` has the topics that each
+    destination got until now, with `ep.*` for the catalogue, and `on_dead` the new value where that has changed.
     """
 
     registered: list[str]
@@ -74,6 +76,8 @@ class Synced:
     left: list[Remaining]
     inherited: list[Inherited]
     catalogue: bool = False
+    dropped: dict[str, list[str]] = field(default_factory=dict)
+    on_dead: dict[str, str] = field(default_factory=dict)
 
 
 class Destinations:
@@ -106,11 +110,13 @@ class Destinations:
         """
         configured = {d.name: d for d in destinations}
         deploy = {"generation": generation, "actor": self._actor}
+        replaced: dict[str, RegisteredDestination] = {}
 
         async def write(some: Sequence[str], *, patient: bool) -> list[str]:
             async with self._database.transaction(patient=patient) as transaction:
                 await transaction.fetch("registry_lock", {})
-                _refuse(set(configured), _registered(await transaction.fetch("registry", {})), generation, retire)
+                known = _registered(await transaction.fetch("registry", {}))
+                _refuse(set(configured), known, generation, retire)
                 wanted = [configured[name] for name in some if name in configured]
                 columns = {
                     "names": [each.name for each in wanted],
@@ -120,6 +126,8 @@ class Destinations:
                 registered = await transaction.fetch("register", {**columns, **deploy})
                 unwanted = [name for name in some if name not in configured]
                 retired = await transaction.fetch("retire", {"names": unwanted, **deploy})
+            written = {row.name for row in registered}
+            replaced.update({each.name: each for each in known if each.name in written and not each.retired})
             return [row.name for row in (*registered, *retired)]
 
         # Checked even if there is nothing to write. `write` checks again under the lock, for concurrent deploys.
@@ -134,6 +142,8 @@ class Destinations:
         names = sorted({*configured, *retire})
         changed = sorted(await bisect(names, write, locked) if skip_locked else await write(names, patient=True))
         others = {each.name for each in await self.registered() if not each.retired} - {*configured, *retire}
+        dropped = {name: uncovered(each.topics, configured[name].topics) for name, each in sorted(replaced.items())}
+        catalogue, dropped[ALL_ENDPOINTS] = await self._sync_catalogue(endpoints, generation)
         return Synced(
             registered=[name for name in changed if name in configured],
             retired=[name for name in changed if name not in configured],
@@ -141,9 +151,23 @@ class Destinations:
             not_configured=sorted(others),
             left=remaining(await self.status(), retire) if retire else [],
             inherited=[each for each in inherited if each.destination in changed],
-            catalogue=endpoints is not None
-            and await sync_catalogue(self._database, endpoints, generation=generation, actor=self._actor),
+            catalogue=catalogue,
+            dropped={name: lost for name, lost in dropped.items() if lost},
+            # A row that only a pause has added has no topics, and an `on_dead` that nobody chose.
+            on_dead={
+                name: configured[name].on_dead
+                for name, each in sorted(replaced.items())
+                if each.topics and each.on_dead != configured[name].on_dead
+            },
         )
+
+    async def _sync_catalogue(self, policy: EndpointPolicy | None, generation: int) -> tuple[bool, list[str]]:
+        """Returns whether the catalogue or the settings of endpoints were changed, and the topics that were removed."""
+        if policy is None:
+            return False, []
+        before = {each.name for each in await topics(self._database)}
+        changed = await sync_catalogue(self._database, policy, generation=generation, actor=self._actor)
+        return changed, sorted(before - {each.name for each in policy.topics}) if changed else []
 
     async def ignored_rules(self, destinations: Sequence[Destination]) -> str | None:
         """Returns a sentence if these destinations have rules or `requests`, which a running replica would ignore."""

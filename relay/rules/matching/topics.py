@@ -1,7 +1,7 @@
 """Which topics belong to the relay, and which match a pattern."""
 
 import re
-from collections.abc import Iterable
+from collections.abc import Collection, Iterable
 
 # The function outbox.is_event_topic has the same rule.
 _EVENT_TOPIC = re.compile(r"relay\.((backfill|destination|endpoint|entity|job|replay)\.|operation$)")
@@ -33,6 +33,13 @@ def matches(patterns: Iterable[str], topic: str) -> bool:
         not is_event_topic(topic) if each == "*" else topic.startswith(each[:-1]) if each[-1] == "*" else topic == each
         for each in patterns
     )
+
+
+def uncovered(wanted: Iterable[str], patterns: Collection[str]) -> list[str]:
+    """Returns the topics and patterns in `wanted` of which a subscription to `patterns` misses some jobs."""
+    # `relay.*` has the relay's events, which `*` lacks.
+    narrow = [each for each in patterns if each != "*"]
+    return sorted({each for each in wanted if not matches(narrow if each == "relay.*" else patterns, each)})
 
 
 def patterns_of(topic: str) -> list[str]:

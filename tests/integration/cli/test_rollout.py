@@ -103,6 +103,8 @@ async def test_a_thousand_destinations_are_registered_at_once(
         "left": [],
         "inherited": [],
         "catalogue": False,
+        "dropped": {"d77": ["only.77"]},
+        "on_dead": {},
     }
     await connection.execute("INSERT INTO outbox.job (topic, payload) VALUES ('other.77', '{}'), ('every.one', '{}')")
     found = await rows(connection, "SELECT topic, count(*), count(DISTINCT destination) FROM outbox.job GROUP BY 1")

@@ -28,6 +28,8 @@ async def test_the_configured_destinations_are_registered_once(relay: Relay, con
         "left": [],
         "inherited": [],
         "catalogue": False,
+        "dropped": {},
+        "on_dead": {},
     }
 
 
@@ -82,6 +84,8 @@ async def test_a_removed_destination_stays_until_it_is_retired(
         "left": [],
         "inherited": [],
         "catalogue": False,
+        "dropped": {},
+        "on_dead": {},
     }
     await connection.execute("INSERT INTO outbox.job (topic, payload) VALUES ('other', '{}')")
     assert await rows(connection, "SELECT destination FROM outbox.job") == [("finder",)]
@@ -178,3 +182,35 @@ async def test_a_locked_destination_does_not_stop_the_others(
     assert [(topics, retired) for _, topics, *_, retired in await rows(connection, REGISTRY)] == [
         (["order.shipped"], False), ([], True), ([], True), (["*"], False),
     ]  # fmt: skip
+
+
+@pytest.mark.parametrize(
+    ("old", "new", "dropped"),
+    [
+        ("[order.paid]", "[invoice.sent]", ["order.paid"]),
+        ("[order.*, user.added]", "[order.paid]", ["order.*", "user.added"]),
+        ("[relay.*]", "['*']", ["relay.*"]),
+        ("[order.paid, order.item.*]", "[order.*]", []),
+    ],
+)
+async def test_each_dropped_topic_is_named(
+    relay: Relay, configured: Path, old: str, new: str, dropped: list[str]
+) -> None:
+    configure(configured, "[order.paid]", old)
+    await relay("sync")
+    configure(configured, "[order.paid]", new)
+    named = re.findall(r"^billing no longer subscribes to (.*?);", (await relay("sync")).out, re.MULTILINE)
+    assert named == ([", ".join(dropped)] if dropped else [])
+
+
+async def test_a_change_of_on_dead_is_named(relay: Relay, connection: Connection) -> None:
+    await relay("sync")
+    await connection.execute("UPDATE outbox.destination SET on_dead = 'block'")
+    assert (await relay("sync", "--json")).json["on_dead"] == {"search": "skip"}
+
+
+async def test_check_names_the_generation_that_a_sync_needs(relay: Relay, configured: Path) -> None:
+    await relay("sync", RELAY_REGISTRY_GENERATION="7")
+    configure(configured, "[order.paid]", "[invoice.sent]")
+    [generation] = re.findall(r"registry.generation of at least (\d+)", (await relay("check")).out)
+    assert (await relay("sync", RELAY_REGISTRY_GENERATION=generation)).code == 0

@@ -118,6 +118,12 @@ async def test_sync_is_refused_with_a_lower_generation(installation: Installatio
     assert await column(owner, TOPICS) == ["newer"]
 
 
+async def test_sync_names_the_topics_that_leave_the_catalogue(installation: Installation) -> None:
+    await enable(installation, {"topics": {"order.paid": {}, "user.added": {}}})
+    installation.configure({}, endpoints=SECTION)
+    assert "endpoints no longer get user.added;" in (await installation.command("sync")).output
+
+
 @pytest.mark.parametrize("role", ["outbox_endpoints", "outbox_reader"])
 async def test_a_role_reads_an_endpoints_state_but_no_credential(
     copy: str, owner: Connection, tmp_path: Path, role: str

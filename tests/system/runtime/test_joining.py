@@ -357,3 +357,12 @@ async def test_a_database_that_is_dropped_and_created_again_is_synced(
             pass
     await insert(dsns["acme"])
     assert origins(await receiver.wait_for(1)) == ["acme"]
+
+
+async def test_a_replica_names_the_topics_that_its_sync_drops(installation, receiver: Receiver, several):
+    dsns = several("acme")
+    await run(dsns["acme"], "INSERT INTO outbox.destination (name, topics) VALUES ('shop', '{a.b, c}')")
+    destinations = {"shop": {"url": receiver.url(), "topics": ["a.*"]}}
+    installation.configure(destinations, databases=named(dsns), registry={"generation": 1})
+    replica = await installation.start()
+    assert (await replica.event("topics_dropped", database="acme", destination="shop"))["topics"] == ["c"]
