@@ -6,6 +6,7 @@ from relay.cli import output
 from relay.cli.databases.choice import one_database
 from relay.cli.options import json_option, why_option
 from relay.cli.runner import actor, async_command, open_database
+from relay.cli.voice import remark
 from relay.operator.restore import advance_ids as ids
 
 _AHEAD = (
@@ -28,7 +29,8 @@ async def advance_ids(context: click.Context, *, past: int | None, why: str | No
     """After a restore or a failover, move job ids past every id that can have been used.
 
     Run it before producers continue. The database has forgotten the ids of its lost transactions, and a receiver that
-    compares Relay-Sequence would drop new events with lower ids.
+    compares Relay-Sequence would drop new events with lower ids. If producers have inserted jobs with lower ids than
+    older jobs, the command names them.
 
     New ids begin at the microseconds since 1970, by the database's clock: they have 16 digits, and are below 2^53. The
     command lowers no sequence, changes no job and delays no producer, and may be repeated. Exits with 5 if ids are
@@ -41,6 +43,8 @@ async def advance_ids(context: click.Context, *, past: int | None, why: str | No
         advanced = await ids.advance_ids(database, past=past, actor=actor(), why=why)
     sentence = f"new jobs get ids above {advanced.to_id}; the sequence was at {advanced.from_id}"
     click.echo(output.as_json(advanced) if as_json else sentence)
+    if advanced.early:
+        remark(advanced.early.sentence)
     if not advanced.complete:
         click.echo(_AHEAD, err=True)
     return 0 if advanced.complete else 5

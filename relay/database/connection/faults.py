@@ -8,6 +8,7 @@ from psycopg import errors
 from psycopg_pool import PoolTimeout
 
 from relay.errors import DatabaseUnavailableError, RelayError, SchemaError
+from relay.text.escaping import printable_sql
 
 # Another transaction was faster or holds a row lock, or a settle could not write its event (outbox.write_event). The
 # same transaction may succeed a moment later.
@@ -59,7 +60,6 @@ _NO_MEMORY = re.compile("^out of memory|cannot allocate memory for")
 # libpq reports no SQLSTATE for a refused connection. These are the words of PostgreSQL, libpq, poolers and clouds.
 _REFUSED = re.compile(r"authentication failed|no password supplied|access token|not permitted to log in", re.IGNORECASE)
 FULL = re.compile("too many (clients|connections)|remaining connection slots")
-_PLAIN_NAME = re.compile("[a-z_][a-z0-9_]*")
 _AUDIT_ID_USED = (
     "the change cannot be recorded, and was not made: the sequence of outbox.operation gives ids that were used; "
     "run `relay advance-ids`, and try again"
@@ -116,7 +116,8 @@ def _is_audit_id_used(error: Exception) -> bool:
 
 def note_login(error: Exception, user: str) -> None:
     """Records who was refused a privilege, which PostgreSQL's error does not say."""
-    error.add_note(user if _PLAIN_NAME.fullmatch(user) else '"' + user.replace('"', '""') + '"')
+    # Even a plain name may need quotes, since it can be a keyword, such as `user`.
+    error.add_note(printable_sql('"' + user.replace('"', '""') + '"'))
 
 
 def grant_advice(error: Exception) -> str:

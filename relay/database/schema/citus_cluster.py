@@ -4,6 +4,8 @@ from collections.abc import Collection, Iterator, Sequence
 from dataclasses import dataclass
 from typing import Literal
 
+from relay.text.escaping import printable_sql
+
 COORDINATOR = 0
 _PAGE = "docs/deploy/citus.md"
 
@@ -64,7 +66,7 @@ def judge(cluster: Cluster, served: Served) -> list[Verdict]:
 def _of_writers(writers: Sequence[Writer]) -> Iterator[Verdict]:
     for each in writers:
         if each.kind == "disabled":
-            advice = f"SET citus.enable_unsafe_triggers = on; ALTER TABLE {each.name} ENABLE TRIGGER ALL"
+            advice = f"SET citus.enable_unsafe_triggers = on; ALTER TABLE {printable_sql(each.name)} ENABLE TRIGGER ALL"
             yield "fault", f"the trigger of {each.name} that inserts jobs does not fire: {advice}"
         elif each.kind == "replicated":
             advice = "distribute the table with citus.shard_replication_factor = 1"

@@ -6,6 +6,7 @@ from psycopg import AsyncConnection
 
 from relay.database.statements import SQL
 from relay.errors import DatabaseUnavailableError, SchemaError
+from relay.text.escaping import printable_sql
 
 _TABLE = "r"
 # With hidden rows the applied migrations would seem to be missing.
@@ -69,8 +70,8 @@ def refuse_user(found: Preflight) -> None:
     """Raises DatabaseUnavailableError if the user may not create the schema or does not own it."""
     if found.owner is None and not found.may_create_schema:
         raise DatabaseUnavailableError(
-            f"user {found.user} may not create the schema outbox: GRANT CREATE ON DATABASE {found.database} "
-            f"TO {found.user}, or run `relay migrate` as a user who may"
+            f"user {found.user} may not create the schema outbox: GRANT CREATE ON DATABASE "
+            f"{printable_sql(found.database)} TO {printable_sql(found.user)}, or run `relay migrate` as a user who may"
         )
     if found.owner is not None and not found.owns:
         raise DatabaseUnavailableError(

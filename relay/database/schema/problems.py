@@ -27,7 +27,11 @@ _SENTENCES = {
     "ALTER TABLE {name} NO INHERIT outbox.{table}",
     "distributed": DISTRIBUTED,
     "unique index": "unique index {name} can drop or refuse the copies that further subscribers get of a job: "
-    "DROP INDEX outbox.{name}; " + _ONCE,
+    "DROP INDEX CONCURRENTLY outbox.{name}; " + _ONCE,
+    "leftover": "an interrupted REINDEX has left the invalid index {name}, which takes space and can slow down writes: "
+    "DROP INDEX CONCURRENTLY {name}",
+    "toast leftover": "an interrupted REINDEX has left the invalid index {name} on the large values of outbox.{table}: "
+    "as a superuser, DROP INDEX CONCURRENTLY {name}; without one, leave it",
     "unique constraint": "constraint {name} can drop or refuse the copies that further subscribers get of a job: "
     "ALTER TABLE outbox.{table} DROP CONSTRAINT {name}; " + _ONCE,
     "own trigger": "trigger {name} runs before a job is stored, so it can drop the job or one subscriber's copy of it: "
@@ -43,13 +47,14 @@ _SENTENCES = {
     "this while the disk is almost full: enlarge it first",
     "role": "the role {name} does not exist: run `relay migrate`, which creates it with its grants",
 }
-_WARNINGS = frozenset({"policies", "mode", "read-only"})
+_WARNINGS = frozenset({"policies", "mode", "read-only", "leftover", "toast leftover"})
 _REUSED_IDS = (
     "outbox.{table} would give the id {next} again, though ids up to {highest} were used: {effect}; "
     "run `relay advance-ids`"
 )
 _EFFECTS = {
-    "job": "the database would refuse new rows, or new jobs would overtake older ones",
+    "job": "the database would refuse new rows, or new jobs would overtake older ones; if producers have continued, "
+    "stop them and the replicas",
     "operation": "deliveries go on, but operators' changes are refused, and those of replicas are not recorded",
 }
 STANDBY_ADVICE = (

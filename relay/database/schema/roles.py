@@ -9,6 +9,7 @@ from relay.database.schema.objects import objects_at
 from relay.database.schema.preflight import Preflight
 from relay.database.statements import SQL
 from relay.errors import DatabaseUnavailableError, SchemaError
+from relay.text.escaping import printable_sql
 
 ONE_LOGIN = (
     "this outbox has one login and no roles, so an application that inserts jobs can also read, change and delete "
@@ -64,4 +65,5 @@ async def name_direct_grants(connection: AsyncConnection, version: int, tell: Ca
     """
     tables = [each.name for each in objects_at(version) if each.kind == "relation"]
     for name, role, grantee in await (await connection.execute(SQL["direct_grants"], {"tables": tables})).fetchall():
-        tell(f"{name} has grants of its own, which do not cover what a migration adds: GRANT {role} TO {grantee};")
+        grant = f"GRANT {role} TO {printable_sql(grantee)};"
+        tell(f"{printable_sql(name)} has grants of its own, which do not cover what a migration adds: {grant}")

@@ -14,6 +14,7 @@ from relay.database.connection.session import open_session
 from relay.database.row import Row
 from relay.errors import RelayError, SchemaError
 from relay.model.captures import Capture
+from relay.text.escaping import printable_sql
 from relay.text.sentences import worded
 
 _NAME = "relay capture"
@@ -85,9 +86,8 @@ async def owned_table(
                     "password in PGPASSWORD"
                 )
             if not user.may_capture:
-                raise RelayError(
-                    f"{user.name} may not insert jobs; if the outbox has roles: GRANT outbox_producer TO {user.name}"
-                )
+                grant = f"GRANT outbox_producer TO {printable_sql(user.name)}"
+                raise RelayError(f"{user.name} may not insert jobs; if the outbox has roles: {grant}")
             yield facts.into(Table, database=database)
 
 

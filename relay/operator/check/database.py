@@ -25,8 +25,10 @@ from relay.model.destination import Destination
 from relay.operator.check.deployment import check_deployment
 from relay.operator.check.login import check_login
 from relay.operator.findings.of_outbox import of_tables
+from relay.operator.restore.early_jobs import early_jobs
 from relay.operator.verdict import Verdict
 from relay.text.counts import counted
+from relay.text.escaping import printable_sql
 
 REACHABLE = Verdict("database", "ok", "reachable")
 _PRIVILEGED = Verdict("privileges", "ok", "this user has every privilege that a replica needs")
@@ -104,7 +106,7 @@ async def _connected(
         yield _clocks(await clock.offset_s(database))
         async with database.transaction() as transaction:
             in_rows = await sequence_problems(transaction)
-        in_rows += await unchecked_problems(database)
+        in_rows += [*await unchecked_problems(database), *await _early(database)]
         for each in in_rows:
             yield _problem(each)
         if not found and not in_rows:
@@ -112,6 +114,11 @@ async def _connected(
         grants = await _lost_grants(database) if is_current else []
         for verdict in (*grants, *await check_deployment(database, settings, destinations)):
             yield verdict
+
+
+async def _early(database: Database) -> list[Problem]:
+    early = await early_jobs(database)
+    return [Problem(early.sentence, stops=False, fault=False)] if early else []
 
 
 async def _lost_grants(database: Database) -> list[Verdict]:
@@ -151,7 +158,7 @@ async def _denied(settings: Settings, refusal: str) -> AsyncIterator[Verdict]:
 
 
 def _grant(roles: Row) -> str:
-    return _ONLY_OWNER if roles.one_login else f"GRANT outbox_relay TO {roles.grantee}"
+    return _ONLY_OWNER if roles.one_login else f"GRANT outbox_relay TO {printable_sql(roles.grantee)}"
 
 
 async def missing_privileges(database: Database) -> list[str]:

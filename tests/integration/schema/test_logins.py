@@ -175,11 +175,25 @@ async def test_a_login_with_grants_of_its_own_is_told_the_role_before_and_after(
         await admin.execute('REVOKE outbox_relay, outbox_reader FROM "logins direct", logins_viewer')
 
 
+@pytest.mark.parametrize("login", ["logins\n\\ \u200b", "user"])
+async def test_the_printed_grant_works_for_any_name(dsn, admin, login) -> None:
+    await admin.execute(f'CREATE ROLE "{login}" LOGIN; GRANT SELECT ON outbox.job TO "{login}"'.encode())
+    try:
+        printed = relay(as_user(dsn, "logins_owner"), "migrate").stdout
+        printed += relay(as_user(dsn, login), "status").stderr + relay(as_user(dsn, login), "check").stdout
+        grants = re.findall(r"GRANT outbox_\w+ TO [^;,\n]+", printed)
+        assert len(grants) == 3
+        for each in grants:
+            await admin.execute(each.encode())
+    finally:
+        await admin.execute(f'DROP OWNED BY "{login}"; DROP ROLE "{login}"'.encode())
+
+
 @pytest.mark.usefixtures("_earlier")
 def test_a_login_without_any_grant_is_told_the_statement(copy) -> None:
     refused = relay(as_user(copy, "logins_other"), "status").stderr
     assert refused.startswith("relay: the database refuses: permission denied for schema outbox; grants on")
-    assert "GRANT outbox_relay TO logins_other," in refused
+    assert 'GRANT outbox_relay TO "logins_other",' in refused
 
 
 async def test_a_users_table_is_not_taken_for_the_mark_of_one_login(dsn, admin) -> None:

@@ -129,7 +129,9 @@ async def test_what_can_drop_a_job_is_a_fault_that_the_suggested_statement_remov
     [problem] = await found(one, change)
     assert (problem.fault, problem.stops) == (True, False)
     remedy = problem.sentence.partition(": ")[2].partition(";")[0]
-    assert await found(one, f"{change}; {remedy}") == []
+    assert "DROP INDEX outbox" not in remedy, "it would lock out the producers"
+    # The test runs in a transaction, in which nothing can be dropped concurrently.
+    assert await found(one, f"{change}; {remedy.replace(' CONCURRENTLY', '')}") == []
 
 
 @pytest.mark.parametrize("change", HARMLESS)

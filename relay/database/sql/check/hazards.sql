@@ -1,5 +1,5 @@
--- Finds what can refuse, drop or misroute a producer's job, but stops no replica. Returns the kind of problem, the table
--- and a name, as problems.sql does.
+-- Finds what can refuse, drop, misroute or slow down a producer's job, but stops no replica. Returns the kind of problem,
+-- the table and a name, as problems.sql does.
 --
 -- The relay's own sessions write even if new sessions are read-only by default (settings.sql), but those of producers do
 -- not. pg_settings has this user's default, which is the server's if neither the database nor a role has another.
@@ -7,9 +7,18 @@
 -- locks   none: reads the catalog only, and needs no privilege.
 -- order   kind, table, name.
 WITH relay_table AS (
-    SELECT c.oid, c.relname::text AS name, c.relpersistence
+    SELECT c.oid, c.relname::text AS name, c.relpersistence, c.reltoastrelid
       FROM pg_class c
      WHERE c.relnamespace = to_regnamespace('outbox')
+),
+-- The copies that REINDEX CONCURRENTLY makes. While it runs, it holds a lock on each of them.
+reindexed AS (
+    SELECT c.oid, o.name AS on_table, i.indrelid <> o.oid AS is_toast,
+           format('%%s.%%I', c.relnamespace::regnamespace, c.relname) AS name
+      FROM relay_table o
+      JOIN pg_index i ON i.indrelid IN (o.oid, o.reltoastrelid)
+      JOIN pg_class c ON c.oid = i.indexrelid
+     WHERE NOT i.indisvalid AND c.relname ~ '_cc(new|old)[0-9]*$'
 ),
 -- What a user has added to outbox.job that can drop a job. A unique index that has the id in its key is harmless. One
 -- with the destination is not: ON CONFLICT does not apply to the copies, and a backfill replaces a job by an equal one.
@@ -20,7 +29,7 @@ addition AS (
       JOIN pg_index i ON i.indrelid = o.oid
       JOIN pg_class c ON c.oid = i.indexrelid
       LEFT JOIN pg_constraint k ON k.conindid = i.indexrelid AND k.conrelid = o.oid AND k.contype IN ('p', 'u', 'x')
-     WHERE o.name = 'job' AND c.relname <> 'job_running'
+     WHERE o.name = 'job' AND c.relname <> 'job_running' AND c.oid NOT IN (SELECT r.oid FROM reindexed r)
        AND (i.indisexclusion OR (i.indisunique AND NOT EXISTS (
                 SELECT
                   FROM pg_attribute a
@@ -53,6 +62,13 @@ read_only AS (
 SELECT f.kind, f.on_table, f.name, false AS stops
   FROM (SELECT a.kind, 'job' AS on_table, a.name
           FROM addition a
+         UNION ALL
+        SELECT CASE WHEN r.is_toast THEN 'toast leftover' ELSE 'leftover' END, r.on_table, r.name
+          FROM reindexed r
+         WHERE NOT EXISTS (SELECT
+                             FROM pg_locks l
+                            WHERE l.relation = r.oid AND l.mode = 'ShareUpdateExclusiveLock'
+                              AND l.database = (SELECT d.oid FROM pg_database d WHERE d.datname = current_database()))
          UNION ALL
         SELECT 'role', '', w.name
           FROM unnest('{outbox_producer,outbox_reader,outbox_relay}'::text[]) AS w (name)

@@ -1,0 +1,33 @@
+"""Finds the jobs that producers inserted while the ids were behind. `relay advance-ids` cannot put them in order."""
+
+from dataclasses import dataclass
+
+from relay.database.connection.pool import Database
+from relay.text.counts import counted
+from relay.text.sentences import Advice
+
+
+@dataclass(frozen=True, slots=True)
+class EarlyJobs:
+    """How many undelivered `jobs` have lower ids than older jobs, and the first of their `ids`."""
+
+    jobs: int
+    ids: list[int]
+
+    @property
+    def sentence(self) -> Advice:
+        """What would happen to them, and the remedy."""
+        rest = "; `relay check` then names the others" if self.jobs > len(self.ids) else ""
+        return Advice(
+            f"producers inserted {counted(self.jobs, 'job')} while the ids were behind, and such a job overtakes the "
+            "older jobs of its entity, or is dropped by a receiver that compares Relay-Sequence",
+            "keep replicas and producers stopped; once the ids are advanced, run "
+            f"`relay job cancel ID` for {', '.join(map(str, self.ids))}, and insert these events again in that "
+            f"order{rest}",
+        )
+
+
+async def early_jobs(database: Database) -> EarlyJobs | None:
+    """Returns these jobs, before and after `relay advance-ids`; None if there is none."""
+    [row] = await database.fetch("early_jobs", {})
+    return row.into(EarlyJobs) if row.jobs else None
