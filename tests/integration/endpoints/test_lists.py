@@ -295,7 +295,7 @@ async def test_the_find_box_takes_a_tenant_or_an_entity_key_and_asks_if_a_text_h
 
 async def test_a_tenants_list_takes_the_names_of_its_response(world: World, admin: httpx.AsyncClient) -> None:
     path = "/admin/api/v1/tenants/acme/jobs"
-    [found] = (await admin.get(path, params={"entity_key": "order-42", "tenant": "acme"})).json()["jobs"]
+    [found] = (await admin.get(path, params={"entity_key": "acme/order-42", "tenant": "acme"})).json()["jobs"]
     assert found["id"] == world.ids["b"]
     assert (await admin.get(path, params={"idempotency_key": found["idempotency_key"]})).json()["jobs"] == [found]
     assert (await admin.get("/admin/api/v1/tenants/acme/endpoints", params={"url": "a"})).status_code == 400
