@@ -320,6 +320,8 @@ async def _open(dsn: str, connect_timeout_s: float) -> Connection:
 def _unopened(server: str, error: Exception) -> DatabaseUnavailableError:
     failed = failed_login(error) if isinstance(error, LOGIN_REFUSED) else "cannot be reached"
     remedy = f"; {IF_STARTING}" if isinstance(error, errors.ConnectionTimeout) else ""
+    if "unrecognized configuration parameter" in str(error):
+        failed, remedy = "refuses the options of the connection", "; correct them, and in a URL write a space as %20"
     return DatabaseUnavailableError(f"the database at {server} {failed}: {' '.join(str(error).split())}{remedy}")
 
 

@@ -9,6 +9,7 @@ from pathlib import Path
 
 import psycopg
 import pytest
+from psycopg.conninfo import make_conninfo
 
 from relay.database.connection.faults import UNAVAILABLE, explained
 from relay.database.connection.pool import Database
@@ -240,3 +241,8 @@ async def test_a_lock_timeout_is_explained_without_the_text_of_the_statement(dat
     sentence = str(explained(raised.value))
     assert "another session holds a lock" in sentence
     assert "FROM" not in sentence
+
+
+async def test_refused_options_are_not_taken_for_an_outage(relay: Relay, database: str) -> None:
+    refused = await relay("status", RELAY_DATABASE_DSN=make_conninfo(database, options="-c+search_path=app"))
+    assert (refused.code, "cannot be reached" in refused.err, "%20" in refused.err) == (3, False, True)
