@@ -198,10 +198,15 @@ def _status_line(answer: Answer, withheld: Iterable[str], url: str) -> str:
 
 
 def _differences(url: str, location: str) -> list[str] | None:
-    """Return how a Location on the host of `url` differs from it, else None. A path or a query may be a secret."""
+    """Return how a Location on the host of `url` differs from it, else None. A path or a query may be a secret.
+
+    `relay.operator.ping_advice` reads these words.
+    """
     try:
         old, new = urlsplit(url), urlsplit(urljoin(url, location))
-        if not old.hostname or new.hostname != old.hostname or new.scheme not in _PORTS:
+        host = old.hostname or ""
+        www = {f"www.{host}": "a leading www", host.removeprefix("www."): "no leading www"}
+        if not host or new.hostname not in {host, *www} or new.scheme not in _PORTS:
             return None
         has_other_port = _port(new) != _port(old) and any(_port(each) != _PORTS.get(each.scheme) for each in (old, new))
     except ValueError:
@@ -210,6 +215,7 @@ def _differences(url: str, location: str) -> list[str] | None:
     slashes = {f"{old_path}/": "a trailing slash", old_path.removesuffix("/"): "no trailing slash"}
     found = (
         (new.scheme != old.scheme, f"{new.scheme} instead of {old.scheme}"),
+        (new.hostname != host, www.get(new.hostname or "", "")),
         (has_other_port, f"port {_port(new)}"),
         (new_path != old_path, slashes.get(new_path, "another path")),
         (new.query != old.query, "another query" if new.query else "no query"),

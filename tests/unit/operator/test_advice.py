@@ -67,6 +67,8 @@ def redirected(url: str, location: str) -> list[str]:
     [
         ("http://a.test/hook", "https://a.test/hook"),
         ("http://a.test:8080/hook", "https://a.test/hook/"),
+        ("http://a.test/hook", "https://www.a.test/hook"),
+        ("https://www.a.test/hook", "https://a.test/hook/"),
         ("https://a.test/hook/?a=1", "/hook?a=1"),
     ],
 )

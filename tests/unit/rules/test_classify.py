@@ -97,7 +97,8 @@ def test_the_detail_of_a_redirect_has_only_the_host(location: str, text: str) ->
         ("https://a.test/secret", "/login?next=secret", "has another path and another query"),
         ("https://a.test/secret?secret", "/secret", "has no query"),
         ("https://a.test", "https://a.test/#secret", "redirect to the same URL not followed"),
-        ("https://a.test/secret", "https://www.a.test/secret", "redirect to host www.a.test not followed"),
+        ("https://a.test/secret", "https://www.a.test/secret", "has a leading www"),
+        ("https://www.a.test/secret", "https://a.test/login", "has no leading www and another path"),
         ("https://a.test/secret", "https://a.test:secret/", "redirect to host a.test not followed"),
     ],
 )
