@@ -11,6 +11,7 @@ from relay.engine.flow.flow_control import FlowControl
 from relay.model.delivery import AttemptResult, Job, Settlement
 from relay.model.destination import Destination, Tenancy
 from relay.model.flow import BreakerState, FlowState
+from relay.model.signal import UNANSWERED
 
 # Nothing is known of an endpoint that was just loaded, and it may hang.
 _FIRST_WINDOW = 4
@@ -69,14 +70,15 @@ class EndpointQueue(DestinationQueue):
 
     def finish(self, job: Job, result: AttemptResult, now_s: float, rng: float) -> Settlement:
         """Also adds what flow control knows to the `health` that the attempt writes to the endpoint's row."""
+        failures = self.flow.save(now_s).failures if result.signal in UNANSWERED else None
         settlement = super().finish(job, result, now_s, rng)
         if (health := settlement.health) is None:
             return settlement
         if health.version != self.tenancy.version and not self.tenancy.sifts:
             # The row ignores an answer of an earlier version, so nothing would end a wait that the answer has caused.
             self.flow.restore(FlowState(), now_s)
-        if result.signal == "timeout" and not self.tenancy.probing and not self.flow.save(now_s).failures:
-            return replace(settlement, health=None)  # the endpoint has answered other jobs while this one hung
+        if failures is not None and failures == self.flow.save(now_s).failures and not self.tenancy.probing:
+            return replace(settlement, health=None)  # the job is at fault, since the endpoint answers others
         sifts, learned = self.flow.sifts, self.flow.learned(now_s)
         if sifts and settlement.job.extra:
             return replace(settlement, health=None)  # it would postpone the next probe
