@@ -43,8 +43,8 @@ async def advance_ids(context: click.Context, *, past: int | None, why: str | No
         advanced = await ids.advance_ids(database, past=past, actor=actor(), why=why)
     sentence = f"new jobs get ids above {advanced.to_id}; the sequence was at {advanced.from_id}"
     click.echo(output.as_json(advanced) if as_json else sentence)
-    if advanced.early:
-        remark(advanced.early.sentence)
+    if advanced.overtaking:
+        remark(advanced.overtaking.sentence)
     if not advanced.complete:
         click.echo(_AHEAD, err=True)
     return 0 if advanced.complete else 5

@@ -25,7 +25,7 @@ from relay.model.destination import Destination
 from relay.operator.check.deployment import check_deployment
 from relay.operator.check.login import check_login
 from relay.operator.findings.of_outbox import of_tables
-from relay.operator.restore.early_jobs import early_jobs
+from relay.operator.restore.overtaking_jobs import overtaking_jobs
 from relay.operator.verdict import Verdict
 from relay.text.counts import counted
 from relay.text.escaping import printable_sql
@@ -106,7 +106,7 @@ async def _connected(
         yield _clocks(await clock.offset_s(database))
         async with database.transaction() as transaction:
             in_rows = await sequence_problems(transaction)
-        in_rows += [*await unchecked_problems(database), *await _early(database)]
+        in_rows += [*await unchecked_problems(database), *await _overtaking(database)]
         for each in in_rows:
             yield _problem(each)
         if not found and not in_rows:
@@ -116,9 +116,9 @@ async def _connected(
             yield verdict
 
 
-async def _early(database: Database) -> list[Problem]:
-    early = await early_jobs(database)
-    return [Problem(early.sentence, stops=False, fault=False)] if early else []
+async def _overtaking(database: Database) -> list[Problem]:
+    overtaking = await overtaking_jobs(database)
+    return [Problem(overtaking.sentence, stops=False, fault=False)] if overtaking else []
 
 
 async def _lost_grants(database: Database) -> list[Verdict]:

@@ -6,7 +6,7 @@ from relay.database import clock
 from relay.database.connection.pool import Database
 from relay.database.statements import as_jsonb
 from relay.errors import RelayError
-from relay.operator.restore.early_jobs import EarlyJobs, early_jobs
+from relay.operator.restore.overtaking_jobs import OvertakingJobs, overtaking_jobs
 
 #: The highest id that an operator can name. It leaves half of the ids that JavaScript represents exactly.
 HIGHEST_PAST = 2**52
@@ -16,14 +16,14 @@ HIGHEST_PAST = 2**52
 class Advanced:
     """The sequence of job ids was at `from_id`, and new jobs get ids above `to_id`.
 
-    `complete` is false if lost transactions may have used higher ids, since ids were ahead of the clock. `early`
+    `complete` is false if lost transactions may have used higher ids, since ids were ahead of the clock. `overtaking`
     has the jobs that were inserted too soon, if there are any.
     """
 
     from_id: int
     to_id: int
     complete: bool
-    early: EarlyJobs | None
+    overtaking: OvertakingJobs | None
 
 
 async def advance_ids(database: Database, *, past: int | None, actor: str, why: str | None) -> Advanced:
@@ -40,4 +40,4 @@ async def advance_ids(database: Database, *, past: int | None, actor: str, why: 
         await transaction.fetch(
             "operation", {"actor": actor, "verb": "advance-ids", "job_id": None, "destination": None, "detail": detail}
         )
-    return Advanced(from_id, to_id, complete=not ahead or past is not None, early=await early_jobs(database))
+    return Advanced(from_id, to_id, complete=not ahead or past is not None, overtaking=await overtaking_jobs(database))

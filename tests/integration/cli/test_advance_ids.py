@@ -180,16 +180,16 @@ async def test_jobs_that_were_inserted_too_soon_are_named_until_they_are_cancell
     await set_sequence(connection, 100)
     older = [await insert(entity_key="order-1") for _ in range(2)]
     await set_sequence(connection, 1)
-    early = [await insert(entity_key="order-1") for _ in range(2)]
+    overtaking = [await insert(entity_key="order-1") for _ in range(2)]
     await insert()
-    advice = f"`relay job cancel ID` for {early[0]}, {early[1]},"
+    advice = f"`relay job cancel ID` for {overtaking[0]}, {overtaking[1]},"
     assert advice in (await relay("check")).out
     advanced = await relay("advance-ids", "--json")
-    assert (advanced.code, advanced.json["early"]) == (0, {"jobs": 2, "ids": early})
+    assert (advanced.code, advanced.json["overtaking"]) == (0, {"jobs": 2, "ids": overtaking})
     assert advice in advanced.err
     assert advice in (await relay("advance-ids")).err
     assert advice in (await relay("check")).out
-    assert [(await relay("job", "cancel", str(each))).code for each in early] == [0, 0]
+    assert [(await relay("job", "cancel", str(each))).code for each in overtaking] == [0, 0]
     assert "job cancel ID" not in (await relay("check")).out
     assert await insert(entity_key="order-1") > max(older)
 
@@ -198,6 +198,6 @@ async def test_a_cutover_in_the_right_order_names_no_job(relay: Relay, connectio
     await insert(entity_key="order-1")
     await insert(entity_key="order-1")
     await connection.execute("ALTER SEQUENCE outbox.job_id_seq RESTART")
-    assert (await relay("advance-ids", "--json")).json["early"] is None
+    assert (await relay("advance-ids", "--json")).json["overtaking"] is None
     await insert(entity_key="order-1")
-    assert (await relay("advance-ids", "--json")).json["early"] is None
+    assert (await relay("advance-ids", "--json")).json["overtaking"] is None

@@ -25,7 +25,7 @@ older AS MATERIALIZED (
                      ORDER BY j.id DESC LIMIT 1000) h) AS created_at
       FROM skipped s
 ),
-early AS (
+overtaking AS (
     SELECT DISTINCT e.id
       FROM older o
      CROSS JOIN LATERAL (SELECT j.id
@@ -34,4 +34,4 @@ early AS (
                             AND j.entity_key IS NOT NULL AND j.status NOT IN ('done', 'discarded')
                          OFFSET 0) e
 )
-SELECT (SELECT count(*) FROM early) AS jobs, ARRAY(SELECT e.id FROM early e ORDER BY e.id LIMIT 20) AS ids
+SELECT (SELECT count(*) FROM overtaking) AS jobs, ARRAY(SELECT e.id FROM overtaking e ORDER BY e.id LIMIT 20) AS ids

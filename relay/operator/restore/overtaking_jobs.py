@@ -8,7 +8,7 @@ from relay.text.sentences import Advice
 
 
 @dataclass(frozen=True, slots=True)
-class EarlyJobs:
+class OvertakingJobs:
     """How many undelivered `jobs` have lower ids than older jobs, and the first of their `ids`."""
 
     jobs: int
@@ -27,7 +27,7 @@ class EarlyJobs:
         )
 
 
-async def early_jobs(database: Database) -> EarlyJobs | None:
+async def overtaking_jobs(database: Database) -> OvertakingJobs | None:
     """Returns these jobs, before and after `relay advance-ids`; None if there is none."""
-    [row] = await database.fetch("early_jobs", {})
-    return row.into(EarlyJobs) if row.jobs else None
+    [row] = await database.fetch("overtaking_jobs", {})
+    return row.into(OvertakingJobs) if row.jobs else None
