@@ -96,7 +96,10 @@ deadline = time.monotonic() + int(wait_s)
 members, faults = {"": settings.database}, []
 # The image of a release before 1.1.0 has neither this section nor that module.
 if hasattr(settings, "databases") and settings.databases.is_present:
-    from relay.databases.directory import Directory
+    try:
+        from relay.databases.directory import Directory
+    except ModuleNotFoundError:  # an image before 1.8.0
+        from relay.operator.databases import Directory
 
     directory = Directory(lambda: settings)
     asyncio.run(directory.refresh())

@@ -43,6 +43,14 @@ DOCUMENTED = {
         "received_by",
     ),
 }
+#: The internal names that the scripts of released charts use, since a chart also runs with a later image.
+OF_CHARTS = {
+    "relay.config": ("load",),
+    "relay.database.connection.identity": ("connect_blocking",),
+    "relay.databases.directory": ("Directory",),
+    "relay.operator.databases": ("Directory",),
+    "relay.operator.databases.Directory": ("__init__", "faults", "refresh"),
+}
 
 
 def declared() -> set[str]:
@@ -133,7 +141,7 @@ def _package() -> Iterator[str]:
 
 
 def _python() -> Iterator[str]:
-    for name in (f"{owner}.{name}" for owner, names in DOCUMENTED.items() for name in names):
+    for name in (f"{owner}.{name}" for owner, names in (DOCUMENTED | OF_CHARTS).items() for name in names):
         try:
             found = pkgutil.resolve_name(name)
         except (ImportError, AttributeError):

@@ -1,0 +1,65 @@
+"""`make chart-test`: the chart's scripts run in the image of another release, which is older or newer."""
+
+import ast
+import json
+import subprocess
+import sys
+from pathlib import Path
+
+import psycopg
+import pytest
+
+from tests.release.chart.helm import CHART, ROOT
+from tests.release.chart.test_served import prepare
+from tests.release.upgrade.checkout import installed
+from tests.release.upgrade.surfaces.declared import OF_CHARTS
+from tests.support.git import git
+
+# The first use of a release installs it.
+pytestmark = pytest.mark.timeout(600)
+RELEASES = {"1.1": "33e3bd7", "1.5": "c0f955fa", "1.8": "43172ece"}
+PAIRS = [pair for release in RELEASES for pair in ((release, "today"), ("today", release))]
+
+
+@pytest.fixture(params=PAIRS, ids=lambda pair: "chart {}, image {}".format(*pair))
+def script(request, several, tmp_path: Path):
+    """Runs a script of the chart for two databases. No replica runs, so each refuses a job in a way that names it."""
+    chart, image = request.param
+    dsns = several("north", "south")
+    for name, dsn in dsns.items():
+        prepare(dsn, registered=["billing"], served=["billing"] if name == "north" else [])
+        with psycopg.connect(dsn) as connection:
+            connection.execute(f"ALTER TABLE outbox.job ADD CONSTRAINT refused_by_{name} CHECK (false)".encode())
+    settings = {
+        "databases": {"named": {name: {"dsn": dsn} for name, dsn in dsns.items()}},
+        "destinations": {"billing": {"url": "http://127.0.0.1:9/", "signed": False}},
+    }
+    (tmp_path / "relay.yaml").write_text(json.dumps(settings))
+    folder = ROOT if image == "today" else installed(RELEASES[image])
+    python = sys.executable if image == "today" else folder / ".venv/bin/python"
+
+    def run(name: str, *arguments: str) -> str:
+        path = f"charts/relay/files/{name}"
+        text = (ROOT / path).read_bytes() if chart == "today" else git(ROOT, "show", f"{RELEASES[chart]}:{path}")
+        environment = {"RELAY_CONFIG": str(tmp_path / "relay.yaml")}
+        argv = [python, "-c", text, *arguments]
+        done = subprocess.run(argv, cwd=folder, env=environment, capture_output=True, text=True, check=False)
+        return done.stdout + done.stderr
+
+    return run
+
+
+def test_the_hook_checks_each_database(script) -> None:
+    assert "billing is registered in south, but no running replica" in script("served.py", "outbox", "relay", "0")
+
+
+def test_the_test_job_is_inserted_in_the_chosen_database(script) -> None:
+    assert "refused_by_south" in script("deliver.py", "billing", "south")
+
+
+def test_every_name_that_the_scripts_import_is_a_surface() -> None:
+    nodes = (node for file in (CHART / "files").glob("*.py") for node in ast.walk(ast.parse(file.read_text("utf-8"))))
+    imports = [node for node in nodes if isinstance(node, ast.ImportFrom) and str(node.module).startswith("relay")]
+    recorded = {(module, name) for module, names in OF_CHARTS.items() for name in names}
+    assert imports
+    assert {(node.module, each.name) for node in imports for each in node.names} <= recorded
