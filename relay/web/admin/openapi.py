@@ -24,6 +24,8 @@ from relay.web.databases.paths import PARAMETER, in_database
 
 _HANDLERS = (Api, DestinationApi, ReplayApi, endpoints.TenantApi, endpoints.OversightApi)
 _SCHEMA = "#/components/schemas/{model}"
+# A later release may add values to these keys of a response, so a client that validates must accept any.
+_GROWING = frozenset({"code", "kind"})
 _DESCRIPTION = (
     "Disabled unless `web.admin_token`, `web.viewer_token` or `web.endpoints_token` is set. Counts stop at `cap`: a "
     'count of `cap` means "or more". Ages and durations are in seconds, times in ISO 8601 (UTC). Values cover all '
@@ -176,20 +178,25 @@ def _in_place(schema: JsonSchemaValue) -> JsonSchemaValue:
     return {key: schema[key] for key in ("type", "required", "properties") if key in schema}
 
 
+def _opened(schema: JsonSchemaValue) -> JsonSchemaValue:
+    """Returns a schema that names the values of an enumeration, and allows others."""
+    return {"examples" if key == "enum" else key: each for key, each in schema.items()}
+
+
 class _Schemas(GenerateJsonSchema):
-    """Describes dataclasses as they are written: with every field. Their docstrings say None for null."""
+    """Describes dataclasses with every field, and allows those of later releases. Docstrings say None for null."""
 
     def dataclass_schema(self, schema: Any) -> JsonSchemaValue:
         """Implements the interface of pydantic."""
         found = super().dataclass_schema(schema)
         if issubclass(schema["cls"], Unnamed):
             return _in_place(found)
+        properties = {key: _opened(each) if key in _GROWING else each for key, each in found["properties"].items()}
         return {
             "type": "object",
             "description": (inspect.getdoc(schema["cls"]) or "").replace("None", "null"),
-            "required": list(found["properties"]),
-            "additionalProperties": False,
-            "properties": found["properties"],
+            "required": list(properties),
+            "properties": properties,
         }
 
     def field_title_should_be_set(self, schema: Any) -> bool:

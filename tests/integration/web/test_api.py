@@ -12,10 +12,12 @@ from openapi_spec_validator import OpenAPIV31SpecValidator
 from relay.web.admin.openapi import document
 from tests.conftest import Connection
 from tests.integration.web.dashboard import TOKENS, Site
+from tests.integration.web.documents import closed
 from tests.integration.web.seed import MARKUP, Seeded, one, record_traffic
 from tests.integration.web.test_authorisation import API, is_for_endpoints
 
 DOCUMENT = document()
+_CLOSED = closed(DOCUMENT["components"])
 
 
 @pytest.fixture
@@ -38,7 +40,7 @@ def conforms(method: str, path: str, status: int, content: Any) -> None:
     operation = DOCUMENT["paths"][template][method.lower()]
     responses = operation["responses"]
     response = responses.get(str(status)) or DOCUMENT["components"]["responses"]["Refused"]
-    schema = {**response["content"]["application/json"]["schema"], "components": DOCUMENT["components"]}
+    schema = {**response["content"]["application/json"]["schema"], "components": _CLOSED}
     Draft202012Validator(schema).validate(content)
 
 

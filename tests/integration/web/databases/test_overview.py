@@ -14,6 +14,7 @@ from relay.web.admin.databases.survey import Survey
 from relay.web.admin.openapi import document
 from tests.conftest import Connection
 from tests.integration.web.dashboard import ENDPOINTS_TOKEN, TOKENS, Site, directory_of, form_token, log_in, site_of
+from tests.integration.web.documents import closed
 from tests.support.databases import PASSWORD, connected, silent_server
 from tests.support.replica import PATIENCE_S
 from tests.support.table import rows, until
@@ -52,7 +53,7 @@ async def test_troubled_databases_come_first_each_with_its_cause(
         answer = await program.get("/admin/api/v1/databases")
         await log_in(viewer, TOKENS["viewer"])
         page = (await viewer.get("/admin/")).text
-    schema = {"$ref": "#/components/schemas/DatabaseList", "components": document(several=True)["components"]}
+    schema = {"$ref": "#/components/schemas/DatabaseList", "components": closed(document(several=True))["components"]}
     Draft202012Validator(schema).validate(answer.json())
     found = answer.json()["databases"]
     states = [("x-gone", "unavailable"), ("y-new", "unavailable"), ("north", "attention"), ("a-well", "ok")]

@@ -18,6 +18,7 @@ from tests.conftest import Connection
 from tests.integration.web.dashboard import TOKENS, directory_of, form_token, log_in, site_of
 from tests.integration.web.databases.known import Known
 from tests.integration.web.databases.test_overview import listed, well
+from tests.integration.web.documents import closed
 from tests.support.databases import silent_server
 from tests.support.table import until
 
@@ -47,7 +48,7 @@ async def test_the_list_shows_a_thousand_sleeping_databases_and_asks_only_the_aw
     assert (silent.connections, known.woken) == ([], [])
     assert [each["state"] for each in answer["databases"]] == ["ok", *["asleep"] * 1_000]
     assert [each["asleep"] for each in answer["databases"][:2]] == [None, {"seen_age_s": 120, "next_visit_s": 180}]
-    schema = {"$ref": "#/components/schemas/DatabaseList", "components": document(several=True)["components"]}
+    schema = {"$ref": "#/components/schemas/DatabaseList", "components": closed(document(several=True))["components"]}
     Draft202012Validator(schema).validate({**answer, "databases": answer["databases"][:2]})
     assert "Nothing needs attention in 1,001 databases" in page
     assert "1,000 of 1,001 databases sleep" in page

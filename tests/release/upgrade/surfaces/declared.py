@@ -21,6 +21,7 @@ from relay.demo.endpoints.report import Tally
 from relay.demo.report import Latency, Summary
 from relay.model.delivery import ErrorClass
 from relay.telemetry.instruments import DISTRIBUTIONS, INSTRUMENTS
+from relay.web.admin.openapi import document
 from tests.release.upgrade.surfaces import shapes
 
 ROOT = Path(relay.__file__).parents[1]
@@ -55,7 +56,7 @@ OF_CHARTS = {
 
 def declared() -> set[str]:
     """Returns all surfaces that can be found without a database or a process."""
-    finders = (_settings, _options, _demo, _log_events, _error_classes, _metrics, _chart, _package, _python)
+    finders = (_settings, _options, _demo, _log_events, _error_classes, _metrics, _api, _chart, _package, _python)
     return {entry for find in finders for entry in find()}
 
 
@@ -117,6 +118,15 @@ def _metrics() -> Iterator[str]:
         yield f"metric {each.name}: {each.kind}"
         yield f"metric {each.name}: unit {each.unit or 'none'}"
         yield from (f"metric {each.name}: label {label}" for label in each.labels)
+
+
+def _api() -> Iterator[str]:
+    """Clients are generated from the names in the document. An enumeration is one entry, since they refuse more."""
+    for name, schema in document(several=True)["components"]["schemas"].items():
+        yield f"openapi {name}"
+        for key, each in schema.get("properties", {}).items():
+            if values := [value for option in each.get("anyOf", [each]) for value in option.get("enum", ())]:
+                yield f"openapi {name}: {key}: only {', '.join(sorted(map(str, values)))}"
 
 
 def _chart() -> Iterator[str]:

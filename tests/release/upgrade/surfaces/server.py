@@ -136,7 +136,11 @@ class Server:
 
 
 def _inputs(operation: dict[str, Any], document: dict[str, Any]) -> Iterator[str]:
-    for each in (shapes.resolved(each, document) for each in operation.get("parameters", ())):
+    for place, each in enumerate((shapes.resolved(each, document) for each in operation.get("parameters", ())), 1):
+        # Generated clients take the parameters by position, so a new one must be the last.
+        yield f": parameter {place:02} {each['name']}"
         yield from (f": {each['in']} {entry}" for entry in shapes.of_schema(each["schema"], document, each["name"]))
+    # They also name a method after its operation.
+    yield f": operation {operation['operationId']}"
     for content in shapes.resolved(operation.get("requestBody", {}), document).get("content", {}).values():
         yield from (f": body {entry}" for entry in shapes.of_schema(content["schema"], document))
