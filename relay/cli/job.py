@@ -9,10 +9,10 @@ import click
 
 from relay.cli import output
 from relay.cli.bulk import announce_range, change_jobs, change_selected, has_filter
-from relay.cli.databases.choice import one_database
+from relay.cli.databases.choice import covers_all, one_database
 from relay.cli.groups import Verbs
 from relay.cli.job_output import addressed_job, job_text, jobs_text
-from relay.cli.lists import Found, print_list
+from relay.cli.lists import Found, print_found, print_list
 from relay.cli.options import (
     BULK_OPTIONS,
     JOB_ID,
@@ -40,6 +40,7 @@ from relay.operator.jobs.listing import SORTS, STATUS_FILTERS, JobPage, ListedJo
 from relay.operator.jobs.search import search
 from relay.operator.jobs.selection import IndexPosition, Selection
 from relay.operator.jobs.single import REACH, Jobs, with_request
+from relay.tasks import until
 from relay.text.counts import counted
 
 
@@ -120,28 +121,36 @@ async def list_(context: click.Context, /, *, limit: int, as_json: bool, **optio
     if how["after"] is not None:
         await one_database(context, settings)
 
-    stop = asyncio.Event()
+    stop, so_far = asyncio.Event(), dict[str, Found[ListedJob]]()
 
     async def read(own: Settings) -> Found[ListedJob]:
         async with open_database(own) as database:
             selection, time_range = await announce_range(database, Selection(**options), "inserted")
+
+            def keep(page: JobPage) -> None:
+                remarks = list(_remarks_on(page, selection, payloads=bool(how["payload"])))
+                so_far[own.database.name] = Found(page.jobs, time_range, remarks)
+
             try:
                 with ProgressDisplay() as progress:
                     page = await search(
-                        database, selection, most=limit, pages=None, progress=progress, stop=stop, **how
+                        database, selection, most=limit, pages=None, progress=progress, so_far=keep, **how
                     )
             except ValueError as error:
                 raise click.UsageError(str(error)) from error
+            keep(page)
             if not page.jobs and options["destination"] not in {None, ALL_ENDPOINTS}:
                 await Destinations(database).refuse_unknown_filter(options["destination"], own.destinations)
-        return Found(page.jobs, time_range, list(_remarks_on(page, selection, payloads=bool(how["payload"]))))
+        return so_far[own.database.name]
 
     def text(jobs: Sequence[ListedJob]) -> str:
         return "no match so far" if stop.is_set() and not jobs else jobs_text(jobs)
 
     with stop_on_signal(stop):
-        code = await print_list(context, settings, read, text, as_json=as_json)
-    if stop.is_set():
+        code = await until(stop, print_list(context, settings, read, text, as_json=as_json))
+    if code is None:
+        print_found(so_far, text, several=covers_all(context, settings), as_json=as_json)
+    if code is None or stop.is_set():
         raise StoppedError("interrupted")
     return code
 

@@ -1,6 +1,6 @@
 """Prints a list that a command has read from one database, or from each of several."""
 
-from collections.abc import Awaitable, Callable, Sequence
+from collections.abc import Awaitable, Callable, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Generic, TypeVar
 
@@ -38,7 +38,19 @@ async def print_list(
     other, unless `merged` arranges them.
     """
     covered = await read_all(context, settings, read)
-    found, several = covered.results, covers_all(context, settings)
+    print_found(covered.results, text, several=covers_all(context, settings), as_json=as_json, merged=merged)
+    return covered.conclude()
+
+
+def print_found(
+    found: Mapping[str, Found[T]],
+    text: Callable[[Sequence[T]], str],
+    *,
+    several: bool,
+    as_json: bool,
+    merged: Callable[[list[tuple[str, T]]], list[tuple[str, T]]] = lambda rows: rows,
+) -> None:
+    """Prints the rows and the remarks of each database, as `print_list` describes."""
     rows = [(name, row) for name, each in found.items() for row in each.rows]
     rows = merged(rows) if several else rows
     if as_json:
@@ -51,4 +63,3 @@ async def print_list(
             lines[: len(names)] = output.table(list(zip(names, lines, strict=False)))
         click.echo("\n".join(lines))
     remark_once({name: each.remarks for name, each in found.items()}, several=several)
-    return covered.conclude()

@@ -1,9 +1,10 @@
 """Completes the names of destinations and databases for the shell.
 
-It reads only the keys of the configuration file, since the imports of a validation would take a second at each Tab.
+It reads only the keys of the configuration, since the imports of a validation would take a second at each Tab.
 """
 
 import contextlib
+import json
 import os
 import re
 from dataclasses import dataclass
@@ -25,14 +26,23 @@ class Names:
     place: tuple[str, ...]
 
     def __call__(self, context: click.Context, _: click.Parameter, incomplete: str) -> list[CompletionItem]:
-        """Returns those that begin with `incomplete`; none if the file cannot be read."""
+        """Returns those that begin with `incomplete`; none if the mapping cannot be read."""
+        found = self._mapping(context)
+        names = filter(_NAME.fullmatch, found if isinstance(found, dict) else ())
+        return [CompletionItem(name) for name in sorted(names) if name.startswith(incomplete)]
+
+    def _mapping(self, context: click.Context) -> object:
+        # Each key of a section has a variable, which replaces its whole value. The destinations have none.
+        if len(self.place) > 1 and (text := os.environ.get("_".join(("RELAY", *self.place)).upper())):
+            with contextlib.suppress(ValueError, RecursionError):
+                return json.loads(text)
+            return None
         # The same file as in `relay.config.load`.
         file = context.obj or context.find_root().params.get("config") or os.environ.get("RELAY_CONFIG") or "relay.yaml"
         found = _content(Path(file))
         for key in self.place:
             found = found.get(key) if isinstance(found, dict) else None
-        names = filter(_NAME.fullmatch, found if isinstance(found, dict) else ())
-        return [CompletionItem(name) for name in sorted(names) if name.startswith(incomplete)]
+        return found
 
 
 def _content(file: Path) -> object:

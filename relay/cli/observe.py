@@ -34,6 +34,7 @@ from relay.operator.findings.reading import examine, sampled_jobs
 from relay.operator.jobs.tail import tail as follow
 from relay.operator.status.audit_log import Operation, audit_log
 from relay.operator.status.snapshot import Status
+from relay.tasks import until
 
 #: The exit code of `relay status --fail-on-findings`.
 _HAS_FINDINGS = 8
@@ -152,7 +153,7 @@ async def tail(context: click.Context, *, destination: str | None, entity_key: s
 
     several = covers_all(context, settings)
     with stop_on_signal(stop) if several else contextlib.nullcontext():
-        covered = await cover(context, settings, work, endless=True)
+        covered = await cover(context, settings, lambda own: until(stop, work(own)), endless=True)
     return covered.conclude()
 
 

@@ -6,7 +6,7 @@ The `yaml_` modules read the file, `environment` overrides its keys, `secrets` r
 `warnings`, `invisible`, `yaml_ambiguities` and `library_files` find the likely mistakes that validation does not.
 `shared_variables` keeps a setting from taking over a variable that the file refers to.
 
-Only this package reads environment variables, except those of OpenTelemetry, and RELAY_CONFIG for shell completion.
+Only this package reads environment variables, except those of OpenTelemetry, and those that shell completion needs.
 """
 
 import os

@@ -1,6 +1,6 @@
 """Continues a list of jobs past the pages that have no match."""
 
-import asyncio
+from collections.abc import Callable
 from dataclasses import replace
 from itertools import count
 from typing import Any
@@ -24,13 +24,13 @@ async def search(
     pages: int | None,
     after: IndexPosition | None = None,
     progress: Progress = unobserved,
-    stop: asyncio.Event | None = None,
+    so_far: Callable[[JobPage], None] = lambda _: None,
     **how: Any,
 ) -> JobPage:
-    """Like `list_jobs`, but goes on until it has `most` jobs, has read so many `pages`, or `stop` is set.
+    """Like `list_jobs`, but goes on until it has `most` jobs, or has read so many `pages`.
 
     A key that none of the unfinished and the newest jobs has is sought among all, unless the caller wants one page and
-    no `progress`.
+    no `progress`. If it goes on, `so_far` gets the result after each page, for a caller that may cancel the search.
     """
     goes_on = pages != 1 or progress is not unobserved
     page = await list_jobs(database, selection, most=most, after=after, **how)
@@ -40,6 +40,7 @@ async def search(
         page = await list_jobs(database, selection, most=most, after=after, **how)
     if page.complete or not goes_on:
         return page
+    so_far(page)
     selection, _ = await resolve_range(database, selection)
     by_tenant = await reads_by_tenant(database, selection)
     reads_all = not (by_tenant or selection.since or selection.until or after or has_index(how["status"]))
@@ -51,8 +52,9 @@ async def search(
             progress("payloads examined", page.payloads, None)
         else:
             progress("jobs examined", read * width_of(selection, by_tenant=by_tenant), total)
-        if read == pages or (stop is not None and stop.is_set()):
+        if read == pages:
             break
         more = await list_jobs(database, selection, most=most - len(page.jobs), after=parse_cursor(page.cursor), **how)
         page = replace(more, jobs=page.jobs + more.jobs, payloads=page.payloads + more.payloads)
+        so_far(page)
     return page

@@ -41,12 +41,12 @@ async def test_the_manual_contains_the_help_text(run_relay: Relay) -> None:
     assert result.out.strip() in PAGE.read_text(encoding="utf-8")
 
 
-async def complete(run_relay: Relay, configured: Path, *typed: str) -> list[str]:
+async def complete(run_relay: Relay, configured: Path, *typed: str, **variables: str) -> list[str]:
     """Returns bash's completions of the last word in `typed`."""
     words = " ".join(("relay", "--config", str(configured), *typed))
     result = await run_relay(
         _RELAY_COMPLETE="bash_complete", COMP_WORDS=words, COMP_CWORD=str(len(words.split(" ")) - 1),
-        RELAY_DATABASE_DSN="postgresql:///app",
+        RELAY_DATABASE_DSN="postgresql:///app", **variables,
     )  # fmt: skip
     assert result.err == ""
     return [line.removeprefix("plain,") for line in result.out.splitlines() if line]
@@ -83,6 +83,19 @@ async def test_the_configuration_file_may_be_named_after_the_command(run_relay: 
     assert await complete(run_relay, configured.with_name("none"), "ping", "--config", str(configured), "b") == [
         "billing"
     ]
+
+
+@pytest.mark.parametrize(
+    ("variable", "names"),
+    [('{"north": {}, "south": {}, "$(id)": {}}', ["north", "south"]), ("", ["east"]), ("{", []), ("[" * 9_999, [])],
+    ids=["set", "empty", "not JSON", "deep"],
+)
+async def test_the_variable_for_databases_replaces_the_names_in_the_file(
+    run_relay: Relay, tmp_path: Path, variable: str, names: list[str]
+) -> None:
+    file = tmp_path / "other.yaml"
+    file.write_text("databases: {named: {east: {}}}")
+    assert await complete(run_relay, file, "status", "--database", "", RELAY_DATABASES_NAMED=variable) == names
 
 
 async def test_commands_are_completed(run_relay: Relay, configured: Path) -> None:

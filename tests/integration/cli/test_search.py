@@ -1,6 +1,5 @@
 """A search goes on to its end, and finds what exists."""
 
-import asyncio
 import re
 from collections.abc import AsyncIterator
 
@@ -52,9 +51,10 @@ async def test_a_search_reaches_the_oldest_job_and_tells_its_progress(pool: Data
     assert examined == [100, 200, 300, 400, 500, 600]
 
 
-async def test_a_stopped_search_continues_from_its_cursor(pool: Database, order: list[int]) -> None:
-    stop = asyncio.Event()
-    page = await search(pool, ORDER, most=9, pages=None, status=None, stop=stop, progress=lambda *_: stop.set())
+async def test_a_search_can_be_continued_from_its_result_so_far(pool: Database, order: list[int]) -> None:
+    results: list[JobPage] = []
+    await search(pool, ORDER, most=9, pages=None, status=None, so_far=results.append)
+    page = results[1]
     assert (page.jobs, page.complete) == ([], False)
     rest = await search(pool, ORDER, most=9, pages=None, status=None, after=parse_cursor(str(page.cursor)))
     assert ids_of(rest) == order

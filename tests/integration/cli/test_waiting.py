@@ -1,0 +1,47 @@
+"""A command that only reads ends at a signal, even while the database keeps it waiting."""
+
+import asyncio
+import os
+import signal
+from pathlib import Path
+
+import psycopg
+import pytest
+
+from tests.integration.cli.conftest import SECRETS, Connection, until
+from tests.integration.cli.races import blocks_another
+from tests.support.command import Started, start_relay
+
+SIGNALS = pytest.mark.parametrize("number", [signal.SIGINT, signal.SIGTERM], ids=["SIGINT", "SIGTERM"])
+
+
+async def start(configured: Path, *arguments: str, **variables: str) -> Started:
+    given = {"PATH": os.environ["PATH"], "RELAY_CONFIG": str(configured), **variables}
+    return await start_relay(arguments, SECRETS | given, configured.parent)
+
+
+@SIGNALS
+async def test_a_list_ends_while_its_database_does_not_answer(configured: Path, number: signal.Signals) -> None:
+    accepted = asyncio.Queue[asyncio.StreamWriter]()
+    async with await asyncio.start_server(lambda _, writer: accepted.put_nowait(writer), "127.0.0.1", 0) as silent:
+        dsn = f"host=127.0.0.1 port={silent.sockets[0].getsockname()[1]}"
+        started = await start(configured, "job", "list", RELAY_DATABASE_DSN=dsn)
+        writer = await accepted.get()
+        started.process.send_signal(number)
+        ended = await started.ended()
+        writer.close()
+    assert ended == (130, "", "relay: interrupted\n")
+
+
+@pytest.mark.parametrize(
+    ("command", "expected"), [(("job", "list"), (130, "", "relay: interrupted\n")), (("tail",), (0, "", ""))]
+)
+async def test_a_command_ends_while_it_waits_for_a_lock(
+    configured: Path, database: str, connection: Connection, command: tuple[str, ...], expected: tuple[int, str, str]
+) -> None:
+    async with await psycopg.AsyncConnection.connect(database) as other:
+        await other.execute("LOCK outbox.job")
+        started = await start(configured, *command, RELAY_DATABASE_DSN=database)
+        await until(lambda: blocks_another(connection, other))
+        started.process.send_signal(signal.SIGINT)
+        assert await started.ended() == expected
