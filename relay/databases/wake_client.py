@@ -10,6 +10,7 @@ from relay.http.sender import Sender
 from relay.model.databases import OWN_HEADER, UNKNOWN, WakeAddress
 from relay.model.delivery import Answer, Fault
 from relay.model.destination import Destination
+from relay.rules.requests.headers import ACCEPT
 
 #: How many requests a client may have open.
 AT_ONCE = 16
@@ -41,6 +42,7 @@ class WakeClient:
         self._headers = [
             ("Authorization", f"Bearer {address.token}"),
             ("User-Agent", f"outbox-relay/{__version__}"),
+            ACCEPT,
             (OWN_HEADER, "1"),
         ]
         self._sender = Sender(AT_ONCE)

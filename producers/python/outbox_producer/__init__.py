@@ -199,7 +199,7 @@ class Waker:
             raise ValueError("token must be one line of ASCII text; pass the value of the relay's web.wake_token")
         if not 0 < timeout_s < math.inf:
             raise ValueError(f"timeout_s is {timeout_s}; pass a positive number of seconds")
-        self._headers = {"Authorization": f"Bearer {token.strip()}", "Connection": "close"}
+        self._headers = {"Authorization": f"Bearer {token.strip()}", "Accept": "*/*", "Connection": "close"}
         self._timeout_s = timeout_s
         self._queue = _Queue()
         self._warned_s = -math.inf

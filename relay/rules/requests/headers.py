@@ -16,6 +16,7 @@
 | the destination's `signatures`             | for receivers that do not verify Standard Webhooks            |
 | the destination's headers, then the row's  | never one of RESERVED_HEADERS, which has all of the above     |
 | the headers that a preset adds             | those that neither the destination nor the row has            |
+| Accept                                     | `*/*`, unless the destination or the row has its own          |
 
 If the destination and the row have the same header, only the destination's is sent, so that no producer can replace an
 operator's credentials. With `auth.aws`, the row's headers that begin with `X-Amz-` are not sent.
@@ -70,6 +71,8 @@ RESERVED_HEADERS = frozenset(
     }
 )
 RESERVED_PREFIXES = ("relay-", "webhook-", "proxy-")
+#: It means the same as no header, but some firewalls refuse a request without one.
+ACCEPT = ("Accept", "*/*")
 
 _EVERYTHING = frozenset(get_args(Revealed))
 _USER_AGENT = f"outbox-relay/{__version__}"
@@ -124,7 +127,10 @@ def headers(
     if job.redrive:
         sent.append(("Relay-Redrive", "true"))
     if destination.signatures or destination.headers or job.headers:
-        sent += _custom_headers(job, destination, key, timestamp_s, of_row="headers" in reveal)
+        custom = _custom_headers(job, destination, key, timestamp_s, of_row="headers" in reveal)
+        sent += custom if any(name.lower() == "accept" for name, _ in custom) else [*custom, ACCEPT]
+    else:
+        sent.append(ACCEPT)
     _refuse_unsafe(sent)
     return sent
 

@@ -193,6 +193,7 @@ def differences(request: Request, columns: dict[str, Any]) -> list[str]:
         "Relay-Topic": given["topic"],
         **({"Relay-Entity-Key": given["entity_key"]} if "entity_key" in given else {}),
         **_trace(given),
+        **({} if "accept" in map(str.lower, own) else {"Accept": "*/*"}),
         **own,
     }
     for name in ("Relay-Topic", "Relay-Entity-Key"):

@@ -49,6 +49,7 @@ async def test_an_inserted_row_arrives_as_a_signed_post_with_its_bytes(
         "relay-attempt": "1",
         "authorization": "Bearer abc",
         "x-tenant": "acme",
+        "accept": "*/*",
     }
     await until(connection, "SELECT status = 'done' FROM outbox.job")
 

@@ -57,12 +57,19 @@ def test_a_minimal_job_has_exactly_these_headers() -> None:
         ("Relay-Topic", "order.paid"),
         ("Relay-Sequence", "7"),
         ("Relay-Attempt", "3"),
+        ("Accept", "*/*"),
     ]
 
 
-def test_all_headers_of_the_relay_are_reserved() -> None:
+def test_a_destination_or_a_job_may_replace_accept() -> None:
+    assert sent(JOB, replace(SHOP, headers=(("accept", "text/xml"),)))["accept"] == "text/xml"
+    assert sent(replace(JOB, headers={"ACCEPT": "text/csv"}))["accept"] == "text/csv"
+    assert sent(replace(JOB, headers={"X-Other": "1"}))["accept"] == "*/*"
+
+
+def test_all_headers_of_the_relay_but_accept_are_reserved() -> None:
     job = replace(JOB, entity_key="e", traceparent=TRACEPARENT, tracestate="a=b", redrive=True, source="d")
-    assert set(sent(job, SIGNED)) <= RESERVED_HEADERS
+    assert set(sent(job, SIGNED)) - RESERVED_HEADERS == {"accept"}
 
 
 def test_a_structured_idempotency_key_is_a_quoted_string() -> None:
