@@ -22,6 +22,8 @@ from relay.database.statements import CONSTANTS, Parameters
 
 # Each prepared statement takes memory on the server, and a statement with optional filters has many variants.
 MOST_PREPARED = 100
+#: The remedy for a pooler that breaks prepared statements.
+PREPARE_NOTHING = "behind a pooler, set database.prepared_statements to false"
 # Python 3.11 is slow to look up a member of an enum.
 _AUTO, _BINARY, _FAILED, _END = PyFormat.AUTO, Format.BINARY, ExecStatus.FATAL_ERROR, ExecStatus.PIPELINE_SYNC
 
@@ -49,6 +51,7 @@ class Exchange:
         self._transformer = Transformer(connection)
         self._most_prepared = MOST_PREPARED if prepare else 0
         self._names: dict[_Variant, bytes] = {}
+        self._failures = 0
         # The row maker of each statement, by its text. Asking libpq for the column names each time would delay every
         # claim.
         self._row_makers: dict[bytes, RowMaker] = {}
@@ -60,13 +63,20 @@ class Exchange:
         parameter cannot be converted. Cancelling the call cancels the statement.
         """
         bound = [self._bind(text, parameters) for text, parameters in statements]
+        results = await self._results(self._round_trip(bound))
+        return [self._rows(text, result) for (text, _), result in zip(statements, results, strict=True)]
+
+    async def prepare(self, text: bytes) -> None:
+        """Prepares a statement without parameters in a round trip of its own, where no reply can come out of turn."""
+        await self._results(self._preparation(self._bind(text, {}).variant))
+
+    async def _results(self, round_trip: PQGen[list[PGresult]]) -> list[PGresult]:
         try:
-            results = await self._connection.wait(self._round_trip(bound))
+            return await self._connection.wait(round_trip)
         finally:
             if not self._connection.closed and self._pgconn.pipeline_status:
                 # A late reply would be read as the next query's result.
                 await self._connection.close()
-        return [self._rows(text, result) for (text, _), result in zip(statements, results, strict=True)]
 
     def _bind(self, text: bytes, parameters: Parameters) -> _Bound:
         text, names = numbered(text)
@@ -76,12 +86,22 @@ class Exchange:
 
     def _round_trip(self, statements: Sequence[_Bound]) -> PQGen[list[PGresult]]:
         self._pgconn.enter_pipeline_mode()
-        prepared = self._send(statements)
+        return (yield from self._checked(self._send(statements)))
+
+    def _preparation(self, variant: _Variant) -> PQGen[list[PGresult]]:
+        self._pgconn.enter_pipeline_mode()
+        self._send_prepare(variant)
+        self._pgconn.pipeline_sync()
+        return (yield from self._checked({0: variant}))
+
+    def _checked(self, prepared: dict[int, _Variant]) -> PQGen[list[PGresult]]:
+        """Returns the results, except those at the positions of `prepared`. Raises the first error among them all."""
         results = yield from self._receive()
         for position, result in enumerate(results):
             if result.status == _FAILED:
                 for skipped in (variant for at, variant in prepared.items() if at >= position):
                     del self._names[skipped]
+                self._failures += 1
                 raise errors.error_from_result(result)
         return [result for position, result in enumerate(results) if position not in prepared]
 
@@ -91,15 +111,20 @@ class Exchange:
         for position, (variant, values, formats) in enumerate(statements):
             (text, types), name = variant, self._names.get(variant)
             if name is None and len(self._names) < self._most_prepared:
-                name = self._names[variant] = _name(variant)
+                name = self._send_prepare(variant)
                 prepared[position + len(prepared)] = variant
-                pgconn.send_prepare(name, text, types)
             if name is None:
                 pgconn.send_query_params(text, values, types, formats, _BINARY)
             else:
                 pgconn.send_query_prepared(name, values, formats, _BINARY)
         pgconn.pipeline_sync()
         return prepared
+
+    def _send_prepare(self, variant: _Variant) -> bytes:
+        # A pooler also remembers a name whose Parse has failed or was skipped, and ends a client that uses it again.
+        name = self._names[variant] = _name(variant, self._failures)
+        self._pgconn.send_prepare(name, *variant)
+        return name
 
     def _receive(self) -> PQGen[list[PGresult]]:
         """Sends what is still queued, and returns all results. Yields what to wait for on the socket."""
@@ -113,7 +138,7 @@ class Exchange:
                     if self._connection.closed:
                         raise OperationalError("the connection is lost")
                 elif result.status == _END:
-                    pgconn.exit_pipeline_mode()
+                    self._end_pipeline()
                 else:
                     results.append(result)
         except OperationalError:
@@ -124,6 +149,12 @@ class Exchange:
         while pgconn.notifies():
             pass
         return results
+
+    def _end_pipeline(self) -> None:
+        try:
+            self._pgconn.exit_pipeline_mode()
+        except OperationalError as error:
+            raise OperationalError(f"the replies came out of turn ({error}); {PREPARE_NOTHING}") from error
 
     def _rows(self, text: bytes, result: PGresult) -> list[Row]:
         if not result.ntuples:
@@ -138,9 +169,9 @@ class Exchange:
             result.clear()
 
 
-def _name(variant: _Variant) -> bytes:
-    """Returns the name under which a statement is prepared.
+def _name(variant: _Variant, failures: int) -> bytes:
+    """Returns the name under which a statement is prepared, after so many failures on its connection.
 
     No other statement gets the same name, so it is safe even where a pooler mixes up the statements of its clients.
     """
-    return b"relay_" + hashlib.shake_128(repr(variant).encode()).hexdigest(8).encode()
+    return b"relay_" + hashlib.shake_128(repr((variant, failures)).encode()).hexdigest(8).encode()

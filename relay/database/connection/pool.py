@@ -12,7 +12,7 @@ from psycopg.pq import Conninfo, TransactionStatus
 from psycopg_pool import PoolTimeout
 
 from relay.database.connection.adapters import adapters
-from relay.database.connection.exchange import Exchange
+from relay.database.connection.exchange import PREPARE_NOTHING, Exchange
 from relay.database.connection.faults import ERRORS, PRIVILEGE_MISSING, STANDBY, note_login, raise_if_cancelled
 from relay.database.connection.lender import Lender
 from relay.database.connection.login import Connection, Dsn, Login
@@ -245,7 +245,7 @@ class Database:
         if isinstance(error, TimeoutError):
             return TimeoutError(f"the database did not answer within {self._transaction_timeout_s:g} s")
         if isinstance(error, (errors.DuplicatePreparedStatement, errors.InvalidSqlStatementName)):
-            return psycopg.OperationalError(f"{error}; behind a pooler, set database.prepared_statements to false")
+            return psycopg.OperationalError(f"{error}; {PREPARE_NOTHING}")
         # When the server dies at a COMMIT, PgBouncer forwards its reply and then adds an error of its own.
         return psycopg.OperationalError(str(error)) if type(error) is psycopg.InternalError else None
 

@@ -58,15 +58,20 @@ async def is_shared(connection: Connection, dsn: Dsn, timeout_s: float) -> bool 
 
 
 async def may_prepare(connection: Connection, dsn: Dsn, timeout_s: float) -> bool:
-    """Whether the connection's prepared statements stay its own: the pooler manages them, or shares no session."""
+    """Whether the connection's prepared statements work: the pooler manages them well, or shares no session."""
     try:
         await connection.execute(b"BEGIN")
-        [unmanaged] = await Exchange(connection, prepare=True).run([(SQL["own_prepared"], {})])
-        for (name,) in unmanaged:
+        exchange = Exchange(connection, prepare=True)
+        await exchange.prepare(SQL["own_prepared"])
+        [found] = await exchange.run([(SQL["own_prepared"], {})])
+        unmanaged = [each.name for each in found if each.is_own]
+        for name in unmanaged:
             await connection.execute(sql.SQL("DEALLOCATE {}").format(sql.Identifier(name)))
         await connection.execute(b"COMMIT")
     except BaseException:
         # A prepared statement outlasts a ROLLBACK, but a pooler discards a session that is left within a transaction.
         await connection.close()
         raise
-    return not unmanaged or await is_shared(connection, dsn, timeout_s) is False
+    if not unmanaged:
+        return not found
+    return await is_shared(connection, dsn, timeout_s) is False

@@ -1,0 +1,54 @@
+"""Statements work behind a pooler that manages prepared statements."""
+
+from collections.abc import AsyncIterator
+from contextlib import asynccontextmanager
+
+import psycopg
+import pytest
+from psycopg import errors
+from psycopg.conninfo import conninfo_to_dict, make_conninfo
+
+from relay.database.connection.exchange import Exchange
+from relay.database.connection.pool import Database
+from tests.support.statement_cache import Pooler, StatementCache
+
+PREPARED = b"SELECT count(*) FROM pg_prepared_statements"
+
+
+@asynccontextmanager
+async def behind(pooler: Pooler, dsn: str) -> AsyncIterator[str]:
+    async with StatementCache(int(str(conninfo_to_dict(dsn)["port"])), pooler) as cache:
+        yield make_conninfo(dsn, host="127.0.0.1", port=cache.port, sslmode="disable", gssencmode="disable")
+
+
+@pytest.mark.parametrize(("pooler", "prepares"), [("pgbouncer", True), ("pgcat", False), ("supavisor", False)])
+async def test_statements_are_prepared_only_if_the_pooler_answers_in_turn(
+    migrated: str, pooler: Pooler, *, prepares: bool
+) -> None:
+    async with behind(pooler, migrated) as dsn, Database(dsn, name="relay pooled", pool_size=1) as database:
+        [[_], [_]] = await database.transact(("now", {}), ("session", {}))
+        async with database._connection() as connection:
+            [(count,)] = await (await connection.execute(PREPARED)).fetchall()
+    # The pooler keeps the one statement by which it was examined.
+    assert (count > 1) is prepares
+
+
+async def test_another_pooler_that_answers_out_of_turn_gets_a_remedy_that_works(migrated: str) -> None:
+    async with behind("unknown", migrated) as dsn:
+        async with Database(dsn, name="relay pooled", pool_size=1) as database:
+            with pytest.raises(psycopg.OperationalError, match=r"set database\.prepared_statements to false"):
+                await database.fetch("now", {})
+        async with Database(dsn, name="relay pooled", pool_size=1, prepared_statements=False) as database:
+            assert len(await database.fetch("now", {})) == 1
+
+
+async def test_a_statement_that_an_error_skipped_is_prepared_under_another_name(migrated: str) -> None:
+    async with (
+        behind("pgbouncer", migrated) as dsn,
+        await psycopg.AsyncConnection.connect(dsn, autocommit=True, prepare_threshold=None) as connection,
+    ):
+        exchange = Exchange(connection, prepare=True)
+        for _ in range(2):
+            with pytest.raises(errors.DivisionByZero):
+                await exchange.run([(b"SELECT 1 / %(by)s", {"by": 0}), (b"SELECT 2", {})])
+        assert await exchange.run([(b"SELECT 2", {})]) == [[(2,)]]
