@@ -53,6 +53,7 @@ _RECORD = sql.SQL(
 _NAME_TABLES = sql.SQL("SET LOCAL outbox.tables = {}; SET LOCAL outbox.exclusive_tables = {}")
 _NAME_OBJECTS = sql.SQL("SET LOCAL outbox.objects = {}")
 _NAME_KIND = sql.SQL("SET LOCAL outbox.one_login = {}")
+_NAME_RANGE = sql.SQL("SET LOCAL outbox.after = {}; SET LOCAL outbox.last = {}")
 # A script repairs what its login may, and then goes on as the owner. The other tool gets its own role back.
 # Outside of a transaction the settings are empty, and the script goes on as its login.
 _BECOME_OWNER = b"""\
@@ -140,6 +141,7 @@ def script(after: int = 0, *, one_login: bool = False) -> str:
     The script also records each of them in outbox.migration, so `migrate` has nothing left to do. Raises SchemaError if
     there is none.
     """
+    after = max(after, 0)
     wanted = [m for m in migrations() if m.version > after]
     if not wanted:
         raise SchemaError(f"no migration after {after}: this version's last is {migrations()[-1].name}")
@@ -152,7 +154,10 @@ def script(after: int = 0, *, one_login: bool = False) -> str:
     objects = _NAME_OBJECTS.format(owned_names(after)).as_bytes()
     parts += _ended([objects, SQL["name_owner"], _BECOME_OWNER % SQL["misowned"].strip()])
     if not after:
-        parts += [CREATE_TABLE.strip(), *_ended([SQL["one_login"]] if one_login else [])]
+        parts.append(CREATE_TABLE.strip())
+    parts += _ended([_NAME_RANGE.format(after, wanted[-1].version).as_bytes(), SQL["script_follows"]])
+    if one_login and not after:
+        parts += _ended([SQL["one_login"]])
     for migration in wanted:
         parts.append(record(migration).as_bytes() + b";")
         if after and migration.name == NEEDS_FINITE_TIMES:

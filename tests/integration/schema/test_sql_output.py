@@ -98,8 +98,24 @@ async def test_a_second_run_is_refused_and_changes_nothing(new_database: str, co
     assert psql(new_database, everything).returncode == 0
     again = psql(new_database, everything)
     assert again.returncode != 0
-    assert "migration_pkey" in again.stderr
+    assert "mark the script as applied in your tool" in again.stderr
     await assert_as_migrated(new_database, copy)
+
+
+@pytest.mark.parametrize("after", ["0", "2", "4", str(len(NAMES) - 1)])
+async def test_a_script_for_another_schema_names_the_one_that_fits(new_database: str, after: str) -> None:
+    await migrate(new_database, migrations()[:3])
+    assert "write the script with --after 3" in psql(new_database, script("--after", after).stdout).stderr
+
+
+async def test_it_continues_a_restored_schema_that_has_no_rows(new_database: str) -> None:
+    await migrate(new_database, migrations()[:3])
+    assert psql(new_database, "TRUNCATE outbox.migration").returncode == 0
+    assert psql(new_database, script("--after", "3").stdout).returncode == 0
+
+
+def test_all_migrations_come_after_a_negative_number(everything: str) -> None:
+    assert script("--after", "-1").stdout == everything
 
 
 async def test_it_continues_after_the_migrations_of_a_database(new_database: str, copy: str) -> None:
