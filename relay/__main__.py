@@ -4,6 +4,9 @@ import gc
 import signal
 import sys
 
+if not hasattr(signal, "SIGHUP"):
+    sys.exit("relay: the relay needs Linux or macOS: on Windows, run it in WSL 2 or Docker")
+
 # A signal that arrives during the imports stays pending until the command has set its handlers.
 DEFERRED_SIGNALS = frozenset({signal.SIGTERM, signal.SIGINT, signal.SIGHUP})
 

@@ -15,6 +15,7 @@ from datetime import UTC, datetime
 from email.message import Message
 from http.client import HTTPConnection, HTTPException, HTTPSConnection
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
+from socketserver import TCPServer
 from typing import Any
 from urllib.parse import SplitResult, unquote
 
@@ -82,6 +83,10 @@ class Listener(ThreadingHTTPServer):
         self._accepted: set[tuple[str, str | None]] = set()
         self._newest: dict[tuple[str, str | None, str | None], int] = {}
         self._error: RelayError | None = None
+
+    def server_bind(self) -> None:
+        """Binds without HTTPServer's look-up of the address's name, which takes half a minute on some machines."""
+        TCPServer.server_bind(self)
 
     @property
     def url(self) -> str:

@@ -64,12 +64,12 @@ class Sandbox:
         log: Path,
         env: Mapping[str, str] | None = None,
         nobody: bool = False,
-        end: signal.Signals = signal.SIGKILL,
+        end: signal.Signals | None = None,
     ) -> subprocess.Popen[bytes]:
         """Starts a child whose output is appended to `log`.
 
         With `nobody`, it runs as the user `nobody` if this process is root. `end` is the signal that ends it with the
-        sandbox. It has a session of its own, so that Ctrl-C reaches only this process.
+        sandbox, by default SIGKILL. It has a session of its own, so that Ctrl-C reaches only this process.
         """
         drop = nobody and is_root()
         with log.open("ab") as output, _uninterrupted():
@@ -85,7 +85,8 @@ class Sandbox:
                 group=NOBODY if drop else None,
                 extra_groups=[] if drop else None,
             )
-            self._children[child] = end
+            # Windows lacks the name, and the pytest plugin imports this module there too.
+            self._children[child] = end or signal.SIGKILL
             self._update_guard()
         return child
 

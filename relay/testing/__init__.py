@@ -6,6 +6,7 @@ pytest_plugins = ["relay.testing"]
 """
 
 import contextlib
+import signal
 from collections.abc import Iterator
 
 import pytest
@@ -37,6 +38,8 @@ def outbox_endpoints() -> Endpoints:
 
 @pytest.fixture(scope="session")
 def _outbox(outbox_dsn: str, outbox_destinations: Destinations, outbox_endpoints: Endpoints) -> Iterator[Outbox]:
+    if not hasattr(signal, "SIGKILL"):
+        pytest.fail("the relay needs Linux or macOS: on Windows, run this test in WSL 2 or Docker", pytrace=False)
     with (
         _explained(),
         Sandbox() as sandbox,

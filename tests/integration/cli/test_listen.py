@@ -73,3 +73,15 @@ def test_a_replica_imports_nothing_of_it() -> None:
     script = "import sys, relay.cli.main, relay.cli.serve, relay.runtime.run; print(*sys.modules)"
     done = subprocess.run([sys.executable, "-c", script], capture_output=True, text=True, check=True)
     assert [name for name in done.stdout.split() if name.startswith("relay.demo") or name == "http.server"] == []
+
+
+def test_the_listener_asks_for_no_name() -> None:
+    """The look-up of the name of 127.0.0.1 can take half a minute."""
+    code = """
+import sys
+from relay.local.listen import Behaviour, Listener
+sys.addaudithook(lambda event, _: event.startswith("socket.") and print(event))
+Listener(0, Behaviour()).server_close()
+"""
+    events = subprocess.run([sys.executable, "-c", code], capture_output=True, text=True, check=True).stdout.split()
+    assert events == ["socket.__new__", "socket.bind"]
