@@ -5,8 +5,8 @@
 # Not for production, because this file contains passwords and secrets; see docs/deploy/kubernetes.md instead.
 
 x-relay: &relay
+  # Without `image`, each service gets a tag of its own. Docker can refuse builds that write one tag at the same time.
   build: .
-  image: outbox-relay:compose
   read_only: true
   cap_drop: [ALL]
   security_opt: ["no-new-privileges:true"]

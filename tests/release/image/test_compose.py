@@ -55,7 +55,6 @@ def build_postgres(store: Store) -> None:
 def compose(store: Store, sandbox: Sandbox) -> Iterator[Compose]:
     """Run Compose with a podman that serves Docker's API."""
     build_postgres(store)
-    store.podman("tag", IMAGE, "docker.io/library/outbox-relay:compose")
     (store.folder / "limits.conf").write_text(LIMITS)
     address = f"unix://{store.folder}/docker.sock"
     # There is no systemd to run the health checks.
@@ -71,6 +70,9 @@ def compose(store: Store, sandbox: Sandbox) -> Iterator[Compose]:
         assert done.returncode == 0, done.stdout + done.stderr + log.read_text()[-2000:]
         return done.stdout
 
+    for name in run("config", "--images").split():
+        if ":" not in name:  # Compose would build it
+            store.podman("tag", IMAGE, f"docker.io/library/{name}")
     try:
         yield run
     finally:

@@ -115,10 +115,17 @@ def test_every_relay_service_runs_without_privileges(project: dict[str, Any]) ->
         assert all("file" in project["configs"][each["source"]] for each in service["configs"])
 
 
+def test_no_two_services_build_the_same_tag() -> None:
+    """Compose builds them at once, and Docker may then refuse the second because the image already exists."""
+    images = compose("config", "--images").split()
+    assert len(images) == len(set(images))
+
+
 def test_every_image_has_a_version_and_every_mounted_file_exists(project: dict[str, Any]) -> None:
     for name, service in project["services"].items():
-        assert not service["image"].endswith(":latest"), name
-        assert ":" in service["image"], name
+        if "build" not in service:
+            assert not service["image"].endswith(":latest"), name
+            assert ":" in service["image"], name
         for volume in service.get("volumes", []):
             assert any(Path(volume["source"]).iterdir()), f"{name} mounts {volume['source']}"
 
