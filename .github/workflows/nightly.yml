@@ -18,8 +18,9 @@ jobs:
     runs-on: ubuntu-24.04
     timeout-minutes: 300
     container:
-      image: debian:12
+      image: python:3.11-bookworm # Debian 12, with the Python outside /usr that the part `image` copies
       options: --privileged # the tests create network namespaces, and build and run the image
+      volumes: [/tmp] # the part `image` mounts overlays there, which the container's own overlay does not allow
     steps:
       - run: apt-get update -qq && apt-get install -y -qq --no-install-recommends ca-certificates git make
       - uses: actions/checkout@3d3c42e5aac5ba805825da76410c181273ba90b1 # v7.0.1
