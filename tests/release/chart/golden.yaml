@@ -277,8 +277,9 @@ spec:
           # The image of a release before 1.2.0 has neither this key nor that module.\nif getattr(settings.database, \"identity\"\
           , None):\n    from relay.database.connection.identity import connect_blocking as connect\ndeadline = time.monotonic()\
           \ + int(wait_s)\nmembers, faults = {\"\": settings.database}, []\n# The image of a release before 1.1.0 has neither\
-          \ this section nor that module.\nif hasattr(settings, \"databases\") and settings.databases.is_present:\n    from\
-          \ relay.databases.directory import Directory\n\n    directory = Directory(lambda: settings)\n    asyncio.run(directory.refresh())\n\
+          \ this section nor that module.\nif hasattr(settings, \"databases\") and settings.databases.is_present:\n    try:\n\
+          \        from relay.databases.directory import Directory\n    except ModuleNotFoundError:  # an image before 1.8.0\n\
+          \        from relay.operator.databases import Directory\n\n    directory = Directory(lambda: settings)\n    asyncio.run(directory.refresh())\n\
           \    members, faults = directory.members, directory.faults\n\nfound, unseen = dict.fromkeys(members, \"no answer\
           \ in time\"), iter(members.items())\n# The process ends without a thread that a silent database holds.\nthreads\
           \ = [threading.Thread(target=work, daemon=True) for _ in range(AT_ONCE)]\nfor thread in threads:\n    thread.start()\n\
