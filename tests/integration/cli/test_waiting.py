@@ -12,15 +12,13 @@ from tests.integration.cli.conftest import SECRETS, Connection, until
 from tests.integration.cli.races import blocks_another
 from tests.support.command import Started, start_relay
 
-SIGNALS = pytest.mark.parametrize("number", [signal.SIGINT, signal.SIGTERM], ids=["SIGINT", "SIGTERM"])
-
 
 async def start(configured: Path, *arguments: str, **variables: str) -> Started:
     given = {"PATH": os.environ["PATH"], "RELAY_CONFIG": str(configured), **variables}
     return await start_relay(arguments, SECRETS | given, configured.parent)
 
 
-@SIGNALS
+@pytest.mark.parametrize("number", [signal.SIGINT, signal.SIGTERM], ids=["SIGINT", "SIGTERM"])
 async def test_a_list_ends_while_its_database_does_not_answer(configured: Path, number: signal.Signals) -> None:
     accepted = asyncio.Queue[asyncio.StreamWriter]()
     async with await asyncio.start_server(lambda _, writer: accepted.put_nowait(writer), "127.0.0.1", 0) as silent:
@@ -34,14 +32,20 @@ async def test_a_list_ends_while_its_database_does_not_answer(configured: Path, 
 
 
 @pytest.mark.parametrize(
-    ("command", "expected"), [(("job", "list"), (130, "", "relay: interrupted\n")), (("tail",), (0, "", ""))]
+    ("table", "command", "expected"),
+    [
+        ("job", "job list", (130, "", "relay: interrupted\n")),
+        # The search has its result before the command asks whether the destination exists.
+        ("destination", "job list --destination other", (130, "no match so far\n", "relay: interrupted\n")),
+        ("job", "tail", (0, "", "")),
+    ],
 )
 async def test_a_command_ends_while_it_waits_for_a_lock(
-    configured: Path, database: str, connection: Connection, command: tuple[str, ...], expected: tuple[int, str, str]
+    configured: Path, database: str, connection: Connection, table: str, command: str, expected: tuple[int, str, str]
 ) -> None:
     async with await psycopg.AsyncConnection.connect(database) as other:
-        await other.execute("LOCK outbox.job")
-        started = await start(configured, *command, RELAY_DATABASE_DSN=database)
+        await other.execute(f"LOCK outbox.{table}".encode())
+        started = await start(configured, *command.split(), RELAY_DATABASE_DSN=database)
         await until(lambda: blocks_another(connection, other))
         started.process.send_signal(signal.SIGINT)
         assert await started.ended() == expected
