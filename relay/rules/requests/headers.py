@@ -13,10 +13,10 @@
 | Relay-Database                             | the name of the job's database, if there are several          |
 | Relay-Tenant                               | the job's tenant, if it has one; percent-encoded              |
 | Relay-Redrive                              | `true` on a redrive after this job, or a later one, arrived   |
-| the destination's `signatures`             | for receivers that do not verify Standard Webhooks            |
-| the destination's headers, then the row's  | never one of RESERVED_HEADERS, which has all of the above     |
-| the headers that a preset adds             | those that neither the destination nor the row has            |
 | Accept                                     | `*/*`, unless the destination or the row has its own          |
+| the destination's `signatures`             | for receivers that do not verify Standard Webhooks            |
+| the destination's headers, then the row's  | never one of RESERVED_HEADERS: those above, except Accept     |
+| the headers that a preset adds             | those that neither the destination nor the row has            |
 
 If the destination and the row have the same header, only the destination's is sent, so that no producer can replace an
 operator's credentials. With `auth.aws`, the row's headers that begin with `X-Amz-` are not sent.
@@ -128,7 +128,7 @@ def headers(
         sent.append(("Relay-Redrive", "true"))
     if destination.signatures or destination.headers or job.headers:
         custom = _custom_headers(job, destination, key, timestamp_s, of_row="headers" in reveal)
-        sent += custom if any(name.lower() == "accept" for name, _ in custom) else [*custom, ACCEPT]
+        sent += custom if any(name.lower() == "accept" for name, _ in custom) else [ACCEPT, *custom]
     else:
         sent.append(ACCEPT)
     _refuse_unsafe(sent)

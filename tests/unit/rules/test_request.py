@@ -210,7 +210,7 @@ def test_a_redriven_job_has_a_header() -> None:
 def test_headers_of_the_destination_and_the_row_are_sent() -> None:
     destination = replace(SHOP, headers=(("Authorization", "Bearer s"), ("X-Team", "")))
     pairs = headers(replace(JOB, headers={"X-Tenant": "a\tb c"}), destination, 0)
-    assert pairs[-4:-1] == [("Authorization", "Bearer s"), ("X-Team", ""), ("X-Tenant", "a\tb c")]
+    assert pairs[-3:] == [("Authorization", "Bearer s"), ("X-Team", ""), ("X-Tenant", "a\tb c")]
 
 
 def test_a_row_cannot_replace_a_header_of_the_destination() -> None:
