@@ -22,6 +22,7 @@ from typing import Any, NoReturn
 from relay.__main__ import main
 from relay.cli.commands import ENTRIES
 from relay.engine.fleet import heartbeat
+from tests.support import stacks
 
 NUMBER = struct.Struct("i")
 #: The variable that sets the pause between a forked replica's heartbeats. The relay itself does not read it.
@@ -97,6 +98,7 @@ def _become(request: dict[str, Any], streams: list[int]) -> NoReturn:
         os.environ.clear()
         os.environ.update(request["environment"])
         heartbeat.HEARTBEAT_S = float(os.environ.get(HEARTBEAT, heartbeat.HEARTBEAT_S))
+        stacks.print_on_request()
         sys.argv = ["relay", *request["arguments"]]
         main()
     except SystemExit as ending:

@@ -49,7 +49,8 @@ def _arguments() -> argparse.Namespace:
 
 async def _verdict(sandbox: Sandbox, installation: Installation, seconds: int) -> Verdict:
     try:
-        async with watchdog(seconds + _HANGS_AFTER_S), site.running(sandbox, installation) as running:
+        async with watchdog(seconds + _HANGS_AFTER_S) as reports, site.running(sandbox, installation) as running:
+            reports.append(running.fleet.stacks)
             return await run(running, seconds)
     except Exception as error:  # noqa: BLE001 - the next seeds still run, and this one is named
         traceback.print_exc()

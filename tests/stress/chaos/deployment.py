@@ -11,6 +11,7 @@ from relay.local.sandbox import Sandbox
 from tests.stress.chaos import balancer
 from tests.stress.chaos.fleet import Fleet, configuration
 from tests.stress.chaos.installation import CRON_S, Installation
+from tests.support import stacks
 from tests.support.command import Forked, run_relay
 from tests.support.configuration import Groups, merged, write
 from tests.support.ports import free_port, listens
@@ -95,6 +96,11 @@ class Deployment(Fleet):
     def pids(self) -> list[int]:
         """The process ids of the replicas."""
         return [each.pid for each in self._processes.values() if each.returncode is None]
+
+    def stacks(self) -> str:
+        """Where each replica waits, and what it has logged last."""
+        living = [name for name in self._processes if self.alive(name)]
+        return "\n".join(f"{name}:\n{stacks.of_process(self.pid(name), self.log(name))}" for name in living)
 
     async def roll_out(self) -> None:
         """Syncs a new generation, and replaces each replica by one that serves before the old one stops."""
