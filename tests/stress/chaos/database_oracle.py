@@ -13,7 +13,7 @@ from tests.stress.chaos.oracle import Verdict
 from tests.stress.chaos.receiver import LATE, Arrival, success_of
 
 KINDS = ("API", "dashboard", "portal")
-# The receiver may read a new request before it notices that the sender has given up the one before.
+# A replica frees the slot of a request that it gives up before its event loop has closed the connection.
 _NOTICE_S = 0.2
 
 _JOBS = b"SELECT id, idempotency_key, convert_to(payload::text, 'UTF8') FROM outbox.job"
@@ -62,7 +62,7 @@ def judge_slots(arrivals: Sequence[Arrival], max_in_flight: int, verdict: Verdic
     most: dict[tuple[str, str], int] = defaultdict(int)
     for later in sorted((each for each in arrivals if not each.is_endpoint), key=lambda each: each.began_s):
         slots, noticed_s = (later.replica, later.destination), later.began_s + _NOTICE_S
-        still_open[slots] = [each for each in still_open[slots] if each.closed_s is None or each.closed_s > noticed_s]
+        still_open[slots] = [each for each in still_open[slots] if each.was_open_at(noticed_s)]
         still_open[slots].append(later)
         most[slots] = max(most[slots], len(still_open[slots]))
     verdict.most_in_flight = max(most.values(), default=0)

@@ -280,7 +280,7 @@ def _one_open(arrivals: list[Arrival], verdict: Verdict, fleet: Fleet) -> None:
         if later.entity_key is None or fleet.just_thawed(later.replica, later.began_s):
             continue
         lane = later.destination, later.entity_key
-        lanes[lane] = [each for each in lanes[lane] if each.closed_s is None or each.closed_s > later.began_s]
+        lanes[lane] = [each for each in lanes[lane] if each.was_open_at(later.began_s)]
         for earlier in lanes[lane]:
             if earlier.sequence != later.sequence and not fleet.frozen(earlier.replica, later.began_s):
                 verdict.lane_overlaps += 1

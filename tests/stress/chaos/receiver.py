@@ -4,9 +4,10 @@ import asyncio
 import hashlib
 import random
 import re
+import select
 import ssl
 import time
-from collections import Counter
+from collections import Counter, defaultdict
 from collections.abc import Collection, Mapping
 from dataclasses import dataclass, field
 
@@ -57,10 +58,33 @@ class Arrival:
         """Whether it came to an endpoint, and not to a configured destination."""
         return self.destination.startswith("endpoint-")
 
+    def was_open_at(self, at_s: float) -> bool:
+        """Whether its sender still waited for the answer at a time after it began."""
+        return self.closed_s is None or self.closed_s > at_s
+
 
 def success_of(database: str) -> int:
     """The status that is sent for a recorded 204. It differs between databases, since a done job stores it."""
     return 210 + int(database.removeprefix("db")) % 80 if database else 204
+
+
+def _close_given_up(handled: Mapping[asyncio.Transport | None, Arrival]) -> None:
+    """Asks the kernel which of these requests have lost their sender.
+
+    The event loop takes more turns to report a closed connection than a new request, above all over TLS. So after a
+    stall of a few milliseconds, it reports the two in the wrong order.
+    """
+    for transport, arrival in handled.items():
+        if arrival.closed_s is None and _is_closed(transport):
+            arrival.closed_s = time.monotonic()
+
+
+def _is_closed(transport: asyncio.Transport | None) -> bool:
+    if transport is None or transport.is_closing() or (descriptor := transport.get_extra_info("socket").fileno()) < 0:
+        return True
+    ends = select.poll()
+    ends.register(descriptor, select.POLLRDHUP)
+    return bool(ends.poll(0))
 
 
 class Receiver:
@@ -84,6 +108,8 @@ class Receiver:
         self._capacities = {name: Capacity(it.per_s, at_once=at_once) for name, it in INCIDENTS.items() if it.per_s}
         self._answering: set[asyncio.Task[None]] = set()
         self._seen: Counter[tuple[str, int]] = Counter()
+        # The requests of each destination that are being handled, by their connection.
+        self._handled: dict[str, dict[asyncio.Transport | None, Arrival]] = defaultdict(dict)
 
     async def start(self, tls: ssl.SSLContext | None = None) -> web.AppRunner:
         """Listens; the caller cleans the runner up."""
@@ -98,13 +124,16 @@ class Receiver:
         return runner
 
     async def _answer(self, request: web.Request) -> web.Response:
-        arrival = Arrival(
+        body, transport = await request.read(), request.transport
+        handled = self._handled[request.match_info["destination"]]
+        _close_given_up(handled)
+        handled[transport] = arrival = Arrival(
             destination=request.match_info["destination"],
             sequence=int(request.headers["Relay-Sequence"]),
             attempt=int(request.headers["Relay-Attempt"]),
             entity_key=request.headers.get("Relay-Entity-Key"),
             key=request.headers["Idempotency-Key"],
-            body=self._payload(request, await request.read()),
+            body=self._payload(request, body),
             replica=request.headers["X-Replica"].partition("=")[0],
             redrive="Relay-Redrive" in request.headers,
             began_s=time.monotonic(),
@@ -128,7 +157,8 @@ class Receiver:
             # Whoever receives goes on with what it does, also when the sender has gone.
             await asyncio.shield(answering)
         finally:
-            arrival.closed_s = time.monotonic()
+            handled.pop(transport, None)
+            arrival.closed_s = arrival.closed_s or time.monotonic()
         if status == 204:
             return web.Response(status=success_of(arrival.database))
         return web.Response(status=status, text=mark(arrival.database), headers=incident and incident.headers)
@@ -158,7 +188,7 @@ class Receiver:
     def unsettled(self, database: str, since_s: float) -> set[int]:
         """The jobs of a database whose requests are open, or were closed after `since_s`."""
         ours = (a for a in self.arrivals if a.database == database)
-        return {a.sequence for a in ours if a.closed_s is None or a.closed_s > since_s}
+        return {a.sequence for a in ours if a.was_open_at(since_s)}
 
     def began(self, arrival: Arrival) -> None:
         """Takes note of a request that has arrived."""
