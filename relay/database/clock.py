@@ -1,5 +1,6 @@
 """The database's clock, carried forward by this process's monotonic clock."""
 
+import math
 import time
 
 from relay.database.connection.pool import Database, Transaction
@@ -23,6 +24,7 @@ class Clock:
         self._epoch_at_zero_s = self._machine_at_zero_s = time.time() - time.monotonic()
         #: How many seconds this machine's clock is ahead of the database's; None before the first comparison.
         self.offset_s: float | None = None
+        self._jumped_s = -math.inf
 
     def epoch_s(self) -> float:
         """Returns the database's time now, in seconds since the epoch."""
@@ -34,7 +36,9 @@ class Clock:
         machine_s, sent_s = time.time(), time.monotonic()
         [(database_epoch_s,)] = await source.fetch("clock", {})
         received_s = time.monotonic()
-        if received_s - sent_s > _SLOWEST_REPLY_S and self.offset_s is not None and not self.has_jumped():
+        if self.has_jumped():
+            self._jumped_s = received_s
+        elif received_s - sent_s > _SLOWEST_REPLY_S and self.offset_s is not None:
             return
         self._epoch_at_zero_s = database_epoch_s - (sent_s + received_s) / 2
         self._machine_at_zero_s = machine_s - sent_s
@@ -46,6 +50,10 @@ class Clock:
         Either it was set, or the machine was suspended and the monotonic clock stood still. Only the database can tell.
         """
         return abs(time.time() - time.monotonic() - self._machine_at_zero_s) > _JUMP_S
+
+    def jumped_s(self) -> float:
+        """Returns the monotonic time at which a comparison last found a jump. An earlier time may be any time ago."""
+        return self._jumped_s
 
     @property
     def differs(self) -> bool:

@@ -1,6 +1,7 @@
 """Renews the leases of all jobs that this replica has claimed, and knows how long each one still lasts."""
 
 import logging
+import math
 import time
 from collections.abc import Callable, Container, Iterable
 
@@ -16,13 +17,23 @@ class LeaseKeeper:
 
     The replica counts a lease from just before it sent the statement. So the lease ends slightly earlier for the
     replica than for the database. `being_settled` returns the claims of the settle that is under way.
+
+    The monotonic clock stands still while the machine is suspended. So a lease from before `jumped_s` (see `Clock`)
+    counts as ended, until a renewal shows that this replica still has it.
     """
 
-    def __init__(self, store: LeaseStore, lease_s: float, being_settled: Callable[[], Container[Token]]) -> None:
+    def __init__(
+        self,
+        store: LeaseStore,
+        lease_s: float,
+        being_settled: Callable[[], Container[Token]],
+        jumped_s: Callable[[], float] = lambda: -math.inf,
+    ) -> None:
+        self._jumped_s = jumped_s
         self._store = store
         self._being_settled = being_settled
         self._lease_s = lease_s
-        # By job id: the claim, and when its lease ends.
+        # By job id: the claim, and when its lease began or was last renewed.
         self._leases: dict[int, tuple[Token, float]] = {}
         #: Leases that renewals found lost, since the start.
         self.lost = 0
@@ -35,7 +46,7 @@ class LeaseKeeper:
     def add(self, jobs: Iterable[Job], since_s: float) -> None:
         """Adds the leases of jobs claimed by a statement that was sent at `since_s` (monotonic)."""
         for job in jobs:
-            self._leases[job.id] = job.token, since_s + self._lease_s
+            self._leases[job.id] = job.token, since_s
 
     def remove(self, jobs: Iterable[Job]) -> None:
         """Removes the leases of jobs that are settled."""
@@ -45,8 +56,9 @@ class LeaseKeeper:
 
     def remaining_s(self, job: Job) -> float:
         """For how many more seconds this replica has the job's lease; negative if it has none."""
-        token, ends_s = self._leases.get(job.id, (None, 0.0))
-        return (ends_s if token == job.token else 0.0) - time.monotonic()
+        token, since_s = self._leases.get(job.id, (None, 0.0))
+        is_valid = token == job.token and since_s >= self._jumped_s()
+        return (since_s + self._lease_s if is_valid else 0.0) - time.monotonic()
 
     async def step(self) -> float:
         """Renews every lease; returns the seconds until the next renewal."""
@@ -66,7 +78,7 @@ class LeaseKeeper:
             if not self._has(token):
                 continue
             if id_ in renewed:
-                self._leases[id_] = token, since_s + self._lease_s
+                self._leases[id_] = token, since_s
             elif id_ in lost and token not in being_settled:
                 del self._leases[id_]
                 self.lost += 1

@@ -4,8 +4,6 @@ import asyncio
 import logging
 import math
 import random
-import time
-from types import SimpleNamespace
 
 import pytest
 
@@ -13,12 +11,8 @@ from relay.database import clock as clock_module
 from relay.database.clock import Clock
 from relay.maintenance.gauges import Sampler
 from relay.telemetry.tally import Tally
+from tests.support.clock import jump_an_hour
 from tests.support.logged import records
-
-
-def jump_an_hour(monkeypatch: pytest.MonkeyPatch) -> None:
-    later = SimpleNamespace(time=lambda: time.time() + 3_600, monotonic=time.monotonic)
-    monkeypatch.setattr(clock_module, "time", later)
 
 
 async def test_a_slow_reply_does_not_move_a_clock_that_was_compared_before(

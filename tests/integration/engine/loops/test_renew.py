@@ -7,10 +7,12 @@ import time
 import psycopg
 import pytest
 
+from relay.database.clock import Clock
 from relay.engine.leases.keeper import LeaseKeeper
 from tests.conftest import Connection
 from tests.integration.database.jobs import Jobs
 from tests.integration.engine.loops.stage import LEASE_S, claim, insert
+from tests.support.clock import jump_an_hour
 from tests.support.logged import records
 from tests.support.store import Store
 
@@ -36,6 +38,22 @@ async def test_a_renewal_extends_the_lease_in_table_and_memory(store: Store, con
     assert min(in_memory) > LEASE_S / 2
     # In memory a lease never lasts longer. It is read last, so the time between the readings only shortens it.
     assert all(memory <= table for memory, table in zip(in_memory, in_table, strict=True))
+
+
+async def test_after_a_jump_of_the_clock_a_lease_counts_only_when_it_was_renewed(
+    store: Store, connection: Connection, open_database, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """The reply to the claim is read only after the jump, so the time at which a lease is added decides nothing."""
+    await insert(connection, 1)
+    clock, since_s = Clock(), time.monotonic()
+    leases = LeaseKeeper(store, LEASE_S, being_settled=set, jumped_s=clock.jumped_s)
+    [job] = await claim(store, 1)
+    jump_an_hour(monkeypatch)
+    await clock.compare(await open_database())
+    leases.add([job], since_s)
+    before_s = leases.remaining_s(job)
+    await leases.step()
+    assert before_s < 0 < leases.remaining_s(job)
 
 
 async def test_a_lease_taken_by_another_replica_is_logged_once(
