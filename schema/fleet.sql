@@ -66,7 +66,7 @@ COMMENT ON COLUMN outbox.sample.mark IS
 CREATE TABLE outbox.backlog (
     latest     boolean          NOT NULL DEFAULT true, -- the key has only one value, so the table has at most one row
     counted_at timestamptz      NOT NULL,
-    took_s     double precision NOT NULL,              -- the next count waits 50 times as long
+    took_s     double precision NOT NULL,              -- the next count waits 50 times the shorter of the last two
     complete   boolean          NOT NULL,              -- false if it was cut short
     counts     jsonb            NOT NULL,
     earlier    jsonb            NOT NULL,              -- the sizes of the last minute, which give the trend

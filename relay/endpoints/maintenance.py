@@ -20,10 +20,11 @@ from relay.engine.lanes.repair import repair_stranded, unblock_lanes
 from relay.model.discard import Discard
 from relay.model.endpoints import EndpointPolicy
 from relay.model.loop import LoopName
+from relay.rules.cooldown import Cooldown
 
 _BATCH = 500
 _LANES_AT_ONCE = 1000
-# The repair of lanes pauses at least so many times as long as its last step took.
+# The repair of lanes pauses at least so many times as long as a step takes.
 _REPAIR_PAUSE_FACTOR = 20
 # The pause between two checks for long pauses and old jobs is this many times `sweep_s`.
 _IDLE_FACTOR = 12
@@ -170,6 +171,7 @@ class LaneRepair:
     def __init__(self, engine: Engine) -> None:
         self._engine = engine
         self._up_to = ("", "")
+        self._cooldown = Cooldown()
 
     async def step(self) -> float:
         """Checks the next lanes; returns the seconds until the next step."""
@@ -177,8 +179,8 @@ class LaneRepair:
         after = self._up_to if self._up_to[0] else (FIRST, "")
         stranded, self._up_to = await repair_stranded(engine.database, after, limit=_LANES_AT_ONCE, endpoints=True)
         engine.sweeper.report_repaired(stranded)
-        pause_s = max(6 * engine.context.retention().sweep_s, _REPAIR_PAUSE_FACTOR * (time.monotonic() - began_s))
-        return pause_s * engine.context.rng.uniform(0.8, 1.2)
+        rest_s = self._cooldown.times(_REPAIR_PAUSE_FACTOR, time.monotonic() - began_s)
+        return max(6 * engine.context.retention().sweep_s, rest_s) * engine.context.rng.uniform(0.8, 1.2)
 
 
 def add_loops(engine: Engine, discards: Discards, policy: EndpointPolicy) -> None:

@@ -23,7 +23,7 @@ from relay.rules.backoff import doubled_s
 from relay.rules.cooldown import Cooldown
 
 _SHORTEST_PAUSE_S = 0.025
-# The poll, and a walk in a hurry, pause so many times as long as their statement took.
+# The poll, and a walk in a hurry, pause so many times as long as their statement takes.
 _PAUSE_FACTOR = 3
 _LONG_OVERLAP_EVERY_S = 0.5
 _POLLED_JOBS = 1_000
@@ -94,7 +94,7 @@ class EndpointPoller:
         self._walked_to = FIRST
         # The walk hurries until it has come to its end so many times.
         self._hurried_ends = 1
-        self._cooldown = Cooldown()
+        self._poll_cooldown, self._walk_cooldown = Cooldown(), Cooldown()
 
     def want(self, name: str) -> bool:
         """Claims for an endpoint that may have due jobs. Returns True if the next step has to load it first."""
@@ -165,7 +165,8 @@ class EndpointPoller:
         polled = await self._store.poll(lookback_s=began_s - reach.since_s, limit=_POLLED_JOBS)
         took_s = time.monotonic() - began_s
         self._overlap.record(reach)
-        self._earliest_poll_s = time.monotonic() + max(_SHORTEST_PAUSE_S, _PAUSE_FACTOR * took_s)
+        pause_s = max(_SHORTEST_PAUSE_S, self._poll_cooldown.times(_PAUSE_FACTOR, took_s))
+        self._earliest_poll_s = time.monotonic() + pause_s
         self._want_all(polled.names)
         if polled.more:
             self.hurry()
@@ -204,8 +205,12 @@ class EndpointPoller:
         self._walked_to = walked.after
         if walked.after == FIRST:
             self._hurried_ends = max(0, self._hurried_ends - 1)
-        usual_s = max(self._idle_poll_s if self._claims.announced else self._poll_s, self._cooldown.after(took_s))
-        self._next_walk_s = time.monotonic() + (_PAUSE_FACTOR * took_s if self._hurried_ends else usual_s)
+        if self._hurried_ends:
+            pause_s = self._walk_cooldown.times(_PAUSE_FACTOR, took_s)
+        else:
+            usual_s = self._idle_poll_s if self._claims.announced else self._poll_s
+            pause_s = max(usual_s, self._walk_cooldown.after(took_s))
+        self._next_walk_s = time.monotonic() + pause_s
 
     async def _load_found(self, room: int) -> None:
         """Loads up to `room` endpoints: half for the latest new jobs and half for the walk, so neither starves."""

@@ -14,7 +14,7 @@ async def current_count(database: Database, *, every_s: float) -> Count | None:
     Counts again first if the last count is `every_s` old, the limit of 2 % allows it, and no other replica is counting.
     Each count is stored with its duration, so that limit holds for all replicas together and after a restart.
     """
-    began_s = time.monotonic()
+    began_s, last = time.monotonic(), None
     try:
         async with database.transaction() as transaction:
             began_s = time.monotonic()  # without the wait for a connection
@@ -27,6 +27,7 @@ async def current_count(database: Database, *, every_s: float) -> Count | None:
     except TOO_SLOW:
         # A count without a result has used its time too.
         [(now,)] = await database.fetch("now", {})
-        failed = Count(now, 0.0, time.monotonic() - began_s, complete=False, counts={})
+        before_s = last.took_s if last else 0.0
+        failed = Count(now, 0.0, time.monotonic() - began_s, complete=False, counts={}, took_before_s=before_s)
         await database.fetch("backlog_write", backlog.stored(failed))
         return None

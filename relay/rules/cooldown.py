@@ -16,15 +16,20 @@ def rest_s(took_s: float, covered_s: float) -> float:
 
 
 class Cooldown:
-    """Sets the pause after a query that scans dead index entries, which pile up while vacuum is held back.
+    """Sets the pause after a query that is repeated, so that it takes only a share of the time.
 
     One slow query does not count, since any query can be slow once. The pause follows the shorter of the last two.
+    `last_s` is the duration of the query before the next one that is reported.
     """
 
-    def __init__(self) -> None:
-        self._last_s = 0.0
+    def __init__(self, last_s: float = 0.0) -> None:
+        self._last_s = last_s
+
+    def times(self, factor: float, took_s: float) -> float:
+        """Returns the seconds to pause after a query: `factor` times the shorter of it and the one before."""
+        shorter_s, self._last_s = min(took_s, self._last_s), took_s
+        return factor * shorter_s
 
     def after(self, took_s: float) -> float:
-        """Returns the seconds to pause: twenty times the shorter of the last two queries, at most 30 s."""
-        shorter_s, self._last_s = min(took_s, self._last_s), took_s
-        return min(_LONGEST_S, _FACTOR * shorter_s)
+        """Returns the usual pause after a query that scans dead index entries: twenty times as long, at most 30 s."""
+        return min(_LONGEST_S, self.times(_FACTOR, took_s))

@@ -72,6 +72,7 @@ class Sweeper:
         # Whether the last step could not read the leases.
         self._failed = False
         self._cooldown = Cooldown()
+        self._pass_cooldown = Cooldown()
         self._next_pass_s = 0.0
 
     async def reclaim(self) -> float:
@@ -143,7 +144,8 @@ class Sweeper:
         try:
             return await self._store.expired_leases(self._all(), limit=_FOUND_AT_ONCE)
         finally:
-            self._next_pass_s = time.monotonic() + _FULL_PASS_FACTOR * (time.monotonic() - began_s)
+            now_s = time.monotonic()
+            self._next_pass_s = now_s + self._pass_cooldown.times(_FULL_PASS_FACTOR, now_s - began_s)
 
     async def _repair(self) -> tuple[list[tuple[str, str]], tuple[str, str]]:
         if (listing := await self._from_mark(0.0)) is None:

@@ -12,6 +12,7 @@ Marks only find work. No mark decides which job of a lane starts.
 import math
 
 from relay.model.marks import Mark, Sessions
+from relay.rules.cooldown import Cooldown
 
 #: From so many dead rows on, a mark saves more than it costs.
 DEAD_ROWS = 10_000
@@ -50,12 +51,13 @@ def moved(mark: Mark | None, sessions: Sessions, position: float) -> Mark:
 class FullPasses:
     """When a reader ignores its mark, to find rows that were changed by hand. `now_s` is any monotonic clock.
 
-    The pause is 200 times as long as the last pass, and at least a minute. So full passes take half a percent of the
+    The pause is 200 times as long as a pass takes, and at least a minute. So full passes take half a percent of the
     time, however many dead entries there are.
     """
 
     def __init__(self) -> None:
         self._next_s = -math.inf
+        self._cooldown = Cooldown()
 
     def is_due(self, now_s: float) -> bool:
         """Whether the next read is a full pass."""
@@ -63,4 +65,4 @@ class FullPasses:
 
     def record(self, now_s: float, *, took_s: float) -> None:
         """Records a full pass that has just ended, or failed."""
-        self._next_s = now_s + max(_FULL_PASS_AT_LEAST_S, _FULL_PASS_FACTOR * took_s)
+        self._next_s = now_s + max(_FULL_PASS_AT_LEAST_S, self._cooldown.times(_FULL_PASS_FACTOR, took_s))

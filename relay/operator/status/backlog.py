@@ -18,6 +18,8 @@ IN_LANES = 500_000
 #: The name under which a count has the unrouted jobs.
 UNROUTED = ""
 _SUMMED = ("due", "retrying", "scheduled", "running", "blocked", "dead", "standing_lanes")
+# The table has no column for `Count.took_before_s`. It is a further key of the unrouted jobs, which older replicas ignore.
+_TOOK_BEFORE = "took_before_s"
 _FIELDS = frozenset(each.name for each in fields(Counted))
 
 
@@ -27,12 +29,15 @@ def loaded(rows: Sequence[Row]) -> Count | None:
         return None
     [row] = rows
     counts = {name: Counted(**{key: each[key] for key in _FIELDS & each.keys()}) for name, each in row.counts.items()}
-    return row.into(Count, counts=counts, earlier=[Point(*each) for each in row.earlier])
+    before_s = row.counts.get(UNROUTED, {}).get(_TOOK_BEFORE, row.took_s)
+    return row.into(Count, counts=counts, earlier=[Point(*each) for each in row.earlier], took_before_s=before_s)
 
 
 def stored(count: Count) -> Parameters:
     """Returns the parameters of backlog_write.sql."""
-    counts = as_jsonb({name: asdict(each) for name, each in count.counts.items()})
+    by_name = {name: asdict(each) for name, each in count.counts.items()}
+    by_name.setdefault(UNROUTED, {})[_TOOK_BEFORE] = count.took_before_s
+    counts = as_jsonb(by_name)
     return {"took_s": count.took_s, "complete": count.complete, "counts": counts, "earlier": as_jsonb(count.earlier)}
 
 
@@ -57,14 +62,15 @@ async def take(transaction: Transaction, last: Count | None, *, most: int, timeo
     for row in rows:
         by_name[row.name].append(row)
     counts = {name: _counted(own) for name, own in by_name.items()}
+    count = Count(settings.now, 0.0, took_s, complete=False, counts=counts, took_before_s=last.took_s if last else 0.0)
     if rows and rows[0].jobs_read >= most:
-        return Count(settings.now, 0.0, took_s, complete=False, counts=counts)
+        return count
     points = last.earlier if last and last.is_recent else ()
     if since := baseline(points, now_s):
         counts = {name: _compared(each, since.sizes.get(name), now_s - since.at_s) for name, each in counts.items()}
     sizes = {name: (each.sendable, each.longest) for name, each in counts.items() if each.sendable}
     earlier = remembered(points, Point(now_s, sizes))
-    return Count(settings.now, 0.0, took_s, complete=True, counts=counts, earlier=earlier)
+    return replace(count, complete=True, counts=counts, earlier=earlier)
 
 
 def _counted(rows: Sequence[Row]) -> Counted:

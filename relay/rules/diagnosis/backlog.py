@@ -5,6 +5,7 @@ from dataclasses import dataclass, field
 from datetime import datetime
 from typing import NamedTuple, TypeVar
 
+from relay.rules.cooldown import Cooldown
 from relay.text.counts import counted
 from relay.text.times import duration
 
@@ -189,7 +190,10 @@ def _gone_in_s(jobs: int, change_per_s: float | None) -> float | None:
 
 @dataclass(frozen=True, slots=True)
 class Count:
-    """The jobs of each destination at a time. Unless it is `complete`, its numbers are lower bounds."""
+    """The jobs of each destination at a time. Unless it is `complete`, its numbers are lower bounds.
+
+    `took_before_s` is the duration of the count before it.
+    """
 
     counted_at: datetime
     age_s: float
@@ -197,11 +201,12 @@ class Count:
     complete: bool
     counts: Mapping[str, Counted]
     earlier: Sequence[Point] = ()
+    took_before_s: float = 0.0
 
     @property
     def period_s(self) -> float:
         """The least age at which a replica may replace it."""
-        return _PERIOD_FACTOR * self.took_s
+        return Cooldown(self.took_before_s).times(_PERIOD_FACTOR, self.took_s)
 
     @property
     def is_recent(self) -> bool:

@@ -25,6 +25,7 @@ YESTERDAY = "now() - interval '1 d'"
 BLOCKED = {"status": "'blocked'", "created_at": YESTERDAY}
 EXPIRED = {**RUNNING, "locked_until": YESTERDAY}
 FAILED_OFTEN = {**RUNNING, "claims": "9", "attempts": "9", "created_at": YESTERDAY}
+TOOK = "UPDATE outbox.backlog SET took_s = %s, counted_at = now() - %s * interval '1 s'"
 
 
 @pytest.fixture
@@ -69,16 +70,34 @@ async def test_an_outdated_count_is_not_used(pool: Database, connection: Connect
 
 
 @pytest.mark.parametrize(("age_s", "is_replaced"), [(4_900, False), (5_100, True)])
-async def test_a_count_is_replaced_only_after_fifty_times_its_duration(
+async def test_after_two_slow_counts_the_next_waits_fifty_times_the_shorter(
     pool: Database, connection: Connection, age_s: int, *, is_replaced: bool
 ) -> None:
-    await current_count(pool, every_s=0.0)
-    await connection.execute(
-        "UPDATE outbox.backlog SET took_s = 100, counted_at = now() - %s * interval '1 s'", (age_s,)
-    )
+    for took_s, ago_s in ((100, 10_000), (300, age_s)):
+        await current_count(pool, every_s=0.0)
+        await connection.execute(TOOK, (took_s, ago_s))
     count = await current_count(pool, every_s=0.0)
     assert count is not None
     assert (count.age_s == 0) == is_replaced
+
+
+async def test_one_count_that_stalls_does_not_freeze_the_numbers(pool: Database, connection: Connection) -> None:
+    await add(connection, 1)
+    await current_count(pool, every_s=10.0)
+    await connection.execute(TOOK, (8, 11))
+    await add(connection, 2)
+    count = await current_count(pool, every_s=10.0)
+    assert count is not None
+    assert count.of("billing").due == 3
+
+
+async def test_a_slow_count_of_an_earlier_version_postpones_the_next(pool: Database, connection: Connection) -> None:
+    await current_count(pool, every_s=0.0)
+    await connection.execute(TOOK, (100, 1_000))
+    await connection.execute("UPDATE outbox.backlog SET counts = '{}'")
+    count = await current_count(pool, every_s=0.0)
+    assert count is not None
+    assert count.age_s >= 1_000
 
 
 @pytest.mark.timed
@@ -120,13 +139,16 @@ async def test_replicas_that_start_together_count_once(pool: Database, connectio
     assert await rows(connection, "SELECT ctid::text FROM outbox.backlog") == [("(0,1)",)]
 
 
-async def test_a_count_that_times_out_postpones_the_next(
+async def test_two_counts_that_time_out_postpone_the_next(
     database: str, connection: Connection, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setitem(SQL, "backlog_count", b"SELECT pg_sleep(60)")
     async with Database(database, name="relay first", statement_timeout_s=0.5) as hurried:
-        assert await current_count(hurried, every_s=0.0) is None
-    assert await rows(connection, "SELECT complete, took_s >= 0.5 FROM outbox.backlog") == [(False, True)]
+        assert [await current_count(hurried, every_s=0.0) for _ in range(2)] == [None, None]
+    async with Database(database, name="relay first") as patient:
+        failed = backlog.loaded(await patient.fetch("backlog", {}))
+    assert failed is not None
+    assert (failed.complete, failed.period_s >= 50 * 0.5) == (False, True)
 
 
 async def test_a_count_that_was_cut_short_is_marked_on_pages_gauges_and_charts(

@@ -55,4 +55,12 @@ def test_full_passes_take_half_a_percent_of_the_time_and_are_a_minute_apart() ->
     passes.record(0.0, took_s=0.01)
     assert (passes.is_due(59.0), passes.is_due(60.0)) == (False, True)
     passes.record(0.0, took_s=5.0)
+    passes.record(0.0, took_s=5.0)
     assert (passes.is_due(999.0), passes.is_due(1000.0)) == (False, True)
+
+
+def test_one_full_pass_that_stalls_does_not_delay_the_next() -> None:
+    passes = FullPasses()
+    passes.record(0.0, took_s=0.01)
+    passes.record(0.0, took_s=30.0)
+    assert passes.is_due(60.0)

@@ -22,6 +22,11 @@ def test_a_pause_lasts_at_most_30_seconds() -> None:
     assert [cooldown.after(60.0), cooldown.after(60.0)] == [0.0, 30.0]
 
 
+def test_a_loop_with_a_factor_of_its_own_has_the_same_guard_and_no_longest_pause() -> None:
+    cooldown = Cooldown()
+    assert [cooldown.times(50, took_s) for took_s in (8.0, 0.0, 8.0, 4.0)] == [0.0, 0.0, 0.0, 200.0]
+
+
 @pytest.mark.parametrize(
     ("covered_s", "rest"),
     [(inf, 9.0), (20.0, 9.0), (5.0, 3.5), (1.0, 1.0), (0.0, 1.0)],
