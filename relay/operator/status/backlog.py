@@ -18,7 +18,7 @@ IN_LANES = 500_000
 #: The name under which a count has the unrouted jobs.
 UNROUTED = ""
 _SUMMED = ("due", "retrying", "scheduled", "running", "blocked", "dead", "standing_lanes")
-# The table has no column for `Count.took_before_s`. It is a further key of the unrouted jobs, which older replicas ignore.
+# The table has no column for `Count.took_before_s`. It is a key of the unrouted jobs, which older replicas ignore.
 _TOOK_BEFORE = "took_before_s"
 _FIELDS = frozenset(each.name for each in fields(Counted))
 
@@ -87,6 +87,7 @@ def _counted(rows: Sequence[Row]) -> Counted:
         sendable=sum(row.jobs - row.dead - row.scheduled for row in sendable),
         late_s=_latest(rows),
         overdue_s=_latest(sendable),
+        free_s=max((row.free_s for row in sendable if row.free_s is not None), default=None),
         queued_s=moving.queued_s if moving else None,
         queued_id=moving.late_id if moving else None,
         longest=longest,

@@ -37,10 +37,10 @@ class Held(NamedTuple):
 class Counted:
     """The jobs of one destination in a full count; see backlog_count.sql.
 
-    `sendable` and `overdue_s` leave out scheduled jobs, and those behind such a job or a dead letter. `queued_s` and
-    `queued_id` are about the latest lane that moves and has several jobs. `busy` has the lengths of the busy lanes if
-    they are few. `held` has the fields of a `Held` for each `why`, and `lane_ids` a job of the latest lane of each,
-    and of each `busy` lane.
+    `sendable` and `overdue_s` leave out scheduled jobs, and those behind such a job or a dead letter. `free_s` is
+    `overdue_s` without the wait behind a job that was then redriven. `queued_s` and `queued_id` are about the latest
+    lane that moves and has several jobs. `busy` has the lengths of the busy lanes if they are few. `held` has the
+    fields of a `Held` for each `why`, and `lane_ids` a job of the latest lane of each, and of each `busy` lane.
     """
 
     due: int = 0
@@ -54,6 +54,7 @@ class Counted:
     sendable: int = 0
     late_s: float | None = None
     overdue_s: float | None = None
+    free_s: float | None = None
     queued_s: float | None = None
     queued_id: int | None = None
     longest: int = 0

@@ -139,9 +139,7 @@ async def test_replicas_that_start_together_count_once(pool: Database, connectio
     assert await rows(connection, "SELECT ctid::text FROM outbox.backlog") == [("(0,1)",)]
 
 
-async def test_two_counts_that_time_out_postpone_the_next(
-    database: str, connection: Connection, monkeypatch: pytest.MonkeyPatch
-) -> None:
+async def test_two_counts_that_time_out_postpone_the_next(database: str, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setitem(SQL, "backlog_count", b"SELECT pg_sleep(60)")
     async with Database(database, name="relay first", statement_timeout_s=0.5) as hurried:
         assert [await current_count(hurried, every_s=0.0) for _ in range(2)] == [None, None]
@@ -202,6 +200,17 @@ async def test_the_jobs_of_a_paused_destination_raise_no_alert(pool: Database, i
     await insert(created_at=YESTERDAY)
     await relay("pause", "billing", "--why", "maintenance")
     assert ("relay.backlog.lateness", "") not in await gauges(pool)
+
+
+async def test_a_lane_is_free_to_move_since_the_redrive_of_its_first_job(
+    pool: Database, insert: Insert, relay: Relay
+) -> None:
+    job_id = await insert(entity_key="order", created_at=YESTERDAY, **DEAD)
+    await insert(entity_key="order", **BLOCKED)
+    await relay("dead", "redrive", str(job_id), "--yes")
+    async with pool.transaction() as transaction:
+        billing = (await backlog.take(transaction, None, most=10)).of("billing")
+    assert billing.queued_s == billing.free_s < 600 < billing.overdue_s
 
 
 async def test_a_redriven_job_is_late_since_its_redrive(pool: Database, insert: Insert, relay: Relay) -> None:

@@ -7,7 +7,8 @@
 -- the lanes with several jobs, of which so many wait `behind` the first.
 --
 -- A job is late since it could first be sent, or since its last redrive; a replay sets `scheduled_at`. No job is late
--- while its lane's first one is scheduled for later.
+-- while its lane's first one is scheduled for later. `free_s` and `queued_s` also leave out the time for which a lane
+-- stood behind a dead job that has been redriven, and is not yet finished.
 --
 -- A job that was made due after this transaction began has a `run_at` after now(), so the statement's time decides
 -- what is due.
@@ -45,6 +46,7 @@ WITH lane AS (
                      AND min(j.since) FILTER (WHERE j.state IN ('dead', 'backoff', 'scheduled')) > now() THEN NULL
                 ELSE min(greatest(j.since, j.redriven_at)) FILTER (WHERE j.state <> 'dead' AND j.is_reached)
                 END AS late_since,
+           max(j.redriven_at) FILTER (WHERE j.entity_key IS NOT NULL) AS redriven_at,
            max(j.id) AS last_id,
            max(ARRAY[j.attempts, -j.id, j.id])
                FILTER (WHERE j.attempts > 0 AND j.state IN ('due', 'backoff')) AS failing,
@@ -77,8 +79,10 @@ counted AS (
            count(*) FILTER (WHERE l.is_lane AND l.jobs > 1) AS queues,
            coalesce(sum(l.jobs - 1) FILTER (WHERE l.is_lane), 0)::bigint AS behind,
            min(l.held_since) AS held_since, min(l.late_since) AS late_since,
-           min(l.late_since) FILTER (WHERE l.is_lane AND l.jobs > 1) AS queued_since,
-           min(ARRAY[date_part('epoch', l.late_since)::bigint, l.last_id])
+           min(greatest(l.late_since, l.redriven_at)) AS free_since,
+           min(greatest(l.late_since, l.redriven_at))
+           FILTER (WHERE l.is_lane AND l.jobs > 1 AND l.late_since IS NOT NULL) AS queued_since,
+           min(ARRAY[date_part('epoch', greatest(l.late_since, l.redriven_at))::bigint, l.last_id])
            FILTER (WHERE l.is_lane AND l.jobs > 1 AND l.late_since IS NOT NULL) AS late,
            coalesce(max(l.jobs) FILTER (WHERE l.is_lane), 0) AS longest,
            array_agg(l.jobs) FILTER (WHERE l.is_lane AND l.jobs >= %(busy_from)s) AS lengths,
@@ -97,6 +101,7 @@ placed AS (
 SELECT p.name, p.why, p.jobs, p.due, p.retrying, p.scheduled, p.running, p.blocked, p.dead, p.standing_lanes, p.queues,
        p.behind, greatest(extract(epoch FROM now() - p.held_since), 0)::float8 AS held_s,
        extract(epoch FROM now() - p.late_since)::float8 AS late_s,
+       extract(epoch FROM now() - p.free_since)::float8 AS free_s,
        extract(epoch FROM now() - p.queued_since)::float8 AS queued_s, p.late[2] AS late_id, p.longest,
        ARRAY(SELECT n FROM unnest(p.lengths) AS n WHERE 2 * n >= p.longest) AS busy,
        ARRAY(SELECT b.id FROM unnest(p.lengths, p.last_ids) AS b (n, id) WHERE 2 * b.n >= p.longest) AS busy_ids,
