@@ -147,3 +147,19 @@ def test_ctrl_c_ends_the_running_part_and_prints_the_table(tmp_path: Path) -> No
         # The pipe ends only when the part, which has it too, has ended.
         output = run.stdout.read()
     assert (run.returncode, results(output)) == (130, [("first", "passed"), ("long", "interrupted")])
+
+
+@pytest.mark.parametrize(
+    ("lint", "last_line"),
+    [("true", r"=== 5 passed in 1s ==="), ("false", r"=== 1 failed \(stages: lint\) in \d+s ===")],
+)
+def test_the_last_line_of_the_gate_is_that_of_the_tests_unless_a_stage_has_failed(
+    tmp_path: Path, lint: str, last_line: str
+) -> None:
+    shutil.copy(ROOT / ".ci/run", project(tmp_path, "") / ".ci")
+    (tmp_path / ".ci/with").write_text("#!/bin/sh\n")
+    (tmp_path / ".ci/with").chmod(0o755)
+    (tmp_path / "Makefile").write_text(f"venv:\nlint:\n\t{lint}\ntest:\n\t@echo '=== 5 passed in 1s ==='\n")
+    done = subprocess.run([tmp_path / ".ci/run", "lint", "test"], capture_output=True, text=True, check=False)
+    assert re.fullmatch(last_line, done.stdout.splitlines()[-1])
+    assert (done.returncode == 0) == (lint == "true")
