@@ -2,7 +2,6 @@
 
 import asyncio
 import gc
-from collections.abc import Awaitable, Callable
 
 import psycopg
 import pytest
@@ -14,18 +13,12 @@ from relay.database.schema.migrate import compare, migrate
 from relay.database.schema.migration import migrations
 from relay.database.statements import SQL
 from relay.errors import DatabaseUnavailableError, SchemaError
+from tests.integration.cli.conftest import until
 from tests.integration.schema.catalog import catalog
 from tests.integration.schema.rows import connected, insert, rows, value
 from tests.integration.schema.steps import NAMES, following
 from tests.support.postgres import Postgres
 from tests.support.table import PATIENCE_S
-
-
-async def until(true: Callable[[], Awaitable[bool]]) -> None:
-    """Polls until a condition is true, since another session's state gives no signal."""
-    async with asyncio.timeout(PATIENCE_S):
-        while not await true():
-            await asyncio.sleep(0.01)
 
 
 async def test_twenty_concurrent_runs_apply_each_migration_once(new_database: str) -> None:

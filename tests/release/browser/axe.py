@@ -1,17 +1,11 @@
 """The accessibility rules of axe-core, installed from npm once for each working copy."""
 
-import fcntl
-import subprocess
-from pathlib import Path
 from typing import Any
 
 import pytest
 from playwright.async_api import Page
 
-from tests.support import outside
-
-_CACHE = Path(__file__).parents[3] / ".cache" / "npm-axe"
-_SCRIPT = _CACHE / "node_modules" / "axe-core" / "axe.min.js"
+from tests.support import npm, outside
 
 #: The windows of a sweep through the dashboard's pages. The short form has the one in which a page overflows first.
 in_each_window = pytest.mark.parametrize(
@@ -25,24 +19,8 @@ in_each_window = pytest.mark.parametrize(
 
 def axe() -> str:
     """Returns the axe-core script. Fails if npm cannot install it, since a skipped check proves nothing."""
-    _CACHE.mkdir(parents=True, exist_ok=True)
-    with (_CACHE / "lock").open("w") as lock:
-        fcntl.flock(lock, fcntl.LOCK_EX)
-        if not _SCRIPT.exists():
-            npm = outside.find("npm")
-            assert npm, "npm is not installed; it is needed to install axe-core"
-            command = [
-                npm,
-                "install",
-                "--no-save",
-                "--no-package-lock",
-                "--no-audit",
-                "--no-fund",
-                "--prefix",
-                str(_CACHE),
-            ]
-            subprocess.run([*command, "axe-core@4"], check=True, capture_output=True, timeout=60)
-    return _SCRIPT.read_text()
+    assert outside.find("npm"), "npm is not installed; it is needed to install axe-core"
+    return (npm.modules("axe", ["axe-core@4"]) / "axe-core" / "axe.min.js").read_text()
 
 
 async def violations(page: Page, rules: str) -> list[Any]:
