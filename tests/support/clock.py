@@ -23,6 +23,20 @@ def stopped_clock() -> Iterator[Callable[[], None]]:
         yield patch.undo
 
 
+@pytest.fixture
+def skip_time(monkeypatch: pytest.MonkeyPatch) -> Callable[[float], None]:
+    """Sets the monotonic clock, and so the event loop's timers, ahead by so many seconds until the test ends.
+
+    A time limit that one wait must reach and another must beat can then be so long that no stall reaches it.
+    """
+
+    def skip(seconds: float) -> None:
+        before = time.monotonic
+        monkeypatch.setattr(time, "monotonic", lambda: before() + seconds)
+
+    return skip
+
+
 def jump_an_hour(monkeypatch: pytest.MonkeyPatch) -> None:
     """Lets `Clock` find this machine's time an hour ahead of the monotonic clock, as after a suspension."""
     later = SimpleNamespace(time=lambda: time.time() + 3_600, monotonic=time.monotonic)

@@ -4,22 +4,30 @@ import pytest
 
 from relay.database.connection.faults import UNAVAILABLE
 from relay.database.connection.pool import Database
+from relay.database.statements import SQL
 from tests.integration.database.jobs import Jobs
 
 ENDED = "SELECT count(*) = 0 FROM pg_stat_activity WHERE application_name = 'silent'"
+# The short limit applies only to this transaction, so no other has to beat it.
+SHORTEN = b"""
+SELECT current_setting('idle_in_transaction_session_timeout'),
+       set_config('idle_in_transaction_session_timeout', '1ms', true)
+"""
 
 
 async def stay_silent(database: Database, jobs: Jobs) -> None:
     """Opens a transaction, and continues it after the server has ended the session."""
     async with database.transaction() as transaction:
-        await transaction.fetch("now", {})
+        [(usual, _)] = await transaction.fetch("shorten", {})
+        assert usual == "45s"
         while not await jobs.value(ENDED):
             pass
         await transaction.fetch("now", {})
 
 
-async def test_a_session_that_the_server_ended_counts_as_unavailable(database: str, jobs: Jobs) -> None:
-    async with Database(database, name="silent", pool_size=1, statement_timeout_s=0.2) as silent:
+async def test_a_session_that_the_server_ended_counts_as_unavailable(database: str, jobs: Jobs, monkeypatch) -> None:
+    monkeypatch.setitem(SQL, "shorten", SHORTEN)
+    async with Database(database, name="silent", pool_size=1, statement_timeout_s=45) as silent:
         with pytest.raises(UNAVAILABLE):
             await stay_silent(silent, jobs)
         # The pool has replaced the connection.

@@ -18,12 +18,15 @@ from relay.database.connection.probe import probe
 from relay.databases.listing import read_list
 from relay.errors import DatabaseUnavailableError
 from tests.stress.faults.proxy import Proxy
+from tests.support import clock
 from tests.support import names as resolving
 
-names = resolving.names
+names, skip_time = resolving.names, clock.skip_time
 
 # No test lasts so long, so a timeout cannot be what ends a wait.
 NEVER_S = 3_600
+# Of this limit, the tests skip the share of the host that does not answer.
+LIMIT_S = 60
 
 
 @pytest.fixture
@@ -113,7 +116,7 @@ def behind(port: socket.socket, database: str) -> str:
 
 
 async def through_pool(dsn: str) -> None:
-    async with Database(dsn, name="absent", connect_timeout_s=2, stays_connected=False) as pool:
+    async with Database(dsn, name="absent", connect_timeout_s=LIMIT_S, stays_connected=False) as pool:
         await pool.transact(("now", {}))
 
 
@@ -121,24 +124,30 @@ async def through_pool(dsn: str) -> None:
     "use",
     [
         through_pool,
-        lambda dsn: probe(dsn, timeout_s=2),
-        lambda dsn: read_list(dsn, "SELECT 1", most=1, timeout_s=2),
+        lambda dsn: probe(dsn, timeout_s=LIMIT_S),
+        lambda dsn: read_list(dsn, "SELECT 1", most=1, timeout_s=LIMIT_S),
     ],
     ids=["pool", "probe", "list"],
 )
-async def test_a_silent_first_host_leaves_time_for_the_second(port: socket.socket, database: str, use) -> None:
+async def test_a_silent_first_host_leaves_time_for_the_second(port: socket.socket, database: str, use, skip_time):
     port.listen()
-    await use(behind(port, database))
+    using = asyncio.create_task(use(behind(port, database)))
     accepted, _ = await asyncio.get_running_loop().sock_accept(port)
+    skip_time(LIMIT_S / 2)
+    await using
     async with asyncio.timeout(20):
         await closed_by_client(accepted)
 
 
 @pytest.mark.linux
-async def test_a_silent_first_address_of_a_name_leaves_time_for_the_second(database: str, names) -> None:
+async def test_a_silent_first_address_of_a_name_leaves_time_for_the_second(database: str, names, skip_time):
     names["primary.test"] = ["127.0.0.2", "127.0.0.1"]
-    with socket.create_server(("127.0.0.2", int(str(conninfo_to_dict(database)["port"])))):
-        assert await probe(make_conninfo(database, host="primary.test"), timeout_s=2)
+    with socket.create_server(("127.0.0.2", int(str(conninfo_to_dict(database)["port"])))) as silent:
+        silent.setblocking(False)  # noqa: FBT003 - it takes no keyword
+        probing = asyncio.create_task(probe(make_conninfo(database, host="primary.test"), timeout_s=LIMIT_S))
+        with (await asyncio.get_running_loop().sock_accept(silent))[0]:
+            skip_time(LIMIT_S / 2)
+            assert await probing
 
 
 @pytest.fixture
@@ -160,9 +169,17 @@ def hanging(names, monkeypatch: pytest.MonkeyPatch) -> Iterator[list[str]]:
         each.join(1)
 
 
-async def test_a_hanging_look_up_takes_one_thread_and_leaves_time_for_the_second_host(database: str, hanging) -> None:
+async def until_asked(hanging: list[str]) -> None:
+    while not hanging:
+        await asyncio.sleep(0.01)
+
+
+async def test_a_hanging_look_up_takes_one_thread_and_leaves_time_for_the_second_host(database, hanging, skip_time):
     dsn = make_conninfo(database, host="hanging.test,second.test")
-    assert all(await asyncio.gather(*(probe(dsn, timeout_s=4) for _ in range(8))))
+    probes = asyncio.gather(*(probe(dsn, timeout_s=LIMIT_S) for _ in range(8)))
+    await until_asked(hanging)
+    skip_time(LIMIT_S / 2)
+    assert all(await probes)
     # The process can end while a daemon hangs.
     assert [each.daemon for each in hanging] == [True]
 
@@ -173,12 +190,14 @@ async def test_a_hanging_look_up_of_the_second_host_does_not_hold_up_the_first(d
     assert hanging == []
 
 
-@pytest.mark.usefixtures("hanging")
-async def test_a_hanging_look_up_does_not_put_off_the_next_attempt(port: socket.socket) -> None:
+async def test_a_hanging_look_up_does_not_put_off_the_next_attempt(port: socket.socket, hanging, skip_time) -> None:
     login = Login(make_conninfo(dsn_of(port), host="hanging.test,127.0.0.1"))
+    attempt = asyncio.create_task(Connection.connect(login=login, timeout_s=LIMIT_S))
+    await until_asked(hanging)
+    skip_time(LIMIT_S)
     async with asyncio.timeout(20):
         with pytest.raises(OperationalError, match=r"hanging.test.*no answer.*127.0.0.1.*Connection refused"):
-            await Connection.connect(login=login, timeout_s=0.2)
+            await attempt
 
 
 @pytest.mark.usefixtures("names")

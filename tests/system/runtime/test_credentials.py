@@ -13,6 +13,7 @@ from relay.database.connection.login import Login
 from relay.database.connection.pool import Database
 from relay.errors import ConfigError
 from tests.conftest import POOLER, Connection
+from tests.support.clock import stopped_clock
 from tests.support.receiver import Receiver
 from tests.support.replica import Installation
 from tests.support.table import until
@@ -34,7 +35,7 @@ def rotation(database: str, tmp_path: Path) -> Iterator[Rotation]:
 def configured(installation: Installation, rotation: Rotation, receiver: Receiver) -> Installation:
     """An installation that reads the password from the file."""
     dsn = rotation.dsn(installation.dsn)
-    database = {"dsn": dsn, "password": {"file": str(rotation.file)}, "connect_timeout_s": 1}
+    database = {"dsn": dsn, "password": {"file": str(rotation.file)}}
     installation.configure({"shop": {"url": receiver.url()}}, database=database)
     return installation
 
@@ -60,7 +61,10 @@ async def test_a_rotated_password_needs_no_restart(
 async def test_a_refused_password_is_not_reported_as_an_outage(
     configured: Installation, rotation: Rotation, connection: Connection, receiver: Receiver
 ) -> None:
+    # A loop reports the refusal when its wait for a connection ends. The command has to get its answer in time.
+    configured.environment["RELAY_DATABASE_CONNECT_TIMEOUT_S"] = "1"
     replica = await configured.start()
+    configured.environment["RELAY_DATABASE_CONNECT_TIMEOUT_S"] = "60"
     password = await asyncio.to_thread(rotation.change)
     while not replica.logged("login_refused", loop="scout"):
         await asyncio.to_thread(rotation.end_sessions)
@@ -93,8 +97,10 @@ async def test_a_password_that_changed_meanwhile_is_tried_at_once(rotation: Rota
 
 async def test_a_missing_password_file_is_a_refused_login() -> None:
     def read() -> str:
+        start_clock()
         raise ConfigError("database: file /run/password cannot be read: No such file or directory")
 
-    async with Database(read, name="relay", connect_timeout_s=0.1) as connections:
-        with pytest.raises(errors.InvalidPassword, match=r"^database: file /run/password cannot be read"):
-            await connections.transact(("now", {}))
+    with stopped_clock() as start_clock:
+        async with Database(read, name="relay", connect_timeout_s=0.1) as connections:
+            with pytest.raises(errors.InvalidPassword, match=r"^database: file /run/password cannot be read"):
+                await connections.transact(("now", {}))

@@ -27,6 +27,7 @@ DEADLINE_S, LEASE_S = 2, 7.5
 #: Visits that may begin while a job is due. Each replica needs one, and may come again while the database waits for
 #: its turn.
 VISITS = 2 * len(REPLICAS)
+FINAL_STATUS = "SELECT status FROM outbox.job WHERE max_attempts = 1 AND status IN ('dead', 'done')"
 
 
 class History:
@@ -81,14 +82,20 @@ class History:
 
     async def redrive(self):
         job = await self.insert(failures=1, max_attempts=1)
+        due = None
+        # It dies once, unless the kill of its replica gives it another attempt, or a stall makes it miss a deadline.
+        while await self.final_status() == "dead":
+            await self.site.asleep(self.name)
+            await self.site.command(self.name, "dead", "redrive", "--all", "--yes")
+            due = time.monotonic()
+        return job, due or time.monotonic()
+
+    async def final_status(self) -> str:
+        """Waits until the job that has only one attempt is dead or done."""
         async with asyncio.timeout(PATIENCE_S):
-            while not await run(self.site.dsns[self.name], "SELECT id FROM outbox.job WHERE status = 'dead'"):
-                if job.accepted:  # its replica was killed, which gave it another attempt
-                    return job, time.monotonic()
+            while not (found := await run(self.site.dsns[self.name], FINAL_STATUS)):
                 await asyncio.sleep(0.1)
-        await self.site.asleep(self.name)
-        await self.site.command(self.name, "dead", "redrive", "--all", "--yes")
-        return job, time.monotonic()
+        return found[0][0]
 
     async def endpoint(self):
         await self.site.asleep(self.name)
@@ -105,7 +112,8 @@ class History:
         holders = await run(
             self.site.dsns[self.name], "SELECT locked_by FROM outbox.job WHERE id = %s", job.arrivals[0].sequence
         )
-        name = holders[0][0].rpartition("-")[0]
+        # After a stall, the request has reached its deadline and the job has no holder.
+        name = (holders[0][0] or "").rpartition("-")[0] or REPLICAS[0]
         killed = self.site.replicas.pop(name)
         killed.signal(signal.SIGKILL)
         await killed.ended()
@@ -124,8 +132,8 @@ def inversions(site: Site) -> list[tuple]:
     return [(lane, order) for lane, order in orders.items() if order != sorted(order)]
 
 
-@pytest.mark.parametrize("seed", SEEDS)
-async def test_every_job_arrives_in_order_and_no_visit_passes_it_over(site, several, seed):
+async def told(site: Site, several, seed: int) -> list[History]:
+    """Returns the histories of all databases when they have ended, and all their jobs have arrived."""
     await site.configure(
         several(*NAMES),
         database={"visit_s": VISIT_S, "max_awake": 2, "pool_size": 2},
@@ -140,7 +148,20 @@ async def test_every_job_arrives_in_order_and_no_visit_passes_it_over(site, seve
         for history in histories:
             group.create_task(history.tell(with_kill=history is histories[0]))
     await site.asleep()
+    return histories
 
+
+@pytest.mark.parametrize("seed", SEEDS)
+async def test_every_job_arrives_in_order(site, several, seed):
+    await told(site, several, seed)
+    assert inversions(site) == []
+
+
+@pytest.mark.timed
+@pytest.mark.parametrize("seed", SEEDS)
+async def test_no_visit_passes_a_job_over(site, several, seed):
+    """Visits come at fixed times, so their number limits how long a waking may take."""
+    histories = await told(site, several, seed)
     assert inversions(site) == []
     killed_at = histories[0].killed_at
     late = []

@@ -27,6 +27,7 @@ pytestmark = pytest.mark.usefixtures("names")
 ALLOWED, FORBIDDEN = ("127.0.0.0/28", "::1/128"), "127.0.0.99"
 # For the tests that wait for it to pass.
 SHORT_S = 0.6
+PATIENT = {"connect_timeout_s": 60.0, "deadline_s": 120.0}
 
 
 @dataclass
@@ -43,7 +44,7 @@ class Rig:
 
 @contextlib.asynccontextmanager
 async def rigged(*, enforces=False, proxy_tls=None, **settings):
-    template, changes = Destination("endpoints", "", egress=ALLOWED, **settings), asyncio.Queue()
+    template, changes = Destination("endpoints", "", egress=ALLOWED, **PATIENT | settings), asyncio.Queue()
     async with ConnectProxy(proxy_tls) as proxy, Receiver() as site:
         through = EndpointProxy(proxy.url, site.url("/test"), enforces)
         async with ProxiedSender(1_000, through, template, changes.put_nowait) as sender:
@@ -108,12 +109,15 @@ async def test_a_proxy_that_enforces_the_policy_gets_the_name():
 
 @pytest.mark.parametrize("spare_sockets", [True, False])
 @pytest.mark.linux
-async def test_addresses_that_are_silent_or_refused_do_not_hide_one_that_answers(names, spare_sockets):
+async def test_addresses_that_are_silent_or_refused_do_not_hide_one_that_answers(names, spare_sockets, start_clock):
     names["hooks.test"] = ["::1", "127.0.0.2", "127.0.0.1"]
     async with rigged() as rig, Receiver() as host:
         rig.proxy.for_host["[::1]"] = "silent"
         with rig.sender.pool.extra_sockets(0 if spare_sockets else extra_sockets(rig.sender.pool.size)):
-            assert (await rig.send(f"http://hooks.test:{host.port}/")).status == 204
+            attempt = asyncio.create_task(rig.send(f"http://hooks.test:{host.port}/"))
+            await rig.proxy.until_asked(1)
+            start_clock()
+            assert (await attempt).status == 204
     assert rig.proxy.asked[0] == f"[::1]:{host.port}"
     assert len(host.arrivals) == 1
 
@@ -130,7 +134,7 @@ async def test_a_name_with_many_addresses_costs_the_proxy_only_a_few_connections
 async def test_an_outage_of_the_proxy_is_ours_and_nothing_goes_around_it(certified, outage):
     server, tls = certified
     async with (
-        rigged(tls=tls, connect_timeout_s=SHORT_S if outage == "silent" else 5.0) as rig,
+        rigged(tls=tls, connect_timeout_s=SHORT_S if outage == "silent" else 60.0) as rig,
         receiving(keep_answering, tls=server) as host,
     ):
         url = f"https://127.0.0.1:{host.port}/"
@@ -220,7 +224,9 @@ async def test_a_407_that_asks_for_no_password_is_not_blamed_on_the_password():
 
 @pytest.mark.parametrize("behaviour", ["silent", "drops"])
 async def test_a_host_that_misbehaves_behind_a_healthy_proxy_has_failed_itself(behaviour):
-    async with rigged(connect_timeout_s=2 * SHORT_S) as rig:
+    async with rigged() as rig:
+        # Only the attempt gets the short limit. The test of the proxy, which begins after a second, has to pass.
+        rig.template = replace(rig.template, connect_timeout_s=2 * SHORT_S)
         rig.proxy.for_host["127.0.0.2"] = behaviour
         assert isinstance(await rig.send("http://127.0.0.2/"), Fault)
     assert rig.changes.empty()

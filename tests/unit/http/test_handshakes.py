@@ -7,9 +7,10 @@ import random
 import ssl
 import time
 import weakref
-from collections.abc import AsyncIterator, Callable
+from collections.abc import AsyncIterator, Awaitable, Callable
 from dataclasses import replace
 from pathlib import Path
+from typing import TypeVar
 
 import pytest
 
@@ -22,13 +23,19 @@ from relay.http.tls.handshake_pace import MOST_IN_A_TURN
 from relay.model.delivery import Answer, AttemptResult, ErrorClass, Fault, Result, Settlement
 from relay.model.destination import Destination, OAuth2, Tenancy, Tls
 from tests.integration.telemetry.traces.test_sampling import job
+from tests.support import clock
 from tests.support.receiver import HEADERS, Connection, Handler, keep_answering, receiving
 from tests.unit.http.test_tls import Authority
 
+T = TypeVar("T")
+
 LAST = b"HTTP/1.1 200 OK\r\nConnection: close\r\nContent-Length: %d\r\n\r\n%b"
 TOKEN = b'{"access_token": "abc"}'
-DEADLINE_S = 2.0
+# The tests skip `WAIT_S`, which leaves a stall about 15 s until a request reaches either its deadline or `MOST_S`.
+DEADLINE_S, WAIT_S = 15.0, 16.0
 NEVER_S = 1e6
+
+skip_time = clock.skip_time
 
 
 async def answer_and_close(connection: Connection) -> None:
@@ -87,6 +94,19 @@ async def in_line(sender: Sender, requests: int) -> None:
             await asyncio.sleep(0)
 
 
+async def after_a_wait(sender: Sender, request: Awaitable[T], skip_time: Callable) -> T:
+    """Returns the result of a request that has been in line for `WAIT_S`."""
+    waiting = asyncio.ensure_future(request)
+    await in_line(sender, 1)
+    skip_time(WAIT_S)
+    return await waiting
+
+
+def is_under_way(wait: Wait) -> bool:
+    before_s = wait.spent_s
+    return wait.spent_s > before_s
+
+
 def occupy(sender: Sender, owner: str, seconds: float) -> None:
     """Puts steps in line that keep the CPU busy for so long."""
 
@@ -126,22 +146,30 @@ async def test_a_request_in_line_has_no_socket(slow: Callable, site: Site) -> No
         assert (site.receiver.connections, sender.handshakes.waiting, sender.pool.busy) == ([], 0, 0)
 
 
-async def test_the_wait_for_admission_counts_towards_no_time_limit(slow: Callable, site: Site) -> None:
-    async with await slow(DEADLINE_S + 0.5) as sender:
+async def test_the_wait_for_admission_counts_towards_no_time_limit(slow: Callable, site: Site, skip_time) -> None:
+    async with await slow(WAIT_S) as sender:
         destination = site.destination(deadline_s=DEADLINE_S, connect_timeout_s=DEADLINE_S)
-        assert isinstance(await post(sender, destination), Answer)
+        assert isinstance(await after_a_wait(sender, post(sender, destination), skip_time), Answer)
 
 
-async def test_the_wait_of_a_step_counts_towards_no_time_limit(sender: Sender, site: Site) -> None:
-    occupy(sender, "shop", DEADLINE_S + 0.5)
-    assert isinstance(await post(sender, site.destination(deadline_s=DEADLINE_S, connect_timeout_s=DEADLINE_S)), Answer)
+async def test_the_wait_of_a_step_counts_towards_no_time_limit(sender: Sender, site: Site, skip_time) -> None:
+    destination = site.destination(deadline_s=DEADLINE_S, connect_timeout_s=DEADLINE_S)
+    wait = Wait(destination)
+    request = asyncio.create_task(sender.send(destination, [*HEADERS, ("Authorization", "")], b"{}", wait=wait))
+    while not (request.done() or is_under_way(wait)):
+        for _ in range(2 * MOST_IN_A_TURN):
+            sender.handshakes.run("shop", lambda: None)
+        await asyncio.sleep(0)
+    skip_time(WAIT_S)
+    assert isinstance(await request, Answer)
+    assert wait.spent_s > DEADLINE_S
 
 
-async def test_the_wait_of_a_request_for_a_token_counts_towards_no_time_limit(slow: Callable, site: Site) -> None:
-    async with await slow(DEADLINE_S + 0.5) as sender, receiving(keep_answering) as plain:
+async def test_the_wait_of_a_request_for_a_token_counts_towards_no_time_limit(slow: Callable, site: Site, skip_time):
+    async with await slow(WAIT_S) as sender, receiving(keep_answering) as plain:
         oauth2 = OAuth2(site.destination().url, "id", "secret")
         destination = plain.destination(auth=oauth2, tls=site.tls, deadline_s=DEADLINE_S)
-        assert isinstance(await post(sender, destination), Answer)
+        assert isinstance(await after_a_wait(sender, post(sender, destination), skip_time), Answer)
 
 
 async def test_a_receiver_that_hangs_times_out_although_its_request_has_waited(slow: Callable, site: Site) -> None:
@@ -206,13 +234,12 @@ async def test_a_job_is_released_before_its_wait_would_outlast_its_lease(slow: C
     assert site.receiver.connections == []
 
 
-async def test_the_wait_is_no_part_of_an_attempts_duration_and_lets_its_outcome_linger(slow: Callable, site: Site):
-    async with await slow(1.0) as sender:
+async def test_the_wait_is_no_part_of_an_attempts_duration_and_lets_its_outcome_linger(slow, site: Site, skip_time):
+    async with await slow(WAIT_S) as sender:
         began_s = time.monotonic()
-        settlement = (
-            await Deliverer(sender.send, random.Random(1)).deliver(job(1, None), site.destination())
-        ).settlement
-    assert settlement.duration_s + 0.25 < time.monotonic() - began_s
+        attempt = Deliverer(sender.send, random.Random(1)).deliver(job(1, None), site.destination())
+        settlement = (await after_a_wait(sender, attempt, skip_time)).settlement
+    assert settlement.duration_s + WAIT_S < time.monotonic() - began_s
     assert (settlement.status, settlement.linger_s) == ("done", 0.05)
 
 

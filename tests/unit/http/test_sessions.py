@@ -15,9 +15,12 @@ from relay.http.sender import Sender
 from relay.http.tls import sessions
 from relay.model.delivery import Answer, Fault
 from relay.model.destination import Tls
+from tests.support import clock
 from tests.support.receiver import HEADERS, Connection, Receiver, receiving
 from tests.unit.http.test_handshakes import answer_and_close
 from tests.unit.http.test_tls import VERSIONS, Authority, client_wanted, send
+
+skip_time = clock.skip_time
 
 
 @pytest.fixture(autouse=True)
@@ -156,9 +159,11 @@ async def test_a_server_that_closes_a_resumed_connection_costs_no_attempt(sender
     assert len(receiver.connections) == 4
 
 
-async def test_a_server_that_hangs_on_a_session_costs_no_attempt(sender: Sender, authority: Authority) -> None:
+async def test_a_server_that_hangs_on_a_session_costs_no_attempt(sender: Sender, authority: Authority, skip_time):
     async def handler(connection: Connection) -> None:
         if connection.number == 2:
+            await connection.reader.readexactly(1)
+            skip_time(60.0)
             await connection.until_lost()
         else:
             await connection.writer.start_tls(server)
@@ -167,7 +172,7 @@ async def test_a_server_that_hangs_on_a_session_costs_no_attempt(sender: Sender,
     server, tls = authority.server("localhost"), Tls(ca_file=authority.file)
     async with receiving(handler) as receiver:
         url = f"https://localhost:{receiver.port}/"
-        destination = receiver.destination(url=url, tls=tls, connect_timeout_s=2.0, deadline_s=60.0)
+        destination = receiver.destination(url=url, tls=tls, connect_timeout_s=60.0, deadline_s=180.0)
         for _ in range(2):
             assert isinstance(await sender.send(destination, HEADERS, b"{}"), Answer)
     assert len(receiver.connections) == 3
