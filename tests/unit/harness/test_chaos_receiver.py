@@ -58,7 +58,7 @@ def request(job: int) -> bytes:
 
 @pytest.mark.parametrize("gives_up", [True, False], ids=["given up", "still awaited"])
 async def test_a_request_is_open_when_the_next_one_begins_unless_its_sender_has_closed_the_connection(
-    hanging: Hanging, connect: Connect, gives_up: bool
+    hanging: Hanging, connect: Connect, *, gives_up: bool
 ) -> None:
     first, second = await connect(), await connect()
     first.sendall(request(1))
