@@ -103,7 +103,8 @@ class EndpointGroup:
             congested=lambda: sender.handshakes.waiting > 0,
             in_crowd=lambda sifting: budgets.in_crowd(time.monotonic(), sifting),
         )
-        claim = engine.claim_step(self._claims, budgets.payloads)
+        self.early = engine.early_tries(self.dispatcher, LoopName.ENDPOINT_CLAIM)
+        claim = engine.claim_step(self._claims, budgets.payloads, self.early)
         poller: Step = self._poller.step
         if policy.proxy is not None:
             claim, poller = self._following_proxy(sender, claim, poller)

@@ -85,10 +85,10 @@ class ConfiguredGroup:
             times_commit=lambda: flag.needs_measurement,
             on_measured=flag.on_measured,
         )
-        poller = Poller(
-            store, policy, marked_poll=MarkedPoll(engine.database, engine.destinations), held_rows=held_rows
-        )
-        loops.add(LoopName.CLAIM, engine.claim_step(policy, dispatcher.payloads))
+        self.early = early = engine.early_tries(dispatcher, LoopName.CLAIM)
+        marked_poll = MarkedPoll(engine.database, engine.destinations)
+        poller = Poller(store, policy, marked_poll=marked_poll, held_rows=held_rows, on_retrying=early.on_polled)
+        loops.add(LoopName.CLAIM, engine.claim_step(policy, dispatcher.payloads, early))
         loops.add(LoopName.POLL, poller.step)
         loops.add(LoopName.POLL_RECENT, RecentPoller(store, policy, crowded=lambda: dispatcher.slots.crowded).step)
         loops.add(LoopName.HEARTBEAT, self.heartbeat.step)

@@ -6,8 +6,8 @@ The stages do not call each other directly: each gets what it needs of another a
 import random
 import time
 from collections.abc import Awaitable, Callable, Sequence
-from dataclasses import dataclass
-from typing import TYPE_CHECKING, Protocol
+from dataclasses import dataclass, field
+from typing import TYPE_CHECKING, Any, Protocol
 
 from relay.config.sections import ReplicaSection, RetentionSection
 from relay.database.clock import Clock
@@ -20,7 +20,10 @@ from relay.engine.claim.policy import ClaimPolicy
 from relay.engine.claim.store import ClaimStore
 from relay.engine.deliver.attempt import Deliverer, Review, Send
 from relay.engine.dispatch.budgets import PayloadBudget
-from relay.engine.dispatch.dispatcher import Deliver
+from relay.engine.dispatch.dispatcher import Deliver, Dispatcher
+from relay.engine.early.loop import EarlyTries, Memory
+from relay.engine.early.outcome import of_failure
+from relay.engine.early.store import EarlyStore
 from relay.engine.leases.keeper import LeaseKeeper
 from relay.engine.leases.store import LeaseStore
 from relay.engine.leases.sweep import Sweeper
@@ -29,7 +32,7 @@ from relay.engine.owner import LeaseOwner
 from relay.engine.settle.settler import Settler
 from relay.engine.settle.store import SettleStore
 from relay.model.claim import Settled
-from relay.model.delivery import Job, Settlement
+from relay.model.delivery import AttemptResult, Job, Result, Settlement
 from relay.model.destination import Destination
 from relay.model.discard import Discarded
 from relay.model.loop import LoopName
@@ -58,6 +61,8 @@ class Context:
     notify_locks: NotifyLocks
     #: Sees each outcome before it is written.
     on_outcome: Callable[[Settlement], None]
+    #: What the process knows for early tries.
+    memory: Memory = field(default_factory=Memory)
 
 
 class DestinationGroup(Protocol):
@@ -71,6 +76,8 @@ class DestinationGroup(Protocol):
     #: Templates for the group's destinations that are not in `Engine.destinations`. A template's name is a prefix of
     #: their names, and the sweep takes their retry policy from it.
     prefixes: Sequence[Destination]
+    #: Its early tries, as `Engine.early_tries` has made them.
+    early: EarlyTries
 
     def serves(self, name: str) -> bool:
         """Whether the destination of this name belongs to the group. The group that was added last is asked first."""
@@ -125,6 +132,7 @@ class Engine:
 
         owner = LeaseOwner(database, context.locked_by, float(context.replica.lease_s), source, self._on_unread)
         self.claim_store, lease_store = ClaimStore(owner), LeaseStore(owner)
+        self._early_store = EarlyStore(owner, context.rng)
         self.settle_store = SettleStore(
             owner,
             keep_done=context.retention().done_s > 0,
@@ -161,23 +169,43 @@ class Engine:
 
     # What a group builds its stages from
 
-    def claim_step(self, policy: ClaimPolicy, payloads: PayloadBudget) -> Step:
-        """Returns the step of a loop that claims as `policy` asks.
+    def early_tries(self, dispatcher: Dispatcher[Any], claim_loop: LoopName) -> EarlyTries:
+        """Returns the early tries of the group that has this dispatcher, and whose `claim_step` is in this loop."""
+        return EarlyTries(
+            self._early_store,
+            dispatcher,
+            self.context.memory,
+            plans=self.context.memory.plans[self.source, claim_loop],
+            wake=lambda: self.loops.wake(claim_loop),
+            on_claimed=self._on_claimed,
+        )
+
+    def claim_step(self, policy: ClaimPolicy, payloads: PayloadBudget, early: EarlyTries) -> Step:
+        """Returns the step of a loop that claims as `policy` asks, and then for the `early` tries that are due.
 
         The step first waits while too many outcomes are unwritten. If this machine's time has jumped, it also reads the
         database's clock again, since the claimed jobs will be signed with it.
         """
         claim = payloads.counted(Claimer(self.claim_store, policy, on_claimed=self._on_claimed).step)
+        claim_early = payloads.counted(early.step)
 
         async def step() -> float:
             if self.clock.has_jumped():
                 await self.clock.compare(self.database)
-            return await claim()
+            pause_s = await claim()
+            return min(pause_s, await claim_early())
 
         return self.settler.hold_back(step)
 
     def deliver_with(self, send: Send, review: Review | None = None) -> Deliver:
-        """Returns the function that makes one attempt through `send`."""
+        """Returns the function that makes one attempt through `send`. `review` has the last word on each outcome."""
+
+        def reviewed(attempt: AttemptResult, result: Result, destination: Destination) -> AttemptResult:
+            if attempt.settlement.failure is not None:
+                delivers = self.context.memory.delivers(destination.name)
+                attempt = of_failure(attempt, destination, delivers=delivers, rng=self.context.rng.random())
+            return attempt if review is None else review(attempt, result, destination)
+
         deliverer = Deliverer(
             send,
             self.context.rng,
@@ -185,7 +213,7 @@ class Engine:
             epoch_s=self.clock.epoch_s,
             has_jumped=self.clock.has_jumped,
             remaining_s=self.leases.remaining_s,
-            review=review,
+            review=reviewed,
         )
         return deliverer.deliver
 
@@ -252,11 +280,19 @@ class Engine:
         self._dispatch(settled.started, sent_s)
         for name in set(settled.due):
             self.wake(name)
-        if any(each.status == "pending" and each.charged for each in batch):
+        self._inform_early_tries(batch)
+        if any(each.status == "pending" and (each.charged or each.refused or each.job.early) for each in batch):
             self._poll()  # a poll learns when the retries are due
         if settled.probe_in_s is not None:
             name = next(each.job.destination for each in batch if each.health)
             self._group_of(name).poll_in(settled.probe_in_s)
+
+    def _inform_early_tries(self, batch: Sequence[Settlement]) -> None:
+        configured, *added = self.groups
+        for group in reversed(added):
+            group.early.on_settled([each for each in batch if group.serves(each.job.destination)])
+            batch = [each for each in batch if not group.serves(each.job.destination)]
+        configured.early.on_settled(batch)
 
     def _on_unread(self, locked_by: str) -> None:
         self.settler.put_unread(locked_by)

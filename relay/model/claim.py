@@ -74,6 +74,17 @@ class FirstDue(NamedTuple):
     before: Cursor
 
 
+class Polled(NamedTuple):
+    """What a poll has found: the ranges with due rows, and the seconds until the next job becomes due.
+
+    The seconds are infinite if no job is scheduled. `retrying` has the destinations with retries, whether due or not.
+    """
+
+    first_due: list[FirstDue]
+    next_due_s: float
+    retrying: set[str]
+
+
 @dataclass(frozen=True, slots=True)
 class Claimed:
     """The jobs that a claim started, and the ranges that it scanned.

@@ -57,7 +57,8 @@ class Job:
     subtracted from the time when the claim was sent. `expires_s` is its `expires_at` on the same clock. A `revived` job
     was replayed or redriven, so no rule discards it. `endpoint_version` is what outbox.endpoint_version has returned.
     `source` is the name of its database, and empty if there is a single one. An `extra` attempt is one that is made
-    although the breaker is open; see sifting in `relay.engine.flow.breaker`.
+    although the breaker is open; see sifting in `relay.engine.flow.breaker`. An `early` one is made before the job is
+    due; see `relay.engine.early`.
     """
 
     id: int
@@ -83,6 +84,7 @@ class Job:
     endpoint_version: int | None = None
     source: str = ""
     extra: bool = field(default=False, compare=False)
+    early: bool = field(default=False, compare=False)
     #: The fencing token that every statement about this claim must match.
     token: Token = field(init=False, repr=False, compare=False)
     #: Identifies the job across its claims. The id alone does not: a database that loses a row reuses its id.
@@ -199,7 +201,10 @@ class Health:
 class Settlement:
     """The outcome of one attempt, as it is written to the database.
 
-    A `pending` job is due `delay_s` seconds after the database's now(). The attempt is not counted unless `charged`.
+    A `pending` job is due `delay_s` seconds after the database's now(), but no sooner than before its claim. The
+    attempt is not counted unless `charged`, and its `failure` gets no row in outbox.attempt unless `stores_failure`.
+    A `refused` job has met a receiver that is full, but delivers other jobs.
+
     A `dead` job with `holds_lane` blocks its lane. `pauses` pauses the destination for all replicas. `chain` lets the
     lane's next job start at once on this replica. `duration_s` is None if nothing was sent. A `done` job has the HTTP
     status of the `answer`, and a `discarded` one the `discard` that a rule has decided. An attempt at an
@@ -222,6 +227,8 @@ class Settlement:
     health: Health | None = None
     linger_s: float = field(default=0.0, compare=False)
     keeps_run_at: bool = field(default=False, compare=False)
+    stores_failure: bool = True
+    refused: bool = False
 
     @property
     def run_at_offset_s(self) -> float | None:
@@ -253,6 +260,8 @@ class Settlement:
             self.health,
             self.linger_s,
             self.keeps_run_at,
+            self.stores_failure,
+            self.refused,
         )
 
 

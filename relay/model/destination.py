@@ -23,7 +23,10 @@ DEFAULT_DEADLINE_S = 15.0
 
 @dataclass(frozen=True, slots=True)
 class RetryPolicy:
-    """How often a failed job is retried, and after what delay: `base_s`, then `factor` times as long each time."""
+    """How often a failed job is retried, and after what delay: `base_s`, then `factor` times as long each time.
+
+    With `early`, a job may be tried before its delay has passed; see `relay.engine.early`.
+    """
 
     max_attempts: int = 12
     base_s: float = 5.0
@@ -31,6 +34,7 @@ class RetryPolicy:
     cap_s: float = 21_600.0
     jitter: float = 0.25
     retry_after_cap_s: float = 86_400.0
+    early: bool = True
 
 
 @dataclass(frozen=True, slots=True)

@@ -36,6 +36,7 @@ OF_THEIR_OWN = {
     "backlog": Measurement("the pages that a claim reads with 10 million jobs due", command="tests.bench.flat"),
     "recurring": Measurement("the pages of a job whose entity recurs, while vacuum is held back"),
     "hanging": Measurement("how a hanging destination affects 19 others", "JSON", always_json=True),
+    "recovery": Measurement("how soon jobs arrive after a repair", "JSON ONLY", "tests.stress.recovery"),
     "rate": Measurement("how exactly a rate limit holds"),
     "sample": Measurement("the pages that the sampled gauges read", command="pytest tests/bench/test_sample_pages.py"),
     "incident": Measurement(

@@ -1,6 +1,7 @@
 -- The first due row of each range that has one, and a last row that only has the seconds until the next job becomes
--- due. A range is a destination that is not paused, a priority, and first attempts or retries. The cost is one index
--- step for each range with pending rows, however many other destinations exist. One step skips all endpoints.
+-- due, and the destinations that have retries. A range is a destination that is not paused, a priority, and first
+-- attempts or retries. The cost is one index step for each range with pending rows, however many other destinations
+-- exist. One step skips all endpoints.
 --
 -- A range whose first row is due may have later ones, which only the next query finds. The due rows of the
 -- destinations in `known` are left out: thousands of rows would stop the replica's event loop for tens of milliseconds.
@@ -36,11 +37,11 @@ first AS MATERIALIZED (
      WHERE NOT starts_with(f.destination, 'ep.')
        AND NOT EXISTS (SELECT FROM outbox.destination d WHERE d.name = f.destination AND d.paused_at IS NOT NULL)
 )
-SELECT f.destination, f.priority, f.retries, f.run_at, f.id, NULL::float8 AS next_due_s
+SELECT f.destination, f.priority, f.retries, f.run_at, f.id, NULL::float8 AS next_due_s, NULL::text[] AS retrying
   FROM first f
  WHERE f.run_at <= now() AND f.destination NOT IN (SELECT unnest(%(known)s::text[]))
  UNION ALL
-SELECT NULL, NULL, NULL, NULL, NULL, extract(epoch FROM min(f.run_at) - now())::float8
+SELECT NULL, NULL, NULL, NULL, NULL, extract(epoch FROM min(f.run_at) FILTER (WHERE f.run_at > now()) - now())::float8,
+       array_agg(f.destination) FILTER (WHERE f.retries)
   FROM first f
- WHERE f.run_at > now()
  ORDER BY destination, priority, retries

@@ -10,7 +10,7 @@ from relay.engine.claim.search import with_newest, without_newest
 from relay.engine.claim.store import ClaimStore
 from relay.engine.vacuum import marks
 from relay.engine.vacuum.positions import DEAD_ROWS, FullPasses, moved, start
-from relay.model.claim import FirstDue
+from relay.model.claim import Polled
 from relay.model.delivery import Job
 from relay.model.marks import FirstPending, Mark
 
@@ -77,8 +77,8 @@ class MarkedPoll:
         """Whether a poll from marks costs less than an ordinary poll, which reads past this many dead rows."""
         return dead_rows >= max(DEAD_ROWS, _DEAD_ROWS_OF_EACH * len(self._served))
 
-    async def first_due(self) -> tuple[list[FirstDue], float]:
-        """Returns the ranges with due rows and the seconds until the next job is due, as `ClaimStore.first_due`."""
+    async def first_due(self) -> Polled:
+        """Polls, with the same result as `ClaimStore.first_due`."""
         served, began_s = frozenset(self._served), time.monotonic()
         async with self._database.transaction() as transaction:
             sessions = await marks.read_sessions(transaction)
@@ -94,19 +94,27 @@ class MarkedPoll:
         self._mark, self._polled, self._found = moved(self._mark, sessions, sessions.at_s), served, found
         sending = [each for each in found if not each.paused]
         next_due_s = min((each.due_in_s for each in sending if each.due_in_s > 0), default=math.inf)
-        return [each.row for each in sending if each.due_in_s <= 0], next_due_s
+        retrying = {each.row.destination for each in sending if each.row.retries}
+        return Polled([each.row for each in sending if each.due_in_s <= 0], next_due_s, retrying)
 
 
 class Poller:
     """The poller (the loop "scout"): it polls the due index when the policy allows, and reports what it found.
 
     `held_rows` returns how many dead rows vacuum is kept from removing. If they are many, the poller uses
-    `marked_poll`.
+    `marked_poll`. `on_retrying` gets the destinations in which a poll has found retries.
     """
 
     def __init__(
-        self, store: ClaimStore, policy: ClaimPolicy, *, marked_poll: MarkedPoll, held_rows: Callable[[], float]
+        self,
+        store: ClaimStore,
+        policy: ClaimPolicy,
+        *,
+        marked_poll: MarkedPoll,
+        held_rows: Callable[[], float],
+        on_retrying: Callable[[set[str]], None] = lambda _names: None,
     ) -> None:
+        self._on_retrying = on_retrying
         self._store = store
         self._policy = policy
         self._marked_poll = marked_poll
@@ -118,10 +126,11 @@ class Poller:
             return wait_s
         began_s, marked = time.monotonic(), self._marked_poll.pays(self._held_rows())
         if marked:
-            first_due, next_due_s = await self._marked_poll.first_due()
+            first_due, next_due_s, retrying = await self._marked_poll.first_due()
         else:
-            first_due, next_due_s = await self._store.first_due(self._policy.known_backlogs())
+            first_due, next_due_s, retrying = await self._store.first_due(self._policy.known_backlogs())
         took_s = time.monotonic() - began_s
+        self._on_retrying(retrying)
         return self._policy.on_polled(first_due, next_due_s=next_due_s, took_s=took_s, marked=marked)
 
 

@@ -9,7 +9,7 @@ from relay.database.connection.faults import CONFLICTS
 from relay.database.row import Row
 from relay.database.statements import Parameters
 from relay.engine.owner import LeaseOwner, leased_job
-from relay.model.claim import Capacity, Claimed, Cursor, FirstDue, Range, Scanned
+from relay.model.claim import Capacity, Claimed, Cursor, FirstDue, Polled, Range, Scanned
 from relay.model.delivery import Job
 from relay.model.notification import Producers
 
@@ -80,11 +80,8 @@ class ClaimStore:
                     raise
             tries += 1
 
-    async def first_due(self, known: Sequence[str] = ()) -> tuple[list[FirstDue], float]:
-        """Returns the ranges with due rows, and the seconds until the next job becomes due.
-
-        The seconds are infinite if no job is scheduled. Paused destinations are left out, as are the `known` ones.
-        """
+    async def first_due(self, known: Sequence[str] = ()) -> Polled:
+        """Polls. Paused destinations are left out, as are the due rows of the `known` ones."""
         [found] = await self._database.transact(("first_due", {"known": list(known)}))
         return _first_due(found)
 
@@ -152,8 +149,8 @@ def _claimed_few(
     return jobs, due >= width or due > len(jobs)
 
 
-def _first_due(rows: Sequence[Row]) -> tuple[list[FirstDue], float]:
-    """Converts the rows of first_due.sql. Its last row has the seconds until the next job becomes due."""
+def _first_due(rows: Sequence[Row]) -> Polled:
+    """Converts the rows of first_due.sql. Its last row has what concerns all ranges."""
     *due, last = rows
     found = [FirstDue(row.destination, row.priority, row.retries, Cursor(row.run_at, row.id - 1)) for row in due]
-    return found, math.inf if last.next_due_s is None else last.next_due_s
+    return Polled(found, math.inf if last.next_due_s is None else last.next_due_s, set(last.retrying or ()))

@@ -5,6 +5,8 @@
 -- lease of the last allowed attempt expires, the job gets one more attempt. When that lease expires too, the job is
 -- dead.
 --
+-- A job whose `run_at` is still in the future had an early try (claim_early.sql). It keeps that time, and is not charged.
+--
 -- The policy `ep.` applies to all endpoints, whether a replica has cached them or not. Each has its own `on_dead`.
 --
 -- Followed by settle_lanes.sql in the same transaction, like every statement that changes a holder.
@@ -21,7 +23,7 @@ WITH policy AS MATERIALIZED (
 ),
 expired AS MATERIALIZED (
     -- Only the name of the replica, without the number of its statement.
-    SELECT j.id, split_part(j.locked_by, ' ', 1) AS locked_by,
+    SELECT j.id, split_part(j.locked_by, ' ', 1) AS locked_by, j.attempts, j.run_at > now() AND j.attempts > 1 AS early,
            j.attempts > coalesce(j.max_attempts, p.max_attempts) AS spent,
            -- As in relay/engine/deliver/outcome.py.
            CASE WHEN p.destination = 'ep.'
@@ -30,7 +32,7 @@ expired AS MATERIALIZED (
            AND j.entity_key IS NOT NULL AND NOT j.redrive AS blocks
       FROM unnest(%(ids)s::bigint[], %(claims)s::integer[], %(locked_by)s::text[]) AS s (id, claims, locked_by)
      CROSS JOIN LATERAL (
-           SELECT k.id, k.locked_by, k.attempts, k.max_attempts, k.destination, k.entity_key, k.redrive
+           SELECT k.id, k.locked_by, k.attempts, k.max_attempts, k.destination, k.entity_key, k.redrive, k.run_at
              FROM outbox.job k
             WHERE k.id = s.id AND k.claims = s.claims AND k.locked_by = s.locked_by AND k.locked_until < now()
               FOR UPDATE SKIP LOCKED
@@ -40,14 +42,15 @@ expired AS MATERIALIZED (
 reclaimed AS (
     UPDATE outbox.job j
        SET status = CASE WHEN e.spent THEN 'dead' ELSE 'pending' END,
-           run_at = CASE WHEN e.spent THEN j.run_at ELSE now() END,
+           run_at = CASE WHEN e.spent OR e.early THEN j.run_at ELSE now() END,
+           attempts = j.attempts - (e.early AND NOT e.spent)::integer,
            finished_at = CASE WHEN e.spent THEN now() END,
            holds_lane = NOT e.spent OR e.blocks,
            locked_by = NULL,
            locked_until = NULL
       FROM expired e
      WHERE j.id = e.id
-    RETURNING j.id, j.destination, j.entity_key, j.claims, j.attempts, j.status, e.locked_by
+    RETURNING j.id, j.destination, j.entity_key, j.claims, e.attempts, j.status, e.locked_by
 ),
 recorded AS (
     INSERT INTO outbox.attempt (job_id, claim, attempt, replica, error_class, detail, duration_s)

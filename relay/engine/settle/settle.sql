@@ -4,7 +4,8 @@
 --
 -- A delivered job keeps the response status in `locked_by` and the start of its attempt in `run_at`, so its `delay_s`
 -- is negative. Both columns are written to the WAL anyway, whereas a change to a column behind the payload would write
--- the payload there again. A job without a `delay_s` keeps its `run_at`.
+-- the payload there again. A job without a `delay_s` keeps its `run_at`. So does a pending one whose `run_at` is later
+-- than its delay asks for, which is the planned time of an early try; see claim_early.sql.
 --
 -- fence   (claims, locked_by) of each job. `claims` alone is not enough: a crash may lose a claim, and the next claim
 --         then gets its number. `locked_by` is the name of the replica's process and the serial number of the statement
@@ -30,7 +31,9 @@ result AS MATERIALIZED (
 settled AS (
     UPDATE outbox.job j
        SET status = r.status,
-           run_at = CASE r.status WHEN 'dead' THEN j.run_at ELSE coalesce(now() + r.delay_s * interval '1 s', j.run_at) END,
+           run_at = CASE r.status WHEN 'dead' THEN j.run_at
+                                  WHEN 'pending' THEN greatest(now() + r.delay_s * interval '1 s', j.run_at)
+                                  ELSE coalesce(now() + r.delay_s * interval '1 s', j.run_at) END,
            finished_at = CASE r.status WHEN 'pending' THEN NULL ELSE now() END,
            holds_lane = r.holds_lane,
            attempts = j.attempts - (NOT r.charged)::integer,

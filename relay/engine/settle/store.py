@@ -76,7 +76,11 @@ class SettleStore:
         ours, *found = await self._database.transact(("settle", outcomes), *health, *advance, *events, *pauses)
         # Other replicas may be able to send released jobs sooner, and those of a destination that has recovered. Only
         # such jobs cost this second round trip.
-        sendable = [s for s in batch if (s.health.reopens if s.health else not (s.charged or s.pauses))]
+        sendable = [
+            s
+            for s in batch
+            if (s.health.reopens if s.health else not (s.charged or s.pauses or s.refused or s.job.early))
+        ]
         await wake(self._database, [s.job.destination for s in sendable])
         probe_in_s = found.pop(0)[0].probe_in_s if health else None
         settled = _settled(ours, found[0] if touched else [], batch, locked_by, sent_s, self._owner.source)
@@ -136,7 +140,9 @@ def discarded_parameters(batch: Sequence[Settlement], *, patient: bool = True) -
 def failure_parameters(batch: Sequence[Settlement]) -> Parameters:
     """Returns the parameters with which settle.sql writes the batch's failed attempts to outbox.attempt."""
     failed: list[tuple[int, int, Failure]] = [
-        (ordinal, s.job.attempts, s.failure) for ordinal, s in enumerate(batch, 1) if s.failure is not None
+        (ordinal, s.job.attempts, s.failure)
+        for ordinal, s in enumerate(batch, 1)
+        if s.failure is not None and s.stores_failure
     ]
     failures = [failure for _, _, failure in failed]
     return {

@@ -123,7 +123,7 @@ async def test_every_command_works_with_extreme_settings(run_relay: Relay, confi
 
     async with Database(odd_user, name="odd", pool_size=2) as connections:
         store = Store(connections, locked_by="odd", lease_s=60)
-        first_due, _ = await store.first_due()
+        first_due, *_ = await store.first_due()
         assert [(due.destination, due.before.id) for due in first_due] == [("billing", 0), ("search", 1)]
         first, ordered = await claim(store, "billing")
         other, failing = await claim(store, "search")

@@ -199,6 +199,6 @@ async def test_a_cursor_separates_rows_of_equal_due_time_by_id(store: Store, job
 async def test_a_job_with_a_time_before_the_year_1_is_claimed(store: Store, jobs: Jobs) -> None:
     ancient, new = await jobs.add_many(2)
     await jobs.change(ancient, "created_at = '4713-01-01 BC', run_at = '4713-01-01 BC'")
-    [due], _ = await store.first_due()
+    [due], *_ = await store.first_due()
     assert due.before.id == ancient - 1
     assert await claim_ids(store) == [ancient, new]

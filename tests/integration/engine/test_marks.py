@@ -96,7 +96,7 @@ def sweeper_of(store: Store, pool: Database, sampler: Sampler) -> Sweeper:
 
 async def first_ids(marked_poll: MarkedPoll) -> list[int]:
     """Polls, and returns the id of each range's first due job."""
-    found, _ = await marked_poll.first_due()
+    found, *_ = await marked_poll.first_due()
     return [each.before.id + 1 for each in found]
 
 
@@ -119,7 +119,7 @@ async def test_the_poller_finds_a_job_that_commits_behind_its_mark(
 async def test_the_poller_finds_a_retry_when_it_is_due(pool: Database, store: Store, jobs: Jobs) -> None:
     marked_poll, id_ = MarkedPoll(pool, ["a"]), await jobs.add()
     await store.settle([retry(job, 3600) for job in await claim(store)])
-    found, next_due_s = await marked_poll.first_due()
+    found, next_due_s, _ = await marked_poll.first_due()
     assert (found, 3000 < next_due_s <= 3600) == ([], True)
     await jobs.change(id_, "run_at = now()")
     assert await first_ids(marked_poll) == [id_]

@@ -1,4 +1,4 @@
-"""Things that break, and stay broken until an operator repairs them. Each has a destination or topic of its name."""
+"""Things that break, and stay broken until they are repaired. Each has a destination or topic of its name."""
 
 from collections.abc import Collection, Mapping
 from dataclasses import dataclass, field
@@ -34,6 +34,8 @@ class Incident:
     burst: tuple[str, ...] = ()
     #: Whether it is about the jobs of a destination or topic. The others begin when the random faults have ended.
     has_jobs: bool = True
+    #: Whether timed early tries end it, so that only a database that sleeps needs the remedy.
+    ends_by_itself: bool = False
 
     def spares(self, topic: str) -> bool:
         """Whether the jobs of this topic are healthy, so that they must arrive while it lasts."""
@@ -49,9 +51,9 @@ class Incident:
 INCIDENTS = {
     each.name: each
     for each in (
-        Incident("down", _FAILING, _RETRY, 503),
+        Incident("down", _FAILING, _RETRY, 503, ends_by_itself=True),
         Incident("held", _FAILING, _RETRY, 429, {"Retry-After": "3600"}),
-        Incident("refusing", _FAILING, _RETRY, 401),
+        Incident("refusing", _FAILING, _RETRY, 401, ends_by_itself=True),
         Incident("hanging", _FAILING, _RETRY, HANGS),
         Incident("partial", _FAILING, _RETRY, 500, one_database=True),
         # The first burst is more than the receiver takes in a second, and the second one opens a breaker.

@@ -62,7 +62,7 @@ def _destinations(installation: Installation, *, routed: bool) -> Groups:
     if installation.has("captures"):
         found[captures.NAME] = {"topics": [f"{captures.TOPIC}.*"]}
     base_s = installation.retry_base_s
-    retry = {"max_attempts": 1000, "base_s": base_s, "factor": 4, "cap_s": 5 * base_s}
+    retry = {"max_attempts": 1000, "base_s": base_s, "factor": 4, "cap_s": 5 * base_s, "early": True}
     for each in installation.broken:
         if each.has_jobs and (routed or each.name != "unrouted"):
             found[each.name] = {"retry": retry} if each.answer is not None else {}

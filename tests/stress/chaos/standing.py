@@ -20,6 +20,8 @@ _PATIENCE_S = 60.0
 # If commands wake no database, the next wake request comes when a replica's row would no longer count as alive.
 _SLEPT_THROUGH_S = 16.0
 _TRIES = 4
+# After an outage of up to ten minutes, delivery resumes within this time without a command.
+_RESUMES_S = 90.0
 _RUNNING = b"SELECT count(*) FROM outbox.job WHERE status = 'running' AND destination = ANY (%s)"
 # A replica that has left maintenance to another one comes back after 15 s.
 _LATELY_SEEN = b"SELECT 1 FROM outbox.visit WHERE seen_at > now() - interval '17 s'"
@@ -105,6 +107,10 @@ class Standing:
         """Repairs the receivers, runs the remedies, and waits for the jobs. The application must have stopped."""
         site = self._site
         site.receiver.broken.clear()
+        # No early try wakes a database.
+        unaided = [each for each in self._incidents if each.ends_by_itself and not site.installation.sleeps]
+        for excuse in (excuse for each in unaided for excuse in self._excuses[each.name]):
+            excuse.ended_s = time.monotonic() + _RESUMES_S
         # A request that has met the broken receiver must be settled first, or its retry would come after the remedy.
         end_s = time.monotonic() + 3 * _PATIENCE_S
         while await self._has_running() and time.monotonic() < end_s:
@@ -112,7 +118,10 @@ class Standing:
         if site.installation.wakes:
             await self._fall_asleep()
         # A sync or a replay wakes databases, which would hide what the other remedies fail to do.
-        await self._remedies([each for each in self._incidents if each.has_jobs and each.name != "unrouted"], verdict)
+        aided = [each for each in self._incidents if each.has_jobs and each.name != "unrouted" and each not in unaided]
+        await self._remedies(aided, verdict)
+        if unaided:
+            await self._all_arrived(_RESUMES_S)
         await site.operators.replay(self._rng.choice(site.served()), STEADY)
         await self._all_arrived()
         if "unrouted" in self._excuses:
@@ -142,10 +151,10 @@ class Standing:
                 excuse.command = " && relay ".join(map(" ".join, each.remedy)).format(name=each.name)
         await self._all_arrived()
 
-    async def _all_arrived(self) -> None:
+    async def _all_arrived(self, seconds: float = _PATIENCE_S) -> None:
         """Waits for the jobs that have a bound."""
         arrivals = self._site.receiver.arrivals
-        await self._until(lambda: all(each.bound_s == math.inf for each in self._journal.unmet(arrivals)), _PATIENCE_S)
+        await self._until(lambda: all(each.bound_s == math.inf for each in self._journal.unmet(arrivals)), seconds)
 
     async def _has_running(self) -> bool:
         names = [each.name for each in self._incidents]

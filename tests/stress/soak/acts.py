@@ -12,6 +12,8 @@ from tests.support.databases import run
 
 # Four workers take 200 jobs a second at most, so the import needs a third of its phase or more.
 _PRODUCTS_PER_S = 60
+# After a repair, delivery resumes within the first time, and the delayed jobs follow within the second.
+_RESUMES_S, _FOLLOWS_S = 90.0, 60.0
 _PATIENCE_S = 300
 _IMPORT = """
 INSERT INTO outbox.job (topic, entity_key, payload, traceparent)
@@ -65,23 +67,20 @@ class Acts:
         await run(self._site.application.dsn, _WITH_ONE_ATTEMPT, BAD_TOPIC)
 
     async def roll_back(self, _: Phase) -> None:
-        """Follows the remedies of `jobs_failing` and `dead_letters`."""
+        """Follows the remedy of `dead_letters`. The jobs that wait for a retry must arrive by themselves."""
         self._site.receivers.fail_topic("")
         [[self.redriven]] = await run(self._site.dsn, _DEAD)
-        await self._operate("job", "retry", "--destination", BILLING, "--yes")
         await self._operate("dead", "redrive", "--destination", BILLING, "--yes")
-        await self.catch_up(BILLING)
+        await self.catch_up(BILLING, within_s=_RESUMES_S + _FOLLOWS_S)
 
     async def stop_billing(self, _: Phase) -> None:
         """Begins the outage."""
         await self._site.receivers.stop_billing()
 
     async def start_billing(self, _: Phase) -> None:
-        """Ends the outage, and follows the remedy of `destination_failing`."""
+        """Ends the outage. No operator acts."""
         await self._site.receivers.start_billing()
-        await self._operate("resume", BILLING, "--now")
-        await self._operate("job", "retry", "--destination", BILLING, "--yes")
-        await self.catch_up(BILLING)
+        await self.catch_up(BILLING, within_s=_RESUMES_S + _FOLLOWS_S)
 
     async def dump(self, phase: Phase) -> None:
         """Nobody reads the dump for most of the phase, so it keeps its snapshot as that of a large database would."""
@@ -102,11 +101,11 @@ class Acts:
         self._say("the new primary has a synchronous standby, and PgBouncer leads to it")
         await self.catch_up()
 
-    async def catch_up(self, destination: str = "%") -> None:
+    async def catch_up(self, destination: str = "%", *, within_s: float = _PATIENCE_S) -> None:
         """Returns when the jobs that exist now are finished."""
         began_s = time.time()
         while left := (await run(self._site.dsn, _UNFINISHED, destination, began_s))[0][0]:
-            assert time.time() < began_s + _PATIENCE_S, f"{left} jobs are still unfinished after {_PATIENCE_S} s"
+            assert time.time() < began_s + within_s, f"{left} jobs are still unfinished after {within_s} s"
             await asyncio.sleep(1)
         self._say(f"the jobs that waited are finished after {time.time() - began_s:.0f} s")
 

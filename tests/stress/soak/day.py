@@ -62,7 +62,7 @@ DAY = (
         must=_BAD_RELEASE, waiting=[f"{BILLING} {BAD_TOPIC}"],
     ),
     Phase(
-        "repair", 20, 120, "billing is rolled back; an operator retries and redrives", "roll_back",
+        "repair", 20, 120, "billing is rolled back; an operator redrives", "roll_back",
         may=[*_BAD_RELEASE, "jobs_overdue billing"], waiting=[f"{BILLING} {BAD_TOPIC}"],
     ),
     Phase(
@@ -70,7 +70,7 @@ DAY = (
         must=_OUTAGE, waiting=[BILLING],
     ),
     Phase(
-        "backlog", 25, 240, "billing is back; an operator resumes and retries", "start_billing",
+        "backlog", 25, 240, "billing is back, and no operator acts", "start_billing",
         may=[*_OUTAGE, "jobs_failing billing", "jobs_overdue billing"], waiting=[BILLING],
     ),
     Phase("dump", 25, 240, "pg_dump holds its snapshot", "dump"),

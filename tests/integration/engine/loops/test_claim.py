@@ -40,7 +40,7 @@ class Harness(Surroundings):
 
     async def poll(self) -> None:
         """Tells the policy what the scout's query finds, as if that took no time."""
-        first_due, next_due_s = await self._store.first_due()
+        first_due, next_due_s, _ = await self._store.first_due()
         self.policy.on_polled(first_due, next_due_s=next_due_s, took_s=0.0)
 
 

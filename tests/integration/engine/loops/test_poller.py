@@ -20,7 +20,7 @@ def scout_of(store: Store, connections: Database, replica: Surroundings, *, held
 
 async def first_due(store: Store) -> list[tuple[str, int, bool, int]]:
     """Each range that has due rows, with the id before the first of them."""
-    found, _ = await store.first_due()
+    found, *_ = await store.first_due()
     return [(each.destination, each.priority, each.retries, each.before.id) for each in found]
 
 
@@ -56,7 +56,7 @@ async def test_it_ignores_later_jobs_and_paused_destinations(store: Store, conne
 async def test_it_leaves_out_known_backlogs(store: Store, connection: Connection) -> None:
     await insert(connection, 1)
     await connection.execute("INSERT INTO outbox.job (topic, destination, payload) VALUES ('t', 'mail', '{}')")
-    found, _ = await store.first_due(["shop"])
+    found, *_ = await store.first_due(["shop"])
     assert [each.destination for each in found] == ["mail"]
 
 

@@ -1,0 +1,91 @@
+"""The statements that find and claim waiting retries for early tries. Arguments and results are values."""
+
+import random
+import time
+from collections.abc import Sequence
+from dataclasses import replace
+
+from relay.database.row import Row
+from relay.database.statements import Parameters
+from relay.engine.early import failures
+from relay.engine.early.plan import Candidate, Page, Position
+from relay.engine.owner import LeaseOwner, leased_job
+from relay.model.delivery import Job
+from relay.model.destination import Destination
+from relay.model.fleet import HEARTBEAT_S
+
+PAGE = 1_000
+# A job that is due so soon is not worth a further request.
+_SOON_S = 10.0
+# One heartbeat publishes a Retry-After, and the next one of another replica reads it.
+_REST_S = 2 * HEARTBEAT_S
+_OF_FAILURES: Parameters = {
+    "harmless_statuses": sorted(failures.HARMLESS_STATUSES),
+    "harmless_classes": sorted(each.value for each in failures.HARMLESS_CLASSES),
+    "outage_statuses": sorted(failures.OUTAGE_STATUSES),
+    "outage_classes": sorted(each.value for each in failures.OUTAGE_CLASSES),
+}
+
+
+class EarlyStore:
+    """Starts early tries under leases of `owner`."""
+
+    def __init__(self, owner: LeaseOwner, rng: random.Random) -> None:
+        self._owner = owner
+        self._database = owner.database
+        self._rng = rng
+
+    async def page(self, destination: Destination, after: Position, *, width: int = PAGE) -> Page:
+        """Reads the next `width` waiting retries of a destination, and returns those that may be tried early."""
+        parameters = {
+            **after._asdict(),
+            **_OF_FAILURES,
+            "destination": destination.name,
+            "width": width,
+            "soon_s": _SOON_S,
+            "rest_s": _REST_S,
+            "deadline_s": destination.deadline_s,
+            "max_attempts": destination.retry.max_attempts,
+            "permanent_statuses": sorted(destination.permanent_statuses),
+        }
+        [rows] = await self._database.transact(("early_candidates", parameters))
+        now_s = time.monotonic()
+        candidates = [
+            row.into(Candidate, ready_s=now_s + row.ready_in_s, rank=self._rng.random()) for row in rows if row.may_try
+        ]
+        return Page(candidates, rows[-1].into(Position) if len(rows) == width else None)
+
+    async def claim(
+        self, destination: Destination, candidates: Sequence[Candidate], *, jobs: int
+    ) -> tuple[list[Job], bool]:
+        """Starts the first so many `jobs` of the candidates that still wait, and are the holders of their lanes.
+
+        Also returns whether `max_in_flight_total` has allowed fewer. Raises one of CONFLICTS at the first conflict.
+        """
+        owner = self._owner
+        with owner.new_lease() as locked_by:
+            sent_s = time.monotonic()
+            claim = {
+                "destination": destination.name,
+                "ids": [each.id for each in candidates],
+                "claims": [each.claims for each in candidates],
+                "jobs": jobs,
+                "locked_by": locked_by,
+                "lease_s": owner.lease_s,
+            }
+            if destination.max_in_flight_total is None:
+                [rows], allowed = await self._database.transact(("claim_early", claim)), jobs
+            else:
+                rows, allowed = await self._claim_within(destination, claim, jobs)
+            started = [replace(leased_job(row, locked_by, sent_s, owner.source), early=True) for row in rows]
+        return started, allowed < jobs
+
+    async def _claim_within(self, destination: Destination, claim: Parameters, jobs: int) -> tuple[list[Row], int]:
+        """Claims as far as the limit for the whole fleet allows, and returns how many jobs that is."""
+        names = {"names": [destination.name]}
+        async with self._database.transaction(patient=False) as transaction:
+            if not await transaction.fetch("total_locks", names):
+                return [], 0
+            [left] = await transaction.fetch("total_left", {**names, "totals": [destination.max_in_flight_total]})
+            allowed = min(jobs, left.jobs)
+            return await transaction.fetch("claim_early", {**claim, "jobs": allowed}) if allowed else [], allowed

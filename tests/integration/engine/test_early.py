@@ -1,0 +1,191 @@
+"""The statements of early tries: which jobs get one, and what it leaves of the job's plan, attempts and history."""
+
+import random
+from dataclasses import replace
+
+import pytest
+
+from relay.engine.deliver.outcome import decide
+from relay.engine.deliver.signal import ended
+from relay.engine.early.outcome import of_failure
+from relay.engine.early.plan import Position
+from relay.engine.early.store import EarlyStore
+from relay.engine.owner import LeaseOwner
+from relay.model.delivery import Answer, Settlement
+from relay.model.destination import Destination, RetryPolicy
+from tests.support.retries import insert_waiting
+from tests.support.table import rows, value
+
+SHOP = Destination("shop", "http://127.0.0.1:1/")
+PLAN = "SELECT status, attempts, run_at FROM outbox.job ORDER BY id"
+
+
+@pytest.fixture
+async def early(open_database):
+    return EarlyStore(LeaseOwner(await open_database(), "first", 60.0), random.Random(1))
+
+
+async def candidates(early, destination=SHOP):
+    return (await early.page(destination, Position())).candidates
+
+
+async def claim(early, destination=SHOP):
+    jobs, _ = await early.claim(destination, await candidates(early, destination), jobs=100)
+    return jobs
+
+
+async def fail(store, job, status, destination=SHOP, **headers):
+    answer = Answer(status, {name.replace("_", "-"): text for name, text in headers.items()}, b"")
+    settlement = decide(job, answer, destination, duration_s=0.1, rng=0.0, now_epoch_s=0.0)
+    attempt = ended(settlement, answer, destination.permanent_statuses, 0.0)
+    await store.settle([of_failure(attempt, destination, delivers=False, rng=0.0).settlement])
+
+
+async def tries_until_none(early, store, statuses, destination=SHOP):
+    """Fails early tries with these statuses, and returns how many the job has got."""
+    for tries, status in enumerate(statuses):
+        if not (jobs := await claim(early, destination)):
+            return tries
+        await fail(store, jobs[0], status, destination)
+    return len(statuses)
+
+
+@pytest.mark.parametrize("role", ["plain", "hostile"], indirect=True)
+@pytest.mark.parametrize("status", [500, 503, 410, 422])
+async def test_a_failed_try_leaves_the_attempts_and_the_planned_time(early, store, connection, status):
+    await insert_waiting(connection, attempts=11)
+    before = await rows(connection, PLAN)
+    [job] = await claim(early)
+
+    await fail(store, job, status, replace(SHOP, permanent_statuses=frozenset({422})))
+
+    assert await rows(connection, PLAN) == before
+
+
+async def test_a_released_try_keeps_the_planned_time(early, store, connection):
+    await insert_waiting(connection)
+    before = await rows(connection, PLAN)
+    [job] = await claim(early)
+
+    await store.settle([Settlement(job, "pending", charged=False)])
+
+    assert await rows(connection, PLAN) == before
+
+
+async def test_a_try_whose_lease_expires_keeps_the_attempts_and_the_planned_time(early, store, connection):
+    await insert_waiting(connection)
+    before = await rows(connection, PLAN)
+    [job] = await claim(early)
+    await connection.execute("UPDATE outbox.job SET locked_until = now() - interval '1 s'")
+
+    assert len(await store.reclaim([SHOP], [job.token])) == 1
+
+    assert await rows(connection, PLAN) == before
+
+
+async def test_a_retry_after_beyond_the_planned_time_prevails(early, store, connection):
+    await insert_waiting(connection)
+    [job] = await claim(early)
+
+    await fail(store, job, 503, retry_after="7200")
+
+    assert await value(connection, "SELECT run_at > now() + interval '119 min' FROM outbox.job")
+
+
+async def test_only_the_tries_that_may_have_had_an_effect_count_for_the_cap(early, store, connection):
+    await insert_waiting(connection)
+    assert await tries_until_none(early, store, [503, 401, 404, 429, 403, 500] * 13) == 6 * 12
+
+
+async def test_every_uncharged_claim_counts_once_retention_has_deleted_the_history(early, connection):
+    await insert_waiting(connection, jobs=2)
+    await connection.execute("UPDATE outbox.job SET claims = attempts + 10 + id")
+    await connection.execute("DELETE FROM outbox.attempt")
+
+    assert [each.uncharged for each in await candidates(early)] == [11]
+
+
+async def test_the_history_keeps_room_for_all_charged_attempts(early, store, connection):
+    await insert_waiting(connection)
+    assert await tries_until_none(early, store, [500] * 11, replace(SHOP, retry=RetryPolicy(max_attempts=40))) == 10
+
+
+async def test_a_permanent_status_ends_the_tries(early, store, connection):
+    await insert_waiting(connection)
+    assert await tries_until_none(early, store, [404, 404], replace(SHOP, permanent_statuses=frozenset({404}))) == 1
+
+
+@pytest.mark.parametrize(
+    "change",
+    [
+        "UPDATE outbox.job SET attempts = 0, claims = 0, scheduled_at = run_at",
+        "UPDATE outbox.job SET status = 'dead', finished_at = now(), holds_lane = false",
+        "UPDATE outbox.job SET run_at = now() + interval '9 s'",
+        "UPDATE outbox.job SET max_attempts = attempts",
+        "INSERT INTO outbox.destination (name, paused_at, paused_why) VALUES ('shop', now(), 'test')",
+    ],
+    ids=["scheduled", "dead", "due soon", "no attempt left", "paused"],
+)
+async def test_these_jobs_get_no_try(early, connection, change):
+    await insert_waiting(connection)
+    await connection.execute(change)
+    assert await claim(early) == []
+
+
+async def test_a_job_whose_request_may_have_been_cut_off_waits_out_the_deadline(early, connection):
+    await insert_waiting(connection, jobs=2)
+    await connection.execute("UPDATE outbox.job SET run_at = now() + interval '200 s', claims = claims + (id = 1)::int")
+
+    assert [each.id for each in await candidates(early, replace(SHOP, deadline_s=300))] == [2]
+
+
+async def test_a_job_rests_after_its_last_failure(early, connection):
+    await insert_waiting(connection, jobs=3)
+    await connection.execute("UPDATE outbox.attempt SET failed_at = now() WHERE job_id > 1")
+    await connection.execute("UPDATE outbox.attempt SET error_class = 'read', status = NULL WHERE job_id = 3")
+
+    old, failed, broken = (each.ready_s for each in await candidates(early, replace(SHOP, deadline_s=300)))
+
+    assert 0 < failed - old <= 10 < broken - old <= 300
+
+
+async def test_only_the_holder_of_a_lane_starts(early, connection):
+    await insert_waiting(connection, jobs=2, lane="order-1")
+
+    assert [job.id for job in await claim(early)] == [1]
+    assert await claim(early) == []
+
+
+async def test_a_job_that_another_replica_has_tried_since_is_left_out(early, store, connection):
+    await insert_waiting(connection)
+    read = await candidates(early)
+    await fail(store, *await claim(early), 503)
+
+    assert await early.claim(SHOP, read, jobs=1) == ([], False)
+
+
+async def test_the_limit_for_the_whole_fleet_holds(early, connection):
+    await insert_waiting(connection, jobs=5)
+    limited = replace(SHOP, max_in_flight_total=2)
+
+    assert [len(await claim(early, limited)) for _ in range(2)] == [2, 0]
+
+
+async def test_pages_return_each_job_of_each_priority_once(early, connection):
+    await insert_waiting(connection, jobs=10)
+    await connection.execute("UPDATE outbox.job SET priority = id % 4")
+    found, after = [], Position()
+
+    while after is not None:
+        page, after = await early.page(SHOP, after, width=3)
+        found += [each.id for each in page]
+
+    assert found == [4, 8, 1, 5, 9, 2, 6, 10, 3, 7]
+
+
+async def test_the_last_failure_says_whether_time_alone_may_cause_a_try(early, store, connection):
+    await insert_waiting(connection, jobs=3, status=503)
+    for job, status in zip(sorted(await claim(early), key=lambda job: job.id), (401, 502, 500), strict=True):
+        await fail(store, job, status)
+
+    assert [each.after_outage for each in await candidates(early)] == [True, True, False]

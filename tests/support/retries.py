@@ -1,0 +1,33 @@
+"""Jobs as an outage leaves them."""
+
+from tests.conftest import Connection
+
+_INSERT = """INSERT INTO outbox.job (topic, destination, tenant, entity_key, payload)
+             SELECT %s, %s, %s, %s, '{}' FROM generate_series(1, %s) RETURNING id"""
+_FAIL = """
+WITH failed AS (
+    UPDATE outbox.job SET attempts = %(attempts)s, claims = %(attempts)s, run_at = now() + interval '1 hour'
+     WHERE id = ANY (%(ids)s) RETURNING id
+)
+INSERT INTO outbox.attempt (job_id, claim, attempt, failed_at, replica, error_class, detail, status, duration_s)
+SELECT id, n, n, now() - interval '5 min', 'earlier', 'status', 'it failed', %(status)s, 0.1
+  FROM failed, generate_series(1, %(attempts)s) AS n
+"""
+
+
+async def insert_waiting(
+    connection: Connection,
+    *,
+    jobs: int = 1,
+    status: int = 500,
+    attempts: int = 3,
+    topic: str = "t",
+    lane: str | None = None,
+    tenant: str | None = None,
+) -> list[int]:
+    """Inserts jobs for `shop`, or for a tenant, that failed with `status` minutes ago and are due in an hour."""
+    async with connection.transaction():
+        cursor = await connection.execute(_INSERT, (topic, None if tenant else "shop", tenant, lane, jobs))
+        ids = [id_ for (id_,) in await cursor.fetchall()]
+        await connection.execute(_FAIL, {"ids": ids, "attempts": attempts, "status": status})
+    return ids
