@@ -1,6 +1,7 @@
 """Early tries: a waiting retry is sent before its time, because its receiver may work again.
 
-An early try that fails costs no attempt, and the job keeps its planned time. docs/design/early-tries.md has the reasons.
+An early try that fails costs no attempt, and the job keeps its planned time.
+docs/reference/early-tries.md has the promise and its exceptions.
 
 | file         | has                                                                            |
 |--------------|--------------------------------------------------------------------------------|

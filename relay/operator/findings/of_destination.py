@@ -131,11 +131,10 @@ class _Rule:
         cause = f"its attempts fail ({error or obstacle(it.condition) or 'with an unknown error'})"
         if self._topics.topics and it.last_error and it.last_error.error_class == "status" and self._sends_untried():
             cause += f", so far for {named_topics(self._topics.topics)}"
-        then = self._retry_now()
         remedy = f"{remedy_for(it.last_error or error)}; test it with `relay ping {self._name}`"
-        return self._found(
-            "destination_failing", cause, f"{remedy}, then run {then}" if waits else remedy, it.failing_since
-        )
+        if waits:
+            remedy += f"; the jobs are then retried by themselves, or at once with {self._retry_now()}"
+        return self._found("destination_failing", cause, remedy, it.failing_since)
 
     def _retry_now(self) -> str:
         then, condition = f"`relay job retry --destination {self._name}`", self._it.condition
@@ -226,8 +225,8 @@ class _Rule:
         if behind := sum(lane.behind for lane in self._status.lanes if lane.holder == jobs.failing_id):
             cause += f", with {counted(behind, 'job', cap=self._status.cap)} behind it"
         remedy = (
-            f"{remedy_for(jobs.failure)}; `relay job show {jobs.failing_id}` has the responses; after the repair, run "
-            f"{self._retry_now()}"
+            f"{remedy_for(jobs.failure)}; `relay job show {jobs.failing_id}` has the responses; after the repair, the "
+            f"jobs are retried by themselves, or at once with {self._retry_now()}"
         )
         return self._found("jobs_failing", cause, remedy, jobs.failing_since)
 

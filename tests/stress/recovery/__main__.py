@@ -4,6 +4,7 @@ Each case is a destination of one replica, with default retries. All run at the 
 
 - `resumed_s`: from the repair to the first delivery of a job that had failed
 - `last_s`: from the repair to the last delivery of a healthy job; without an outage, from the start
+- `waited_s`: the longest time from insert to delivery of a job that no failure was meant for
 - `waiting` and `dead`: the healthy jobs that have not arrived when the run ends, and the dead letters among them
 - `requests` and `failed`: all requests up to the end, and those that did not deliver their job
 """
@@ -30,7 +31,8 @@ from tests.support.replica import Installation
 OUTAGE_S = 140
 _INSERT = """INSERT INTO outbox.job (topic, destination, entity_key, payload)
              SELECT 't', %s, gen_random_uuid()::text, to_json(kind) FROM unnest(%s::text[]) AS kind"""
-_LEFT = """SELECT count(*) FILTER (WHERE status <> 'done'), count(*) FILTER (WHERE status = 'dead')
+_LEFT = """SELECT count(*) FILTER (WHERE status <> 'done'), count(*) FILTER (WHERE status = 'dead'),
+                  coalesce(date_part('epoch', max(finished_at - created_at) FILTER (WHERE payload::text = '"good"')), 0)
              FROM outbox.job WHERE destination = %s AND payload::text <> '"bad"'"""
 
 
@@ -116,8 +118,8 @@ async def measure(installation: Installation, cases: dict[str, Case], after_s: f
     found = {}
     for name, case in cases.items():
         arrivals = [each for each in receiver.answered if each.path == f"/{name}"]
-        [(waiting, dead)] = await run(installation.dsn, _LEFT, f"to-{name}")
-        figures = figures_of(case, arrivals, repaired_s if case.has_outage else began_s)
+        [(waiting, dead, waited_s)] = await run(installation.dsn, _LEFT, f"to-{name}")
+        figures = figures_of(case, arrivals, repaired_s if case.has_outage else began_s) | {"waited_s": waited_s}
         found[name] = {key: round(value, 1) for key, value in figures.items()} | {"waiting": waiting, "dead": dead}
     return found
 

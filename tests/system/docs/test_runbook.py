@@ -104,7 +104,7 @@ async def test_a_certificate_has_expired(it, tmp_path):
         await it.fail(await it.insert())
         await diagnose(it, "certificate")
         authority.issue_cert("127.0.0.1").configure_cert(context)
-        await it.follow(PAGE, "certificate repair")
+        await it.type("relay job retry --destination billing --yes")  # an early try would take a minute
         await it.reach("done")
 
 

@@ -238,7 +238,7 @@ async def test_a_retry_ends_the_waits_of_an_outage(shop: Shop) -> None:
     job = await shop.insert()
     await shop.failed(job)
     shop.receiver.answer = accept
-    await shop.type(snippet(OPERATE, "retry"))
+    await shop.type(snippet("docs/operate/jobs.md", "retry"))
     assert [each.sequence for each in await shop.delivered()] == [job]
 
 

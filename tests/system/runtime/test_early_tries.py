@@ -80,7 +80,8 @@ async def test_an_endpoint_follows_its_evidence(installation, connection, receiv
     assert len(receiver.arrivals) == 30
 
 
-async def test_a_run_makes_one_timed_try_and_ends(shop, installation, connection, receiver):
+@pytest.mark.usefixtures("shop")
+async def test_a_run_makes_one_timed_try_and_ends(installation, connection, receiver):
     receiver.answer = status(503)
     await insert_waiting(connection, jobs=5, status=503)
 
@@ -136,7 +137,8 @@ async def test_an_expired_job_is_not_sent(shop, installation, connection, receiv
     assert len(receiver.arrivals) == 2
 
 
-async def test_an_early_try_that_is_cut_off_leaves_a_failure_and_the_plan(shop, installation, connection, receiver):
+@pytest.mark.usefixtures("shop")
+async def test_an_early_try_that_is_cut_off_leaves_a_failure_and_the_plan(installation, connection, receiver):
     receiver.answer = lambda _arrival: asyncio.Event().wait()
     await insert_waiting(connection, status=503)
     before = await rows(connection, "SELECT status, attempts, run_at FROM outbox.job")

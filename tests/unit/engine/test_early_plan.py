@@ -23,7 +23,9 @@ def job(number=1, *, attempts=1, uncharged=0, **others):
 def failed(of, status, destination=SHOP, *, delivers=False):
     answer = Answer(status, {}, b"")
     settlement = decide(of, answer, destination, duration_s=0.1, rng=0.0, now_epoch_s=0.0)
-    return of_failure(ended(settlement, answer, destination.permanent_statuses, 0.0), destination, delivers=delivers, rng=0)
+    return of_failure(
+        ended(settlement, answer, destination.permanent_statuses, 0.0), destination, delivers=delivers, rng=0
+    )
 
 
 def recover(waiting, answer, seed=1):
