@@ -7,7 +7,7 @@
 --
 -- fence   `claims`, as early_candidates.sql has read it. So a job is left out that another replica has tried since.
 -- locks   the given rows, FOR UPDATE SKIP LOCKED. It can only wait for the unique index job_running, as claim.sql can.
--- index   job_pkey; job_running and job_lane to find holders. Without IS TRUE a planner may choose job_due.
+-- index   job_pkey; job_running and job_lane to find holders. IS TRUE keeps a planner from the due index.
 -- order   as given.
 -- commit  waits for the disk.
 WITH settings AS MATERIALIZED (

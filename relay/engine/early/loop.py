@@ -79,6 +79,8 @@ class EarlyTries:
         self._next_s = math.inf
         # The destinations that have had a timed try since the source last had other work.
         self._timed: set[str] = set()
+        # When a destination was last served; infinite during that.
+        self._served_s = -math.inf
         self._forgotten_s = time.monotonic()
 
     # What the plans learn
@@ -152,20 +154,18 @@ class EarlyTries:
             self._wake()
 
     def _timed_s(self, name: str, plan: Plan) -> float:
-        """When the next timed try is due. Timed tries alone keep no database awake, and no run from ending."""
+        """When the next timed try is due. A run with `--until-idle` makes only one."""
         if self._retrying is None or name not in self._retrying:
             return math.inf
         return math.inf if self.until_idle and name in self._memory.timed else plan.timed_s
 
     @property
     def is_busy(self) -> bool:
-        """Whether credit is about to be spent, so that the database should stay awake."""
-        now_s, queues = time.monotonic(), self._dispatcher.queues
-        return any(
-            self._plans[name].credit_s <= now_s + _BUSY_S and queues[name].flow.wait_s(now_s) <= _BUSY_S
-            for name in self._due_s
-            if name in queues
-        )
+        """Whether early tries are being claimed, or follow each other closely. The database then stays awake."""
+        now_s = time.monotonic()
+        if now_s - self._served_s > _BUSY_S:
+            return False
+        return self._served_s > now_s or any(self._plans[name].credit_s <= now_s + _BUSY_S for name in self._due_s)
 
     # The tries
 
@@ -192,7 +192,7 @@ class EarlyTries:
             plan.end()
             return 0
         if self.sleeps and name in self._timed and plan.timed_s <= now_s:
-            plan.postpone_timed_try(now_s)
+            plan.postpone_timed_try(now_s)  # timed tries alone must not keep a database awake
         if min(plan.credit_s, self._timed_s(name, plan)) > now_s:
             self._schedule(name)
             return 0
@@ -203,6 +203,7 @@ class EarlyTries:
 
     async def _serve(self, destination: Destination, room: int, now_s: float) -> None:
         plan, pause_s = self._plans[destination.name], _LATEST_S
+        self._served_s = math.inf
         try:
             if plan.credit_s <= now_s:
                 pause_s = await self._spend_credit(destination, plan, room)
@@ -210,7 +211,8 @@ class EarlyTries:
                 await self._make_timed_try(destination, plan)
                 pause_s = 0.0
         finally:
-            self._schedule(destination.name, not_before_s=time.monotonic() + pause_s)
+            self._served_s = time.monotonic()
+            self._schedule(destination.name, not_before_s=self._served_s + pause_s)
 
     async def _spend_credit(self, destination: Destination, plan: Plan, room: int) -> float:
         """Claims the next jobs of a pass, or else reads a page of them. Returns the seconds to pause."""

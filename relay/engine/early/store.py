@@ -14,7 +14,7 @@ from relay.model.delivery import Job
 from relay.model.destination import Destination
 from relay.model.fleet import HEARTBEAT_S
 
-PAGE = 1_000
+_PAGE = 1_000
 # A job that is due so soon is not worth a further request.
 _SOON_S = 10.0
 # One heartbeat publishes a Retry-After, and the next one of another replica reads it.
@@ -35,20 +35,9 @@ class EarlyStore:
         self._database = owner.database
         self._rng = rng
 
-    async def page(self, destination: Destination, after: Position, *, width: int = PAGE) -> Page:
+    async def page(self, destination: Destination, after: Position, *, width: int = _PAGE) -> Page:
         """Reads the next `width` waiting retries of a destination, and returns those that may be tried early."""
-        parameters = {
-            **after._asdict(),
-            **_OF_FAILURES,
-            "destination": destination.name,
-            "width": width,
-            "soon_s": _SOON_S,
-            "rest_s": _REST_S,
-            "deadline_s": destination.deadline_s,
-            "max_attempts": destination.retry.max_attempts,
-            "permanent_statuses": sorted(destination.permanent_statuses),
-        }
-        [rows] = await self._database.transact(("early_candidates", parameters))
+        [rows] = await self._database.transact(("early_candidates", page_parameters(destination, after, width)))
         now_s = time.monotonic()
         candidates = [
             row.into(Candidate, ready_s=now_s + row.ready_in_s, rank=self._rng.random()) for row in rows if row.may_try
@@ -89,3 +78,18 @@ class EarlyStore:
             [left] = await transaction.fetch("total_left", {**names, "totals": [destination.max_in_flight_total]})
             allowed = min(jobs, left.jobs)
             return await transaction.fetch("claim_early", {**claim, "jobs": allowed}) if allowed else [], allowed
+
+
+def page_parameters(destination: Destination, after: Position, width: int) -> Parameters:
+    """Returns the parameters of early_candidates.sql."""
+    return {
+        **after._asdict(),
+        **_OF_FAILURES,
+        "destination": destination.name,
+        "width": width,
+        "soon_s": _SOON_S,
+        "rest_s": _REST_S,
+        "deadline_s": destination.deadline_s,
+        "max_attempts": destination.retry.max_attempts,
+        "permanent_statuses": sorted(destination.permanent_statuses),
+    }

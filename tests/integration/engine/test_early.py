@@ -5,14 +5,16 @@ from dataclasses import replace
 
 import pytest
 
+from relay.database.statements import SQL
 from relay.engine.deliver.outcome import decide
 from relay.engine.deliver.signal import ended
 from relay.engine.early.outcome import of_failure
 from relay.engine.early.plan import Position
-from relay.engine.early.store import EarlyStore
+from relay.engine.early.store import EarlyStore, page_parameters
 from relay.engine.owner import LeaseOwner
 from relay.model.delivery import Answer, Settlement
 from relay.model.destination import Destination, RetryPolicy
+from tests.integration.database.plan import buffers
 from tests.support.retries import insert_waiting
 from tests.support.table import rows, value
 
@@ -189,3 +191,15 @@ async def test_the_last_failure_says_whether_time_alone_may_cause_a_try(early, s
         await fail(store, job, status)
 
     assert [each.after_outage for each in await candidates(early)] == [True, True, False]
+
+
+async def test_a_page_costs_no_more_among_many_waiting_jobs(connection):
+    explain, pages = b"EXPLAIN (ANALYZE, BUFFERS, FORMAT JSON) " + SQL["early_candidates"], []
+    await connection.execute("SET enable_seqscan = off; SET enable_bitmapscan = off")  # as in the sessions of a replica
+    for jobs in (100, 3_000):
+        await insert_waiting(connection, jobs=jobs)
+        cursor = await connection.execute(explain, page_parameters(SHOP, Position(), 50))
+        [[[explained]]] = await cursor.fetchall()
+        pages.append(buffers(explained["Plan"]))
+
+    assert 50 < pages[1] <= 2 * pages[0]
