@@ -4,6 +4,7 @@ import asyncio
 import base64
 import json
 import os
+import re
 import shlex
 import subprocess
 from collections.abc import AsyncIterator
@@ -238,7 +239,7 @@ async def test_a_retry_ends_the_waits_of_an_outage(shop: Shop) -> None:
     job = await shop.insert()
     await shop.failed(job)
     shop.receiver.answer = accept
-    await shop.type(snippet("docs/operate/jobs.md", "retry"))
+    await shop.type(re.sub(" +#.*", "", snippet("docs/operate/jobs.md", "retry")))
     assert [each.sequence for each in await shop.delivered()] == [job]
 
 
