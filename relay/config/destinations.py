@@ -1,6 +1,5 @@
 """The keys of destinations and of `defaults`; see `relay.config.sections`."""
 
-from collections.abc import Mapping
 from typing import Annotated, Any, Literal
 
 from pydantic import BeforeValidator, Field, field_validator, model_validator
@@ -49,15 +48,9 @@ class Retry(Section):
     """Largest share of the delay that is added to it at random; nothing is ever subtracted."""
     retry_after_cap_s: Seconds = 86_400.0
     """Longest wait that a receiver can request with Retry-After."""
-    early: bool = True
+    early: bool | None = None
     """Whether a waiting job is tried before its time when the receiver may work again, and whether a 429 or 503 is free
-    while other jobs are delivered. The default is false if `base_s`, `factor` or `cap_s` is set."""
-
-    @model_validator(mode="before")
-    @classmethod
-    def _keep_own_delays(cls, data: Any) -> Any:
-        has_own_delays = isinstance(data, Mapping) and not {"base_s", "factor", "cap_s"}.isdisjoint(data)
-        return {"early": False, **data} if has_own_delays else data
+    while other jobs are delivered. Without it, both hold unless `base_s`, `factor` or `cap_s` is set."""
 
 
 class TlsSection(Section):

@@ -9,7 +9,7 @@ from pathlib import Path
 from typing import Literal
 
 from relay.config import credentials
-from relay.config.destinations import DestinationSettings, Request
+from relay.config.destinations import DestinationSettings, Request, Retry
 from relay.config.endpoints.keyring import key_bytes
 from relay.config.endpoints.section import EndpointSignature, EndpointsSection
 from relay.config.errors import KeyPath, KeyProblem
@@ -77,12 +77,19 @@ def resolve_destination(name: str, settings: DestinationSettings, problems: list
         name=name,
         **credentials.resolve(name, settings, path, problems),
         proxy=_proxy(settings, (*path, "proxy"), problems),
-        retry=model.RetryPolicy(**settings.retry.model_dump()),
+        retry=_retry(settings.retry),
         retention=model.Keep(**settings.retention.model_dump()),
         tls=model.Tls(**settings.tls.model_dump(), contents=tuple((key, file_digest(file)) for key, file in files)),
         requests=resolve_requests(settings),
         **unchanged,
     )
+
+
+def _retry(section: Retry) -> model.RetryPolicy:
+    """Return the policy. Whoever has chosen the delays keeps them exactly, unless `early` says otherwise."""
+    has_own_delays = not section.model_fields_set.isdisjoint({"base_s", "factor", "cap_s"})
+    early = not has_own_delays if section.early is None else section.early
+    return model.RetryPolicy(**section.model_dump(exclude={"early"}), early=early)
 
 
 def resolve_requests(settings: DestinationSettings) -> tuple[model.RequestForm, ...]:
@@ -119,7 +126,7 @@ def resolve_endpoints(section: EndpointsSection, problems: list[KeyProblem]) -> 
     template = model.Destination(
         name="endpoints",
         url="",
-        retry=model.RetryPolicy(**section.retry.model_dump()),
+        retry=_retry(section.retry),
         tls=model.Tls(**section.tls.model_dump(), contents=(("ca_file", file_digest(ca_file)),) if ca_file else ()),
         **{key: getattr(section, key) for key in _OF_EACH_ENDPOINT},
     )

@@ -67,7 +67,7 @@ def test_every_key_of_a_destination_reaches_the_model(loaded: Load, tmp_path: An
         rate_per_s=0.5,
         max_in_flight_total=9,
         rate_per_s_total=1.5,
-        retry=model.RetryPolicy(2, 1, 2, 3, 0, 4),
+        retry=model.RetryPolicy(2, 1, 2, 3, 0, 4, early=False),
         permanent_statuses=frozenset({400}),
         on_dead="skip",
         key_form="structured",
