@@ -100,6 +100,9 @@ def _keys(configuration: Configuration) -> Iterator[tuple[KeyPath, object]]:
         keys = {**asdict(destination), "headers": dict(destination.headers), "filter": destination.filter}
         # These follow from other keys.
         del keys["withheld"], keys["auth"], keys["tenancy"]
+        # The default of `early` follows from whether a delay is set, even to its own default.
+        retry = configuration.settings.destinations[destination.name].retry
+        keys["retry"] |= {"early": retry.early} | {key: (keys["retry"][key], True) for key in retry.own_delays}
         if auth := configuration.settings.destinations[destination.name].auth:
             del keys["headers"]["Authorization"]
             keys["auth"] = auth.model_dump()

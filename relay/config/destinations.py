@@ -52,6 +52,11 @@ class Retry(Section):
     """Whether a waiting job is tried before its time when the receiver may work again, and whether a 429 or 503 is free
     while other jobs are delivered. Without it, both hold unless `base_s`, `factor` or `cap_s` is set."""
 
+    @property
+    def own_delays(self) -> set[str]:
+        """The keys that determine the delays, and that the configuration has set."""
+        return self.model_fields_set & {"base_s", "factor", "cap_s"}
+
 
 class TlsSection(Section):
     """How the receiver's certificate is verified, and the relay's own certificate. All files are PEM."""

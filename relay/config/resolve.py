@@ -87,8 +87,7 @@ def resolve_destination(name: str, settings: DestinationSettings, problems: list
 
 def _retry(section: Retry) -> model.RetryPolicy:
     """Return the policy. Whoever has chosen the delays keeps them exactly, unless `early` says otherwise."""
-    has_own_delays = not section.model_fields_set.isdisjoint({"base_s", "factor", "cap_s"})
-    early = not has_own_delays if section.early is None else section.early
+    early = not section.own_delays if section.early is None else section.early
     return model.RetryPolicy(**section.model_dump(exclude={"early"}), early=early)
 
 

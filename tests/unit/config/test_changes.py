@@ -33,6 +33,7 @@ def configuration(load: Load, text: str, **environ: str) -> Configuration:
         ("deadline_s: 10", "deadline_s: 11", ["defaults.deadline_s"]),
         ("X-All: a", "X-All: a, X-More: b", ["defaults.headers.X-More"]),
         ("rate_per_s: 5", "rate_per_s: 5, headers: {X-All: c}", ["destinations.b.headers.X-All"]),
+        ("rate_per_s: 5", "rate_per_s: 5, retry: {base_s: 5}", ["destinations.b.retry.base_s"]),
         ("rate_per_s: 5", "rate_per_s: 5, retry: {base_s: 7}", ["destinations.b.retry.base_s"]),
         ("  a:", "  c:", ["destinations.a", "destinations.c"]),
         ("{lease_s: 60}", "{lease_s: 60.0}  # a remark", []),
