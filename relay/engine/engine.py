@@ -143,7 +143,7 @@ class Engine:
             on_settled=self._on_settled,
             warns_of_dead=lambda name: self._group_of(name).warns_of_dead,
         )
-        self.leases = LeaseKeeper(lease_store, owner.lease_s, self.settler.being_settled)
+        self.leases = LeaseKeeper(lease_store, owner.lease_s, self.settler.being_settled, self.clock.jumped_s)
         self.sweeper = Sweeper(
             lease_store,
             destinations,
