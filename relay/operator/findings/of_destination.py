@@ -278,7 +278,11 @@ class _Rule:
         return _ASLEEP if self._status.asleep else _SLOW if is_sending else _IDLE
 
     def _is_late(self) -> bool:
-        return (self._it.oldest_due_age_s or 0.0) > self._late_s
+        """Whether a due job is late. Its age includes the time before a redrive, which only a count leaves out."""
+        age_s, count = self._it.oldest_due_age_s or 0.0, self._facts.counted.get(self._it.name)
+        if count is not None and count.free_s is not None:
+            age_s = min(age_s, count.free_s + self._facts.age_s(self._status.counted_at))
+        return age_s > self._late_s
 
     def _due_since(self) -> datetime | None:
         age_s = self._it.oldest_due_age_s

@@ -464,6 +464,25 @@ async def test_a_punctual_run_at_work_has_no_overdue_jobs(
     assert await finding_codes(installation) == ["jobs_overdue"]
 
 
+@pytest.mark.parametrize("entities", [0, 1], ids=["unordered", "with a job behind it"])
+async def test_a_redriven_job_is_overdue_only_if_the_next_run_leaves_it(
+    installation: Installation, connection: Connection, receiver: Receiver, entities: int
+) -> None:
+    installation.configure({"shop": {"url": receiver.url(), "permanent_statuses": [422]}}, database={"visit_s": "5m"})
+    await installation.command("sync")
+    receiver.answer = status(422)
+    await connection.execute(INSERT, ("shop", entities, 2))
+    await connection.execute(WAITED, ("1 day",))
+    await run(installation)
+    receiver.answer = accept
+    await connection.execute(INSERT, ("shop", 0, 1))
+    await run(installation)
+    await installation.command("dead", "redrive", "--all", "--yes")
+    assert await finding_codes(installation) == []
+    await connection.execute("UPDATE outbox.operation SET at = at - interval '7 min'")
+    assert await finding_codes(installation) == ["jobs_overdue"]
+
+
 @pytest.mark.parametrize("until_s", [0, 2**33], ids=["in the past", "before the clock was set back"])
 async def test_two_schedules_with_different_destinations_serve_both_until_one_stops(
     installation: Installation, connection: Connection, receiver: Receiver, until_s: int
