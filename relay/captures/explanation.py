@@ -55,7 +55,7 @@ def faults(
         remedy: str = worded(
             "run `relay capture remove {word}`, capture {successor} with the same options, and run `{snapshot}`; if "
             "{table} is the right table, capture it again",
-            word=shell_word(table, "TABLE"),
+            word=shell_word(table),
             successor=successor,
             snapshot=snapshot_command(successor),
             table=table,
@@ -168,5 +168,5 @@ def _problem(kind: ProblemKind, level: Literal["warning", "fault"], cause: str, 
 
 def snapshot_command(table: str, destination: str | None = None) -> str:
     """Returns the command for a snapshot, for a shell."""
-    only = "" if destination is None else f" --destination {shell_word(destination, 'NAME')}"
-    return f"relay capture snapshot {shell_word(table, 'TABLE')}{only}"
+    only = "" if destination is None else f" --destination {shell_word(destination)}"
+    return f"relay capture snapshot {shell_word(table)}{only}"

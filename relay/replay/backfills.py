@@ -29,6 +29,17 @@ class Backfill:
     pause_why: str | None
     lacking: int
 
+    @property
+    def remedy(self) -> str:
+        """What to do if its command was interrupted."""
+        command = f"relay backfill {self.destination}"
+        if self.aborted:
+            return f"run `{command} --abort` again"
+        return (
+            f"if the command was interrupted, run `{command} --from {self.source}` again, or undo it with "
+            f"`{command} --abort`"
+        )
+
 
 async def all_backfills(database: Database) -> list[Backfill]:
     """Returns every backfill, also ended ones."""

@@ -5,7 +5,7 @@ import contextlib
 import math
 import time
 from collections import Counter
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from functools import partial
 from typing import Any
 
@@ -94,6 +94,7 @@ class Outbox:
         self._report_gap = on_gap
         self._process = process
         self._findings = OwnFindings()
+        self._unregistered: Mapping[str, Sequence[str]] = {}
         # The outbox watches a copy. Otherwise the process would keep its watchers after the database has left.
         self._destinations = ServedDestinations(process.destinations.values())
         self._tally = tally
@@ -192,6 +193,10 @@ class Outbox:
     def _dispatchers(self) -> Sequence[Dispatcher[Any]]:
         return [self._process.scheduler.dispatcher, *([self.endpoints.dispatcher] if self.endpoints else [])]
 
+    def note_unregistered(self, topics: Mapping[str, Sequence[str]]) -> None:
+        """Has the heartbeat publish the configured topics that each destination lacks in the registry."""
+        self._unregistered = topics
+
     def _own_state(self) -> dict[str, object]:
         """Returns what the heartbeat publishes about this replica itself: its findings, and a fault of the proxy."""
         state: dict[str, object] = {}
@@ -200,8 +205,9 @@ class Outbox:
         why = self.endpoints.cache.unusable_why if self.endpoints else None
         self._findings.note("endpoints_unusable", why and f"endpoints cannot be used, such as {why}", time.time())
         self._findings.note("replica_failing", next(self._failing_loops(), None), time.time())
-        if findings := [*self._process.findings.published(), *self._findings.published()]:
-            state[OWN_KEY] = {"findings": findings}
+        findings = [*self._process.findings.published(), *self._findings.published()]
+        if own := {key: each for key, each in (("findings", findings), ("unregistered", self._unregistered)) if each}:
+            state[OWN_KEY] = own
         return state
 
     def _failing_loops(self) -> Iterator[str]:

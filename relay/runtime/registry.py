@@ -1,11 +1,13 @@
 """Compares a database's registry with the configuration, at the start and after each reload.
 
 Only `relay sync` changes the registry of a single database. One of several may have been missed, so a replica syncs it.
+The topics are also compared each minute, since another service's sync can drop them at any time.
 """
 
 import logging
 import math
-from collections.abc import Callable, Sequence
+import time
+from collections.abc import Callable, Mapping, Sequence
 from collections.abc import Set as AbstractSet
 
 from relay.config import Settings
@@ -17,17 +19,22 @@ from relay.operator.databases.missed_sync import catch_up
 from relay.operator.destinations.registry import Destinations
 from relay.operator.endpoints.catalogue import unserved
 from relay.rules.backoff import doubled_s
+from relay.rules.matching.topics import uncovered
 from relay.runtime.process import Process
 from relay.telemetry import event
 
 # A sync is refused while `relay migrate` builds the indexes for endpoints, which takes a moment in a new database.
 _FIRST_RETRY_S, _LONGEST_RETRY_S = 0.5, 15.0
+_TOPICS_EVERY_S = 60.0
+# Bounds the size of the replica's row.
+_MOST_DESTINATIONS, _MOST_TOPICS = 50, 20
 
 
 class RegistryKeeper:
     """The loop "registry". It calls `on_synced` after it has changed the registry.
 
-    Without `syncs`, it only logs differences. It does nothing until the settings differ from `compared`.
+    `on_compared` gets the configured topics that each registered destination lacks. Without `syncs`, it only reports
+    differences. In its first minute, it does nothing unless the settings differ from `compared`.
     """
 
     def __init__(
@@ -36,6 +43,7 @@ class RegistryKeeper:
         database: Database,
         *,
         on_synced: Callable[[], None],
+        on_compared: Callable[[Mapping[str, Sequence[str]]], None],
         syncs: bool = True,
         compared: Settings | None = None,
     ) -> None:
@@ -43,12 +51,32 @@ class RegistryKeeper:
         self._process = process
         self._database = database
         self._on_synced = on_synced
+        self._on_compared = on_compared
+        self._topics_due_s = time.monotonic() + _TOPICS_EVERY_S
         self._compared = compared
         self._refused_why: str | None = None
         self._retry_s = 0.0
 
     async def step(self) -> float:
-        """Syncs the database if it was missed, and logs what still differs; returns the seconds until the next step."""
+        """Follows the configuration, and compares the topics when due; returns the seconds until the next step."""
+        is_reloaded = self._process.settings is not self._compared
+        retry_s = await self._follow()
+        if is_reloaded or time.monotonic() >= self._topics_due_s:
+            await self._compare_topics()
+            self._topics_due_s = time.monotonic() + _TOPICS_EVERY_S
+        return min(retry_s, _TOPICS_EVERY_S)
+
+    async def _compare_topics(self) -> None:
+        registered, configured = await Destinations(self._database).registered(), self._process.destinations
+        lacking = [
+            (each.name, topics[:_MOST_TOPICS])
+            for each in registered
+            if each.name in configured and (topics := uncovered(configured[each.name].topics, each.topics))
+        ]
+        self._on_compared(dict(lacking[:_MOST_DESTINATIONS]))
+
+    async def _follow(self) -> float:
+        """Syncs the database if it was missed, and logs what still differs; returns the seconds until a retry."""
         settings, destinations = self._process.settings, list(self._process.destinations.values())
         if settings is self._compared and self._refused_why is None:
             return math.inf

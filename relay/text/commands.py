@@ -7,6 +7,7 @@ from collections.abc import Sequence
 from relay.text.sentences import Code, Sentence, worded
 
 _COMMAND = re.compile(r"relay ([a-z].*)", re.DOTALL)
+_NEEDS_ESCAPE = re.compile(rb"[^ -~]|[`'\\]")
 # A word of a command, as shlex.quote writes it.
 _WORD = re.compile(r"""(?:'[^']*'|"[^"]*"|\S)+""")
 # The commands that get no --database: they open no database, or help to find the right one.
@@ -16,9 +17,12 @@ _ON_ALL = re.compile(r"(sync|pause|resume|endpoint rekey)\b")
 _ALSO_ON_ALL = re.compile(r"(migrate|check|job list|dead list|endpoint list)\b")
 
 
-def shell_word(text: str, placeholder: str) -> str:
-    """Returns a text as one word of a command, or the placeholder if a sentence or a terminal would change it."""
-    return shlex.quote(text) if text.isprintable() and "`" not in text else placeholder
+def shell_word(text: str) -> str:
+    """Returns a text as one word of a command, in a form that neither a sentence nor a terminal changes."""
+    if text.isprintable() and "`" not in text:
+        return shlex.quote(text)
+    # bash, zsh and ksh read escapes within $'…'.
+    return "$'" + _NEEDS_ESCAPE.sub(lambda found: f"\\x{found[0][0]:02x}".encode(), text.encode()).decode() + "'"
 
 
 def on_database(sentence: str, name: str, *, among_all: bool = False) -> str:

@@ -1,7 +1,6 @@
 """What the owner of a table can do with its capture. That user has only outbox_producer, and so writes no audit log."""
 
 import contextlib
-import shlex
 from collections.abc import AsyncIterator, Callable, Sequence
 from dataclasses import dataclass
 
@@ -14,6 +13,7 @@ from relay.database.connection.session import open_session
 from relay.database.row import Row
 from relay.errors import RelayError, SchemaError
 from relay.model.captures import Capture
+from relay.text.commands import shell_word
 from relay.text.escaping import printable_sql
 from relay.text.sentences import worded
 
@@ -82,7 +82,7 @@ async def owned_table(
             [facts] = rows
             if not facts.is_owned:
                 raise RelayError(
-                    f"{user.name} does not own {facts.name}: pass --user {shlex.quote(facts.owner)}, with that user's "
+                    f"{user.name} does not own {facts.name}: pass --user {shell_word(facts.owner)}, with that user's "
                     "password in PGPASSWORD"
                 )
             if not user.may_capture:

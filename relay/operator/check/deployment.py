@@ -131,15 +131,11 @@ def _unserved(
 
 
 def _unfinished(backfill: Backfill) -> Verdict:
-    name, command = backfill.destination, f"relay backfill {backfill.destination}"
+    name = backfill.destination
     if backfill.aborted:
-        sentence = (
-            f"the backfill of {name} was aborted, but its jobs are not removed yet; run `{command} --abort` again"
-        )
+        cause = f"the backfill of {name} was aborted, but its jobs are not removed yet"
     else:
-        sentence = (
-            f"{name} does not have all jobs of {backfill.source} yet, and retention deletes no finished jobs until "
-            f"then; if the command was interrupted, run `{command} --from {backfill.source}` again, or undo it "
-            f"with `{command} --abort`"
+        cause = (
+            f"{name} does not have all jobs of {backfill.source} yet, and retention deletes no finished jobs until then"
         )
-    return Verdict("backfill", "warning", sentence)
+    return Verdict("backfill", "warning", f"{cause}; {backfill.remedy}")

@@ -10,6 +10,7 @@ from relay.config.destinations import DestinationSettings
 from relay.model.captures import Capture
 from relay.model.destination import Destination
 from relay.model.finding import Finding
+from relay.replay.backfills import Backfill
 from relay.rules.diagnosis.backlog import Counted
 from relay.rules.diagnosis.destination_condition import LastError
 from relay.text.sentences import Advice
@@ -37,7 +38,10 @@ class Expected:
 
 @dataclass(frozen=True, slots=True)
 class Registration:
-    """A destination's topics, pause and failure state, as outbox.destination has them."""
+    """A destination's topics, pause and failure state, as outbox.destination has them.
+
+    `wanted` are the topics that running replicas have, and did not find there when they last looked.
+    """
 
     topics: Sequence[str]
     generation: int
@@ -46,6 +50,7 @@ class Registration:
     paused_until: datetime | None
     failing: bool
     failing_why: str | None
+    wanted: Sequence[str] = ()
 
 
 @dataclass(frozen=True, slots=True)
@@ -97,6 +102,8 @@ class Facts:
     visited_at: datetime | None = None
     visit_s: float | None = None
     failing_topics: Mapping[str, FailingTopics] = field(default_factory=dict)
+    #: The backfills that have not ended, by destination. They are read only while a destination is paused.
+    backfills: Mapping[str, Backfill] = field(default_factory=dict)
 
     def age_s(self, at: datetime | None) -> float:
         """The seconds since a time; 0 for None."""

@@ -12,6 +12,7 @@ from relay.operator.ping_advice import remedy_for
 from relay.operator.status.snapshot import DestinationStatus, Status
 from relay.rules.diagnosis.destination_condition import LastError, obstacle
 from relay.rules.diagnosis.fingerprints import ROLLOUT_S
+from relay.rules.matching.topics import uncovered
 from relay.text.commands import shell_word
 from relay.text.counts import counted, named_topics, some_of
 from relay.text.times import duration, instant
@@ -26,6 +27,7 @@ SEVERAL = 3
 # While other jobs are delivered, failures count if 5 minutes have this many, and this share of the attempts.
 _MANY_FAILURES, _FAILED_SHARE = 10, 0.25
 _SYNC = "run `relay sync`; the jobs that it has missed until then need a backfill"
+_SHARED_NAME = "make sure that no other service has a destination of this name"
 _SLOW = "if the receiver can take more, raise `max_in_flight` or add replicas"
 _FULL = "give the receiver more capacity, or wait; more replicas or a higher `max_in_flight` would not help"
 _ONE_BY_ONE = "have the receiver answer sooner, or use finer entity keys or `latest_only`"
@@ -61,7 +63,7 @@ class _Rule:
         self._row = facts.registry.get(destination.name)
         self._jobs = facts.jobs.get(destination.name, NamedJobs())
         self._topics = facts.failing_topics.get(destination.name, FailingTopics())
-        self._name = shell_word(destination.name, "NAME")
+        self._name = shell_word(destination.name)
         self._waiting = destination.due + destination.later + destination.running + destination.blocked
         every_s = facts.visited_every_s.get(destination.name, status.asleep.every_s if status.asleep else 0.0)
         self._late_s = LATE_S + every_s
@@ -71,7 +73,8 @@ class _Rule:
     def findings(self) -> Iterator[Finding]:
         waits = self._orphaned() or self._paused() or self._unserved() or self._failing()
         waits = waits or self._some_failing() or self._overdue()
-        return filter(None, (waits, self._expired(), self._dead(), self._outdated(), self._disagreement()))
+        registry = self._overwritten() or self._outdated()
+        return filter(None, (waits, self._expired(), self._dead(), registry, self._disagreement()))
 
     def _found(self, code: Code, cause: str, remedy: str, since: datetime | None = None) -> Finding:
         return finding(code, self._it.name, cause, remedy, since)
@@ -96,6 +99,8 @@ class _Rule:
             return None
         wait = f", or wait until {instant(row.paused_until)}" if row.paused_until else ""
         remedy = f"when its receiver is ready, run `relay resume {self._name}`{wait}"
+        if backfill := self._facts.backfills.get(it.name):
+            remedy = f"it cannot be resumed before its backfill has ended; {backfill.remedy}"
         return self._found("destination_paused", f"paused ({it.paused_why})", remedy, row.paused_at)
 
     def _unserved(self) -> Finding | None:
@@ -311,6 +316,20 @@ class _Rule:
         )
         return self._found("dead_letters", cause, remedy, jobs.dead_since)
 
+    def _overwritten(self) -> Finding | None:
+        """Reports topics that running replicas have and the registry lacks, whatever configuration the reader has."""
+        row = self._row
+        if row is None or self._it.retired or self._facts.age_s(row.synced_at) < ROLLOUT_S:
+            return None
+        if not (missing := uncovered(row.wanted, row.topics)):
+            return None
+        cause = (
+            f"running replicas have it with {some_of(missing)}, but it is registered without, so it misses these jobs"
+        )
+        generation = f"with a registry.generation of at least {row.generation}, " if row.generation else ""
+        remedy = f"unless these replicas are outdated, {_SHARED_NAME}; then, {generation}{_SYNC}"
+        return self._found("destination_unregistered", cause, remedy)
+
     def _outdated(self) -> Finding | None:
         """Reports a destination that is retired or lacks topics of this configuration, unless a rollout explains it."""
         row, expected = self._row, self._facts.expected
@@ -320,9 +339,9 @@ class _Rule:
             return None
         if self._it.retired:
             return self._found("destination_unregistered", "configured but retired", _SYNC)
-        if missing := sorted(set(topics) - set(row.topics)):
+        if missing := uncovered(topics, row.topics):
             cause = f"configured with {some_of(missing)}, but registered without, so it misses these jobs"
-            return self._found("destination_unregistered", cause, _SYNC)
+            return self._found("destination_unregistered", cause, f"{_SHARED_NAME}; then {_SYNC}")
         return None
 
     def _disagreement(self) -> Finding | None:

@@ -18,6 +18,7 @@ from relay.operator.destinations.registry import Destinations
 from relay.operator.findings import of_destination, of_outbox, of_table
 from relay.operator.findings.facts import Expected, Facts, FailingTopics, NamedJobs, Registration
 from relay.operator.status.snapshot import Status, status_and_count
+from relay.replay.backfills import all_backfills
 from relay.rules.diagnosis.backlog import Count, Counted
 from relay.rules.diagnosis.destination_condition import LastError
 from relay.rules.diagnosis.replica_findings import received
@@ -76,11 +77,13 @@ async def _facts(database: Database, status: Status, count: Count | None, expect
     registered = {row.name: row.into(Registration) for row in registry if row.topics is not None}
     wanted = {*expected.topics, *(row.name for row in registry), *(status.asleep.destinations if status.asleep else ())}
     every_s = visited_every_s(visits)
+    backfills = await all_backfills(database) if any(each.paused_at for each in registered.values()) else []
     return outbox.into(
         Facts,
         endpoints_due_since=await _endpoints_due_since(database, status, every_s),
         counted=count.counts if count and count.complete else {},
         failing_topics=await _failing_topics(database, status),
+        backfills={each.destination: each for each in backfills if not each.ended},
         expected=expected,
         registry=registered,
         unregistered=frozenset(wanted - registered.keys()),

@@ -285,6 +285,7 @@ class ServedDatabase:
             process,
             database,
             on_synced=lambda: outbox.loops.wake(LoopName.ROUTE),
+            on_compared=outbox.note_unregistered,
             syncs=self._terms.syncs,
             compared=None if lacks else self._compared,
         )

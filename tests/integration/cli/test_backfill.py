@@ -1,7 +1,10 @@
 """`relay backfill` after a deploy has run `relay sync`."""
 
+import re
+
 import pytest
 
+from relay.database.statements import SQL
 from tests.integration.cli.conftest import DONE, Connection, Insert, Relay, rows
 
 
@@ -45,3 +48,25 @@ async def test_a_backfill_keeps_the_tenant(
         await connection.execute("INSERT INTO outbox.destination (name) VALUES ('billing')")
     assert (await relay("backfill", "search", "--from", "billing")).code == 0
     assert await rows(connection, "SELECT tenant FROM outbox.job WHERE destination = 'search'") == [("acme",)]
+
+
+@pytest.mark.parametrize("verb", ["--from", "--abort"])
+async def test_the_remedy_for_the_pause_of_an_interrupted_backfill_ends_it(
+    relay: Relay, insert: Insert, connection: Connection, verb: str
+) -> None:
+    await connection.execute("INSERT INTO outbox.destination (name) VALUES ('billing')")
+    await insert("billing", "order-1")
+    begun = {"destination": "search", "source": "billing", "topic": None, "since": None}
+    await connection.execute(SQL["backfill_start"], begun)
+    registered = {"topics": ["*"], "on_dead": "skip", "generation": 0, "actor": "ada", "why": None}
+    await connection.execute(SQL["backfill_register"], begun | registered)
+
+    async def remedies() -> list[str]:
+        findings = (await relay("status", "--json")).json["findings"]
+        return [each["remedy"] for each in findings if each["code"] == "destination_paused"]
+
+    [remedy] = await remedies()
+    [command] = [each for each in re.findall(r"`relay ([^`]+)`", remedy) if verb in each]
+    assert "relay resume" not in remedy
+    assert (await relay(*command.split())).code == 0
+    assert await remedies() == []

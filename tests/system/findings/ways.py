@@ -261,6 +261,17 @@ async def topic_is_added_without_a_sync(it):
     await it.apply(finding, "sync")
 
 
+@way(None, "destination_unregistered", modes=AWAKE)
+async def another_service_syncs_a_destination_of_the_same_name(it):
+    await it.start()
+    await it.sql(f"UPDATE outbox.destination SET topics = '{{invoice.*}}', generation = 7, registered_at = {LONG_AGO}")
+    it.configure({"deadline_s": 9})  # a reload compares now, and not within a minute
+    finding = yield
+    assert ("order.*" in finding["cause"], "at least 7" in finding["remedy"]) == (True, True)
+    it.configure(registry={"generation": 7})
+    await it.apply(finding, "sync")
+
+
 @way("pending", "destination_unserved", checked=1)
 async def destination_is_removed_without_being_retired(it):
     await it.prepare(others={"audit": {"url": it.receiver.url(), "topics": ["audit.*"]}})

@@ -1,14 +1,23 @@
 -- What the findings need of each registered destination, and the names that live replicas have although they are not
--- registered. Those have nulls.
+-- registered. Those have nulls. `wanted` has the topics that live replicas have lately missed in the registry.
 --
 -- locks   none.
 -- index   none: one row for each destination and each replica.
 -- order   none.
+WITH wanted AS MATERIALIZED (
+    SELECT u.key AS name, array_agg(DISTINCT t.topic) AS topics
+      FROM outbox.replica r
+     CROSS JOIN LATERAL jsonb_each(r.state #> '{(replica),unregistered}') u
+     CROSS JOIN LATERAL jsonb_array_elements_text(u.value) AS t (topic)
+     WHERE r.seen_at BETWEEN now() - %(alive)s::interval AND statement_timestamp() + %(alive)s::interval
+     GROUP BY u.key
+)
 SELECT d.name, d.topics, d.generation, greatest(d.registered_at, d.retired_at) AS synced_at,
-       d.paused_at, d.paused_until, d.failing, d.failing_why
+       d.paused_at, d.paused_until, d.failing, d.failing_why, coalesce(w.topics, '{}') AS wanted
   FROM outbox.destination d
+  LEFT JOIN wanted w ON w.name = d.name
  UNION ALL
-SELECT n.name, NULL, NULL, NULL, NULL, NULL, NULL, NULL
+SELECT n.name, NULL, NULL, NULL, NULL, NULL, NULL, NULL, NULL
   FROM (SELECT unnest(r.destinations) AS name
           FROM outbox.replica r
          WHERE r.seen_at BETWEEN now() - %(alive)s::interval AND statement_timestamp() + %(alive)s::interval
