@@ -59,7 +59,7 @@ class DatabaseIntake:
                 backlogs.invite(asking=database)
             if not order.has_turn(database):
                 return _NOTHING
-        capacity = self._dispatcher.capacity(name)
+        capacity = backlogs.queue.for_database(database, self._dispatcher.capacity(name), now_s)
         ahead = order is None and self._shares_dispatcher and bool(backlogs.queue.waiting)
         if ahead:
             capacity = backlogs.queue.capacity_ahead(now_s, capacity)

@@ -1,6 +1,8 @@
 """The queue of a configured destination, whose slots the jobs of all databases share."""
 
 import logging
+import math
+from collections import Counter
 from collections.abc import Callable
 
 from relay.engine.dispatch.queue import BreakerLog, DestinationQueue
@@ -69,8 +71,27 @@ class SharedQueue(DestinationQueue):
 
     def __init__(self, destination: Destination, *, on_wait: Callable[[str], None] = lambda _database: None) -> None:
         self._on_wait = on_wait
+        self._probes = Counter[str]()
         self._database_log = _DatabaseLog(destination.name)
         super().__init__(destination, log=self._database_log)
+
+    def on_probe(self, job: Job, now_s: float) -> None:
+        """Counts the probes of each database since the last success."""
+        if self.flow.save(now_s).probes == 1:
+            self._probes.clear()
+        self._probes[job.source] += 1
+
+    def for_database(self, database: str, capacity: Capacity, now_s: float) -> Capacity:
+        """Lets the probes of each database alternate between its newest and its oldest job.
+
+        The databases take turns too, so with an even number of them, each would otherwise always send the same kind.
+        """
+        if not capacity.retries or self.flow.state(now_s) == "closed":
+            return capacity
+        saved, of_others = self.flow.save(now_s), self._probes.total() - self._probes[database]
+        if not (saved.has_opened and saved.probes):
+            return capacity
+        return capacity._replace(newest_s=0.0 if (saved.probes - of_others) % 2 else math.inf)
 
     def on_retry_after(self, job: Job, wait_s: float) -> None:
         """Has a long wait stored at once, since the replica may be killed before its next heartbeat."""

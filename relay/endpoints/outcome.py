@@ -14,6 +14,7 @@ from collections.abc import Iterable
 from dataclasses import replace
 from typing import NamedTuple
 
+from relay.engine.flow.breaker import FAILURES_TO_OPEN
 from relay.model.delivery import Answer, AttemptResult, ErrorClass, Fault, Health, Result, Settlement
 from relay.model.destination import Destination, Learned
 
@@ -90,7 +91,7 @@ def outcomes(settlements: Iterable[Settlement]) -> list[EndpointOutcome]:
             delivered=before.delivered or each.status == "done",
             answered=before.answered or health.answered,
             gone=before.gone or health.gone,
-            failures=0 if health.answered else before.failures + 1,
+            failures=0 if health.answered else max(before.failures + 1, FAILURES_TO_OPEN * health.opens),
             error=each.failure.detail if each.failure else None,
             wait_s=max(before.wait_s or 0.0, health.wait_s or 0.0) or None,
             retry_s=each.delay_s,

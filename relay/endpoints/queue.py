@@ -6,6 +6,7 @@ from dataclasses import replace
 from typing import cast
 
 from relay.engine.dispatch.queue import DestinationQueue, slots_of
+from relay.engine.flow.breaker import FAILURES_TO_OPEN
 from relay.engine.flow.fair_slots import Account, FairSlots
 from relay.engine.flow.flow_control import FlowControl
 from relay.model.delivery import AttemptResult, Job, Settlement
@@ -70,15 +71,21 @@ class EndpointQueue(DestinationQueue):
 
     def finish(self, job: Job, result: AttemptResult, now_s: float, rng: float) -> Settlement:
         """Also adds what flow control knows to the `health` that the attempt writes to the endpoint's row."""
-        failures = self.flow.save(now_s).failures if result.signal in UNANSWERED else None
+        before = self.flow.save(now_s) if result.signal in UNANSWERED else None
         settlement = super().finish(job, result, now_s, rng)
         if (health := settlement.health) is None:
             return settlement
         if health.version != self.tenancy.version and not self.tenancy.sifts:
             # The row ignores an answer of an earlier version, so nothing would end a wait that the answer has caused.
             self.flow.restore(FlowState(), now_s)
-        if failures is not None and failures == self.flow.save(now_s).failures and not self.tenancy.probing:
-            return replace(settlement, health=None)  # the job is at fault, since the endpoint answers others
+        if before is not None and not (self.tenancy.probing or health.wait_s or health.gone):
+            after = self.flow.save(now_s)
+            if after.breaker != "closed":
+                health = replace(health, opens=after.failures >= FAILURES_TO_OPEN)
+                settlement = replace(settlement, health=health)
+            elif after.failures == before.failures or self.flow.in_flight > after.failures:
+                # The job is at fault, or requests that take longer may yet succeed. The row could not tell that.
+                return replace(settlement, health=None)
         sifts, learned = self.flow.sifts, self.flow.learned(now_s)
         if sifts and settlement.job.extra:
             return replace(settlement, health=None)  # it would postpone the next probe

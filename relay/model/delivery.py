@@ -185,7 +185,8 @@ class Health:
     """What an attempt says about this `version` of an endpoint; see `relay.endpoints.outcome`.
 
     `erred` says that the endpoint answered, but failed the job. `reopens` says that it answered while it only got
-    probes. `learned` is the limit that the replica has learned for the endpoint, if there is one.
+    probes, and `opens` that failures have opened the replica's breaker. `learned` is the limit that the replica has
+    learned for the endpoint, if there is one.
     """
 
     version: int
@@ -194,6 +195,7 @@ class Health:
     wait_s: float | None
     erred: bool = False
     reopens: bool = False
+    opens: bool = False
     learned: Learned | None = None
 
 

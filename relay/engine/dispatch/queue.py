@@ -158,6 +158,9 @@ class DestinationQueue:
     def on_dropped(self) -> None:
         """Is called when the dispatcher forgets this queue, because its destination was removed."""
 
+    def on_probe(self, job: Job, now_s: float) -> None:
+        """Is called when a job has started as a probe."""
+
     def on_retry_after(self, job: Job, wait_s: float) -> None:
         """Is called when the receiver has answered a job with a Retry-After."""
 
@@ -268,6 +271,8 @@ class DestinationQueue:
         """Takes a slot for the request of a job. Returns the job, marked if its attempt is an extra one."""
         permit = self._permits[job.key] = self.flow.take(now_s, retry=job.is_retry)
         self.open_requests[job.key] = None
+        if permit.role == "probe":
+            self.on_probe(job, now_s)
         return replace(job, extra=True) if permit.role == "extra" else job
 
     def cut_off(self, job: Job) -> Job | None:

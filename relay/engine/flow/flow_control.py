@@ -225,7 +225,7 @@ class FlowControl:
         if signal == "success":
             if self._breaker.failures or not self._breaker.is_closed:
                 self._close(permit, now_s)
-            self._window.answered(took_s)
+            self._window.answered(permit, took_s)
             self._answered(permit, now_s)
         elif signal == "error":
             self._answered(permit, now_s)

@@ -19,6 +19,9 @@ from relay.engine.flow.permit import Permit
 _SHARE_OF_PACE = 0.85
 # Latencies within this factor differ by chance.
 _SAME_LATENCY = 1.5
+# Several workers may finish requests out of turn that came within this time.
+_SAME_TIME_S = 0.5
+_TIMEOUTS_TO_NARROW = 3
 _OVERDUE_FACTOR, _SOONEST_OVERDUE_S = 3.0, 0.5
 # Shares of the deadline. A quick answer adds 1 to the width, and a whole window of tolerable ones does. The width
 # doubles before its effect shows, so quick is well below half of slow.
@@ -36,13 +39,15 @@ class Window:
         self.has_queue = False
         #: The requests in flight, the oldest first.
         self.open: dict[Permit, None] = {}
-        self.answers = 0
+        self.answers = self._timeouts_of_queue = 0
         #: The moving average of the successful attempts' durations; 0 before the first.
         self.latency_s = 0.0
         self._pace_per_s = math.inf
         # It follows `latency_s` only in steps, or the window would exceed the receiver's limit by chance.
         self._steady_latency_s = self._last_s = 0.0
-        self._fastest_s, self._narrowed_s = math.inf, -math.inf
+        self._fastest_s = math.inf
+        # When the latest of the answered requests began, and when the window was last narrowed.
+        self._answered_from_s = self._narrowed_s = -math.inf
 
     def configure(self, max_in_flight: int, deadline_s: float) -> None:
         self.most, self.deadline_s = max_in_flight, deadline_s
@@ -62,9 +67,10 @@ class Window:
         overdue_s = self._overdue_s() if max(self.size, len(self.open)) < self.most else math.inf
         return next((at_s for each in self.open if (at_s := each.began_s + overdue_s) > now_s), math.inf)
 
-    def answered(self, took_s: float) -> None:
+    def answered(self, permit: Permit, took_s: float) -> None:
         """Records a success."""
         self.answers += 1
+        self._answered_from_s = max(self._answered_from_s, permit.began_s)
         # A quick receiver gives many answers, so more of them are averaged: 4 at a second, and at most 30.
         weight = max(1 / self.answers, 1 / 30, self.latency_s / 4 if self.latency_s < 1 else 1 / 4)
         self.latency_s += weight * (took_s - self.latency_s)
@@ -77,8 +83,14 @@ class Window:
             self._resize()
 
     def timed_out(self, permit: Permit, now_s: float) -> None:
-        """If the last answer was slow too, narrows the window to half of the answers that came meanwhile."""
-        if self._last_s >= _SLOW * self.deadline_s and permit.began_s > self._narrowed_s:
+        """If a queue explains several timeouts in a row, narrows the window to half of the answers that came meanwhile.
+
+        In a queue the last answer was slow too, and no later request has overtaken this one.
+        """
+        was_overtaken = self._answered_from_s > permit.began_s + _SAME_TIME_S
+        is_of_queue = self._last_s >= _SLOW * self.deadline_s and not was_overtaken
+        self._timeouts_of_queue = self._timeouts_of_queue + 1 if is_of_queue else 0
+        if self._timeouts_of_queue >= _TIMEOUTS_TO_NARROW and permit.began_s > self._narrowed_s:
             self.has_queue = True
             self.narrow(max(1, (self.answers - permit.answers) // 2), now_s)
 

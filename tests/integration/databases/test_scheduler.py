@@ -6,10 +6,12 @@ import random
 from dataclasses import replace
 
 from relay.databases.intake import DatabaseIntake
+from relay.databases.queue import SharedQueue
 from relay.databases.scheduler import DatabaseScheduler
 from relay.engine.dispatch.budgets import PayloadBudget, SharedSlots
 from relay.engine.dispatch.dispatcher import Source
 from relay.engine.dispatch.queue import DestinationQueue
+from relay.engine.flow.breaker import FAILURES_TO_OPEN
 from relay.engine.flow.fair_slots import FairSlots
 from relay.model.delivery import AttemptResult, Settlement
 from relay.model.destination import Destination
@@ -144,6 +146,16 @@ async def test_the_recorded_outage_of_a_removed_destination_hides_no_other():
         it.scheduler.restore([(name, FlowState("half_open")) for name in ("removed", "shop")])
         it.scheduler.hold([StoredWait(name, 3_600.0, 0.0) for name in ("removed", "shop")], 0.0)
         assert it.scheduler.held("a", retry=False) == ["shop"]
+
+
+def test_each_of_two_databases_probes_with_its_newest_and_its_oldest_job_in_turn():
+    queue, now_s, newest = SharedQueue(SHOP), 0.0, []
+    for number, database in enumerate("ab" * 7):
+        now_s += queue.flow.wait_s(now_s)
+        newest.append(queue.for_database(database, queue.capacity(now_s), now_s).newest_s > 0)
+        [each] = jobs(database, number)
+        queue.finish(queue.start(each, now_s), AttemptResult(Settlement(each, "pending"), "failure"), now_s, 0.0)
+    assert newest[FAILURES_TO_OPEN:] == [True, True, False, False]
 
 
 def test_jobs_that_go_ahead_get_every_second_place():

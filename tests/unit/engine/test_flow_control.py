@@ -184,13 +184,14 @@ def test_requests_that_hang_do_not_fill_a_narrow_window() -> None:
 
 
 @pytest.mark.parametrize(("took_s", "window"), [(8, None), (14, 5)])
-def test_a_timeout_narrows_the_window_only_if_the_answers_are_slow_too(took_s, window) -> None:
+def test_timeouts_narrow_the_window_only_if_the_answers_are_slow_too(took_s, window) -> None:
     flow = Flow(64)
-    flow.start(11, 0)
+    flow.start(13, 0)
     for _ in range(10):
         flow.end("success", took_s)
     assert flow.save(took_s).window is None
-    flow.end("timeout", 15)
+    for _ in range(3):
+        flow.end("timeout", 15)
     assert flow.save(15).window == window
 
 

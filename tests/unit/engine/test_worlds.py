@@ -29,6 +29,11 @@ def test_slow_answers_keep_no_first_attempt_waiting_during_the_spell_or_after_it
     assert max(each.longest_wait_s(INCIDENT_UNTIL_S + 15) for each in found) <= 5
 
 
+def test_a_topic_that_hangs_is_not_taken_for_a_queue_while_answers_are_near_the_deadline():
+    found = lives(noise=NOISES["a topic hangs"], incident="slow", slow_s=11.5, jobs_per_s=2)
+    assert max(each.longest_wait_s(0) for each in found) <= 10
+
+
 def test_a_receiver_that_limits_one_tenant_is_not_slowed_to_a_trickle():
     assert max(each.longest_wait_s(0) for each in lives(noise=Noise(429, 1 / 7, of_topic=True))) <= 30
 

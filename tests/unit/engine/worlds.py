@@ -58,6 +58,7 @@ class World:
     noise: Noise = _NOISES[0]
     incident: str = "none"
     jobs_per_s: float | None = 3.5
+    slow_s: float = 8.0
 
 
 def drawn(seed):
@@ -103,7 +104,7 @@ class _Receiver:
     def answer(self, now_s, job):
         """Returns the status, the Retry-After and the duration."""
         world, noise, begins_s = self._world, self._world.noise, max(now_s, self._workers_s[0])
-        takes_s = (8 if self._has("slow", begins_s) else world.takes_s) * self._rng.uniform(0.7, 1.3)
+        takes_s = (world.slow_s if self._has("slow", begins_s) else world.takes_s) * self._rng.uniform(0.7, 1.3)
         if self._has("outage", now_s):
             return 503, None, _QUICK_S
         if noise.share and not noise.of_topic and self._rng.random() < noise.share:
