@@ -277,6 +277,8 @@ CASES = {
     "route_skipped": given("route_skipped", {"width": 64}),
     "capture_omitted": given("capture_omitted", {"jobs": 64, "topics": ["orders.created"]}),
     "newest_keys": given("newest_keys", {"most": 64, "destinations": ["shop"]}),
+    # The sequence of the large table is behind, so the 1,000 highest jobs are read.
+    "overtaking_jobs": given("overtaking_jobs", {}, extra=200),
     "newest_jobs": given("newest_jobs", {"jobs": 64}),
     "impossible_jobs": given("impossible_jobs", {"first": 1, "last": 64}),
     "heartbeat": given(
