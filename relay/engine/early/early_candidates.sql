@@ -14,6 +14,9 @@
 -- It waits `rest_s` after its last failure, so that a Retry-After has reached every replica by then. After a broken
 -- connection it waits for the deadline, as after a stop.
 --
+-- `after_outage` is about its last failure, apart from early tries that got no answer. Otherwise a replica that is
+-- killed during a try, or one timeout of a receiver that is starting, would end the job's timed tries.
+--
 -- locks   none.
 -- index   job_due, one range for each priority; attempt_pkey.
 -- order   priority, run_at, id.
@@ -44,8 +47,7 @@ SELECT j.id, j.priority, j.run_at, j.claims, j.claims - j.attempts AS uncharged,
        greatest(0, CASE WHEN last.error_class = 'read' THEN greatest(%(rest_s)s::float8, %(deadline_s)s::float8)
                         ELSE %(rest_s)s::float8 END
                    - greatest(0, date_part('epoch', now() - last.failed_at))) * (last.claim IS NOT NULL)::integer AS ready_in_s,
-       (last.status = ANY (%(outage_statuses)s::integer[])
-        OR last.error_class = ANY (%(outage_classes)s::text[])) IS TRUE AS after_outage
+       history.after_outage IS TRUE AS after_outage
   FROM page j
   LEFT JOIN LATERAL (
        SELECT a.claim, a.failed_at, a.status, a.error_class
@@ -56,10 +58,14 @@ SELECT j.id, j.priority, j.run_at, j.claims, j.claims - j.attempts AS uncharged,
        ) last ON true
  CROSS JOIN LATERAL (
        SELECT count(*) AS rows, bool_or(h.attempt = 1) AS is_whole,
-              count(*) FILTER (WHERE h.attempt = h.next_attempt AND NOT h.is_harmless) AS with_effect
-         FROM (SELECT a.attempt, lead(a.attempt, 1, j.attempts + 1) OVER (ORDER BY a.claim) AS next_attempt,
+              count(*) FILTER (WHERE h.attempt = h.next_attempt AND NOT h.is_harmless) AS with_effect,
+              (array_agg(h.is_outage ORDER BY h.claim DESC) FILTER (WHERE h.is_outage OR h.is_telling))[1] AS after_outage
+         FROM (SELECT a.claim, a.attempt, lead(a.attempt, 1, j.attempts + 1) OVER (ORDER BY a.claim) AS next_attempt,
                       (a.status = ANY (%(harmless_statuses)s::integer[])
-                       OR a.error_class = ANY (%(harmless_classes)s::text[])) IS TRUE AS is_harmless
+                       OR a.error_class = ANY (%(harmless_classes)s::text[])) IS TRUE AS is_harmless,
+                      (a.status = ANY (%(outage_statuses)s::integer[])
+                       OR a.error_class = ANY (%(outage_classes)s::text[])) IS TRUE AS is_outage,
+                      a.status IS NOT NULL OR a.attempt <= j.attempts AS is_telling
                  FROM outbox.attempt a
                 WHERE a.job_id = j.id
               ) h

@@ -30,6 +30,8 @@ _OUTAGE_S = 5.0
 # A pass begins at most this often, so that steady evidence does not hammer the jobs that are bad for good.
 _PASS_EVERY_S = 30.0
 _SHORTEST_INTERVAL_S, _LONGEST_INTERVAL_S, _INTERVAL_SHARE = 60.0, 300.0, 0.1
+# If the receiver rejects the job of a timed try, it may work again for the others. The next one follows this soon.
+_AFTER_VERDICT_S = 10.0
 # The pause before a job is tried again that was refused or released.
 _AGAIN_S = 1.0
 
@@ -127,6 +129,8 @@ class Plan:
             if self.timed_s == math.inf or not job.is_retry:
                 self._outage_s = now_s
             self.postpone_timed_try(now_s)
+        elif job.early and not is_unanswered(failure) and self.timed_s < math.inf:
+            self.timed_s = min(self.timed_s, now_s + _AFTER_VERDICT_S)
 
     def on_retries_appeared(self, now_s: float) -> None:
         """Records that retries wait, which may have failed at another replica."""

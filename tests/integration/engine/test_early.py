@@ -193,6 +193,28 @@ async def test_the_last_failure_says_whether_time_alone_may_cause_a_try(early, s
     assert [each.after_outage for each in await candidates(early)] == [True, True, False]
 
 
+@pytest.mark.parametrize(
+    ("error_class", "status", "is_charged", "after_outage"),
+    [
+        ("lease_expired", None, False, True),
+        ("deadline", None, False, True),
+        ("deadline", None, True, False),
+        ("status", 500, False, False),
+    ],
+)
+async def test_an_early_try_without_an_answer_does_not_end_the_timed_tries(
+    early, connection, error_class, status, is_charged, after_outage
+):
+    [id_] = await insert_waiting(connection, status=503)
+    await connection.execute("UPDATE outbox.job SET claims = 4, attempts = %s", (3 + is_charged,))
+    await connection.execute(
+        "INSERT INTO outbox.attempt (job_id, claim, attempt, replica, error_class, detail, status, duration_s)"
+        " VALUES (%s, 4, 4, 'other', %s, 'it failed', %s, 0.1)",
+        (id_, error_class, status),
+    )
+    assert [each.after_outage for each in await candidates(early)] == [after_outage]
+
+
 async def test_a_page_costs_no_more_among_many_waiting_jobs(connection):
     explain, pages = b"EXPLAIN (ANALYZE, BUFFERS, FORMAT JSON) " + SQL["early_candidates"], []
     await connection.execute("SET enable_seqscan = off; SET enable_bitmapscan = off")  # as in the sessions of a replica

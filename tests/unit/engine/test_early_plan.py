@@ -142,3 +142,12 @@ def test_a_refusal_beside_deliveries_costs_no_attempt_and_only_the_first_delay(s
 )
 def test_these_refusals_are_charged(of, destination, delivers):
     assert failed(of, 429, destination, delivers=delivers).settlement.charged
+
+
+@pytest.mark.parametrize(("status", "next_s"), [(503, 120), (504, 120), (500, 70)])
+def test_the_next_timed_try_follows_soon_if_the_receiver_has_rejected_the_job(status, next_s):
+    plan = Plan(0.0)
+    plan.on_undelivered(0.0, failed(job(), 503).settlement, is_open=False)
+    plan.postpone_timed_try(60.0)
+    plan.on_undelivered(60.0, failed(job(attempts=2, early=True), status).settlement, is_open=False)
+    assert plan.timed_s == next_s
