@@ -43,7 +43,8 @@ class Window:
         #: The moving average of the successful attempts' durations; 0 before the first.
         self.latency_s = 0.0
         self._pace_per_s = math.inf
-        # It follows `latency_s` only in steps, or the window would exceed the receiver's limit by chance.
+        # It follows `latency_s` down at once, since the first answers include opening connections. It follows it up
+        # only in steps, or the window would exceed the receiver's limit by chance.
         self._steady_latency_s = self._last_s = 0.0
         self._fastest_s = math.inf
         # When the latest of the answered requests began, and when the window was last narrowed.
@@ -103,7 +104,7 @@ class Window:
 
     def follow(self, pace_per_s: float) -> bool:
         """Adapts to the pace. Returns whether the pace still limits anything."""
-        if not self._steady_latency_s / _SAME_LATENCY < self.latency_s < self._steady_latency_s * _SAME_LATENCY:
+        if not self._steady_latency_s < self.latency_s < self._steady_latency_s * _SAME_LATENCY:
             self._steady_latency_s = self.latency_s
         self._pace_per_s = pace_per_s
         self._resize()
