@@ -24,14 +24,20 @@ def of_tasks() -> str:
 def print_on_request() -> None:
     """Makes this process answer `of_process` on its standard error."""
 
-    def print_tasks(*_: object) -> None:
-        tasks = ""
-        with contextlib.suppress(RuntimeError):  # no event loop runs
-            tasks = of_tasks()
-        # The signal may have interrupted a write to `sys.stderr`.
-        os.write(2, f"{tasks}{_END}".encode())
+    def print_tasks() -> None:
+        os.write(2, f"{of_tasks()}{_END}".encode())
 
-    signal.signal(_SIGNAL, print_tasks)
+    def on_signal(*_: object) -> None:
+        try:
+            loop = asyncio.get_running_loop()
+        except RuntimeError:
+            # The signal may have interrupted a write to `sys.stderr`.
+            os.write(2, _END.encode())
+        else:
+            # The signal may have interrupted a task, which has no chain of awaits until it waits again.
+            loop.call_soon_threadsafe(print_tasks)
+
+    signal.signal(_SIGNAL, on_signal)
     # This prints the threads also if the interpreter never gets to run the handler above.
     faulthandler.register(_SIGNAL, file=2, chain=True)
 
@@ -45,7 +51,7 @@ def of_process(pid: int, log: Path) -> str:
     give_up_s = time.monotonic() + _PATIENCE_S
     while _END.encode() not in (added := log.read_bytes()[len(before) :]):
         if time.monotonic() > give_up_s:
-            added += b"no tasks were printed: the process is stopped, has ended, or does not return to Python\n"
+            added += b"no tasks were printed: the process is stopped, has ended, or blocks its event loop\n"
             break
         time.sleep(0.05)
     return (last_lines + added).decode(errors="replace")
