@@ -12,7 +12,8 @@
 
 -- Writes an event about a destination for all subscribers except that destination. The destination is the entity key,
 -- so the events about it arrive in order. The function runs as its owner: the relay's role may write these events, and
--- no other jobs. An endpoint has only events of its own, so that a customer's outage pages nobody.
+-- no other jobs. An endpoint has only events of its own, so that a customer's outage pages nobody. An event names its
+-- priority, since the setting outbox.priority of a role or a database is meant for the application's jobs.
 --
 -- If the event cannot be written, the transaction goes on without it, and the client gets a warning with the SQLSTATE
 -- 01R00. The transaction fails instead if the setting `outbox.events` is `required`, as in the first try of a settle.
@@ -30,8 +31,8 @@ BEGIN
     IF starts_with(write_event.destination, 'ep.') AND NOT starts_with(event, 'endpoint.') THEN
         RETURN;
     END IF;
-    INSERT INTO outbox.job (destination, topic, entity_key, idempotency_key, payload)
-    SELECT s.name, event_topic, write_event.destination, event_key,
+    INSERT INTO outbox.job (destination, topic, entity_key, idempotency_key, priority, payload)
+    SELECT s.name, event_topic, write_event.destination, event_key, 1,
            json_build_object('type', event_topic, 'version', 1, 'timestamp', now(),
                              'destination', write_event.destination, 'data', data)
       FROM unnest(outbox.subscribers(event_topic)) AS s (name)

@@ -27,7 +27,9 @@ CREATE TABLE outbox.job (
     locked_by       text,
 
     -- The event and how to send it. docs/produce/contract.md explains the columns that a producer writes.
-    priority        smallint    NOT NULL DEFAULT 1,
+    -- NULL makes insert.sql read the setting. Every INSERT prepares this expression, so it is as short as can be.
+    priority        smallint    NOT NULL DEFAULT CASE WHEN pg_catalog.current_setting('outbox.priority', true) <> ''
+                                                      THEN NULL ELSE 1::smallint END,
     max_attempts    integer,
     created_at      timestamptz NOT NULL DEFAULT now(),
     scheduled_at    timestamptz,

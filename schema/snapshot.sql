@@ -100,7 +100,8 @@ END
 $$;
 
 -- Returns the receiver of a snapshot for which most jobs wait, and their number up to `cap`; no row if it has no
--- receiver. It counts the jobs of the usual priority that are due or wait for a retry, whatever their topic.
+-- receiver. It counts the jobs that are due or wait for a retry, whatever their topic, of the priority that this session
+-- gives to the snapshot's own.
 --
 -- The endpoints count as one receiver, 'ep.*', without their retries and without those that are paused or fail: one
 -- customer must not stop the snapshot for all.
@@ -122,17 +123,18 @@ DECLARE
     END;
     to_endpoints boolean := destination IS NULL AND outbox.capture_definition(tbl) ->> 'tenant' IS NOT NULL
                             AND EXISTS (SELECT FROM outbox.topic t WHERE t.name = created AND t.routed);
+    level smallint := outbox.default_priority();
 BEGIN
     RETURN QUERY
     SELECT n.name,
            (SELECT count(*)
               FROM ((SELECT FROM outbox.job j
-                      WHERE j.status = 'pending' AND j.destination = n.name AND j.priority = 1
+                      WHERE j.status = 'pending' AND j.destination = n.name AND j.priority = level
                         AND (j.attempts > 0) = false AND j.run_at <= now()
                       ORDER BY j.run_at LIMIT cap)
                      UNION ALL
                     (SELECT FROM outbox.job j
-                      WHERE j.status = 'pending' AND j.destination = n.name AND j.priority = 1
+                      WHERE j.status = 'pending' AND j.destination = n.name AND j.priority = level
                         AND (j.attempts > 0) = true
                       ORDER BY j.run_at LIMIT cap)
                      LIMIT cap) c)
@@ -144,7 +146,7 @@ BEGIN
                       FROM outbox.endpoint e
                      CROSS JOIN LATERAL (
                            SELECT FROM outbox.job j
-                            WHERE j.status = 'pending' AND j.destination = e.name AND j.priority = 1
+                            WHERE j.status = 'pending' AND j.destination = e.name AND j.priority = level
                               AND (j.attempts > 0) = false AND j.run_at <= now()
                             ORDER BY j.run_at LIMIT cap) d
                      WHERE e.state = 'active' AND e.fault IS NULL AND e.failing_since IS NULL

@@ -1,0 +1,97 @@
+"""The setting outbox.priority applies to each job of a transaction that names no priority."""
+
+import pytest
+from psycopg import errors
+
+from tests.integration.schema.captured import Shop, one
+from tests.integration.schema.rows import Connection, column, insert, subscribe
+
+PRIORITIES = "SELECT priority FROM outbox.job ORDER BY id"
+INSERT = "INSERT INTO outbox.job (topic, payload, priority) VALUES ('order.paid', '{}', %s)"
+UNNAMED = {
+    "left out": "INSERT INTO outbox.job (topic, payload) VALUES ('order.paid', '{}')",
+    "DEFAULT": INSERT % "DEFAULT",
+    "NULL": INSERT % "NULL",
+    "enqueue_ordered": "SELECT outbox.enqueue_ordered('order.paid', 'order-42', '{}')",
+}
+
+
+async def write(producer: Connection, setting: str, statement: str) -> None:
+    async with producer.transaction():
+        await producer.execute("SELECT set_config('outbox.priority', %s, true)", [setting])
+        await producer.execute(statement.encode())
+
+
+@pytest.mark.parametrize("statement", UNNAMED.values(), ids=UNNAMED)
+async def test_a_job_without_a_priority_gets_that_of_the_setting(connection, producer, statement):
+    for setting in ("0", "1", "2", "3", ""):
+        await write(producer, setting, statement)
+    assert await column(connection, PRIORITIES) == [0, 1, 2, 3, 1]
+
+
+async def test_copy_takes_the_setting_and_the_next_transaction_does_not(connection, producer):
+    async with producer.transaction():
+        await producer.execute("SET LOCAL outbox.priority = 3")
+        async with producer.cursor().copy("COPY outbox.job (topic, payload) FROM STDIN") as copy:
+            await copy.write("a\t{}\nb\t{}\n")
+    await insert(producer)
+    assert await column(connection, PRIORITIES) == [3, 3, 1]
+
+
+async def test_an_explicit_priority_wins_for_each_subscriber(connection, producer):
+    await subscribe(connection, "billing", "order.*")
+    await subscribe(connection, "crm", "order.*")
+    for setting, priority in (("3", "1"), ("3", "NULL"), ("wrong", "2")):
+        await write(producer, setting, INSERT % priority)
+    assert await column(connection, PRIORITIES) == [1, 1, 3, 3, 2, 2]
+
+
+@pytest.mark.parametrize("statement", UNNAMED.values(), ids=UNNAMED)
+async def test_a_wrong_setting_is_named_in_the_error(producer, statement):
+    for setting in ("4", "-1", "low", "1.5", " ", "99999999999"):
+        with pytest.raises(errors.InvalidParameterValue, match=f'"outbox.priority": "{setting}"\nHINT: .*0, 1, 2 or 3'):
+            await write(producer, setting, statement)
+
+
+@pytest.mark.parametrize("setting", ["3", "wrong"])
+async def test_an_event_of_the_relay_ignores_the_setting(connection, setting):
+    await subscribe(connection, "shop")
+    await subscribe(connection, "pager", "relay.destination.*")
+    await write(connection, setting, "SELECT outbox.write_event('destination.paused', 'shop', '{}')")
+    assert await column(connection, PRIORITIES) == [1]
+
+
+async def test_a_job_that_is_routed_later_keeps_its_priority(connection, producer):
+    await write(producer, "2", UNNAMED["left out"])
+    await subscribe(connection, "billing", "order.*")
+    await subscribe(connection, "crm", "order.*")
+    await write(connection, "3", "SELECT outbox.route_unrouted(ARRAY(SELECT id FROM outbox.job))")
+    assert await column(connection, PRIORITIES) == [2, 2]
+
+
+def test_a_capture_takes_the_setting_of_the_writer(shop: Shop):
+    shop.owner.execute("SELECT outbox.capture('orders')")
+    with shop.writer.transaction():
+        shop.writer.execute("SET LOCAL outbox.priority = 3")
+        shop.writer.execute("INSERT INTO orders (status) VALUES ('old'), ('old')")
+    shop.writer.execute("INSERT INTO orders (status) VALUES ('new')")
+    assert shop.admin.execute(PRIORITIES).fetchall() == [(3,), (3,), (1,)]
+
+
+def test_a_wrong_setting_fails_the_change_of_a_captured_table(shop: Shop):
+    shop.owner.execute("SELECT outbox.capture('orders')")
+    shop.writer.execute("SET outbox.priority = low")
+    with pytest.raises(errors.InvalidParameterValue, match=r"outbox\.priority"):
+        shop.writer.execute("INSERT INTO orders (status) VALUES ('old')")
+
+
+@pytest.mark.parametrize("priority", [0, 1, 3])
+def test_the_throttle_of_a_snapshot_counts_its_own_jobs_and_no_other_priority(shop: Shop, priority):
+    shop.owner.execute("INSERT INTO orders (status) SELECT 'old' FROM generate_series(1, 3)")
+    shop.owner.execute("SELECT outbox.capture('orders')")
+    shop.admin.execute("INSERT INTO outbox.job (topic, destination, payload, priority) VALUES ('t', 'search', '{}', 2)")
+    shop.owner.execute("SELECT set_config('outbox.priority', %s, false)", [str(priority)])
+    shop.owner.execute("SELECT outbox.snapshot_lock('orders', NULL, true)")
+    assert any(one(shop.owner, "SELECT finished FROM outbox.snapshot_step('orders', NULL, 5)") for _ in range(10))
+    assert shop.admin.execute(PRIORITIES).fetchall() == [(2,), *[(priority,)] * 3]
+    assert one(shop.owner, "SELECT waiting FROM outbox.snapshot_backlog('orders', NULL, 10)") == 3
