@@ -89,7 +89,8 @@ def test_a_wrong_setting_fails_the_change_of_a_captured_table(shop: Shop):
 def test_the_throttle_of_a_snapshot_counts_its_own_jobs_and_no_other_priority(shop: Shop, priority):
     shop.owner.execute("INSERT INTO orders (status) SELECT 'old' FROM generate_series(1, 3)")
     shop.owner.execute("SELECT outbox.capture('orders')")
-    shop.admin.execute("INSERT INTO outbox.job (topic, destination, payload, priority) VALUES ('t', 'search', '{}', 2)")
+    shop.admin.execute("INSERT INTO outbox.destination (name, topics) VALUES ('search', '{*}') ON CONFLICT DO NOTHING")
+    shop.admin.execute("INSERT INTO outbox.job (topic, payload, priority) VALUES ('orders.noted', '{}', 2)")
     shop.owner.execute("SELECT set_config('outbox.priority', %s, false)", [str(priority)])
     shop.owner.execute("SELECT outbox.snapshot_lock('orders', NULL, true)")
     assert any(one(shop.owner, "SELECT finished FROM outbox.snapshot_step('orders', NULL, 5)") for _ in range(10))
