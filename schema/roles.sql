@@ -45,7 +45,7 @@ GRANT INSERT (id, status, holds_lane, redrive, attempts, claims, locked_until, f
               scheduled_at, reported_at, discard_reason, superseded_by, revived)
    ON outbox.job TO outbox_producer;
 
-GRANT EXECUTE ON FUNCTION outbox.enqueue_ordered TO outbox_producer;
+GRANT EXECUTE ON FUNCTION outbox.enqueue_ordered, outbox.schedule, outbox.unschedule TO outbox_producer;
 
 -- It captures the tables that it owns. Every role may list the captures, which the catalog shows to everybody anyway.
 -- outbox.prepare_capture has the grants for the schema outbox_capture.
@@ -64,7 +64,8 @@ GRANT EXECUTE ON FUNCTION
 
 -- outbox_relay: replicas and operators
 --
--- The role has no INSERT on outbox.job. It adds jobs only through functions that copy a job or write an event.
+-- The role has no INSERT on outbox.job. It adds jobs only through functions that copy a job, fire a timer or
+-- write an event.
 
 GRANT SELECT,         UPDATE, DELETE ON outbox.job             TO outbox_relay;
 GRANT SELECT, INSERT, UPDATE         ON outbox.destination     TO outbox_relay;
@@ -83,6 +84,7 @@ GRANT SELECT, INSERT, UPDATE, DELETE ON outbox.replay_job      TO outbox_relay;
 GRANT SELECT, INSERT, UPDATE, DELETE ON outbox.backfill        TO outbox_relay;
 GRANT SELECT, INSERT,         DELETE ON outbox.backfill_job    TO outbox_relay;
 GRANT SELECT, INSERT, UPDATE         ON outbox.mutex           TO outbox_relay;
+GRANT SELECT,         UPDATE, DELETE ON outbox.timer           TO outbox_relay;
 GRANT SELECT                         ON outbox.snapshot        TO outbox_relay;
 GRANT SELECT                         ON outbox.migration       TO outbox_relay;
 
@@ -91,7 +93,7 @@ GRANT SELECT, UPDATE ON SEQUENCE outbox.idle TO outbox_relay;
 GRANT SELECT ON SEQUENCE outbox.job_id_seq, outbox.operation_id_seq TO outbox_relay;
 
 GRANT EXECUTE ON FUNCTION
-    outbox.subscribers, outbox.route_unrouted,
+    outbox.subscribers, outbox.route_unrouted, outbox.fire_timers, outbox.fire_due_timers,
     outbox.reserve_ids, outbox.copy_jobs, outbox.undo_backfill, outbox.copy_missing_jobs, outbox.move_jobs,
     outbox.write_event, outbox.longest_wait_s, outbox.needed_since, outbox.advance_ids, outbox.try_lock
    TO outbox_relay;

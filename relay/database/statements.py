@@ -13,7 +13,7 @@ Parameters = Mapping[str, object]
 Statement = tuple[str, Parameters]
 
 _PACKAGE = Path(__file__).parents[1]
-_FOLDERS = ("database/sql", "engine", "discards", "endpoints", "databases", "captures", "replay")
+_FOLDERS = ("database/sql", "engine", "discards", "endpoints", "databases", "captures", "replay", "timers")
 
 
 def _files() -> Iterator[Path]:

@@ -24,6 +24,7 @@ class LoopName(enum.StrEnum):
     ROUTE = enum.auto()
     RETAIN = enum.auto()
     REPLAY = enum.auto()
+    TIMERS = enum.auto()
     SAMPLE = enum.auto()
 
     # Only with the section `endpoints`

@@ -44,6 +44,7 @@ from relay.runtime.process import Process
 from relay.runtime.startup import open_pool
 from relay.telemetry.log import without_credentials
 from relay.telemetry.tally import Tally
+from relay.timers.firing import Firer
 
 # A stopping replica leaves the fleet once these loops have ended.
 _CLAIMING = (LoopName.CLAIM, LoopName.ENDPOINT_CLAIM, LoopName.HEARTBEAT, LoopName.FLAG)
@@ -187,6 +188,8 @@ class Outbox:
         loops.add(LoopName.ROUTE, Router(database, actor=process.locked_by).step)
         loops.add(LoopName.RETAIN, retainer.step)
         loops.add(LoopName.REPLAY, Replayer(database).step)
+        has_timers = partial(self.configured.heartbeat.has_work_for, LoopName.TIMERS)
+        loops.add(LoopName.TIMERS, Firer(database, has_timers=has_timers, on_fired=self.engine.on_gap).step)
         loops.add(LoopName.SAMPLE, self.sampler.step)
 
     @property

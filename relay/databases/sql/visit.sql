@@ -2,8 +2,8 @@
 -- statement costs much more than this one, nearly all of it for planning.
 --
 -- `change_token` is null while a job is pending or running, or other work exists. Otherwise it is a text that changes
--- with the newest job, operation and sample, when the sample becomes `tidy_s` old (the interval of maintenance), and
--- when another database answers.
+-- with the newest job, operation and sample, with the next timer, when the sample becomes `tidy_s` old (the interval of
+-- maintenance), and when another database answers.
 --
 -- `findings` are those of this replica about itself, or null. They count for as long as its visit does
 -- (last_visit.sql). The column also remembers a visitor of another version for that long, for visitors.sql. And it
@@ -12,7 +12,7 @@
 -- The commit does not wait for the disk, since the next visit replaces a row that a crash has lost.
 --
 -- locks   the row of outbox.visit.
--- index   job_due, job_running, job_pkey and operation_pkey from one end; endpoint_changed; replay_running.
+-- index   job_due, job_running, job_pkey, operation_pkey and timer_due from one end; endpoint_changed; replay_running.
 INSERT INTO outbox.visit AS v (seen_by, version, every_s, destinations, endpoints, findings)
 VALUES (%(name)s::text, %(version)s, %(every_s)s::float8, %(destinations)s::text[], %(endpoints)s::boolean,
         CASE WHEN %(findings)s::jsonb IS NULL THEN '{}'
@@ -46,6 +46,7 @@ RETURNING CASE WHEN NOT (EXISTS (SELECT FROM outbox.job j WHERE j.status = 'pend
                          OR EXISTS (SELECT FROM outbox.endpoint e WHERE e.changed))
                THEN ROW((SELECT j.id FROM outbox.job j ORDER BY j.id DESC LIMIT 1),
                         (SELECT o.id FROM outbox.operation o ORDER BY o.id DESC LIMIT 1),
+                        (SELECT min(t.run_at) FROM outbox.timer t WHERE t.failed_at IS NULL),
                         (SELECT ROW(m.taken_at, m.taken_at < now() - %(tidy_s)s::float8 * interval '1 s')
                            FROM outbox.sample m),
                         (SELECT b.oid FROM pg_database b WHERE b.datname = current_database()),

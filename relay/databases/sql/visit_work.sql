@@ -1,9 +1,9 @@
 -- Tells a replica whether a database has work for it, or when it will. It follows visit.sql.
 --
 -- `due_in_s` is the time until the earliest of: a pending job of the `destinations`, or of an endpoint that can be sent
--- to; the end of a lease or of a pause; an expiry. It is 0 for other work, such as a replay, and null without any.
--- A failing endpoint that sifts gets first attempts between its probes. These count as work if the parameter `sifts` is
--- true.
+-- to; the end of a lease or of a pause; an expiry; a timer. It is 0 for other work, such as a replay, and null without
+-- any. A failing endpoint that sifts gets first attempts between its probes. These count as work if the parameter
+-- `sifts` is true.
 --
 -- That leaves out the first attempts of the destinations in `held`, and the retries of those in `held_retries`. Unless
 -- other work is due, the column `held` has these jobs: for each range its destination, whether it has retries, and the
@@ -17,7 +17,7 @@
 --
 -- locks   none.
 -- index   job_due, in steps from range to range as in first_due.sql, until a job is due; job_running; job_pkey,
---         operation_pkey, attempt_failed_at, expiry_pkey and migration_pkey from one end; destination_pkey;
+--         operation_pkey, attempt_failed_at, expiry_pkey, timer_due and migration_pkey from one end; destination_pkey;
 --         endpoint_pkey, endpoint_changed and endpoint_paused; replay_running; replay_job_pkey; erasure_unfinished;
 --         job_standing; outbox.replica whole.
 WITH RECURSIVE front AS (
@@ -90,6 +90,7 @@ due AS MATERIALIZED (
                 THEN now()
                 ELSE least((SELECT min(p.at) FROM pending p WHERE NOT p.held),
                            (SELECT r.resumes_at FROM registry r),
+                           (SELECT min(t.run_at) FROM outbox.timer t WHERE t.failed_at IS NULL),
                            (SELECT min(j.locked_until)
                               FROM outbox.job j
                              WHERE j.status = 'running'

@@ -81,6 +81,10 @@ class Heartbeat:
             await self._fingerprint()
         return HEARTBEAT_S
 
+    def has_work_for(self, loop: LoopName) -> bool:
+        """Whether the last heartbeat has found work for this maintenance loop."""
+        return loop in self._fleet.due
+
     async def report(self) -> None:
         """Records which destinations have failed or delivered since the last report."""
         began_s, reported = time.monotonic(), self._fleet.reported

@@ -15,12 +15,12 @@
 --
 -- It also ends the pauses whose time is over (pause_set.sql) and returns their destinations as `unpaused`.
 -- With `idle` it refreshes the idle flag (idle.sql). `routing_failed` says that route_skipped.sql or route_failed.sql
--- has work, `expiring` that check_expiry.sql may have, and `replaying` that replay_next.sql has. They are read here, so
--- that an idle replica needs no statement for them.
+-- has work, `expiring` that check_expiry.sql may have, and `replaying` that replay_next.sql has. `timer_soon` says that
+-- a timer is due while this heartbeat counts. They are read here, so that an idle replica needs no statement for them.
 --
 -- locks   this replica's row; destinations, SKIP LOCKED; at the end, the rows of replicas in the future, SKIP LOCKED.
 -- index   replica_pkey; destination_pkey; replay_running; expiry_pkey and job_due from their ends, where no deleted
---         rows lie. The update changes no index (HOT).
+--         rows lie; timer_due. The update changes no index (HOT).
 -- order   name.
 WITH beat AS (
     UPDATE outbox.replica r
@@ -90,7 +90,9 @@ SELECT r.name, r.seen_at >= b.joined_at AS knows, r.rate_totals,
        EXISTS (SELECT FROM outbox.routing_failure)
        OR EXISTS (SELECT FROM outbox.job j WHERE j.status = 'pending' AND j.destination IS NULL) AS routing_failed,
        (SELECT max(e.check_at) FROM outbox.expiry e) IS NOT NULL AS expiring,
-       EXISTS (SELECT FROM outbox.replay p WHERE p.ended_at IS NULL) AS replaying
+       EXISTS (SELECT FROM outbox.replay p WHERE p.ended_at IS NULL) AS replaying,
+       ((SELECT min(t.run_at) FROM outbox.timer t WHERE t.failed_at IS NULL) < now() + %(alive)s::interval)
+       IS TRUE AS timer_soon
   FROM beat b
   JOIN outbox.replica r ON r.seen_at > now() - %(alive)s::interval
  ORDER BY r.name

@@ -33,11 +33,17 @@ class _HeartbeatRow(NamedTuple):
     routing_failed: bool
     expiring: bool
     replaying: bool
+    timer_soon: bool
 
     @property
     def due(self) -> list[LoopName]:
         """The maintenance loops that have work."""
-        found = {LoopName.ROUTE: self.routing_failed, LoopName.EXPIRE: self.expiring, LoopName.REPLAY: self.replaying}
+        found = {
+            LoopName.ROUTE: self.routing_failed,
+            LoopName.EXPIRE: self.expiring,
+            LoopName.REPLAY: self.replaying,
+            LoopName.TIMERS: self.timer_soon,
+        }
         return [name for name, has_work in found.items() if has_work]
 
 

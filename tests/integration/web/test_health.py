@@ -51,6 +51,7 @@ LOOPS = (
     "route",
     "retain",
     "replay",
+    "timers",
     "sample",
     "registry",
     "reload",

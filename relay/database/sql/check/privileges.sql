@@ -20,6 +20,7 @@ WITH needed AS (
                    ('mutex', 'SELECT INSERT UPDATE'),
                    ('erasure', 'SELECT INSERT UPDATE'),
                    ('expiry', 'SELECT INSERT UPDATE DELETE'),
+                   ('timer', 'SELECT UPDATE DELETE'),
                    ('endpoint', 'SELECT UPDATE'),
                    ('endpoint_setting', 'SELECT INSERT UPDATE'),
                    ('endpoint_chore', 'SELECT INSERT UPDATE DELETE'),

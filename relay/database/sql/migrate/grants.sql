@@ -42,6 +42,10 @@ BEGIN
     GRANT SELECT ON outbox.snapshot TO outbox_relay, outbox_reader;
     GRANT SELECT, INSERT, UPDATE ON outbox.backlog TO outbox_relay;
     GRANT SELECT ON outbox.backlog TO outbox_reader;
+    GRANT EXECUTE ON FUNCTION outbox.schedule, outbox.unschedule TO outbox_producer;
+    GRANT EXECUTE ON FUNCTION outbox.fire_timers, outbox.fire_due_timers TO outbox_relay;
+    GRANT SELECT, UPDATE, DELETE ON outbox.timer TO outbox_relay;
+    GRANT SELECT ON outbox.timer TO outbox_reader;
     GRANT SELECT ON SEQUENCE outbox.idle TO PUBLIC;
     GRANT EXECUTE ON FUNCTION outbox.check_job, outbox.is_event_topic TO PUBLIC, outbox_producer, outbox_relay;
 

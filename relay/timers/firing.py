@@ -1,0 +1,42 @@
+"""Fires the timers that are due. Any replica may do it for all of them."""
+
+import logging
+import math
+from collections.abc import Callable
+
+from relay.database.connection.pool import Database
+from relay.telemetry import event
+
+#: The most timers of one firing, for which a producer may have to wait.
+WIDTH = 100
+# Timers that become due in quick succession share a firing. A timer that is due but locked is tried this often.
+_SHORTEST_PAUSE_S = 0.25
+
+
+class Firer:
+    """The loop "timers". It sends no statement unless it `has_timers`, which the heartbeat finds out for it.
+
+    A heartbeat looks further ahead than the next one, and wakes this loop. So a timer is late only if it becomes due
+    before the first heartbeat after its commit. `on_fired` is called when there are new jobs.
+    """
+
+    def __init__(self, database: Database, *, has_timers: Callable[[], bool], on_fired: Callable[[], None]) -> None:
+        self._database = database
+        self._has_timers = has_timers
+        self._on_fired = on_fired
+
+    async def step(self) -> float:
+        """Fires the earliest due timers; returns the seconds until the next step."""
+        if not self._has_timers():
+            return math.inf
+        _, [(fired, errors, due_in_s)] = await self._database.transact(
+            ("timer_constraints", {}), ("timer_fire", {"width": WIDTH})
+        )
+        if fired:
+            self._on_fired()
+        if errors:
+            advice = "`relay timer list` shows each with its error"
+            event(logging.ERROR, "timer_set_aside", timers=len(errors), advice=advice)
+        if fired + len(errors) == WIDTH:
+            return 0.0
+        return math.inf if due_in_s is None else max(due_in_s, _SHORTEST_PAUSE_S)

@@ -1,0 +1,279 @@
+-- Adds timers. schema/timers.sql explains the table and the functions.
+--
+-- why:          an application could not take back a scheduled job, and that job blocked its entity
+-- locks:        none on an existing table
+-- old replicas: may run
+-- transaction:  one
+
+CREATE TABLE outbox.timer (
+    tenant          text        NOT NULL,
+    topic           text        NOT NULL,
+    name            text        NOT NULL,
+    run_at          timestamptz NOT NULL,
+    created_at      timestamptz NOT NULL,
+
+    failed_at       timestamptz,
+    error           text,
+
+    priority        smallint    NOT NULL,
+    max_attempts    integer,
+    expires_at      timestamptz,
+    destination     text,
+    entity_key      text,
+    idempotency_key text        NOT NULL,
+    content_type    text,
+    traceparent     text,
+    tracestate      text,
+    headers         jsonb,
+    payload         json,
+    body            bytea,
+
+    CONSTRAINT timer_pkey PRIMARY KEY (tenant, topic, name)
+) WITH (
+    autovacuum_vacuum_scale_factor = 0.01,
+    autovacuum_vacuum_threshold = 1000
+);
+
+CREATE INDEX timer_due ON outbox.timer (run_at) WHERE failed_at IS NULL;
+CREATE INDEX timer_failed ON outbox.timer (failed_at) WHERE failed_at IS NOT NULL;
+
+COMMENT ON TABLE outbox.timer IS 'An event that becomes a job at run_at, unless it is unscheduled before.';
+COMMENT ON COLUMN outbox.timer.tenant IS 'Empty for a timer without a tenant.';
+COMMENT ON COLUMN outbox.timer.failed_at IS 'When the timer was set aside, because its job was refused.';
+
+CREATE FUNCTION outbox.schedule(
+    topic           text,
+    name            text,
+    run_at          timestamptz,
+    payload         json        DEFAULT NULL,
+    entity_key      text        DEFAULT NULL,
+    tenant          text        DEFAULT NULL,
+    keep_time       boolean     DEFAULT false,
+    destination     text        DEFAULT NULL,
+    idempotency_key text        DEFAULT NULL,
+    priority        integer     DEFAULT NULL,
+    max_attempts    integer     DEFAULT NULL,
+    headers         jsonb       DEFAULT NULL,
+    body            bytea       DEFAULT NULL,
+    content_type    text        DEFAULT NULL,
+    traceparent     text        DEFAULT NULL,
+    tracestate      text        DEFAULT NULL,
+    expires_at      timestamptz DEFAULT NULL
+) RETURNS timestamptz
+    LANGUAGE plpgsql
+    SECURITY DEFINER
+    SET search_path = pg_catalog, pg_temp
+AS $$
+#variable_conflict use_variable
+DECLARE
+    broken text;
+BEGIN
+    -- The transaction's settings apply now, since the firing is another transaction.
+    priority := coalesce(priority::smallint, 1);
+    run_at := greatest(run_at, now());
+    idempotency_key := coalesce(idempotency_key, gen_random_uuid()::text);
+    IF traceparent IS NULL THEN
+        traceparent := nullif(current_setting('outbox.traceparent', true), '');
+        IF traceparent IS NOT NULL THEN
+            tracestate := nullif(current_setting('outbox.tracestate', true), '');
+        END IF;
+    END IF;
+
+    broken := CASE
+        WHEN octet_length(destination) > 63 OR destination !~ '^[a-z0-9][a-z0-9_-]*$'
+            THEN 'job_destination_is_a_lower_case_name'
+        WHEN octet_length(entity_key) > 512 OR entity_key = ''
+            THEN 'job_entity_key_is_1_to_512_bytes'
+        WHEN octet_length(idempotency_key) > 255 OR idempotency_key ~ $re$^$|[^!-~]|[.,;"\\]$re$
+            THEN 'job_idempotency_key_is_visible_ascii_without_dot'
+        WHEN octet_length(payload::text) > 1048576
+            THEN 'job_payload_is_at_most_1_mib'
+        WHEN NOT isfinite(run_at)
+            THEN 'job_run_at_is_finite'
+        WHEN octet_length(tenant) NOT BETWEEN 1 AND 255
+            THEN 'job_tenant_is_1_to_255_bytes'
+        WHEN octet_length(topic) > 255 OR topic !~ '^[A-Za-z0-9_][A-Za-z0-9_.:/-]*$'
+            THEN 'job_topic_is_dotted_words'
+    END;
+    IF body IS NOT NULL OR content_type IS NOT NULL OR headers IS NOT NULL THEN
+        broken := least(broken COLLATE "C", CASE
+            WHEN body IS NOT NULL AND content_type IS NULL
+                THEN 'job_body_needs_a_content_type'
+            WHEN octet_length(content_type) > 255 OR content_type !~ '^[!-~]([ -~]*[!-~])?$'
+                THEN 'job_content_type_is_a_header_value'
+            WHEN jsonb_path_exists(headers, '$.keyvalue().key ? (!(@ like_regex "^[-!#$%&''*+.^_`|~0-9A-Za-z]{1,128}$"))', silent => true)
+                THEN 'job_header_names_are_tokens'
+            WHEN jsonb_path_exists(headers, $path$ $.* ? (!(@ like_regex "^([!-~]([ -~\t]*[!-~])?)?$"))$path$, silent => true)
+                THEN 'job_header_values_are_visible_ascii'
+            WHEN jsonb_typeof(headers) <> 'object'
+                 OR jsonb_path_exists(headers, 'strict $.* ? (@.type() != "string")', silent => true)
+                THEN 'job_headers_are_an_object_of_strings'
+            WHEN octet_length(headers::text) > 8192
+                THEN 'job_headers_are_at_most_8_kib'
+            WHEN jsonb_path_exists(headers, '$.keyvalue().key ? (@ like_regex "^(host|content-length|content-type|user-agent|idempotency-key|webhook-.*|traceparent|tracestate|relay-.*|connection|keep-alive|proxy-.*|te|trailer|transfer-encoding|upgrade|expect)$" flag "i")', silent => true)
+                THEN 'job_headers_leave_reserved_names_alone'
+            WHEN octet_length(body) > 1048576
+                THEN 'job_payload_is_at_most_1_mib'
+        END);
+    END IF;
+    IF outbox.is_event_topic(topic)
+       AND (broken IS NULL OR broken IN ('job_run_at_is_finite', 'job_topic_is_dotted_words')) THEN
+        RAISE EXCEPTION 'new row for relation "job" violates check constraint "job_topic_does_not_begin_with_relay"'
+            USING ERRCODE = 'check_violation', SCHEMA = 'outbox', TABLE = 'job',
+                  CONSTRAINT = 'job_topic_does_not_begin_with_relay',
+                  DETAIL = format('The topic "%s" is reserved for events of the relay.', topic);
+    END IF;
+    IF broken IS NOT NULL THEN
+        RAISE EXCEPTION 'new row for relation "job" violates check constraint "%"', broken
+            USING ERRCODE = 'check_violation', SCHEMA = 'outbox', TABLE = 'job', CONSTRAINT = broken,
+                  HINT = 'docs/produce/contract.md of the outbox relay says what to do for each rule.';
+    END IF;
+    IF topic IS NULL THEN
+        RAISE EXCEPTION 'null value in column "topic" of relation "job" violates not-null constraint'
+            USING ERRCODE = 'not_null_violation', SCHEMA = 'outbox', TABLE = 'job', COLUMN = 'topic';
+    END IF;
+    PERFORM outbox.check_job('pending', true, 0, 0, run_at, NULL, NULL, NULL, priority::smallint, max_attempts, now(),
+                             NULL, '*', entity_key, num_nonnulls(payload, body));
+    IF (octet_length(name) BETWEEN 1 AND 512) IS NOT TRUE THEN
+        RAISE EXCEPTION 'new row for relation "timer" violates check constraint "timer_name_is_1_to_512_bytes"'
+            USING ERRCODE = 'check_violation', SCHEMA = 'outbox', TABLE = 'timer',
+                  CONSTRAINT = 'timer_name_is_1_to_512_bytes',
+                  HINT = 'Name the timer after what it is about, as in order-42.';
+    END IF;
+
+    -- The row is updated and not replaced, so an outbox.unschedule that waits for this transaction still finds it.
+    INSERT INTO outbox.timer AS t (tenant, topic, name, run_at, created_at, priority, max_attempts, expires_at,
+                                   destination, entity_key, idempotency_key, content_type, traceparent, tracestate,
+                                   headers, payload, body)
+    VALUES (coalesce(tenant, ''), topic, name, run_at, now(), priority, max_attempts, expires_at, destination,
+            entity_key, idempotency_key, content_type, traceparent, tracestate, headers, payload, body)
+        ON CONFLICT ON CONSTRAINT timer_pkey DO UPDATE
+       SET run_at = CASE WHEN keep_time AND t.failed_at IS NULL THEN t.run_at ELSE excluded.run_at END,
+           created_at = excluded.created_at, failed_at = NULL, error = NULL, priority = excluded.priority,
+           max_attempts = excluded.max_attempts, expires_at = excluded.expires_at, destination = excluded.destination,
+           entity_key = excluded.entity_key, idempotency_key = excluded.idempotency_key,
+           content_type = excluded.content_type, traceparent = excluded.traceparent, tracestate = excluded.tracestate,
+           headers = excluded.headers, payload = excluded.payload, body = excluded.body
+    RETURNING t.run_at INTO run_at;
+    RETURN run_at;
+END
+$$;
+
+COMMENT ON FUNCTION outbox.schedule IS
+    'Sets the timer with this topic, tenant and name, or replaces it. Returns the time at which it fires.';
+
+CREATE FUNCTION outbox.unschedule(topic text, name text, tenant text DEFAULT NULL) RETURNS boolean
+    LANGUAGE plpgsql
+    SECURITY DEFINER
+    SET search_path = pg_catalog, pg_temp
+    SET enable_seqscan = off
+AS $$
+BEGIN
+    IF (topic <> '' AND name <> '') IS NOT TRUE OR tenant = '' THEN
+        RAISE EXCEPTION 'outbox.unschedule needs a topic and a name, and a tenant that is NULL or not empty'
+            USING ERRCODE = 'invalid_parameter_value', HINT = 'Pass the same values as to outbox.schedule.';
+    END IF;
+    DELETE FROM outbox.timer t
+     WHERE t.tenant = coalesce(unschedule.tenant, '') AND t.topic = unschedule.topic AND t.name = unschedule.name;
+    RETURN FOUND;
+END
+$$;
+
+COMMENT ON FUNCTION outbox.unschedule IS 'Takes a timer back. Returns false if there is none, as after it has fired.';
+
+CREATE FUNCTION outbox.fire_timers(timers tid[]) RETURNS integer
+    LANGUAGE plpgsql
+    SECURITY DEFINER
+    SET search_path = pg_catalog, pg_temp
+    SET enable_seqscan = off
+AS $$
+DECLARE
+    jobs integer;
+BEGIN
+    WITH fired AS (
+        DELETE FROM outbox.timer t WHERE t.ctid = ANY (timers) RETURNING t.*
+    )
+    INSERT INTO outbox.job (tenant, topic, priority, max_attempts, expires_at, destination, entity_key, idempotency_key,
+                            content_type, traceparent, tracestate, headers, payload, body)
+    SELECT nullif(f.tenant, ''), f.topic, f.priority, f.max_attempts, f.expires_at, f.destination, f.entity_key,
+           f.idempotency_key, f.content_type, f.traceparent, f.tracestate, f.headers, f.payload, f.body
+      FROM fired f
+     WHERE (f.created_at <= (SELECT x.erased_at FROM outbox.erasure x WHERE x.tenant = f.tenant)) IS NOT TRUE
+     ORDER BY f.run_at, f.created_at;
+    GET DIAGNOSTICS jobs = ROW_COUNT;
+    RETURN jobs;
+END
+$$;
+
+COMMENT ON FUNCTION outbox.fire_timers IS 'Turns the timers with these values of ctid into jobs.';
+
+CREATE FUNCTION outbox.fire_due_timers(width integer, OUT fired integer, OUT errors text[], OUT due_in_s float8)
+    LANGUAGE plpgsql
+    SECURITY DEFINER
+    SET search_path = pg_catalog, pg_temp
+    SET enable_seqscan = off
+    SET lock_timeout = '2s'
+AS $$
+DECLARE
+    due CURSOR FOR SELECT t.ctid
+                     FROM outbox.timer t
+                    WHERE t.failed_at IS NULL AND t.run_at <= now()
+                    ORDER BY t.run_at
+                    LIMIT width
+                      FOR UPDATE SKIP LOCKED;
+    timers tid[];
+    refused_by text;
+BEGIN
+    fired := 0;
+    errors := '{}';
+    IF outbox.try_lock(122550254464891) THEN
+        -- A migration can hold up the INSERT. Waiting for it here, before any timer is locked, holds up no producer.
+        PERFORM outbox.fire_timers('{}');
+        -- From here on, only a user's unique index, foreign key or trigger on outbox.job can wait for a producer.
+        PERFORM set_config('lock_timeout', '10ms', true);
+        BEGIN
+            -- The rows are locked inside the block. Locked outside and deleted inside, each would need a multixact.
+            FOR timer IN due LOOP
+                timers := timers || timer.ctid;
+            END LOOP;
+            PERFORM outbox.fire_timers(timers);
+            fired := coalesce(cardinality(timers), 0);
+        EXCEPTION WHEN OTHERS THEN
+            -- The locks are gone with the block. Each timer now gets a try of its own.
+            FOR timer IN due LOOP
+                BEGIN
+                    PERFORM outbox.fire_timers(ARRAY[timer.ctid]);
+                    fired := fired + 1;
+                EXCEPTION
+                    WHEN lock_not_available OR deadlock_detected THEN
+                        NULL; -- It stays due.
+                    WHEN transaction_rollback OR insufficient_resources OR operator_intervention OR system_error
+                         OR connection_exception OR internal_error THEN
+                        RAISE; -- The server has failed, and not the timer.
+                    WHEN OTHERS THEN
+                        GET STACKED DIAGNOSTICS refused_by = CONSTRAINT_NAME;
+                        -- The sequence of ids is behind, until `relay advance-ids` has run.
+                        IF refused_by = 'job_pkey' THEN
+                            RAISE;
+                        END IF;
+                        UPDATE outbox.timer t
+                           SET failed_at = now(), error = left(SQLERRM, 1000)
+                         WHERE t.ctid = timer.ctid;
+                        errors := errors || left(SQLERRM, 1000);
+                END;
+            END LOOP;
+        END;
+    END IF;
+    due_in_s := (SELECT date_part('epoch', min(t.run_at)) - date_part('epoch', clock_timestamp())
+                   FROM outbox.timer t
+                  WHERE t.failed_at IS NULL);
+END
+$$;
+
+COMMENT ON FUNCTION outbox.fire_due_timers IS 'Fires due timers, and sets aside those whose jobs are refused.';
+
+REVOKE EXECUTE ON FUNCTION outbox.schedule, outbox.unschedule, outbox.fire_timers, outbox.fire_due_timers FROM PUBLIC;
+GRANT EXECUTE ON FUNCTION outbox.schedule, outbox.unschedule TO outbox_producer;
+GRANT EXECUTE ON FUNCTION outbox.fire_timers, outbox.fire_due_timers TO outbox_relay;
+GRANT SELECT, UPDATE, DELETE ON outbox.timer TO outbox_relay;
+GRANT SELECT ON outbox.timer TO outbox_reader;
