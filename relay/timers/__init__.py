@@ -6,7 +6,7 @@ decide under its locks. `relay.runtime.outbox` adds the loop.
 | files  | for                                                        |
 |--------|------------------------------------------------------------|
 | firing | the loop that fires the due timers                         |
-| sql/   | its statements, and those that the commands run            |
+| *.sql  | its statements, and those that the commands run            |
 
 Its other parts are named `timers` too, in cli and operator.
 """

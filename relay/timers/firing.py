@@ -7,8 +7,6 @@ from collections.abc import Callable
 from relay.database.connection.pool import Database
 from relay.telemetry import event
 
-#: The most timers of one firing, for which a producer may have to wait.
-WIDTH = 100
 # Timers that become due in quick succession share a firing. A timer that is due but locked is tried this often.
 _SHORTEST_PAUSE_S = 0.25
 
@@ -29,14 +27,12 @@ class Firer:
         """Fires the earliest due timers; returns the seconds until the next step."""
         if not self._has_timers():
             return math.inf
-        _, [(fired, errors, due_in_s)] = await self._database.transact(
-            ("timer_constraints", {}), ("timer_fire", {"width": WIDTH})
-        )
+        _, [(fired, set_aside, due_in_s)] = await self._database.transact(("timer_constraints", {}), ("timer_fire", {}))
         if fired:
             self._on_fired()
-        if errors:
+        if set_aside:
             advice = "`relay timer list` shows each with its error"
-            event(logging.ERROR, "timer_set_aside", timers=len(errors), advice=advice)
-        if fired + len(errors) == WIDTH:
-            return 0.0
-        return math.inf if due_in_s is None else max(due_in_s, _SHORTEST_PAUSE_S)
+            event(logging.ERROR, "timer_set_aside", timers=set_aside, advice=advice)
+        if due_in_s is None:
+            return math.inf
+        return 0.0 if due_in_s <= 0 and (fired or set_aside) else max(due_in_s, _SHORTEST_PAUSE_S)

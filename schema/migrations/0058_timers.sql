@@ -69,7 +69,7 @@ DECLARE
     broken text;
 BEGIN
     -- The transaction's settings apply now, since the firing is another transaction.
-    priority := coalesce(priority::smallint, 1);
+    priority := coalesce(priority::smallint, outbox.default_priority());
     run_at := greatest(run_at, now());
     idempotency_key := coalesce(idempotency_key, gen_random_uuid()::text);
     IF traceparent IS NULL THEN
@@ -207,7 +207,7 @@ $$;
 
 COMMENT ON FUNCTION outbox.fire_timers IS 'Turns the timers with these values of ctid into jobs.';
 
-CREATE FUNCTION outbox.fire_due_timers(width integer, OUT fired integer, OUT errors text[], OUT due_in_s float8)
+CREATE FUNCTION outbox.fire_due_timers(OUT fired integer, OUT set_aside integer, OUT due_in_s float8)
     LANGUAGE plpgsql
     SECURITY DEFINER
     SET search_path = pg_catalog, pg_temp
@@ -215,17 +215,19 @@ CREATE FUNCTION outbox.fire_due_timers(width integer, OUT fired integer, OUT err
     SET lock_timeout = '2s'
 AS $$
 DECLARE
-    due CURSOR FOR SELECT t.ctid
+    due CURSOR FOR SELECT t.ctid, coalesce(octet_length(t.payload::text), octet_length(t.body)) AS bytes
                      FROM outbox.timer t
                     WHERE t.failed_at IS NULL AND t.run_at <= now()
                     ORDER BY t.run_at
-                    LIMIT width
+                    LIMIT 100
                       FOR UPDATE SKIP LOCKED;
+    most_bytes CONSTANT integer := 4 * 1048576;
+    bytes integer := 0;
     timers tid[];
     refused_by text;
 BEGIN
     fired := 0;
-    errors := '{}';
+    set_aside := 0;
     IF outbox.try_lock(122550254464891) THEN
         -- A migration can hold up the INSERT. Waiting for it here, before any timer is locked, holds up no producer.
         PERFORM outbox.fire_timers('{}');
@@ -235,11 +237,14 @@ BEGIN
             -- The rows are locked inside the block. Locked outside and deleted inside, each would need a multixact.
             FOR timer IN due LOOP
                 timers := timers || timer.ctid;
+                bytes := bytes + timer.bytes;
+                EXIT WHEN bytes >= most_bytes;
             END LOOP;
             PERFORM outbox.fire_timers(timers);
             fired := coalesce(cardinality(timers), 0);
         EXCEPTION WHEN OTHERS THEN
             -- The locks are gone with the block. Each timer now gets a try of its own.
+            bytes := 0;
             FOR timer IN due LOOP
                 BEGIN
                     PERFORM outbox.fire_timers(ARRAY[timer.ctid]);
@@ -248,7 +253,7 @@ BEGIN
                     WHEN lock_not_available OR deadlock_detected THEN
                         NULL; -- It stays due.
                     WHEN transaction_rollback OR insufficient_resources OR operator_intervention OR system_error
-                         OR connection_exception OR internal_error THEN
+                         OR connection_exception THEN
                         RAISE; -- The server has failed, and not the timer.
                     WHEN OTHERS THEN
                         GET STACKED DIAGNOSTICS refused_by = CONSTRAINT_NAME;
@@ -259,14 +264,14 @@ BEGIN
                         UPDATE outbox.timer t
                            SET failed_at = now(), error = left(SQLERRM, 1000)
                          WHERE t.ctid = timer.ctid;
-                        errors := errors || left(SQLERRM, 1000);
+                        set_aside := set_aside + 1;
                 END;
+                bytes := bytes + timer.bytes;
+                EXIT WHEN bytes >= most_bytes;
             END LOOP;
         END;
     END IF;
-    due_in_s := (SELECT date_part('epoch', min(t.run_at)) - date_part('epoch', clock_timestamp())
-                   FROM outbox.timer t
-                  WHERE t.failed_at IS NULL);
+    due_in_s := (SELECT date_part('epoch', min(t.run_at) - now()) FROM outbox.timer t WHERE t.failed_at IS NULL);
 END
 $$;
 
