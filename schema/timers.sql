@@ -54,7 +54,7 @@ COMMENT ON COLUMN outbox.timer.failed_at IS 'When the timer was set aside, becau
 
 -- The job is inserted as the owner too, whom outbox.route allows more than a producer. So this function refuses what
 -- that trigger refuses a producer, with the same errors. The rules are a copy of its steps 2, 3 and 5, because a shared
--- function would cost every INSERT a call. tests/integration/timers/test_rules.py compares the two.
+-- function would cost every INSERT a call. tests/integration/schema/test_timer_rules.py compares the two.
 --
 -- `priority` is an integer, so that a caller needs no cast.
 CREATE FUNCTION outbox.schedule(

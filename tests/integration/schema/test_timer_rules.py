@@ -1,0 +1,99 @@
+"""outbox.schedule refuses what a producer's INSERT refuses, and its timer becomes the job that the INSERT makes."""
+
+import random
+import re
+
+import psycopg
+import pytest
+from psycopg import sql
+
+from tests.integration.schema.inserts import SETUP, breaking_rules, generate
+from tests.integration.schema.test_input import REFUSED
+from tests.integration.schema.test_roles import WRITABLE
+
+USUAL = {"topic": "order.paid", "payload": "{}"}
+RESERVED = "job_topic_does_not_begin_with_relay"
+PRIORITIES = ["", "", "0", "3", "4", "high"]
+FIRE = b"SELECT outbox.fire_timers(ARRAY(SELECT ctid FROM outbox.timer FOR UPDATE))"
+# The settings of the producer's transaction are gone when its timer fires.
+LATER = b"RESET ROLE; RESET outbox.priority; RESET outbox.traceparent; RESET outbox.tracestate"
+JOBS = b"""
+SELECT destination, topic, tenant, entity_key, status, priority, max_attempts, expires_at, content_type, traceparent,
+       tracestate, headers, md5(payload::text), md5(body), regexp_replace(idempotency_key, '^[0-9a-f-]{36}$', 'random')
+  FROM outbox.job
+ ORDER BY id
+"""
+
+
+@pytest.fixture(scope="module")
+def owner(postgres, template):
+    with psycopg.connect(postgres.create_database("timer_rules", template=template), autocommit=True) as connection:
+        connection.execute(SETUP)
+        yield connection
+
+
+def literal(value):
+    return value if isinstance(value, sql.Composable) else sql.Literal(value)
+
+
+def as_insert(row):
+    names, values = map(sql.Identifier, row), map(literal, row.values())
+    return sql.SQL("INSERT INTO outbox.job ({}) VALUES ({})").format(*map(sql.SQL(", ").join, (names, values)))
+
+
+def as_timer(row):
+    named = {"name": "n", "run_at": None} | row
+    arguments = [sql.SQL("{} => {}").format(sql.Identifier(name), literal(value)) for name, value in named.items()]
+    return sql.SQL("SELECT outbox.schedule({})").format(sql.SQL(", ").join(arguments))
+
+
+def outcome(owner, statement, settings):
+    """Returns the producer's error, or else the jobs after all timers have fired."""
+    with owner.transaction(force_rollback=True):
+        owner.execute(";".join(["SET LOCAL ROLE outbox_producer", *settings]).encode())
+        try:
+            owner.execute(statement, prepare=False)
+        except psycopg.DatabaseError as error:
+            found = error.diag
+            return found.sqlstate, found.constraint_name, found.table_name, found.column_name, found.message_primary
+        owner.execute(LATER)
+        owner.execute(FIRE)
+        return owner.execute(JOBS).fetchall()
+
+
+def same_outcome(owner, row, settings=()):
+    expected = outcome(owner, as_insert(row), settings)
+    assert outcome(owner, as_timer(row), settings) == expected, f"{settings} {row!r:.500}"
+    return expected
+
+
+def test_each_rule_and_each_pair_of_rules_gives_the_same_error(owner):
+    rows = [USUAL | row for some in REFUSED.values() for row in some] + breaking_rules()
+    rows += [USUAL | {"destination": "ep.a", "tenant": "acme"}, USUAL | {"priority": 70_000}, USUAL | {"topic": None}]
+
+    errors = [same_outcome(owner, row) for row in rows]
+
+    assert {each[1] for each in errors} == {*REFUSED, RESERVED, None}
+
+
+def test_generated_rows_give_the_same_error_or_the_same_jobs(owner):
+    draw, accepted = random.Random(0), 0
+    for _ in range(600):
+        case = generate(draw)
+        row = {name: value for name, value in case.rows[0].items() if name in WRITABLE and value != sql.DEFAULT}
+        row["tenant"] = draw.choice([None] * 6 + ["acme", "é" * 127, "é" * 128, ""])
+        row["expires_at"] = draw.choice([None, None, "2002-02-02", "2222-02-02", "infinity"])
+        settings = (*case.settings, f"SET LOCAL outbox.priority = '{draw.choice(PRIORITIES)}'")
+        accepted += isinstance(same_outcome(owner, row, settings), list)
+
+    assert 150 < accepted < 450
+
+
+def test_both_functions_name_the_same_rules_and_a_timer_has_every_column_of_a_producer(owner):
+    def rules(function):
+        [(source,)] = owner.execute("SELECT prosrc FROM pg_proc WHERE oid = %s::regproc", [function])
+        return set(re.findall(r"THEN '(job_\w+)'|CONSTRAINT = '(job_\w+)'", source))
+
+    [(arguments,)] = owner.execute("SELECT proargnames FROM pg_proc WHERE oid = 'outbox.schedule'::regproc")
+    assert rules("outbox.schedule") == rules("outbox.route") != set()
+    assert set(arguments) == WRITABLE | {"name", "keep_time"}
