@@ -55,6 +55,8 @@ SELECT destination, 'e' || n, 'dead', interval '0'
 INSERT INTO outbox.attempt (job_id, claim, attempt, failed_at, replica, error_class, detail, duration_s)
 SELECT n, 1, 1, now() - interval '2 d', 'first', 'status', 'answered 503', 0.1 FROM generate_series(1, {many}) n;
 INSERT INTO outbox.expiry (check_at, job_id) SELECT now() - interval '1 h', n FROM generate_series(1, {many}) n;
+INSERT INTO outbox.timer (tenant, topic, name, run_at, created_at, priority, idempotency_key, payload)
+SELECT '', 't', n, now() + interval '1 d', now(), 1, n, '{{}}' FROM generate_series(1, {many}) n;
 -- Operations on jobs, few of them for one destination.
 INSERT INTO outbox.operation (actor, verb, job_id, destination)
 SELECT 'ada', 'redrive', n, CASE n % 1000 WHEN 1 THEN 'dead' ELSE 'plain' END FROM generate_series(1, {many}) n;

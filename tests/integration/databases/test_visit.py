@@ -54,6 +54,13 @@ async def test_a_job_that_another_replica_has_finished_is_a_change(connection):
     assert await calm(connection) not in {before, None}
 
 
+async def test_a_new_timer_is_a_change(connection):
+    before = await calm(connection)
+    await connection.execute("SELECT outbox.schedule('t', 'n', now() + interval '1 day', '{}')")
+
+    assert await calm(connection) != before
+
+
 async def test_a_sample_that_becomes_old_is_a_change(connection):
     await connection.execute(SQL["sample_write"], {"locked_by": "r", "gauges": "[]", "mark": None})
 

@@ -81,6 +81,12 @@ PRODUCER_REFUSED = [
     "SELECT outbox.add_endpoint('acme', 'https://acme.example/')",
     "UPDATE outbox.endpoint SET topics = '{*}'",
     "DELETE FROM outbox.topic",
+    "SELECT name FROM outbox.timer",
+    "INSERT INTO outbox.timer DEFAULT VALUES",
+    "UPDATE outbox.timer SET run_at = now()",
+    "DELETE FROM outbox.timer",
+    "SELECT outbox.fire_timers('{}')",
+    "SELECT outbox.fire_due_timers()",
 ]
 VIEWER_REFUSED = [
     "SELECT outbox.advance_ids(NULL)",
@@ -92,6 +98,10 @@ VIEWER_REFUSED = [
     "SELECT outbox.add_endpoint('acme', 'https://acme.example/')",
     "SELECT outbox.change_endpoint('acme', 'x')",
     "SELECT outbox.delete_endpoint('acme', 'x')",
+    "SELECT outbox.schedule('x', 'x', now(), '{}')",
+    "SELECT outbox.unschedule('x', 'x')",
+    "SELECT outbox.fire_timers('{}')",
+    "SELECT outbox.fire_due_timers()",
 ]
 REPLICA_REFUSED = [
     "INSERT INTO outbox.job (topic, payload) VALUES ('x', '{}')",

@@ -11,7 +11,7 @@ from psycopg import AsyncConnection
 from psycopg.conninfo import make_conninfo
 
 from relay.database.schema.migrate import migrate
-from tests.stress.chaos import captures, tenants
+from tests.stress.chaos import captures, tenants, timers
 from tests.stress.chaos.canaries import Canaries
 from tests.stress.chaos.installation import Installation
 from tests.stress.chaos.liveness import Journal
@@ -58,7 +58,8 @@ class Server:
             await _execute(owner, captures.SET_UP)
         for file in ("history.sql", "changes.sql", "tenants.sql"):
             await _execute(dsn, (Path(__file__).parent / file).read_bytes())
-        await _execute(dsn, b"INSERT INTO chaos.entity SELECT unnest(%s::text[])", LOCKED + LOOSE)
+        await _execute(dsn, timers.SET_UP)
+        await _execute(dsn, b"INSERT INTO chaos.entity SELECT unnest(%s::text[])", LOCKED + LOOSE + timers.ENTITIES)
 
 
 async def _execute(dsn: str, statement: bytes, *parameters: object) -> None:
@@ -105,6 +106,7 @@ class Member:
             "endpoints": [tenants.TenantProducer(self.dsn, f"{seed}-tenants", **own), self.customers],
             "rules": [RuledProducer(self.dsn, f"{seed}-rules", **own)],
             "captures": [captures.Writer(self.dsn, f"{seed}-captures", **own)],
+            "timers": [timers.Scheduler(self.dsn, f"{seed}-timers-{n}", **own) for n in range(2)],
         }
         plain = [Producer(self.dsn, f"{seed}-{n}", **own) for n in range(2 if name else 4)]
         further = [each for feature, some in by_feature.items() if installation.has(feature) for each in some]

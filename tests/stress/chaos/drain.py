@@ -15,7 +15,7 @@ _PATIENCE_S = 90.0
 _DEAD = b"SELECT id FROM outbox.job WHERE status = 'dead' ORDER BY id"
 # Work that can still move: neither final nor standing behind a dead job. A chore may move those too.
 _MOVING = b"""
-SELECT count(*) + (SELECT count(*) FROM outbox.endpoint_chore)
+SELECT count(*) + (SELECT count(*) FROM outbox.endpoint_chore) + (SELECT count(*) FROM outbox.timer)
   FROM outbox.job j
  WHERE j.status IN ('pending', 'running', 'blocked', 'unrouted')
    AND NOT EXISTS (SELECT FROM outbox.job d

@@ -9,7 +9,7 @@ from tests.stress.chaos.incidents import INCIDENTS, Incident
 
 FEATURES = (
     "databases", "sleep", "endpoints", "captures", "rules", "bodies", "totals", "https", "pooler", "notify",
-    "one_login", "until_idle", "distance", "slow_commits",
+    "one_login", "until_idle", "distance", "slow_commits", "timers",
 )  # fmt: skip
 #: The relay refuses this pair: limits for the fleet are counted in one database.
 REFUSED = ("databases", "totals")

@@ -86,6 +86,10 @@ class Verdict:
     endpoint_changes: int = 0
     endpoint_deliveries: int = 0
     endpoint_deleted: int = 0
+    timers_fired: int = 0
+    timers_taken_back: int = 0
+    # Timers that had fired when the application tried to take them back.
+    timers_too_late: int = 0
     leaked: int = 0
     stale: int = 0
     databases: int = 0
@@ -127,6 +131,8 @@ class Verdict:
         happened = {"no event was written: the run does not test them": self.events}
         if "endpoints" in features:
             happened["no endpoint got a job: the run does not test tenants"] = self.endpoint_deliveries
+        if "timers" in features:
+            happened["no timer fired: the run does not test them"] = self.timers_fired
         for each in DISCARD_REASONS if "rules" in features else ():
             happened[f"no job was {each}: the run does not test that rule"] = getattr(self, each)
         return [sentence for sentence, times in happened.items() if not times]

@@ -8,7 +8,7 @@ from collections.abc import AsyncIterator
 
 from psycopg import AsyncConnection
 
-from tests.stress.chaos import captures, database_oracle, liveness, oracle, tenant_oracle
+from tests.stress.chaos import captures, database_oracle, liveness, oracle, tenant_oracle, timers
 from tests.stress.chaos.database_faults import FaultsOfSeveral
 from tests.stress.chaos.databases import Member
 from tests.stress.chaos.deployment import ADMIN_TOKEN, Runs
@@ -146,6 +146,7 @@ async def _judge_database(member: Member, site: Site, verdict: oracle.Verdict) -
         await oracle.judge_events(connection, part)
         await oracle.judge_rules(connection, arrivals, part)
         tenant_oracle.judge(await tenant_oracle.read(connection), arrivals, part)
+        timers.judge(*await timers.read(connection), part)
         for id_ in await captures.wrong_rows(connection) if site.installation.has("captures") else ():
             part.lost += 1
             part.faults.append(f"the jobs of the captured row {id_} are not its versions")

@@ -4,6 +4,7 @@ import json
 
 from tests.support.configuration import serving
 from tests.support.databases import origins, run
+from tests.support.endpoints import enable
 from tests.support.table import until, value
 
 SCHEDULE = "SELECT outbox.schedule('order.reminder', %s, now() + %s::interval, '{}', entity_key => 'order-42')"
@@ -33,6 +34,16 @@ async def test_a_timer_blocks_no_job_of_its_entity_and_fires_once_among_two_repl
     assert [await each.stop() for each in replicas] == [0, 0]
     assert [each.headers["Relay-Topic"] for each in receiver.arrivals] == ["order.paid", "order.reminder"]
     assert await value(connection, "SELECT max(created_at) FROM outbox.job") >= due
+
+
+async def test_a_timer_reaches_the_endpoints_that_its_tenant_has_when_it_fires(installation, connection, receiver):
+    await enable(installation)
+    await connection.execute("SELECT outbox.schedule('order.paid', 'order-42', now(), '[42]', tenant => 'acme')")
+    await connection.execute("SELECT outbox.add_endpoint('acme', %s)", [receiver.url()])
+
+    await installation.start()
+
+    assert [each.body for each in await receiver.wait_for(1)] == [b"[42]"]
 
 
 async def test_a_sleeping_database_wakes_for_its_timer_without_a_regular_visit(installation, connection, receiver):

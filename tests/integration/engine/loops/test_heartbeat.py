@@ -13,6 +13,7 @@ from relay.engine.fleet.store import Fleet
 from relay.model.delivery import AttemptResult, ErrorClass, Failure, Settlement
 from relay.model.destination import Destination
 from relay.model.fleet import HEARTBEAT_S
+from relay.model.loop import LoopName
 from relay.model.served import ServedDestinations
 from relay.operator.destinations.registry import Destinations
 from tests.conftest import Connection
@@ -234,3 +235,13 @@ async def test_a_heartbeat_tells_of_a_replay_that_no_notify_has_announced(
     )
     await one.heartbeat.step()
     assert one.woken == ["replay"]
+
+
+@pytest.mark.parametrize(("after", "woken"), [("0 s", ["timers"]), ("6 s", ["timers"]), ("1 h", [])])
+async def test_a_heartbeat_tells_of_a_timer_that_may_be_due_before_the_next_one(
+    connections: Database, connection: Connection, after: str, woken: list[str]
+) -> None:
+    one = Replica(connections, "one")
+    await connection.execute("SELECT outbox.schedule('t', 'n', now() + %s::interval, '{}')", [after])
+    await one.heartbeat.step()
+    assert (one.woken, one.heartbeat.has_work_for(LoopName.TIMERS)) == (woken, bool(woken))

@@ -1,0 +1,115 @@
+"""An application that sets timers and takes them back just as they fire, and what must hold of their jobs.
+
+`oracle.judge` checks that exactly the jobs in the table arrive, in the order of their ids.
+"""
+
+import json
+import uuid
+from collections import defaultdict
+from collections.abc import Collection, Sequence
+from datetime import datetime
+from typing import NamedTuple
+
+from psycopg import AsyncConnection
+
+from tests.stress.chaos.marks import mark
+from tests.stress.chaos.oracle import Verdict
+from tests.stress.chaos.producers import LOCK, Producer
+
+ENTITIES = [f"timed-{n}" for n in range(6)]
+#: Each row commits with the call that it records. The entity's lock makes the ids the order of its calls.
+SET_UP = b"""
+CREATE TABLE chaos.timer_call (id bigserial, entity text NOT NULL, token text NOT NULL, run_at timestamptz, took_back boolean)
+"""
+
+_SCHEDULE = b"""
+INSERT INTO chaos.timer_call (entity, token, run_at)
+SELECT %(entity)s, %(token)s,
+       outbox.schedule('event', %(entity)s, clock_timestamp() + %(in_s)s * interval '1 s', %(payload)s::json,
+                       entity_key => %(entity)s, keep_time => %(keep_time)s)
+"""
+_UNSCHEDULE = b"""
+INSERT INTO chaos.timer_call (entity, token, took_back) SELECT %(entity)s, %(token)s, outbox.unschedule('event', %(entity)s)
+"""
+_FOLLOW = b"INSERT INTO outbox.job (topic, entity_key, payload) VALUES ('event', %(entity)s, %(payload)s::json)"
+_CALLS = b"SELECT entity, token, run_at, took_back FROM chaos.timer_call ORDER BY id"
+_JOBS = b"""
+SELECT id, destination, payload ->> 'token', created_at FROM outbox.job WHERE entity_key LIKE 'timed-%' AND topic = 'event'
+"""
+_WAITING = b"SELECT payload ->> 'token' FROM outbox.timer"
+
+
+class Call(NamedTuple):
+    """A committed schedule, which returned `run_at`; or an unschedule, which returned `took_back` and inserted a job."""
+
+    entity: str
+    token: str
+    run_at: datetime | None = None
+    took_back: bool | None = None
+
+
+class Job(NamedTuple):
+    """The job of the call with this token."""
+
+    id: int
+    destination: str
+    token: str
+    created_at: datetime
+
+
+class Scheduler(Producer):
+    """Sets or moves an entity's timer, or takes it back and inserts a job."""
+
+    async def _insert(self, connection: AsyncConnection) -> None:
+        rng, token = self._rng, uuid.uuid4().hex
+        values = {
+            "entity": rng.choice(ENTITIES),
+            "token": token,
+            "payload": json.dumps({"token": token, "of": mark(self._database)}),
+            "in_s": rng.uniform(0.0, rng.choice((0.1, 0.5, 2.0))),
+            "keep_time": rng.random() < 0.3,
+        }
+        await connection.execute(LOCK, (values["entity"],))
+        for statement in (_SCHEDULE,) if rng.random() < 0.55 else (_UNSCHEDULE, _FOLLOW):
+            await connection.execute(statement, values)
+
+
+async def read(connection: AsyncConnection) -> tuple[list[Call], list[Job], list[str]]:
+    """Returns the first arguments of `judge`."""
+    calls, jobs, waiting = [await (await connection.execute(each)).fetchall() for each in (_CALLS, _JOBS, _WAITING)]
+    return [Call(*row) for row in calls], [Job(*row) for row in jobs], [token for (token,) in waiting]
+
+
+def judge(calls: Sequence[Call], jobs: Sequence[Job], waiting: Collection[str], verdict: Verdict) -> None:
+    """Compares the jobs with what the calls have returned. `waiting` has the tokens of the timers that are left."""
+    of_token: dict[str, list[Job]] = defaultdict(list)
+    for job in jobs:
+        of_token[job.token].append(job)
+    for token in of_token.keys() - {call.token for call in calls}:
+        verdict.faults.append(f"timer {token} has fired, and was never committed")
+    following: dict[str, Call] = {}
+    for call in reversed(calls):
+        then, following[call.entity] = following.get(call.entity), call
+        if call.run_at is None:
+            continue
+        fired = of_token[call.token]
+        verdict.timers_fired += bool(fired)
+        verdict.timers_taken_back += then is not None and then.took_back is True
+        verdict.timers_too_late += then is not None and then.took_back is False
+        later = of_token[then.token] if then else []
+        if fault := _fault(call.run_at, fired, then, later, waits=call.token in waiting):
+            verdict.faults.append(f"timer {call.token} of {call.entity} {fault}")
+
+
+def _fault(run_at: datetime, fired: list[Job], then: Call | None, later: list[Job], *, waits: bool) -> str | None:
+    """`then` is the entity's next call, and `later` has its jobs. A timer that was replaced may have fired before."""
+    is_replaced, is_taken_back = (then.run_at is not None, bool(then.took_back)) if then else (False, False)
+    faults = {
+        "has fired twice": len({job.destination for job in fired}) < len(fired),
+        "has fired, and still waits": waits and bool(fired),
+        "has fired early": any(job.created_at < run_at for job in fired),
+        "was taken back, and has fired or still waits": is_taken_back and bool(fired or waits),
+        "is lost": not (fired or is_replaced or is_taken_back or (waits and then is None)),
+        "has fired after the entity's next job": any(job.id > other.id for job in fired for other in later),
+    }
+    return next((sentence for sentence, is_true in faults.items() if is_true), None)
