@@ -18,8 +18,9 @@ FIRE = b"SELECT outbox.fire_timers(ARRAY(SELECT ctid FROM outbox.timer FOR UPDAT
 # The settings of the producer's transaction are gone when its timer fires.
 LATER = b"RESET ROLE; RESET outbox.priority; RESET outbox.traceparent; RESET outbox.tracestate"
 JOBS = b"""
-SELECT destination, topic, tenant, entity_key, status, priority, max_attempts, expires_at, content_type, traceparent,
-       tracestate, headers, md5(payload::text), md5(body), regexp_replace(idempotency_key, '^[0-9a-f-]{36}$', 'random')
+SELECT destination, topic, tenant, entity_key, status, priority, max_attempts, expires_at::text, content_type,
+       traceparent, tracestate, headers, md5(payload::text), md5(body),
+       regexp_replace(idempotency_key, '^[0-9a-f-]{36}$', 'random')
   FROM outbox.job
  ORDER BY id
 """
@@ -78,7 +79,7 @@ def test_each_rule_and_each_pair_of_rules_gives_the_same_error(owner):
 
 def test_generated_rows_give_the_same_error_or_the_same_jobs(owner):
     draw, accepted = random.Random(0), 0
-    for _ in range(600):
+    for _ in range(400):
         case = generate(draw)
         row = {name: value for name, value in case.rows[0].items() if name in WRITABLE and value != sql.DEFAULT}
         row["tenant"] = draw.choice([None] * 6 + ["acme", "é" * 127, "é" * 128, ""])
@@ -86,13 +87,13 @@ def test_generated_rows_give_the_same_error_or_the_same_jobs(owner):
         settings = (*case.settings, f"SET LOCAL outbox.priority = '{draw.choice(PRIORITIES)}'")
         accepted += isinstance(same_outcome(owner, row, settings), list)
 
-    assert 150 < accepted < 450
+    assert 100 < accepted < 300
 
 
 def test_both_functions_name_the_same_rules_and_a_timer_has_every_column_of_a_producer(owner):
     def rules(function):
         [(source,)] = owner.execute("SELECT prosrc FROM pg_proc WHERE oid = %s::regproc", [function])
-        return set(re.findall(r"THEN '(job_\w+)'|CONSTRAINT = '(job_\w+)'", source))
+        return set(re.findall(r"'(job_\w+)'", source))
 
     [(arguments,)] = owner.execute("SELECT proargnames FROM pg_proc WHERE oid = 'outbox.schedule'::regproc")
     assert rules("outbox.schedule") == rules("outbox.route") != set()

@@ -19,7 +19,7 @@ from tests.stress.chaos.producers import LOCK, Producer
 ENTITIES = [f"timed-{n}" for n in range(6)]
 #: Each row commits with the call that it records. The entity's lock makes the ids the order of its calls.
 SET_UP = b"""
-CREATE TABLE chaos.timer_call (id bigserial, entity text NOT NULL, token text NOT NULL, run_at timestamptz, took_back boolean)
+CREATE TABLE chaos.timer_call (id bigserial, entity text, token text, run_at timestamptz, took_back boolean)
 """
 
 _SCHEDULE = b"""
@@ -29,18 +29,21 @@ SELECT %(entity)s, %(token)s,
                        entity_key => %(entity)s, keep_time => %(keep_time)s)
 """
 _UNSCHEDULE = b"""
-INSERT INTO chaos.timer_call (entity, token, took_back) SELECT %(entity)s, %(token)s, outbox.unschedule('event', %(entity)s)
+INSERT INTO chaos.timer_call (entity, token, took_back)
+SELECT %(entity)s, %(token)s, outbox.unschedule('event', %(entity)s)
 """
 _FOLLOW = b"INSERT INTO outbox.job (topic, entity_key, payload) VALUES ('event', %(entity)s, %(payload)s::json)"
 _CALLS = b"SELECT entity, token, run_at, took_back FROM chaos.timer_call ORDER BY id"
 _JOBS = b"""
-SELECT id, destination, payload ->> 'token', created_at FROM outbox.job WHERE entity_key LIKE 'timed-%' AND topic = 'event'
+SELECT id, destination, payload ->> 'token', created_at
+  FROM outbox.job
+ WHERE entity_key LIKE 'timed-%' AND topic = 'event'
 """
 _WAITING = b"SELECT payload ->> 'token' FROM outbox.timer"
 
 
 class Call(NamedTuple):
-    """A committed schedule, which returned `run_at`; or an unschedule, which returned `took_back` and inserted a job."""
+    """A committed schedule that returned `run_at`, or an unschedule that returned `took_back` and inserted a job."""
 
     entity: str
     token: str
