@@ -80,6 +80,7 @@ nav:
           - docs/produce/go.md
           - docs/produce/ruby.md
           - docs/produce/php.md
+      - docs/produce/timers.md
       - docs/produce/once.md
       - docs/produce/testing.md
       - docs/produce/triggers.md

@@ -168,12 +168,36 @@ async def test_an_event_for_one_destination_needs_no_subscription(shop: Shop) ->
     assert [each.headers["Relay-Topic"] for each in await shop.delivered()] == ["invoice.requested"]
 
 
-async def test_a_scheduled_event_waits_and_holds_up_no_other(shop: Shop) -> None:
+async def test_a_reminder_holds_up_no_event_and_the_payment_takes_it_back(shop: Shop) -> None:
     await shop.produce(snippet(PRODUCE, "later"))
-    await shop.produce(snippet(PRODUCE, "event"))
-    await until(shop.connection, "SELECT status = 'done' FROM outbox.job WHERE topic = 'order.paid'")
-    waiting = "SELECT topic, attempts, run_at > now() + interval '2 days' FROM outbox.job WHERE status = 'pending'"
-    assert await rows(shop.connection, waiting) == [("order.reminder", 0, True)]
+    await shop.insert()
+    assert len(await shop.delivered()) == 1
+    assert await value(shop.connection, "SELECT run_at > now() + interval '2 days' FROM outbox.timer")
+
+    await shop.produce(snippet(PRODUCE, "unschedule"))
+
+    assert [each.headers["Relay-Topic"] for each in await shop.delivered()] == ["order.paid"] * 2
+    assert await rows(shop.connection, "TABLE outbox.timer") == []
+
+
+async def test_a_reminder_that_has_fired_arrives_before_the_payment(shop: Shop) -> None:
+    await shop.produce(snippet(PRODUCE, "later").replace("3 days", "0 days"))
+    await until(shop.connection, "SELECT count(*) = 0 FROM outbox.timer")
+
+    await shop.produce(snippet(PRODUCE, "unschedule"))
+
+    assert [each.headers["Relay-Topic"] for each in await shop.delivered()] == ["order.reminder", "order.paid"]
+
+
+async def test_a_throttled_event_keeps_its_time_and_has_the_latest_state(shop: Shop) -> None:
+    example = snippet("docs/produce/timers.md", "throttle").replace("1 minute", "1 day")
+    await shop.produce(example)
+    run_at = await value(shop.connection, "SELECT run_at FROM outbox.timer")
+
+    await shop.produce(example.replace("paid", "shipped"))
+
+    left = await rows(shop.connection, "DELETE FROM outbox.timer RETURNING run_at, payload")
+    assert left == [(run_at, {"status": "shipped"})]
 
 
 async def test_an_event_is_sent_only_before_it_expires(shop: Shop) -> None:
