@@ -4,6 +4,6 @@ Only a clone uses this file. The wheel has the source of `outbox_producer` in it
 needs no other package and installs no file that the package outbox-producer also owns.
 """
 
-from outbox_producer import Job, Waker, asyncpg, psycopg, sqlalchemy
+from outbox_producer import Job, Schedule, Unschedule, Waker, asyncpg, psycopg, sqlalchemy
 
-__all__ = ["Job", "Waker", "asyncpg", "psycopg", "sqlalchemy"]
+__all__ = ["Job", "Schedule", "Unschedule", "Waker", "asyncpg", "psycopg", "sqlalchemy"]

@@ -1,4 +1,4 @@
-"""Builds the INSERT of outbox jobs, for an application to run in its own transaction.
+"""Builds the statements for outbox jobs and timers, for an application to run in its own transaction.
 
 This module opens no connection to the database, runs no statement and commits nothing. It needs only the standard
 library. `Waker` tells the relay of a commit to a database that may be asleep.
@@ -24,7 +24,7 @@ import ssl
 import sys
 import threading
 import time
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from datetime import datetime
 from functools import cached_property
@@ -34,31 +34,57 @@ from urllib.parse import urlsplit
 if TYPE_CHECKING:
     from sqlalchemy import TextClause
 
-# The parameters are one array for each field of Job, in order, so the statement is the same for any number of jobs.
-# It names a column of _ADDED only if a job has a value for it, so that it also works before that column's migration.
+# The parameters are one array for each field, in order, so a statement is the same for any number of jobs or timers.
+# The INSERT names a column of _ADDED only if a job has a value for it, so that it works before that column's migration.
 _INSERT: LiteralString = """
 INSERT INTO outbox.job (topic, payload, entity_key, destination, body, content_type, headers, idempotency_key,
                         run_at, priority, max_attempts, traceparent, tracestate{added})
 SELECT j.topic, j.payload::json, j.entity_key, j.destination, j.body, j.content_type, j.headers::jsonb,
        j.idempotency_key, j.run_at, j.priority, j.max_attempts, j.traceparent, j.tracestate{added}
   FROM unnest({arrays})
-  WITH ORDINALITY AS j (topic, payload, entity_key, destination, body, content_type, headers, idempotency_key,
-                        run_at, priority, max_attempts, traceparent, tracestate{added}, place)
+  WITH ORDINALITY AS j ({names}, place)
  ORDER BY j.place
 RETURNING id"""
-_ADDED: dict[LiteralString, LiteralString] = {"expires_at": "timestamptz[]", "tenant": "text[]"}
+_SCHEDULE: LiteralString = """
+SELECT outbox.schedule(
+           topic => t.topic, name => t.name, run_at => t.run_at, keep_time => t.keep_time, payload => t.payload::json,
+           entity_key => t.entity_key, destination => t.destination, body => t.body, content_type => t.content_type,
+           headers => t.headers::jsonb, idempotency_key => t.idempotency_key, priority => t.priority,
+           max_attempts => t.max_attempts, traceparent => t.traceparent, tracestate => t.tracestate,
+           expires_at => t.expires_at, tenant => t.tenant)
+  FROM unnest({arrays})
+  WITH ORDINALITY AS t ({names}, place)
+ ORDER BY t.place"""
+_UNSCHEDULE: LiteralString = """
+SELECT outbox.unschedule(topic => t.topic, name => t.name, tenant => t.tenant)
+  FROM unnest({arrays})
+  WITH ORDINALITY AS t ({names}, place)
+ ORDER BY t.place"""
 
-_PSYCOPG: LiteralString = """
-       %s::text[], %s::text[], %s::text[], %s::text[], %s::bytea[], %s::text[], %s::text[], %s::text[],
-       %s::timestamptz[], %s::smallint[], %s::integer[], %s::text[], %s::text[]"""
-_ASYNCPG: LiteralString = """
-       $1::text[], $2::text[], $3::text[], $4::text[], $5::bytea[], $6::text[], $7::text[], $8::text[],
-       $9::timestamptz[], $10::smallint[], $11::integer[], $12::text[], $13::text[]"""
-_SQLALCHEMY: LiteralString = """
-       CAST(:topic AS text[]), CAST(:payload AS text[]), CAST(:entity_key AS text[]), CAST(:destination AS text[]),
-       CAST(:body AS bytea[]), CAST(:content_type AS text[]), CAST(:headers AS text[]),
-       CAST(:idempotency_key AS text[]), CAST(:run_at AS timestamptz[]), CAST(:priority AS smallint[]),
-       CAST(:max_attempts AS integer[]), CAST(:traceparent AS text[]), CAST(:tracestate AS text[])"""
+_TYPES: dict[LiteralString, LiteralString] = {
+    "topic": "text",
+    "payload": "text",
+    "entity_key": "text",
+    "destination": "text",
+    "body": "bytea",
+    "content_type": "text",
+    "headers": "text",
+    "idempotency_key": "text",
+    "run_at": "timestamptz",
+    "priority": "smallint",
+    "max_attempts": "integer",
+    "traceparent": "text",
+    "tracestate": "text",
+    "expires_at": "timestamptz",
+    "tenant": "text",
+    "name": "text",
+    "keep_time": "boolean",
+}
+_ADDED: tuple[LiteralString, ...] = ("expires_at", "tenant")
+# psycopg's annotations demand a LiteralString, which the result of str() is not.
+_NUMBERS: list[LiteralString] = "1 2 3 4 5 6 7 8 9 10 11 12 13 14 15 16 17".split()  # noqa: SIM905
+
+_Columns = dict[str, list[object]]
 
 
 @dataclass(frozen=True, slots=True)
@@ -91,8 +117,7 @@ class Job:
             raise TypeError(
                 f"payload of {self.topic!r} must be JSON text, not {type(self.payload).__name__}; pass json.dumps(…)"
             )
-        if self.tenant is not None and not isinstance(self.tenant, str):
-            raise TypeError(f"tenant of {self.topic!r} must be text, not {type(self.tenant).__name__}; pass str(…)")
+        _require_text(self.topic, tenant=self.tenant)
         if self.payload is None and self.body is None:
             raise ValueError(f"{self.topic!r} has neither payload nor body; pass one")
         if self.payload is not None and self.body is not None:
@@ -102,50 +127,109 @@ class Job:
                 raise ValueError(f"{name} of {self.topic!r} has no time zone: {at}; pass datetime(…, tzinfo=…)")
 
 
-def psycopg(*jobs: Job) -> tuple[LiteralString, list[list[object]]]:
+@dataclass(frozen=True, slots=True)
+class Schedule:
+    """Sets a timer, which inserts `job` at its `run_at`.
+
+    It replaces the pending timer with the same topic, tenant and name. With `keep_time`, that one's time remains.
+    """
+
+    name: str
+    job: Job
+    keep_time: bool = field(default=False, kw_only=True)
+
+    def __post_init__(self) -> None:
+        """Raises TypeError or ValueError, as `Job` does."""
+        if not isinstance(self.job, Job):
+            raise TypeError(f"job must be a Job, not {type(self.job).__name__}; pass Schedule(name, Job(…))")
+        _require_text(self.job.topic, name=self.name)
+        if self.job.run_at is None:
+            raise ValueError(f"the timer of {self.job.topic!r} has no time; pass Job(…, run_at=…)")
+
+
+@dataclass(frozen=True, slots=True)
+class Unschedule:
+    """Takes back the timer with this topic, name and tenant."""
+
+    topic: str
+    name: str
+    tenant: str | None = field(default=None, kw_only=True)
+
+    def __post_init__(self) -> None:
+        """Raises TypeError, as `Job` does."""
+        _require_text(self.topic, name=self.name, tenant=self.tenant)
+
+
+def _require_text(topic: str, **values: object) -> None:
+    for name, value in values.items():
+        if value is not None and not isinstance(value, str):
+            raise TypeError(f"{name} of {topic!r} must be text, not {type(value).__name__}; pass str(…)")
+
+
+def psycopg(*jobs: Job | Schedule | Unschedule) -> tuple[LiteralString, list[list[object]]]:
     """Returns the arguments for `execute` of a sync or async psycopg connection or cursor.
 
-    The statement returns one row for each job, in order: the id of its first row in `outbox.job`, which has one for
-    each subscriber.
+    The statement returns one row for each argument, in order. For a job it has the id of its first row in `outbox.job`,
+    which has one for each subscriber. For a timer it has the result of `outbox.schedule` or `outbox.unschedule`.
+    Raises TypeError unless all arguments are of one class.
     """
-    return _statement(jobs, _PSYCOPG, "%s::{kind}"), list(_columns(jobs).values())
+    statement, columns = _statement(jobs, "%s::{kind}[]")
+    return statement, list(columns.values())
 
 
-def asyncpg(*jobs: Job) -> tuple[object, ...]:
+def asyncpg(*jobs: Job | Schedule | Unschedule) -> tuple[object, ...]:
     """Returns the arguments for asyncpg's `fetch`; the rows are those of `psycopg`."""
-    return _statement(jobs, _ASYNCPG, "${number}::{kind}"), *_columns(jobs).values()
+    statement, columns = _statement(jobs, "${number}::{kind}[]")
+    return statement, *columns.values()
 
 
-def sqlalchemy(*jobs: Job) -> "tuple[TextClause, dict[str, list[object]]]":
+def sqlalchemy(*jobs: Job | Schedule | Unschedule) -> "tuple[TextClause, dict[str, list[object]]]":
     """Returns the arguments for `execute` of SQLAlchemy, sync or async; the rows are those of `psycopg`."""
     from sqlalchemy import text  # noqa: PLC0415 - only needed by callers of this function
 
-    return text(_statement(jobs, _SQLALCHEMY, "CAST(:{name} AS {kind})")), _columns(jobs)
+    statement, columns = _statement(jobs, "CAST(:{name} AS {kind}[])")
+    return text(statement), columns
 
 
-def _statement(jobs: tuple[Job, ...], arrays: LiteralString, added_array: LiteralString) -> LiteralString:
-    added: LiteralString = ""
-    for number, name in zip(("14", "15"), _added(jobs), strict=False):
-        arrays += ", " + added_array.format(number=number, name=name, kind=_ADDED[name])
-        added += ", " + name
-    return _INSERT.format(arrays=arrays, added=added)
+def _statement(items: Sequence[Job | Schedule | Unschedule], array: LiteralString) -> tuple[LiteralString, _Columns]:
+    """Returns the statement, with each parameter written as `array`, and the parameters in their order."""
+    template, columns = _template(items)
+    names: list[LiteralString] = [name for name in _TYPES if name in columns]
+    arrays: list[LiteralString] = [
+        array.format(number=number, name=name, kind=_TYPES[name]) for number, name in zip(_NUMBERS, names, strict=False)
+    ]
+    added: list[LiteralString] = [", " + name for name in _ADDED if name in columns]
+    statement = template.format(arrays=", ".join(arrays), names=", ".join(names), added="".join(added))
+    return statement, {name: columns[name] for name in names}
 
 
-def _added(jobs: tuple[Job, ...]) -> list[LiteralString]:
-    return [name for name in _ADDED if any(getattr(job, name) is not None for job in jobs)]
-
-
-def _columns(jobs: tuple[Job, ...]) -> dict[str, list[object]]:
-    if not jobs:
+def _template(items: Sequence[Job | Schedule | Unschedule]) -> tuple[LiteralString, _Columns]:
+    if not items:
         raise ValueError("no job to insert: pass at least one")
-    names = [*(name for name in Job.__slots__ if name not in _ADDED), *_added(jobs)]
-    traced = _traced(jobs)
-    columns = {name: [getattr(job, name) for job in traced] for name in names}
-    columns["headers"] = [None if job.headers is None else json.dumps(dict(job.headers)) for job in traced]
+    if len(jobs := [each for each in items if isinstance(each, Job)]) == len(items):
+        unused = [name for name in _ADDED if all(getattr(job, name) is None for job in jobs)]
+        return _INSERT, {name: values for name, values in _job_columns(jobs).items() if name not in unused}
+    if len(timers := [each for each in items if isinstance(each, Schedule)]) == len(items):
+        return _SCHEDULE, _job_columns([each.job for each in timers]) | _columns(timers, ("name", "keep_time"))
+    if all(isinstance(each, Unschedule) for each in items):
+        return _UNSCHEDULE, _columns(items, Unschedule.__slots__)
+    kinds = " and ".join(sorted({type(each).__name__ for each in items}))
+    raise TypeError(
+        f"a statement takes only Job, only Schedule or only Unschedule, not {kinds}; make one call for each"
+    )
+
+
+def _job_columns(jobs: Sequence[Job]) -> _Columns:
+    columns = _columns(_traced(jobs), Job.__slots__)
+    columns["headers"] = [None if job.headers is None else json.dumps(dict(job.headers)) for job in jobs]
     return columns
 
 
-def _traced(jobs: tuple[Job, ...]) -> list[Job]:
+def _columns(items: Sequence[object], names: Sequence[str]) -> _Columns:
+    return {name: [getattr(each, name) for each in items] for name in names}
+
+
+def _traced(jobs: Sequence[Job]) -> list[Job]:
     # Not imported here: a program that has not imported OpenTelemetry has no current span.
     trace = sys.modules.get("opentelemetry.trace")
     span = trace.get_current_span().get_span_context() if trace else None

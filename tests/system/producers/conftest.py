@@ -44,7 +44,7 @@ RESET ROLE;
 
 EMPTY = b"""
 DROP FUNCTION IF EXISTS shop.announce_order CASCADE;
-TRUNCATE outbox.job, shop.orders RESTART IDENTITY;
+TRUNCATE outbox.job, outbox.timer, shop.orders RESTART IDENTITY;
 INSERT INTO shop.orders VALUES (13, 'new'), (42, 'new');
 ALTER TABLE outbox.job ENABLE TRIGGER aa_assert_locked;
 DROP SEQUENCE IF EXISTS shop.last_id, shop.order_id;

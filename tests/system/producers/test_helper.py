@@ -4,6 +4,7 @@ import json
 import subprocess
 import sys
 from collections.abc import AsyncIterator, Iterator
+from dataclasses import replace
 from datetime import UTC, datetime
 from typing import Any
 
@@ -18,7 +19,7 @@ from sqlalchemy.ext.asyncio import create_async_engine
 from sqlalchemy.orm import Session
 
 import outbox_producer as outbox
-from outbox_producer import Job
+from outbox_producer import Job, Schedule, Unschedule
 from tests.support.pages import ROOT
 from tests.system.producers.scenario import CREATED, TRACEPARENT, jobs
 from tests.system.producers.test_pages import names, url
@@ -45,6 +46,10 @@ BINARY = Job("order.paid", body=b"\x00\xff", content_type="application/octet-str
 COLUMNS = psycopg.sql.SQL(", ").join(map(psycopg.sql.Identifier, Job.__slots__))
 
 
+TIMERS = (Schedule("a", FULL), Schedule("b", replace(BINARY, run_at=FULL.run_at)), Schedule("c", FULL))
+TAKEN_BACK = (Unschedule("order.paid", "c"), Unschedule("order.paid", "c", tenant=FULL.tenant))
+
+
 def stored(owner: str) -> list[dict[str, Any]]:
     """Returns the producer's columns of every job in the order of ids, with the payload as text."""
     query = psycopg.sql.SQL("SELECT {}, payload::text AS payload FROM outbox.job ORDER BY id").format(COLUMNS)
@@ -59,6 +64,18 @@ def assert_stored(owner: str, ids: list[int]) -> None:
     assert (binary["body"], binary["content_type"], binary["payload"]) == (BINARY.body, BINARY.content_type, None)
     assert (binary["priority"], binary["traceparent"]) == (1, None)
     assert ids == [1, 2]
+
+
+def assert_timers(owner: str, scheduled: list[Any], taken_back: list[Any]) -> None:
+    """Checks the rows that TIMERS and then TAKEN_BACK have returned, and the jobs of the timers that remain."""
+    assert [tuple(row) for row in (*scheduled, *taken_back)] == [*[(FULL.run_at,)] * 3, (False,), (True,)]
+    with psycopg.connect(owner) as connection:
+        for name in "abc":
+            connection.execute(
+                "SELECT outbox.fire_timers(ARRAY(SELECT ctid FROM outbox.timer WHERE name = %s))", [name]
+            )
+        connection.execute("UPDATE outbox.job SET run_at = %s", [FULL.run_at])
+    assert_stored(owner, [1, 2])
 
 
 @pytest.fixture
@@ -224,3 +241,63 @@ async def test_the_examples_of_the_page_run(shop: str, shop_owner: str, async_co
     engine.dispose()
     assert [paid, *(row["id"] for row in created), shipped] == [1, 3, 5, 7, 9]
     assert [json.loads(job[3])["order_id"] for job in jobs(shop_owner)[::2]] == [42, *CREATED, 42]
+
+
+def test_psycopg_schedules_and_unschedules(unlocked: str, shop_owner: str) -> None:
+    with psycopg.connect(unlocked) as connection:
+        results = [connection.execute(*outbox.psycopg(*each)).fetchall() for each in (TIMERS, TAKEN_BACK)]
+    assert_timers(shop_owner, *results)
+
+
+async def test_asyncpg_schedules_and_unschedules(async_connection: Any, shop_owner: str) -> None:
+    assert_timers(shop_owner, *[await async_connection.fetch(*outbox.asyncpg(*each)) for each in (TIMERS, TAKEN_BACK)])
+
+
+@pytest.mark.parametrize("driver", ["psycopg", "asyncpg"])
+async def test_sqlalchemy_schedules_and_unschedules(unlocked: str, shop_owner: str, driver: str) -> None:
+    engine = create_async_engine(url(unlocked, f"postgresql+{driver}"))
+    async with engine.begin() as connection:
+        results = [list(await connection.execute(*outbox.sqlalchemy(*each))) for each in (TIMERS, TAKEN_BACK)]
+    await engine.dispose()
+    assert_timers(shop_owner, *results)
+
+
+def test_a_timer_is_moved_unless_it_keeps_its_time(shop: str) -> None:
+    first, second, third = (datetime(2099, 1, day, tzinfo=UTC) for day in (1, 2, 3))
+    timers = [Schedule("a", Job("a", "{}", run_at=at), keep_time=at == third) for at in (first, second, third)]
+    with psycopg.connect(shop) as connection:
+        assert connection.execute(*outbox.psycopg(*timers)).fetchall() == [(first,), (second,), (second,)]
+
+
+@pytest.mark.usefixtures("current_span")
+def test_a_timer_gets_the_current_span(shop: str, shop_owner: str) -> None:
+    with psycopg.connect(shop) as connection:
+        connection.execute(*outbox.psycopg(TIMERS[1]))
+    with psycopg.connect(shop_owner) as connection:
+        assert connection.execute("SELECT traceparent FROM outbox.timer").fetchall() == [(TRACEPARENT,)]
+
+
+def test_the_priority_of_the_transaction_applies_to_jobs_and_timers(unlocked: str, shop_owner: str) -> None:
+    with psycopg.connect(unlocked) as connection:
+        connection.execute("SET LOCAL outbox.priority = 3")
+        connection.execute(*outbox.psycopg(BINARY, replace(BINARY, priority=1)))
+        connection.execute(*outbox.psycopg(TIMERS[1]))
+    assert [job["priority"] for job in stored(shop_owner)] == [3, 1]
+    with psycopg.connect(shop_owner) as connection:
+        assert connection.execute("SELECT priority FROM outbox.timer").fetchall() == [(3,)]
+
+
+def test_a_wrong_timer_is_refused_with_advice() -> None:
+    with pytest.raises(ValueError, match=r"has no time; pass Job\(…, run_at=…\)"):
+        Schedule("a", BINARY)
+    with pytest.raises(TypeError, match=r"name of 'order\.paid' must be text, not int"):
+        Unschedule("order.paid", 42)  # type: ignore[arg-type]
+    with pytest.raises(TypeError, match="not Job and Schedule; make one call for each"):
+        outbox.psycopg(FULL, TIMERS[0])
+
+
+def test_the_timers_of_the_page_run(shop: str) -> None:
+    page = names("python")
+    with psycopg.connect(shop) as connection:
+        page["remind"](connection, 42)
+        assert [page["forget"](connection, 42) for _ in range(2)] == [True, False]
