@@ -2,6 +2,7 @@
 
 import contextlib
 from collections.abc import Iterator, Mapping, Sequence
+from datetime import datetime
 from importlib.resources import files
 from typing import Any, NamedTuple
 
@@ -33,6 +34,18 @@ class Job(NamedTuple):
     discard_reason: str | None
     superseded_by: int | None
     tenant: str | None
+
+
+class Timer(NamedTuple):
+    """A timer that has not fired. `payload` is parsed, and `error` says why the timer was set aside."""
+
+    topic: str
+    name: str
+    tenant: str | None
+    run_at: datetime
+    entity_key: str | None
+    payload: Any
+    error: str | None
 
 
 def settings_of(destinations: Destinations) -> dict[str, dict[str, Any]]:
@@ -79,7 +92,7 @@ def forget_truncated(dsn: str) -> None:
 
 
 class Jobs:
-    """The jobs that are committed after `begin`. One thread at a time may use it.
+    """The jobs and timers that are committed after `begin`. One thread at a time may use it.
 
     Its methods raise psycopg's LockNotAvailable if a table stays locked for a second.
     """
@@ -93,7 +106,8 @@ class Jobs:
         self._owned: set[tuple[int | None, str | None]] = set()
 
     def begin(self) -> None:
-        """Registers the destinations anew. Raises psycopg's UndefinedTable if the schema is missing."""
+        """Deletes all timers, and registers the destinations anew. Raises UndefinedTable without a schema."""
+        self._run("delete_timers")
         self._register(reset=True)
         [(newest_id, newest_at)] = self._run("newest")
         self._newest = {"newest_id": newest_id, "newest_at": newest_at}
@@ -121,6 +135,20 @@ class Jobs:
         """Returns the test's jobs by id; with `discarded`, those of that topic that a rule has discarded."""
         return [Job(*row) for row in self._run("jobs", discarded=discarded)]
 
+    def timers(self, topic: str | None = None) -> list[Timer]:
+        """Returns the timers in the order in which they fire; with `topic`, those of that topic."""
+        return [Timer(*row) for row in self._run("timers", topic=topic)]
+
+    def fire(self, topic: str, name: str | None, tenant: str | None) -> int:
+        """Fires the matching timers now, and returns their number. Raises psycopg's error if a job is refused."""
+        self._register(reset=False)
+        [(fired,)] = self._run("fire", topic=topic, name=name, tenant=tenant)
+        return int(fired)
+
+    def fire_due(self) -> bool:
+        """Fires due timers. Returns whether one is still due."""
+        return self._run("fire_due") == [(True,)]
+
     def unfinished(self, from_id: int, tenant: str | None) -> int | None:
         """Returns the id of a job that is neither delivered nor discarded; with `tenant`, one of its endpoints'.
 
@@ -138,8 +166,9 @@ class Jobs:
         self._run("route")
 
     def delete_undelivered(self) -> None:
-        """Deletes the test's undelivered jobs and the endpoints that it added, unless the schema is gone."""
+        """Deletes the test's timers and undelivered jobs, and the endpoints it added, unless the schema is gone."""
         with contextlib.suppress(errors.UndefinedTable):
+            self._run("delete_timers")
             self._run("delete")
             if self._endpoints:
                 self._run("delete_endpoints", earlier=self._earlier_endpoints)

@@ -24,10 +24,11 @@ from relay.model.delivery import Answer
 from relay.rules.matching.discard import described
 from relay.rules.requests.method_and_path import with_path
 from relay.rules.requests.signing import secret_bytes
-from relay.testing.database import Destinations, Job, Jobs
+from relay.testing.database import Destinations, Job, Jobs, Timer
 from relay.testing.deliveries import Deliveries
 from relay.testing.endpoints import PATH, Endpoints, path_of, section_of
 from relay.testing.replica import Replica
+from relay.text.times import instant
 
 POLL_S = 0.02
 # A poll keeps the receiver waiting, so the pause after it is at least so many times as long as the poll.
@@ -121,6 +122,19 @@ class Outbox:
                 pytest.fail(f"no {topic} was discarded within {self.timeout_s:g} s; {self._state()}", pytrace=False)
             return found
 
+    def timers(self, topic: str | None = None) -> list[Timer]:
+        """Returns the committed timers that have not fired, the next first; with `topic`, those of that topic."""
+        with self._arrived:
+            return _patiently(lambda: self._current().timers(topic))
+
+    def fire(self, topic: str, name: str | None = None, *, tenant: str | None = None) -> int:
+        """Fires the timers of this topic now, or only those with this name or tenant. Returns their number."""
+        with self._arrived:
+            if fired := _patiently(lambda: self._current().fire(topic, name, tenant)):
+                return fired
+            wanted = _timer_name(topic, name, tenant)
+            pytest.fail(f"no timer {wanted} waits; {self._state()}", pytrace=False)
+
     def endpoint_url(self, tenant: str) -> str:
         """Returns the URL for a tenant's endpoint that the application under test adds itself."""
         self._need_endpoints()
@@ -155,7 +169,7 @@ class Outbox:
         )
 
     def nothing_waits(self) -> None:
-        """Waits until every job of this test is delivered or discarded."""
+        """Waits until every due timer has fired, and every job of this test is delivered or discarded."""
         with self._arrived:
             if not self._wait_until_finished(None):
                 pytest.fail(f"not everything is delivered after {self.timeout_s:g} s; {self._state()}", pytrace=False)
@@ -208,6 +222,8 @@ class Outbox:
 
         def finished() -> bool:
             nonlocal from_id
+            if self._current().fire_due():
+                return False
             if tenant is not None:
                 self._current().repair()  # an unrouted job may be one for the tenant's endpoints
             unfinished = self._current().unfinished(from_id, tenant)
@@ -227,8 +243,8 @@ class Outbox:
         `arrived` is called after each request. `polled` reads the database, so no request makes it run sooner.
         """
         give_up_s = time.monotonic() + self.timeout_s
-        # A test may call `delivered` for each of many jobs. Without `polled`, a poll only repairs the registry, so it
-        # need not run at the start of each call.
+        # A test may call `delivered` for each of many jobs. Without `polled`, a poll only repairs the registry and
+        # fires timers, so it need not run at the start of each call.
         poll_s = self._next_poll_s if polled is None else 0.0
         while not (found := arrived()):
             began_s = time.monotonic()
@@ -238,6 +254,7 @@ class Outbox:
                     if polled is not None and (found := polled()):
                         break
                     self._current().repair()
+                    self._current().fire_due()
                     took_s = time.monotonic() - began_s
                 if began_s >= give_up_s:
                     return None
@@ -260,15 +277,15 @@ class Outbox:
         return received.as_text()
 
     def _state(self) -> str:
-        """Returns a description of this test's unsent jobs, or of why there are none."""
+        """Returns a description of this test's timers and unsent jobs, or of why there are none."""
         try:
-            jobs = self._current().read()
+            jobs, timers = self._current().read(), self._current().timers()
         except errors.LockNotAvailable:
             return _LOCKED
-        if not jobs:
+        if not (jobs or timers):
             return "no job was committed: does the test, or its fixture, roll its transaction back, or delete the job?"
         unsent = (job for job in jobs if job.status not in _FINISHED or job.discard_reason)
-        return "; ".join(map(_described, unsent)) or "no job waits"
+        return "; ".join([*map(_described, unsent), *map(_described_timer, timers)]) or "no job waits"
 
 
 def _described(job: Job) -> str:
@@ -281,6 +298,17 @@ def _described(job: Job) -> str:
     if job.discard_reason:
         why = f" as {described(job.discard_reason, job.superseded_by)}"
     return f"job {job.id} ({job.topic}) for {job.destination} is {job.status}{why}"
+
+
+def _described_timer(timer: Timer) -> str:
+    state = (
+        f"is set aside: {timer.error}" if timer.error else f"waits until {instant(timer.run_at)}, or for outbox.fire"
+    )
+    return f"timer {_timer_name(timer.topic, timer.name, timer.tenant)} {state}"
+
+
+def _timer_name(topic: str, name: str | None, tenant: str | None) -> str:
+    return topic + ("" if name is None else f" {name!r}") + ("" if tenant is None else f" of {tenant}")
 
 
 def _patiently(step: Callable[[], _Result]) -> _Result:

@@ -24,6 +24,7 @@ pytest_plugins = ["relay.testing"]
 
 INSERT = b"INSERT INTO outbox.job (topic, payload, max_attempts) VALUES ('order.paid', '{}', 1)"
 KEYED = b"INSERT INTO outbox.job (topic, payload, idempotency_key) VALUES ('order.paid', '{}', 'order-42')"
+TIMER = b"SELECT outbox.schedule('reminder', %s, now() + %s::interval, '[1]', tenant => %s)"
 PASSWORD = "p%40ss-of-the-ci"
 PARALLEL = """
 import os
@@ -147,6 +148,7 @@ def run_pytest(folder: Path, *arguments: str, **variables: str) -> str:
 def test_the_code_of_the_page_passes(new_database: str, tmp_path: Path) -> None:
     for name, file in (("conftest", "conftest.py"), ("producer", "test_producer.py"), ("receiver", "test_receiver.py")):
         (tmp_path / file).write_text(snippet("docs/produce/testing.md", name))
+    (tmp_path / "test_timers.py").write_text(snippet("docs/produce/testing.md", "timers"))
     (tmp_path / "shop.py").write_text(blocks("docs/receive/flask.md", "python")[0])
     with psycopg.connect(new_database) as connection:
         connection.execute(outbox_receiver.SCHEMA.encode())
@@ -154,7 +156,7 @@ def test_the_code_of_the_page_passes(new_database: str, tmp_path: Path) -> None:
     parts = {key: str(value) for key, value in conninfo_to_dict(new_database).items()}
     libpq = {"PGHOST": parts["host"], "PGPORT": parts["port"], "PGUSER": parts["user"], "PGDATABASE": parts["dbname"]}
     printed = run_pytest(tmp_path, TEST_DATABASE=new_database, **libpq)
-    assert printed.splitlines()[-1].startswith("3 passed"), printed
+    assert printed.splitlines()[-1].startswith("4 passed"), printed
 
 
 @pytest.mark.long
@@ -340,3 +342,36 @@ def test_a_test_sees_the_jobs_that_a_rule_discards(outbox: "Outbox", application
     outbox.timeout_s = 0.0
     with pytest.raises(pytest.fail.Exception, match=r"\(code\) for test is discarded as filtered"):
         outbox.delivered("code")
+
+
+def test_only_the_chosen_timer_fires(outbox: "Outbox", application: psycopg.Connection) -> None:
+    application.cursor().executemany(TIMER, [("a", "3 d", "acme"), ("a", "2 d", None), ("b", "1 d", "acme")])
+    assert outbox.fire("reminder", "a", tenant="acme") == 1
+    assert outbox.delivered("reminder").tenant == "acme"
+    assert [(each.name, each.tenant, each.payload) for each in outbox.timers()] == [
+        ("b", "acme", [1]),
+        ("a", None, [1]),
+    ]
+    assert outbox.timers("other") == []
+
+
+def test_a_timer_that_is_missing_is_explained(outbox: "Outbox", application: psycopg.Connection) -> None:
+    application.execute(TIMER, ("a", "3 d", None))
+    with pytest.raises(pytest.fail.Exception, match="no timer reminder 'b' waits; timer reminder 'a' waits until 2"):
+        outbox.fire("reminder", "b")
+
+
+def test_nothing_waits_only_when_a_due_timer_has_arrived(outbox: "Outbox", application: psycopg.Connection) -> None:
+    application.cursor().executemany(TIMER, [("due", "0 s", None), ("later", "1 d", None)])
+    outbox.nothing_waits()
+    outbox.timeout_s = 0.0
+    assert (outbox.delivered("reminder").payload, [each.name for each in outbox.timers()]) == ([1], ["later"])
+
+
+def test_no_timer_outlives_a_test_or_enters_one(outbox: "Outbox", application: psycopg.Connection) -> None:
+    application.execute(TIMER, ("a", "1 d", None))
+    outbox.end()
+    assert application.execute("SELECT FROM outbox.timer").fetchall() == []
+    application.execute(TIMER, ("b", "1 d", None))
+    outbox.begin()
+    assert outbox.timers() == []

@@ -28,20 +28,22 @@ ROOT = Path(relay.__file__).parents[1]
 
 #: The Python names that the documentation gives to applications. All others are internal.
 DOCUMENTED = {
-    "outbox_producer": ("Job", "Waker", "asyncpg", "psycopg", "sqlalchemy"),
+    "outbox_producer": ("Job", "Schedule", "Unschedule", "Waker", "asyncpg", "psycopg", "sqlalchemy"),
     "outbox_producer.Waker": ("__init__", "after_commit", "flush", "wake"),
     "outbox_receiver": ("Event", "SCHEMA", "SignatureError", "asyncpg", "psycopg", "sqlalchemy", "verify"),
-    "relay.producer": ("Job", "Waker", "asyncpg", "psycopg", "sqlalchemy"),
+    "relay.producer": ("Job", "Schedule", "Unschedule", "Waker", "asyncpg", "psycopg", "sqlalchemy"),
     "relay.testing": ("outbox", "outbox_destinations", "outbox_dsn", "outbox_endpoints"),
     "relay.testing.Outbox": (
         "delivered",
         "discarded",
         "fail_next",
+        "fire",
         "forward_to",
         "nothing_waits",
         "add_endpoint",
         "endpoint_url",
         "received_by",
+        "timers",
     ),
 }
 #: The internal names that the scripts of released charts use, since a chart also runs with a later image.

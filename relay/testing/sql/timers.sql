@@ -1,0 +1,9 @@
+-- Returns the timers; with `topic`, only those of that topic.
+--
+-- locks   none.
+-- index   none: a test database is small.
+-- order   their time, and then their key.
+SELECT t.topic, t.name, nullif(t.tenant, ''), t.run_at, t.entity_key, t.payload, t.error
+  FROM outbox.timer t
+ WHERE %(topic)s::text IS NULL OR t.topic = %(topic)s
+ ORDER BY t.run_at, t.tenant, t.topic, t.name
