@@ -30,6 +30,8 @@ _Critical = Literal[
 _Warning = Literal[
     _WarningOfDestination,
     "jobs_unrouted",
+    "timers_overdue",
+    "timers_set_aside",
     "capture_rows_unusable",
     "endpoints_unusable",
     "endpoints_overdue",

@@ -101,6 +101,11 @@ class Facts:
     visited_every_s: Mapping[str, float] = field(default_factory=dict)
     visited_at: datetime | None = None
     visit_s: float | None = None
+    #: The time of the first timer that can fire, and the first one that was set aside; from finding_outbox.sql.
+    next_timer_at: datetime | None = None
+    timer_failed_at: datetime | None = None
+    timer_topic: str | None = None
+    timer_error: str | None = None
     failing_topics: Mapping[str, FailingTopics] = field(default_factory=dict)
     #: The backfills that have not ended, by destination. They are read only while a destination is paused.
     backfills: Mapping[str, Backfill] = field(default_factory=dict)

@@ -8,7 +8,7 @@ from datetime import datetime
 from relay.captures.listing import about_faulty_jobs
 from relay.model.captures import FAULT_DESTINATION
 from relay.model.finding import Code, Finding, finding
-from relay.operator.findings import of_table
+from relay.operator.findings import of_destination, of_table
 from relay.operator.findings.facts import Facts
 from relay.operator.status.snapshot import Status
 from relay.operator.status.vacuum import VacuumHolder
@@ -25,6 +25,7 @@ def findings(status: Status, facts: Facts) -> Iterator[Finding]:
     yield from _reported(facts)
     if status.unrouted:
         yield _unrouted(status, facts)
+    yield from _timers(status, facts)
     yield from _captures(status, facts)
     yield from _endpoints(status, facts)
 
@@ -75,6 +76,25 @@ def _unrouted(status: Status, facts: Facts) -> Finding:
         "`relay job cancel --unrouted`"
     )
     return finding("jobs_unrouted", "routing", cause, remedy, facts.unrouted_since)
+
+
+def _timers(status: Status, facts: Facts) -> Iterator[Finding]:
+    late_s = facts.age_s(facts.next_timer_at)
+    if status.is_served and late_s >= of_destination.LATE_S + max(facts.visited_every_s.values(), default=0.0):
+        cause = f"a timer has been due for {duration(late_s)}, and has not fired"
+        remedy = (
+            "upgrade the replicas if they are older than 1.9; otherwise end the transaction that locks the first "
+            "timer of `relay timer list`"
+        )
+        yield finding("timers_overdue", "timers", cause, remedy, facts.next_timer_at)
+    if facts.timer_failed_at:
+        cause = f"timers could not fire, the first with the topic {facts.timer_topic} ({facts.timer_error})"
+        remedy = (
+            "`relay timer list --set-aside` shows them; remove the cause and run "
+            "`UPDATE outbox.timer SET failed_at = NULL, error = NULL WHERE failed_at IS NOT NULL`, "
+            "or give them up with `relay timer cancel --set-aside`"
+        )
+        yield finding("timers_set_aside", "timers", cause, remedy, facts.timer_failed_at)
 
 
 def _captures(status: Status, facts: Facts) -> Iterator[Finding]:

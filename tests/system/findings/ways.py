@@ -27,6 +27,8 @@ LONG_AGO = "now() - interval '20 min'"
 ALL_DONE = "SELECT bool_and(status IN ('done', 'discarded')) FROM outbox.job"
 FAILED = "SELECT count(*) > 0 FROM outbox.attempt"
 TABLE = "CREATE TABLE orders (id text PRIMARY KEY, note text); SELECT outbox.capture('orders', topic => 'order')"
+TIMER = "SELECT outbox.schedule('order.reminder', 'order-42', now(), '{}')"
+NO_REMINDER = "ALTER TABLE outbox.job ADD CONSTRAINT no_reminder CHECK (topic <> 'order.reminder')"
 
 
 class Way(NamedTuple):
@@ -232,6 +234,38 @@ async def nobody_subscribes(it):
     it.configure({"topics": ["order.*", "invoice.sent"]})
     await it.apply(finding, "sync", "route")
     await it.until(ALL_DONE)
+
+
+@way(None, "timers_overdue")
+async def open_transaction_locks_a_due_timer(it):
+    await it.prepare()
+    await it.sql(f"{TIMER}; UPDATE outbox.timer SET run_at = {LONG_AGO}")
+    other = await it.stack.enter_async_context(connected(it.dsn))
+    await other.execute("BEGIN; SELECT outbox.unschedule('order.reminder', 'order-42')")
+    await it.restart()
+    finding = yield
+    assert "end the transaction" in finding["remedy"]
+    await it.apply(finding, "timer list")
+    await other.execute("ROLLBACK")
+    await it.receiver.wait_for(1)
+
+
+@way(None, "timers_set_aside")
+async def constraint_refuses_the_job_of_a_timer_and_is_dropped(it):
+    await it.start()
+    await it.sql(f"{NO_REMINDER}; {TIMER}")
+    finding = yield
+    assert ("order.reminder" in finding["cause"], "no_reminder" in finding["cause"]) == (True, True)
+    await it.sql("ALTER TABLE outbox.job DROP CONSTRAINT no_reminder")
+    await it.sql(*re.findall(r"`(UPDATE [^`]+)`", finding["remedy"]))
+    await it.receiver.wait_for(1)
+
+
+@way(None, "timers_set_aside", modes=("several",))
+async def timer_that_was_set_aside_is_given_up(it):
+    await it.start()
+    await it.sql(f"{NO_REMINDER}; {TIMER}")
+    await it.apply((yield), "timer list", "timer cancel")
 
 
 @way("pending", "jobs_orphaned")

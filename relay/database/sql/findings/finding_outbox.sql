@@ -4,11 +4,18 @@
 -- `visit_s` are those of the last visit or run, unless a replica has been connected since.
 --
 -- locks   none.
--- index   job_unrouted.
+-- index   job_unrouted; timer_due and timer_failed, each for its first entry.
 SELECT now(), (SELECT s.taken_at FROM outbox.sample s) AS sampled_at,
        u.topic AS unrouted_topic, u.created_at AS unrouted_since,
-       v.seen_at AS visited_at, v.every_s AS visit_s
+       v.seen_at AS visited_at, v.every_s AS visit_s,
+       (SELECT t.run_at FROM outbox.timer t WHERE t.failed_at IS NULL ORDER BY t.run_at LIMIT 1) AS next_timer_at,
+       f.failed_at AS timer_failed_at, f.topic AS timer_topic, left(f.error, 200) AS timer_error
   FROM (SELECT) one
   LEFT JOIN outbox.visit v
          ON NOT EXISTS (SELECT FROM outbox.sample s WHERE s.taken_at > v.seen_at + v.every_s * interval '1 s')
+  LEFT JOIN (SELECT t.failed_at, t.topic, t.error
+               FROM outbox.timer t
+              WHERE t.failed_at IS NOT NULL
+              ORDER BY t.failed_at
+              LIMIT 1) f ON true
   LEFT JOIN (SELECT j.topic, j.created_at FROM outbox.job j WHERE j.status = 'unrouted' ORDER BY j.id LIMIT 1) u ON true

@@ -2,13 +2,15 @@
 -- `topics` has the configured topics of each destination. The other parameters are the lowest limits of an aged table.
 --
 -- locks   none.
--- index   job_due, job_running, job_dead and job_unrouted from one end; traffic_pkey. The registry and outbox.endpoint are
---         scanned.
+-- index   job_due, job_running, job_dead, job_unrouted, timer_due and timer_failed from one end; traffic_pkey. The
+--         registry and outbox.endpoint are scanned.
 SELECT row_security_active('outbox.job')
     OR EXISTS (SELECT FROM outbox.job j WHERE j.status = 'pending')
     OR EXISTS (SELECT FROM outbox.job j WHERE j.status = 'running')
     OR EXISTS (SELECT FROM outbox.job j WHERE j.status = 'dead')
     OR EXISTS (SELECT FROM outbox.job j WHERE j.status = 'unrouted')
+    OR EXISTS (SELECT FROM outbox.timer t WHERE t.failed_at IS NULL AND t.run_at <= now())
+    OR EXISTS (SELECT FROM outbox.timer t WHERE t.failed_at IS NOT NULL)
     OR EXISTS (SELECT
                  FROM outbox.destination d
                  FULL JOIN jsonb_each(%(topics)s::jsonb) AS c (name, topics) ON c.name = d.name
