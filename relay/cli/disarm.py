@@ -24,7 +24,7 @@ async def disarm_copy(
 ) -> None:
     """Empty the outbox in a copy of production, so that it cannot reach production's receivers.
 
-    Deletes all jobs, all endpoints with their secrets, the portal's links and sessions, replays, backfills and the
+    Deletes all jobs, timers, endpoints with their secrets, the portal's links and sessions, replays, backfills and the
     registered destinations. This cannot be undone. The audit log stays. Run it as the owner of the tables, before
     anything else uses the copy, and then run `relay sync`.
 
@@ -43,8 +43,9 @@ async def disarm_copy(
 
 def _sentence(disarmed: disarming.Disarmed) -> str:
     cap = disarming.COUNTED
+    timers = f"{counted(disarmed.timers, 'timer', cap=cap)}, " if disarmed.timers else ""
     counts = (
-        f"{counted(disarmed.jobs, 'job', cap=cap)}, {counted(disarmed.endpoints, 'endpoint', cap=cap)}, "
+        f"{counted(disarmed.jobs, 'job', cap=cap)}, {timers}{counted(disarmed.endpoints, 'endpoint', cap=cap)}, "
         f"{counted(disarmed.portal_sessions, 'portal link or session', 'portal links or sessions', cap=cap)} and "
         f"{counted(disarmed.destinations, 'destination', cap=cap)} from {escaped(disarmed.database)}"
     )

@@ -30,6 +30,7 @@ class Disarmed:
     jobs: int
     portal_sessions: int
     destinations: int
+    timers: int
 
 
 async def disarm_copy(

@@ -48,6 +48,12 @@ async def test_the_copy_is_emptied_and_the_audit_log_says_so(
     assert await insert() == 3
 
 
+async def test_the_timers_of_a_copy_are_counted_and_deleted(disarm: Relay, connection: Connection) -> None:
+    await connection.execute("SELECT outbox.schedule('order.reminder', 'order-42', now(), '{}')")
+    assert (await disarm()).out.startswith("deleted 2 jobs, 1 timer, ")
+    assert await rows(connection, "SELECT name FROM outbox.timer") == []
+
+
 async def test_only_the_migrations_and_the_audit_log_are_kept(connection: Connection) -> None:
     """A new table belongs into copy_empty.sql, unless a copy needs its rows and they can reach nobody."""
     tables = {name for (name,) in await rows(connection, "SELECT tablename FROM pg_tables WHERE schemaname = 'outbox'")}
@@ -56,7 +62,7 @@ async def test_only_the_migrations_and_the_audit_log_are_kept(connection: Connec
 
 
 async def test_a_dry_run_counts_and_changes_nothing(disarm: Relay, connection: Connection) -> None:
-    counts: dict[str, Any] = {"endpoints": 0, "jobs": 2, "portal_sessions": 0, "destinations": 0}
+    counts: dict[str, Any] = {"endpoints": 0, "jobs": 2, "portal_sessions": 0, "destinations": 0, "timers": 0}
     assert (await disarm("--dry-run", "--json")).json == {"database": connection.info.dbname, "dry_run": True, **counts}
     left = "SELECT (SELECT count(*) FROM outbox.job), (SELECT count(*) FROM outbox.operation)"
     assert await rows(connection, left) == [(2, 0)]

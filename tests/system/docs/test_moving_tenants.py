@@ -236,6 +236,21 @@ async def test_a_namesake_refuses_the_move_and_giving_up_restores_every_job(shar
     assert await value(north, "SELECT count(*) FROM outbox.endpoint") == 1
 
 
+async def test_timers_move_and_fire_once_in_the_new_database(shards, receiver):
+    north, south = shards.connections.values()
+    schedule = "SELECT outbox.schedule('order.paid', %s, now() + %s::interval, '{}', tenant => %s)"
+    for timer in (("due", "0 s", "acme"), ("later", "1 d", "acme"), ("later", "1 d", "other")):
+        await north.execute(schedule, timer)
+    [(due_key,), _] = await rows(north, "SELECT idempotency_key FROM outbox.timer WHERE tenant = 'acme' ORDER BY name")
+    await south.execute("INSERT INTO outbox.erasure (tenant, erased_at) VALUES ('acme', now())")
+    await shards.move("north", "south")
+    await shards.relay.start()
+    [arrival] = await receiver.wait_for(1)
+    assert (arrival.key, arrival.headers["Relay-Database"]) == (due_key, "south")
+    left = "SELECT tenant, name FROM outbox.timer"
+    assert (await rows(north, left), await rows(south, left)) == ([("other", "later")], [("acme", "later")])
+
+
 async def test_nothing_is_taken_during_a_replay(connection):
     await insert(connection, "acme")
     async with connection.transaction(force_rollback=True):

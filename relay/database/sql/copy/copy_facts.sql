@@ -21,5 +21,6 @@ SELECT current_database()::text AS database,
               ORDER BY 1) AS referring,
        (SELECT count(*) FROM (SELECT FROM outbox.endpoint LIMIT %(cap)s) e) AS endpoints,
        (SELECT count(*) FROM (SELECT FROM outbox.job k ORDER BY k.id LIMIT %(cap)s) j) AS jobs,
+       (SELECT count(*) FROM (SELECT FROM outbox.timer LIMIT %(cap)s) t) AS timers,
        (SELECT count(*) FROM (SELECT FROM outbox.portal_session LIMIT %(cap)s) p) AS portal_sessions,
        (SELECT count(*) FROM (SELECT FROM outbox.destination LIMIT %(cap)s) d) AS destinations
