@@ -102,9 +102,10 @@ async def change_jobs(
                 return await method(jobs, pinned, why=why, rate_per_s=rate_per_s, dry_run=dry_run)
 
         report = None if yes and not dry_run else await change(dry_run=True)
-        if report is not None and report.changed and not dry_run:
+        if report is not None and (report.changed or report.timers) and not dry_run:
             click.echo(output.bulk_text(report), err=True)
-            question = f"{report.verb.capitalize()} {counted(report.changed, 'job')}?"
+            timers = f" and {counted(report.timers, 'timer')}" if report.timers else ""
+            question = f"{report.verb.capitalize()} {counted(report.changed, 'job')}{timers}?"
             click.confirm(question, abort=True, err=True)
             report = None
         if report is None:

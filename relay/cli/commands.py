@@ -28,6 +28,7 @@ SECTIONS: Mapping[str, Mapping[str, Entry]] = {
         "status": Entry("observe:status", "Show what waits, what fails, and what to do."),
         "job": Entry("job:job", "List and show jobs; cancel, retry or erase them."),
         "dead": Entry("dead:dead", "List, show, redrive and discard dead letters."),
+        "timer": Entry("timers:timer", "List and cancel timers."),
         "capture": Entry("captures:capture", "Let tables send an event for each change of a row."),
     },
     "Try and debug": {

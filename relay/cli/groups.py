@@ -12,6 +12,7 @@ _MEANT: dict[str, dict[str, tuple[str, ...]]] = {
         "redrive": ("dead redrive",),
         "discard": ("job cancel", "dead discard"),
     },
+    "timer": dict.fromkeys((*_REMOVE, "unschedule"), ("timer cancel",)),
     "endpoint": {"create": ("endpoint add",), "update": ("endpoint change",), "remove": ("endpoint delete",)},
     "capture": {"create": ("capture add",), "delete": ("capture remove",)},
 }

@@ -239,7 +239,7 @@ async def cancel(
 @ids_argument
 @click.option("--entity", "entity_key", metavar="KEY", callback=not_blank, help="Every job with this entity key.")
 @click.option("--idempotency-key", metavar="KEY", callback=not_blank, help="Every job with this idempotency key.")
-@click.option("--discard", is_flag=True, help="Also discard and erase jobs that are not delivered.")
+@click.option("--discard", is_flag=True, help="Also discard and erase undelivered jobs, and delete timers.")
 @all_of(*BULK_OPTIONS)
 @json_option
 @async_command

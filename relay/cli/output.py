@@ -14,7 +14,7 @@ from relay.operator.destinations.registry import Paused, Synced
 from relay.operator.operations.report import Report
 from relay.operator.status.audit_log import Operation
 from relay.operator.verdict import Verdict
-from relay.text.counts import by_name
+from relay.text.counts import by_name, counted
 from relay.text.escaping import escaped, printable_json
 from relay.text.json_text import write_json
 from relay.text.times import TimeRange, instant
@@ -115,6 +115,8 @@ def bulk_text(report: Report) -> str:
         text += f", {report.marked} of them marked Relay-Redrive"
     if report.past_expiry:
         text += f", {report.past_expiry} of them past their expiry"
+    if report.timers:
+        text += f", {counted(report.timers, 'timer')} {'would be ' if report.dry_run else ''}deleted"
     return text + (f", {report.refused} refused" if report.refused else "")
 
 

@@ -1,4 +1,4 @@
-"""Erases a tenant: its endpoints, its sessions in the portal, and its jobs as far as nobody else waits for them.
+"""Erases a tenant: its endpoints, its portal sessions, its timers, and its jobs as far as nobody else waits for them.
 
 | job of the tenant                                   | what happens                              |
 |-----------------------------------------------------|-------------------------------------------|
@@ -31,8 +31,8 @@ _FINISHED = {"done", "discarded"}
 class ErasedTenant:
     """What one step of an erasure did. Unless `cursor` is null, a further call with it continues.
 
-    `kept` jobs are not delivered to a configured destination yet. `left` jobs were running or locked. An erasure that
-    starts again later, without a cursor, finds both.
+    `kept` jobs are not delivered to a configured destination yet. `left` jobs or timers were running or locked. An
+    erasure that starts again later, without a cursor, finds both. `timers` were deleted.
     """
 
     endpoints: int = 0
@@ -41,6 +41,7 @@ class ErasedTenant:
     kept: int = 0
     left: int = 0
     cursor: str | None = None
+    timers: int = 0
 
     def then(self, step: "ErasedTenant") -> "ErasedTenant":
         """Returns the sums with the following step."""
@@ -51,11 +52,12 @@ class ErasedTenant:
             self.kept + step.kept,
             self.left + step.left,
             step.cursor,
+            self.timers + step.timers,
         )
 
 
 async def erase_tenant(scope: Scope, *, cursor: str | None = None, dry_run: bool = False) -> ErasedTenant:
-    """Deletes the tenant's endpoints, and handles its next WIDTH jobs. With `dry_run` it only counts."""
+    """Deletes the tenant's endpoints and timers, and handles its next WIDTH jobs. With `dry_run` it only counts."""
     after = position(cursor, 0)
     if dry_run:
         [found] = await scope.database.transact(("tenant_endpoints", {"tenant": scope.tenant, "name": None, "cap": 0}))
@@ -65,7 +67,7 @@ async def erase_tenant(scope: Scope, *, cursor: str | None = None, dry_run: bool
             endpoints = len(await transaction.fetch("tenant_endpoints_delete", scope.parameters))
             await transaction.fetch("portal_revoke", {"tenant": scope.tenant})
             await scope.record(transaction, "tenant erase", None, endpoints=endpoints, after=after)
-    step = await _erase_jobs(scope, after, dry_run=dry_run)
+    step = await _step(scope, after, dry_run=dry_run)
     if step.cursor is None and not dry_run:
         await _note(scope)
     return ErasedTenant(endpoints).then(step)
@@ -73,7 +75,24 @@ async def erase_tenant(scope: Scope, *, cursor: str | None = None, dry_run: bool
 
 async def erase_rest(scope: Scope, erased_at: datetime, cursor: str | None) -> ErasedTenant:
     """Erases the next jobs that the erasure of `erased_at` has left. Those of a new tenant with the same name stay."""
-    return await _erase_jobs(scope, position(cursor, 0), erased_at=erased_at)
+    return await _step(scope, position(cursor, 0), erased_at=erased_at)
+
+
+async def _step(scope: Scope, after: int, *, erased_at: datetime | None = None, dry_run: bool = False) -> ErasedTenant:
+    # The timers go before the first job, so one that fires meanwhile is found as a job.
+    timers = ErasedTenant() if after else await _delete_timers(scope, erased_at, dry_run=dry_run)
+    return timers.then(await _erase_jobs(scope, after, erased_at, dry_run=dry_run))
+
+
+async def _delete_timers(scope: Scope, erased_at: datetime | None, *, dry_run: bool) -> ErasedTenant:
+    which, total = {"tenant": scope.tenant, "erased_at": erased_at}, 0
+    while not dry_run:
+        [(deleted,)] = await scope.database.fetch("tenant_timers_delete", {**which, "most": WIDTH})
+        total += deleted
+        if deleted < WIDTH:
+            break
+    [(remaining,)] = await scope.database.fetch("tenant_timers", which)
+    return ErasedTenant(timers=remaining) if dry_run else ErasedTenant(timers=total, left=remaining)
 
 
 async def _note(scope: Scope) -> None:
@@ -82,9 +101,7 @@ async def _note(scope: Scope) -> None:
         await transaction.fetch("erasure_note", {"tenant": scope.tenant, "awaited": awaited})
 
 
-async def _erase_jobs(
-    scope: Scope, after: int, *, erased_at: datetime | None = None, dry_run: bool = False
-) -> ErasedTenant:
+async def _erase_jobs(scope: Scope, after: int, erased_at: datetime | None, *, dry_run: bool) -> ErasedTenant:
     scan = {"tenant": scope.tenant, "after": after, "width": WIDTH, "erased_at": erased_at}
     [scanned] = await scope.database.transact(("tenant_scan", scan))
     jobs = [job for job in scanned if not job.spared]

@@ -221,7 +221,7 @@ async def delete(context: click.Context, *, name: str, by: str, why: str | None,
 async def erase_tenant(
     context: click.Context, *, tenant: str, dry_run: bool, yes: bool, by: str, why: str | None, as_json: bool
 ) -> int:
-    """Delete the endpoints of TENANT with their jobs, and erase its finished jobs of configured destinations.
+    """Delete TENANT's timers and its endpoints with their jobs, and erase its finished jobs of configured destinations.
 
     Jobs that a configured destination still waits for are kept, and running jobs are left. The command then exits with
     5: run it again later. It can be interrupted at any time.
@@ -239,7 +239,8 @@ async def erase_tenant(
     if erased.kept:
         remark(f"{counted(erased.kept, 'job')} kept: unrouted, or not yet delivered to a configured destination")
     if erased.left:
-        remark(f"{counted(erased.left, 'job')} left: running, or locked by another session; try again")
+        left = counted(erased.left, "job or timer", "jobs or timers")
+        remark(f"{left} left: running, or locked by another session; try again")
     return 5 if erased.kept or erased.left else 0
 
 

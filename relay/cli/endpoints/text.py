@@ -106,7 +106,8 @@ def trial_text(trial: "Trial") -> str:
 def erased_text(erased: ErasedTenant, *, dry_run: bool) -> str:
     """The counts of an erasure, or of its dry run."""
     would = "would be " if dry_run else ""
+    timers = f", {counted(erased.timers, 'timer')}" if erased.timers else ""
     return (
-        f"{counted(erased.endpoints, 'endpoint')} and {counted(erased.deleted, 'job')} {would}deleted, "
+        f"{counted(erased.endpoints, 'endpoint')}{timers} and {counted(erased.deleted, 'job')} {would}deleted, "
         f"{counted(erased.erased, 'job')} of configured destinations {would}erased"
     )

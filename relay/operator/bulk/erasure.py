@@ -1,6 +1,7 @@
 """Erases the content of jobs, for example of everything about one person."""
 
 from collections.abc import Sequence
+from dataclasses import replace
 from functools import partial
 from typing import Unpack
 
@@ -12,6 +13,8 @@ from relay.operator.jobs.selection import IndexPosition, Selection, Walk, of_ent
 from relay.operator.operations.erase import erasable
 from relay.operator.operations.report import Report
 from relay.operator.operations.summary import JobSummary
+from relay.operator.timers import DeletedTimers, Timers, TimerSelection
+from relay.text.counts import counted
 
 # How many rows one statement scans.
 _WIDTH = 10_000
@@ -25,13 +28,28 @@ class Erasure(Bulk):
     """Erases body, headers, entity key and stored responses of jobs: by id, entity key or idempotency key."""
 
     async def erase(self, selection: Selection, *, discard: bool = False, **how: Unpack[How]) -> Report:
-        """Erases the selected jobs, by id. Refuses undelivered ones, or with `discard` discards them too."""
+        """Erases the selected jobs, by id. Refuses undelivered ones, or with `discard` discards them too.
+
+        The timers of the entity or the key are undelivered too, and `discard` deletes them.
+        """
         act = partial(self._erase, {"discard": discard, "actor": self._actor, "why": how.get("why")})
         report = Report("erase", how.get("dry_run", False))
+        timers = DeletedTimers(dry_run=report.dry_run or not discard)
+        if selection.entity_key is not None or selection.idempotency_key is not None:
+            # The timers come first and the time is pinned after them, so one that fires meanwhile is found as a job.
+            await self._delete_timers(selection, timers, how.get("why"))
+            selection = replace(selection, until=None)
+        report.timers = timers.changed if discard else 0
         await self._change(selection, report, partial(erasable, discard=discard), act, how)
+        _add_timers(report, timers, discard=discard)
         if report.changed:
             report.reasons.append(_REMAINS)
         return report
+
+    async def _delete_timers(self, selection: Selection, deleted: DeletedTimers, why: str | None) -> None:
+        chosen = TimerSelection(entity_key=selection.entity_key, idempotency_key=selection.idempotency_key)
+        timers = Timers(self._database, chosen, self.progress)
+        await timers.delete(deleted, "erase", actor=self._actor, why=why, stop=self.stop)
 
     async def _erase(self, parameters: Parameters, batch: Sequence[JobSummary], *, patient: bool) -> list[Changed]:
         touched = {(each.destination, each.entity_key) for each in batch if each.destination and each.entity_key}
@@ -59,3 +77,12 @@ class Erasure(Bulk):
             scan = {**walk.filters, **walk.start._asdict()}
             walk = walk._replace(filters=await of_entity(self._database, scan, finished=True))
         return await super()._scan(walk)
+
+
+def _add_timers(report: Report, timers: DeletedTimers, *, discard: bool) -> None:
+    report.matched += timers.matched
+    report.left += timers.left
+    report.reasons += timers.reasons
+    if timers.matched and not discard:
+        report.refused += timers.matched
+        report.reasons.append(f"{counted(timers.matched, 'timer')} not fired: --discard deletes timers too")

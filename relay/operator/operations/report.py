@@ -23,7 +23,7 @@ class Report:
     `changed` counts these jobs; `marked` of them are sent with `Relay-Redrive: true`. `refused` jobs may not be
     changed; `force` would allow `overtaken` of them. `left` jobs were locked or changed by another session. `reasons`
     explains `refused` and `left`, and what an erasure leaves. `past_expiry` of the redriven jobs are sent although they
-    have expired.
+    have expired. An erasure also deletes `timers`, and counts timers in `matched`, `refused` and `left`.
     """
 
     verb: Literal["redrive", "discard", "cancel", "retry", "erase"]
@@ -37,6 +37,7 @@ class Report:
     destinations: dict[str, int] = field(default_factory=dict)
     reasons: list[str] = field(default_factory=list)
     past_expiry: int = 0
+    timers: int = 0
 
     @property
     def done(self) -> str:

@@ -32,6 +32,7 @@ def test_every_command_has_the_option_unless_it_serves_or_opens_no_database() ->
         "replay --destination billing --yes",
         "replay stop 1",
         "backfill search --from billing",
+        "timer cancel --name a --yes",
         "route",
         "ping billing",
         "advance-ids",

@@ -1,5 +1,6 @@
 """`relay job erase` leaves nothing about a person in the database."""
 
+from relay.database.connection.pool import Database
 from relay.operator.bulk.erasure import Erasure
 from relay.operator.jobs.selection import Selection
 from tests.integration.cli.conftest import DEAD, DONE, RUNNING, Connection, Insert, Relay, fail, rows, status_of
@@ -82,3 +83,15 @@ async def test_an_erasure_needs_one_selection_and_a_reason(relay: Relay) -> None
     ):
         result = await relay("job", "erase", *arguments, "--yes")
         assert (result.code, reason in result.err) == (2, True)
+
+
+async def test_a_timer_that_fires_during_the_confirmation_is_erased_as_a_job(
+    connection: Connection, database: str
+) -> None:
+    await connection.execute("SELECT outbox.schedule('a', 'b', now(), '\"ada@example.com\"', entity_key => 'ada')")
+    async with Database(database, name="test") as opened:
+        erasure = Erasure(opened, actor="ben")
+        pinned = await erasure.pin(Selection(entity_key="ada"))
+        await connection.execute("SELECT outbox.fire_due_timers()")
+        assert (await erasure.erase(pinned, discard=True, why="request 17")).changed == 1
+    assert await mentions(connection) == 0

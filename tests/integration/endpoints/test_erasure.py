@@ -14,6 +14,8 @@ from tests.integration.schema.rows import column, connected
 RUNNING = {"status": "'running'", "claims": "1", "attempts": "1", "locked_by": "'r1'", "locked_until": "now()"}
 IDS = "SELECT id FROM outbox.job ORDER BY id"
 IDLE_S = 60.0
+SCHEDULE = "SELECT outbox.schedule('order.paid', %s, now() + '1 d', '{}', tenant => %s)"
+TIMERS = "SELECT name FROM outbox.timer ORDER BY name"
 
 
 async def sweep(scope):
@@ -97,3 +99,23 @@ async def test_a_replica_erases_more_missed_jobs_than_one_step_reads(acme, produ
     await sweep(acme)
     assert await column(connection, IDS) == []
     assert await rows(connection, "SELECT tenant, awaited FROM outbox.erasure") == [("acme", None)]
+
+
+async def test_all_timers_of_the_tenant_are_deleted_but_a_locked_one(acme, producer, connection):
+    for name, tenant in (("locked", "acme"), ("other", "globex"), ("shared", None)):
+        await connection.execute(SCHEDULE, (name, tenant))
+    many = "SELECT outbox.schedule('a', n::text, now(), '{}', tenant => 'acme') FROM generate_series(1, %s) n"
+    await connection.execute(many, [erasure.WIDTH + 1])
+    assert await erasure.erase_tenant(acme, dry_run=True) == erasure.ErasedTenant(timers=erasure.WIDTH + 2)
+    await producer.execute(SCHEDULE, ("locked", "acme"))
+    assert await erasure.erase_tenant(acme) == erasure.ErasedTenant(timers=erasure.WIDTH + 1, left=1)
+    assert await column(connection, TIMERS) == ["locked", "other", "shared"]
+
+
+async def test_a_replica_deletes_the_timer_of_an_open_transaction_and_spares_a_later_one(acme, producer, connection):
+    await producer.execute(SCHEDULE, ("missed", "acme"))
+    await erasure.erase_tenant(acme)
+    await producer.execute("COMMIT")
+    await connection.execute(SCHEDULE, ("later", "acme"))
+    await sweep(acme)
+    assert await column(connection, TIMERS) == ["later"]

@@ -20,7 +20,7 @@ from tests.support.table import until, value
 FIRST = 4711
 #: After this many attempts, the next one is more than five minutes away, so only a command can bring it about.
 STUCK = 4
-_ASKING = ("job retry", "job cancel", "job erase", "dead redrive", "dead discard", "replay --")
+_ASKING = ("timer cancel", "job retry", "job cancel", "job erase", "dead redrive", "dead discard", "replay --")
 _AWAIT_RETRY = "SELECT array_agg(id) FROM outbox.job WHERE attempts > 0 AND attempts < %s AND id = ANY(%s)"
 _HAVE_FAILED = """
 SELECT bool_and(status = 'dead' OR status = 'pending' AND attempts >= %s AND run_at > now())

@@ -41,6 +41,12 @@ async def test_waiting_and_unrouted_jobs_are_cancelled(it):
     await it.reach("discarded", "discarded")
 
 
+async def test_a_timer_is_listed_and_cancelled(it):
+    await it.connection.execute("SELECT outbox.schedule('order.reminder', 'order-42', now() + '3 d', '{}')")
+    listed, cancelled = await it.follow(JOBS, "timers")
+    assert ("order-42" in listed, cancelled) == (True, "1 matched: 1 cancelled\n")
+
+
 async def test_an_unrouted_job_arrives_once_a_destination_subscribes(it):
     await it.insert(topic="order.shipped")
     await it.reach("unrouted")

@@ -239,7 +239,7 @@ class TenantApi(InDatabase):
     async def erase(self, parameters: OfTenant, body: inputs.Erase, caller: Caller) -> erasure.ErasedTenant:
         """Delete a tenant's endpoints with their jobs, and erase its finished jobs of configured destinations.
 
-        One request handles at most 2,000 jobs. Continue until `cursor` is null.
+        Its timers are deleted too. One request handles at most 2,000 jobs. Continue until `cursor` is null.
         """
         return await erasure.erase_tenant(self._scope(parameters, caller), cursor=body.cursor, dry_run=body.dry_run)
 

@@ -29,6 +29,7 @@ READS = (
     "status search --json",
     'try-filter billing --filter {{"path":"$.a","exists":true}} --json',
     "try-request search --json",
+    "timer list --json",
 )
 CHANGES = (
     "dead discard {to_discard} --yes --why test --json",
@@ -45,6 +46,7 @@ CHANGES = (
     "ping billing --json",
     "ping search --json",
     "route --json",
+    "timer cancel --name to_cancel --yes --why test --json",
     "pause billing --why test",
     "replay --destination billing --since 1h --dry-run --json",
     "replay --destination billing --since 1h --yes --why test --json",

@@ -38,6 +38,11 @@ _JOBS: dict[str, tuple[str, dict[str, object]]] = {
     "held": ("pending", {"destination": "search"}),
     "orphaned": ("pending", {"destination": "gone", **_LATER}),
 }
+_TIMERS = """
+SELECT outbox.schedule('order.paid', name, now() + '1 d', '{}', entity_key => name, tenant => 'a',
+                       destination => 'mail')
+  FROM unnest(ARRAY['listed', 'to_cancel']) AS name
+"""
 _UNSETTLED = "SELECT id, status, attempts FROM outbox.job WHERE id = %s AND (status <> %s OR claims < %s)"
 #: The jobs that together have a value in every key of a job's details.
 SHOWN = ("done", "binary", "dead", "blocked", "retrying", "running", "scheduled")
@@ -90,10 +95,11 @@ class Outbox:
         return await run_relay(arguments, self.installation.environment | variables, self.folder)
 
     async def fill(self) -> None:
-        """Inserts the jobs."""
+        """Inserts the jobs and the timers."""
         self.receiver.answer = self._answer
         for destination in ("billing", "mail"):
             self.jobs[destination] = {name: await self.insert(destination, row) for name, (_, row) in _JOBS.items()}
+        await self.connection.execute(_TIMERS)
 
     async def insert(self, destination: str, columns: Mapping[str, object]) -> int:
         """Inserts one job, and returns its id."""

@@ -1,0 +1,131 @@
+"""The commands for timers."""
+
+import asyncio
+from collections.abc import Sequence
+from typing import Any
+
+import click
+
+from relay.cli import output
+from relay.cli.databases.choice import one_database
+from relay.cli.groups import Verbs
+from relay.cli.lists import Found, print_list
+from relay.cli.options import (
+    all_of,
+    dry_run_option,
+    json_option,
+    not_blank,
+    tenant_option,
+    topic_option,
+    why_option,
+    yes_option,
+)
+from relay.cli.progress import ProgressDisplay
+from relay.cli.runner import (
+    actor,
+    async_command,
+    load_settings,
+    open_database,
+    report_on_error,
+    require_confirmation,
+    stop_on_signal,
+)
+from relay.cli.voice import remark
+from relay.config import Settings
+from relay.operator.timers import DeletedTimers, Timer, Timers, TimerSelection
+from relay.text.counts import counted
+from relay.text.escaping import escaped
+from relay.text.times import instant
+
+_filters = all_of(
+    topic_option,
+    click.option("--name", metavar="NAME", callback=not_blank, help="Only with this name."),
+    tenant_option,
+    click.option("--entity", "entity_key", metavar="KEY", callback=not_blank, help="Only with this entity key."),
+    click.option("--destination", metavar="NAME", callback=not_blank, help="Only those that name this destination."),
+    click.option("--set-aside", is_flag=True, help="Only those that could not fire."),
+)
+
+
+@click.group(cls=Verbs)
+def timer() -> None:
+    """List and cancel the timers that applications have scheduled."""
+
+
+@timer.command(name="list")
+@_filters
+@click.option("--limit", default=50, show_default=True, type=click.IntRange(1, 1_000), help="List at most this many.")
+@json_option
+@async_command
+async def list_(context: click.Context, /, *, limit: int, as_json: bool, **filters: Any) -> int:
+    """List the timers that are set aside, and then those that fire next.
+
+    Of several databases, --limit applies to each.
+
+    \b
+    Example: relay timer list --topic order.reminder --name order-42
+    """
+
+    async def read(own: Settings) -> Found[Timer]:
+        async with open_database(own) as database:
+            with ProgressDisplay() as progress:
+                found = await Timers(database, TimerSelection(**filters), progress).first(limit + 1)
+        more = ["there are more; pass a filter or a higher --limit"] if found[limit:] else []
+        return Found(found[:limit], remarks=more)
+
+    return await print_list(context, load_settings(context), read, _timers_text, as_json=as_json)
+
+
+@timer.command()
+@all_of(_filters, dry_run_option, yes_option, why_option, json_option)
+@async_command
+async def cancel(
+    context: click.Context, /, *, dry_run: bool, yes: bool, why: str | None, as_json: bool, **filters: Any
+) -> int:
+    """Delete the matching timers, so that they never fire. This cannot be undone.
+
+    Without --tenant, the timers of all tenants match. Exits with 5 if a timer was locked, or has fired meanwhile. A
+    timer that has fired is a job: see `relay job cancel`.
+
+    \b
+    Example: relay timer cancel --topic order.reminder --name order-42 --why "paid by phone"
+    """
+    selection = TimerSelection(**filters)
+    if selection == TimerSelection():
+        raise click.UsageError("nothing selected: pass a filter such as --name, or --topic '*' for all timers")
+    require_confirmation(dry_run=dry_run, yes=yes)
+    text, stop = output.as_json if as_json else _cancelled_text, asyncio.Event()
+    async with open_database(await one_database(context)) as database:
+
+        async def delete(report: DeletedTimers) -> None:
+            with ProgressDisplay() as progress:
+                await Timers(database, selection, progress).delete(report, "cancel", actor=actor(), why=why, stop=stop)
+
+        if not (dry_run or yes):
+            await delete(foreseen := DeletedTimers(dry_run=True))
+            if not foreseen.matched:
+                click.echo(text(foreseen))
+                return 0
+            click.confirm(f"Cancel {counted(foreseen.matched, 'timer')}?", abort=True, err=True)
+        report = DeletedTimers(dry_run)
+        with stop_on_signal(stop), report_on_error(lambda: text(report)):
+            await delete(report)
+    click.echo(text(report))
+    for reason in report.reasons:
+        remark(reason)
+    return 5 if report.left else 0
+
+
+def _cancelled_text(report: DeletedTimers) -> str:
+    return f"{report.matched} matched: {report.changed} {'would be ' if report.dry_run else ''}cancelled"
+
+
+def _timers_text(timers: Sequence[Timer]) -> str:
+    head = ("RUN AT", "TOPIC", "NAME", "TENANT", "ENTITY", "STATE")
+    return "\n".join(output.table([head, *map(_row, timers)])) if timers else "no timer"
+
+
+def _row(each: Timer) -> tuple[str, ...]:
+    state = "waiting" if each.failed_at is None else f"set aside: {each.error}"
+    texts = (each.topic, each.name, each.tenant, each.entity_key, state)
+    return instant(each.run_at), *(escaped(text or "-") for text in texts)

@@ -1,0 +1,17 @@
+-- Deletes up to `most` timers of a tenant, and returns their number. If the tenant was erased at `erased_at`, the timers
+-- of a later tenant of the same name stay.
+--
+-- locks   the rows, SKIP LOCKED: waiting for one while holding others could deadlock with a producer.
+-- index   timer_pkey.
+-- order   none.
+WITH deleted AS (
+    DELETE FROM outbox.timer t
+     WHERE t.ctid = ANY (ARRAY(SELECT k.ctid
+                                 FROM outbox.timer k
+                                WHERE k.tenant = %(tenant)s::text
+                                  AND k.created_at <= coalesce(%(erased_at)s::timestamptz, 'infinity')
+                                LIMIT %(most)s
+                                  FOR UPDATE SKIP LOCKED))
+    RETURNING 1
+)
+SELECT count(*) AS deleted FROM deleted

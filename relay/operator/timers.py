@@ -1,0 +1,138 @@
+"""Lists and deletes timers. Only their key and their time have an index, so a search reads the table in steps."""
+
+import asyncio
+from collections.abc import AsyncIterator, Sequence
+from dataclasses import asdict, dataclass
+from datetime import datetime
+from typing import Literal
+
+from relay.database.connection.pool import Database
+from relay.errors import StoppedError
+from relay.operator.progress import Progress, unobserved
+from relay.text.counts import counted
+
+#: How many timers one statement examines, and how many one transaction deletes.
+WIDTH = 5_000
+_BATCH = 100
+
+
+@dataclass(frozen=True, slots=True)
+class TimerSelection:
+    """The timers that match every filter. None matches everything, and `topic` may be a pattern."""
+
+    topic: str | None = None
+    name: str | None = None
+    tenant: str | None = None
+    entity_key: str | None = None
+    destination: str | None = None
+    idempotency_key: str | None = None
+    set_aside: bool = False
+
+
+@dataclass(frozen=True, slots=True)
+class Timer:
+    """A timer without its content. One that is set aside has `failed_at` and `error`."""
+
+    topic: str
+    name: str
+    tenant: str | None
+    run_at: datetime
+    created_at: datetime
+    entity_key: str | None
+    destination: str | None
+    idempotency_key: str
+    priority: int
+    failed_at: datetime | None
+    error: str | None
+
+
+@dataclass(slots=True)
+class DeletedTimers:
+    """Of the `matched` timers, `changed` were deleted or would be. `left` ones were locked, replaced or had fired."""
+
+    dry_run: bool
+    matched: int = 0
+    changed: int = 0
+    left: int = 0
+
+    @property
+    def reasons(self) -> list[str]:
+        """The sentence that explains `left`, if there are any."""
+        why = "locked, scheduled again or fired meanwhile; try again"
+        return [f"{counted(self.left, 'timer')} skipped: {why}"] if self.left else []
+
+
+class Timers:
+    """The timers of a database that `selection` matches. `progress` is told how far a search has come."""
+
+    def __init__(self, database: Database, selection: TimerSelection, progress: Progress = unobserved) -> None:
+        self._database = database
+        self._selection = selection
+        self._progress = progress
+
+    async def first(self, most: int) -> list[Timer]:
+        """Returns the timers that are set aside, and then those that fire next."""
+        set_aside = self._selection.set_aside
+        if self._selection == TimerSelection(set_aside=set_aside):
+            rows = await self._database.fetch("timer_next", {"most": most, "set_aside": set_aside})
+            return sorted((row.into(Timer) for row in rows), key=_position)[:most]
+        found: list[Timer] = []
+        async for _, timers in self._pages(most):
+            found = sorted([*found, *timers], key=_position)[:most]
+        return found
+
+    async def delete(
+        self,
+        report: DeletedTimers,
+        verb: Literal["cancel", "erase"],
+        *,
+        actor: str,
+        why: str | None,
+        stop: asyncio.Event,
+    ) -> None:
+        """Deletes the timers in small transactions, and counts them in `report`, whose dry run changes nothing.
+
+        Raises StoppedError once `stop` is set.
+        """
+        async for matched, timers in self._pages(0 if report.dry_run else WIDTH):
+            _raise_if_set(stop)
+            report.matched += matched
+            report.changed += matched if report.dry_run else 0
+            for batch in (timers[start : start + _BATCH] for start in range(0, len(timers), _BATCH)):
+                _raise_if_set(stop)
+                record = {"verb": verb, "actor": actor, "why": why}
+                [(deleted,)] = await self._database.fetch("timer_delete", {**_keys(batch), **record})
+                report.changed += deleted
+                report.left += len(batch) - deleted
+
+    async def _pages(self, most: int) -> AsyncIterator[tuple[int, list[Timer]]]:
+        """Yields for each step the number of matches, and the first `most` of them."""
+        tenant = self._selection.tenant
+        scan = {**asdict(self._selection), "width": WIDTH, "most": most}
+        after, examined = {"after_tenant": tenant or "", "after_topic": "", "after_name": ""}, 0
+        while rows := await self._database.fetch("timer_scan", {**scan, **after}):
+            yield rows[0].matched, [row.into(Timer) for row in rows if row.name is not None]
+            after = {name: getattr(rows[0], name) for name in after}
+            # The key begins with the tenant, so its timers have ended.
+            if tenant is not None and after["after_tenant"] != tenant:
+                return
+            examined += WIDTH
+            self._progress("timers examined", examined, None)
+
+
+def _position(timer: Timer) -> tuple[bool, datetime, datetime]:
+    return timer.failed_at is None, timer.failed_at or timer.run_at, timer.run_at
+
+
+def _keys(timers: Sequence[Timer]) -> dict[str, object]:
+    return {
+        "tenants": [each.tenant for each in timers],
+        "topics": [each.topic for each in timers],
+        "names": [each.name for each in timers],
+        "created": [each.created_at for each in timers],
+    }
+
+
+def _raise_if_set(stop: asyncio.Event) -> None:
+    if stop.is_set():
+        raise StoppedError("interrupted; the remaining timers are unchanged, and the same command continues")

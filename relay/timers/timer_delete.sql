@@ -1,0 +1,34 @@
+-- Deletes the timers with these keys, and records an operation for each. Returns how many it has deleted.
+--
+-- A timer with another `created_at` was scheduled again and may no longer be meant, so it stays. The operation of an
+-- erasure leaves the name out, which may identify the person.
+--
+-- locks   the rows, SKIP LOCKED: waiting for one while holding others could deadlock with a producer.
+-- index   timer_pkey.
+-- order   none.
+WITH found AS MATERIALIZED (
+    SELECT t.tenant, t.topic, t.name
+      FROM unnest(%(tenants)s::text[], %(topics)s::text[], %(names)s::text[], %(created)s::timestamptz[])
+           AS i (tenant, topic, name, created_at)
+     CROSS JOIN LATERAL (
+           SELECT k.tenant, k.topic, k.name
+             FROM outbox.timer k
+            WHERE (k.tenant, k.topic, k.name) = (coalesce(i.tenant, ''), i.topic, i.name) AND k.created_at = i.created_at
+              FOR UPDATE SKIP LOCKED
+           ) t
+),
+deleted AS (
+    DELETE FROM outbox.timer t
+     USING found f
+     WHERE (t.tenant, t.topic, t.name) = (f.tenant, f.topic, f.name)
+    RETURNING t.tenant, t.topic, t.name, t.run_at, t.destination
+),
+recorded AS (
+    INSERT INTO outbox.operation (actor, verb, destination, detail)
+    SELECT %(actor)s::text, 'timer ' || %(verb)s::text, d.destination,
+           jsonb_strip_nulls(jsonb_build_object(
+               'tenant', nullif(d.tenant, ''), 'topic', d.topic, 'run_at', d.run_at, 'why', %(why)s::text,
+               'name', CASE WHEN %(verb)s::text <> 'erase' THEN d.name END))
+      FROM deleted d
+)
+SELECT count(*) AS deleted FROM deleted

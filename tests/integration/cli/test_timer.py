@@ -1,0 +1,128 @@
+"""`relay timer` lists and cancels timers, and `relay job erase` deletes those of a person."""
+
+import pytest
+
+from relay.operator.timers import WIDTH
+from tests.integration.cli.conftest import rows, run_and_answer
+from tests.integration.cli.shards import _second, dsns, query, shards
+from tests.integration.schema.rows import column, connected
+
+__all__ = ["_second", "dsns", "shards"]  # fixtures
+
+SCHEDULE = "SELECT outbox.schedule(%s, %s, now() + %s * interval '1 day', '{}', entity_key => %s, tenant => %s)"
+NAMES = "SELECT name FROM outbox.timer ORDER BY name"
+ERASE = ("job", "erase", "--entity", "ada", "--why", "request 17")
+
+
+@pytest.fixture
+async def _timers(connection):
+    for timer in (
+        ("order.reminder", "a", 3, "ada", None),
+        ("order.reminder", "b", 1, None, "acme"),
+        ("order.expired", "c", 2, "eve", "globex"),
+        ("trial.ended", "d", 4, None, "acme"),
+    ):
+        await connection.execute(SCHEDULE, timer)
+    await connection.execute("UPDATE outbox.timer SET failed_at = now(), error = E'no\\x1b[2J' WHERE name = 'd'")
+
+
+pytestmark = pytest.mark.usefixtures("_timers")
+
+
+async def test_those_set_aside_come_first_and_then_those_that_fire_next(relay):
+    result = await relay("timer", "list", "--limit", "3")
+    assert [line.split()[2:] for line in result.out.splitlines()[1:]] == [
+        ["trial.ended", "d", "acme", "-", "set", "aside:", r"no\x1b[2J"],
+        ["order.reminder", "b", "acme", "-", "waiting"],
+        ["order.expired", "c", "globex", "eve", "waiting"],
+    ]
+    assert "there are more" in result.err
+
+
+@pytest.mark.parametrize(
+    ("filters", "names"),
+    [
+        ("--topic order.*", "bca"),
+        ("--topic order.reminder --name a", "a"),
+        ("--tenant acme", "db"),
+        ("--entity eve", "c"),
+        ("--destination billing", ""),
+        ("--set-aside", "d"),
+    ],
+)
+async def test_a_filter_selects_the_same_timers_for_both_commands(relay, connection, filters, names):
+    assert [each["name"] for each in (await relay("timer", "list", "--json", *filters.split())).lines] == list(names)
+    cancelled = await relay("timer", "cancel", "--yes", *filters.split())
+    assert (cancelled.code, cancelled.out) == (0, f"{len(names)} matched: {len(names)} cancelled\n")
+    assert await column(connection, NAMES) == sorted(set("abcd") - set(names))
+
+
+async def test_a_search_goes_on_beyond_its_first_step(relay, connection):
+    many = (
+        "SELECT outbox.schedule('a', n::text, now() + '9 d' - n * interval '1 s', '{}') FROM generate_series(1, %s) n"
+    )
+    await connection.execute(many, [WIDTH + 1])
+    listed = await relay("timer", "list", "--topic", "*", "--limit", "5", "--json")
+    assert [each["name"] for each in listed.lines] == [*"dbca", str(WIDTH + 1)]
+    assert (await relay("timer", "cancel", "--topic", "a", "--yes", "--json")).json["changed"] == WIDTH + 1
+    assert await column(connection, NAMES) == list("abcd")
+
+
+async def test_the_audit_log_says_which_timer_was_cancelled(relay):
+    await relay("timer", "cancel", "--name", "b", "--yes", "--why", "paid")
+    operation = (await relay("operations", "--json")).json
+    assert operation["detail"].pop("run_at")
+    assert (operation["verb"], operation["detail"]) == (
+        "timer cancel",
+        {"topic": "order.reminder", "tenant": "acme", "name": "b", "why": "paid"},
+    )
+
+
+async def test_nothing_is_cancelled_without_a_filter_and_a_confirmation(relay, connection, database, configured):
+    cancel = ("timer", "cancel", "--tenant", "acme")
+    assert [(await relay(*each)).code for each in (("timer", "cancel", "--yes"), cancel)] == [2, 2]
+    assert (await relay(*cancel, "--dry-run")).out == "2 matched: 2 would be cancelled\n"
+    _, _, asked = await run_and_answer("n", *cancel, database=database, configured=configured)
+    assert "Cancel 2 timers?" in asked
+    assert await column(connection, NAMES) == list("abcd")
+
+
+async def test_a_timer_that_a_producer_has_locked_is_skipped(relay, connection, database):
+    async with connected(database) as producer, producer.transaction():
+        await producer.execute(SCHEDULE, ("order.reminder", "b", 9, None, "acme"))
+        result = await relay("timer", "cancel", "--tenant", "acme", "--yes")
+    assert (result.code, result.out) == (5, "2 matched: 1 cancelled\n")
+    assert "1 timer skipped: locked" in result.err
+    assert await column(connection, NAMES) == list("abc")
+
+
+async def test_the_list_covers_several_databases(dsns, shards, connection):
+    await connection.execute("DELETE FROM outbox.timer WHERE name <> 'a'")
+    shards.configure(dsns)
+    query(dsns["south"], "SELECT outbox.schedule('a', 'z', now(), '{}')")
+    listed = (await shards("timer", "list", "--json")).lines
+    assert [(each["database"], each["name"]) for each in listed] == [("north", "a"), ("south", "z")]
+
+
+async def test_an_erasure_without_discard_refuses_a_timer(relay, connection):
+    refused = await relay(*ERASE, "--yes")
+    assert (refused.code, refused.out) == (5, "1 matched: 0 erased, 1 refused\n")
+    assert "1 timer not fired: --discard deletes timers too" in refused.err
+    assert await column(connection, NAMES) == list("abcd")
+
+
+async def test_an_erasure_asks_before_it_deletes_a_timer_and_records_no_name(connection, database, configured):
+    code, out, asked = await run_and_answer("y", *ERASE, "--discard", database=database, configured=configured)
+    assert (code, "Erase 0 jobs and 1 timer?" in asked) == (0, True)
+    assert out.endswith("1 matched: 0 erased, 1 timer deleted\n")
+    assert await column(connection, NAMES) == list("bcd")
+    assert await rows(connection, "SELECT verb, detail - 'run_at' FROM outbox.operation") == [
+        ("timer erase", {"topic": "order.reminder", "why": "request 17"})
+    ]
+
+
+async def test_an_erasure_by_key_deletes_that_timer_and_one_by_id_none(relay, connection, insert):
+    [key] = await column(connection, "SELECT idempotency_key FROM outbox.timer WHERE name = 'b'")
+    for selection in (["--idempotency-key", key], [str(await insert(entity_key="ada"))]):
+        assert (await relay("job", "erase", *selection, "--discard", "--yes", "--why", "request 17")).code == 0
+    assert await column(connection, NAMES) == list("acd")

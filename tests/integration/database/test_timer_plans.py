@@ -1,0 +1,43 @@
+"""What the findings and the commands read of the timers does not grow with their number."""
+
+from contextlib import closing
+
+import pytest
+
+from relay.operator.findings.facts import Expected
+from relay.operator.findings.reading import may_have_findings
+from relay.operator.timers import TimerSelection
+from tests.integration.database.plan import Planner, buffers
+
+pytestmark = pytest.mark.rest
+
+FILL = """
+INSERT INTO outbox.timer (tenant, topic, name, run_at, created_at, priority, idempotency_key, payload)
+SELECT 'tenant-' || n %% 1000, 'a', n, now() + interval '1 d' + n * interval '1 s', '2020-01-01Z', 1, n, '{}'
+  FROM generate_series(1, %s) n
+"""
+TENANT = {"tenant": "tenant-7", "erased_at": None}
+STATEMENTS = {
+    "finding_outbox": {},
+    "may_have_findings": may_have_findings(Expected({}, 0))[1],
+    "timer_next": {"most": 5, "set_aside": False},
+    "timer_scan": dict.fromkeys(TimerSelection.__slots__)
+    | {"set_aside": False, "after_tenant": "tenant-7", "after_topic": "", "after_name": "", "width": 5, "most": 5},
+    "timer_delete": {"tenants": ["tenant-7"], "topics": ["a"], "names": ["7"], "created": ["2020-01-01Z"]}
+    | {"verb": "cancel", "actor": "ada", "why": None},
+    "tenant_timers": TENANT,
+    "tenant_timers_delete": {**TENANT, "most": 5},
+}
+
+
+async def test_no_statement_reads_all_timers(connection, database):
+    await connection.execute(FILL, [30_000])
+    read = {}
+    with closing(Planner(database)) as planner:
+        for name, parameters in STATEMENTS.items():
+            # The first run also reads the catalog.
+            for _ in range(2):
+                with planner.knowing("analysed"):
+                    read[name] = buffers(planner.explain(name, parameters, "generic", analyze=True))
+    # The table and each of its two full indexes have more pages than this.
+    assert {name: pages for name, pages in read.items() if pages > 70} == {}
