@@ -12,6 +12,11 @@
 --   picked         has the jobs to start. If all candidates fit together, `ranked` is not executed.
 --   started        makes these jobs running.
 --   blocked        sets the due rows behind a holder to `blocked`, so that they leave the due index.
+--   unblocked      makes the holders due anew that found no slot, if they were blocked or inherit a priority.
+--   inherited      changes only the priority of a holder that runs, is dead or is not due.
+--
+-- A holder inherits the priority of a more urgent job that is blocked here. That job leaves the due index, so its lane
+-- would otherwise wait behind all jobs of the holder's priority: now, or after a release or a failed attempt.
 --
 -- The holder's row lock is the lane's mutex. A settle takes it by updating the job that ran, a claim by SKIP LOCKED. If
 -- the claim is first, the settle waits for its commit, and then the settle's second statement sees the jobs blocked
@@ -30,9 +35,9 @@
 --         be delivered again, and its successor could start while the first request is still open. Without an entity
 --         key, a lost claim only costs a second delivery.
 --
--- Each UPDATE writes every state column, though most have the right value already. PostgreSQL first applies the update
--- to the row version in the snapshot, which may be finished or running, and only then notices a newer version. With
--- these columns the first result is a valid row too, for a CHECK or a BEFORE trigger that a user has added.
+-- Each UPDATE of a status writes every state column, though most have the right value already. PostgreSQL first applies
+-- the update to the row version in the snapshot, which may be finished or running, and only then notices a newer one.
+-- With these columns the first result is a valid row too, for a CHECK or a BEFORE trigger that a user has added.
 --
 -- Returns a row for each started job, and a row with a null id for each range that had due rows: the number of rows
 -- `scanned`, and the last of them, after which the next claim can continue.
@@ -50,7 +55,7 @@ range AS MATERIALIZED (
      WHERE NOT EXISTS (SELECT FROM outbox.destination d WHERE d.name = r.destination AND d.paused_at IS NOT NULL)
 ),
 due AS MATERIALIZED (
-    SELECT r.ordinal, r.free, r.retries_free, r.max_bytes, j.*
+    SELECT r.ordinal, r.priority, r.free, r.retries_free, r.max_bytes, j.*
       FROM range r
      CROSS JOIN LATERAL (
            SELECT d.id, d.destination, d.entity_key, d.run_at, d.attempts > 0 AS retry,
@@ -68,7 +73,7 @@ due AS MATERIALIZED (
            ) j
 ),
 lane AS MATERIALIZED (
-    SELECT d.destination, d.entity_key, min(d.ordinal) AS ordinal, min(d.free) AS free,
+    SELECT d.destination, d.entity_key, min(d.ordinal) AS ordinal, min(d.priority) AS priority, min(d.free) AS free,
            min(d.retries_free) AS retries_free, min(d.max_bytes) AS max_bytes,
            count(*) AS due_rows, min(d.id) AS due_id
       FROM due d
@@ -118,10 +123,11 @@ locked_holder AS MATERIALIZED (
     -- The lock returns the row as it is now, not as it is in the snapshot. A job that was the holder because it ran is
     -- the holder only while it runs: a lower id may have been committed since.
     SELECT h.ordinal, h.free, h.retries_free, h.max_bytes, j.*,
-           j.status <> 'running' AND j.status <> 'dead' AND j.run_at <= now() AS can_run
+           j.status <> 'running' AND j.status <> 'dead' AND j.run_at <= now() AS can_run,
+           CASE WHEN h.priority < j.priority THEN h.priority END AS inherits
       FROM holder h
      CROSS JOIN LATERAL (
-           SELECT k.id, k.destination, k.entity_key, k.status, k.run_at, k.attempts > 0 AS retry,
+           SELECT k.id, k.destination, k.entity_key, k.status, k.priority, k.run_at, k.attempts > 0 AS retry,
                   pg_column_size(k.payload) AS payload_bytes, pg_column_size(k.body) AS body_bytes
              FROM outbox.job k
             WHERE k.id = h.id
@@ -180,11 +186,19 @@ batch AS MATERIALIZED (
                    JOIN locked_holder h ON h.destination = d.destination AND h.entity_key = d.entity_key
                   WHERE d.id <> h.id) AS block_ids,
            -- A blocked holder that finds no slot must become due: the jobs behind it are blocked here, so nothing else
-           -- would bring its lane back into the due index.
+           -- would bring its lane back into the due index. One that inherits enters another range. Both get a new
+           -- `run_at`, since a reader that continues from a mark (relay/engine/vacuum) would miss an earlier one.
            ARRAY(SELECT h.id
                    FROM locked_holder h
-                  WHERE h.status = 'blocked' AND h.can_run AND h.id <> ALL (p.ids)) AS unblock_ids
-      FROM picked p
+                  WHERE (h.status = 'blocked' OR h.inherits IS NOT NULL) AND h.can_run
+                    AND h.id <> ALL (p.ids)) AS unblock_ids,
+           i.inherit_ids, i.priorities
+      FROM picked p,
+           -- The priorities by id. A look-up in an array or a CTE would read all of them for each row.
+           (SELECT array_agg(h.id) FILTER (WHERE NOT h.can_run) AS inherit_ids,
+                   jsonb_object_agg(h.id, h.inherits) AS priorities
+              FROM locked_holder h
+             WHERE h.inherits IS NOT NULL) i
 ),
 started AS (
     UPDATE outbox.job j
@@ -193,6 +207,7 @@ started AS (
            finished_at = NULL,
            locked_by = %(locked_by)s,
            locked_until = now() + %(lease_s)s::float8 * interval '1 s',
+           priority = coalesce((b.priorities -> j.id::text)::smallint, j.priority),
            claims = j.claims + 1,
            attempts = j.attempts + 1
       FROM batch b
@@ -223,10 +238,16 @@ blocked AS (
 ),
 unblocked AS (
     UPDATE outbox.job j
-       SET status = 'pending', run_at = now(),
+       SET status = 'pending', run_at = now(), priority = coalesce((b.priorities -> j.id::text)::smallint, j.priority),
            holds_lane = true, finished_at = NULL, locked_by = NULL, locked_until = NULL
       FROM batch b
      WHERE j.id = ANY (b.unblock_ids)
+),
+inherited AS (
+    UPDATE outbox.job j
+       SET priority = (b.priorities -> j.id::text)::smallint
+      FROM batch b
+     WHERE j.id = ANY (b.inherit_ids)
 )
 SELECT s.*, NULL::smallint AS priority, NULL::integer AS scanned, NULL::timestamptz AS last_run_at,
        NULL::bigint AS last_id, NULL::boolean AS retries, NULL::text AS synchronous_commit
