@@ -236,7 +236,7 @@ async def nobody_subscribes(it):
     await it.until(ALL_DONE)
 
 
-@way(None, "timers_overdue")
+@way(None, "timers_overdue", modes=AWAKE)
 async def open_transaction_locks_a_due_timer(it):
     await it.prepare()
     await it.sql(f"{TIMER}; UPDATE outbox.timer SET run_at = {LONG_AGO}")
