@@ -1,4 +1,4 @@
-"""Reports a database that has left the list, since no replica will send its unfinished jobs."""
+"""Reports a database that has left the list, since no replica will send its unfinished jobs or fire its timers."""
 
 import asyncio
 import contextlib
@@ -9,6 +9,7 @@ from relay.database.connection.faults import ERRORS
 from relay.databases.directory import identity
 from relay.errors import RelayError
 from relay.operator.destinations.registry import Destinations
+from relay.operator.timers import Timers, TimerSelection
 from relay.runtime.process import Process
 from relay.runtime.startup import open_pool
 from relay.tasks import race
@@ -23,7 +24,7 @@ class Departure:
     def __init__(self, section: DatabaseSection, known: str | None) -> None:
         self._section = section
         self.identity = known
-        #: Whether it has unfinished jobs; None if that is not known.
+        #: Whether it has unfinished jobs or timers; None if that is not known.
         self.unfinished: bool | None = None
 
     async def count(self, process: Process, turns: asyncio.Semaphore) -> None:
@@ -36,7 +37,7 @@ class Departure:
         if self.unfinished is False or served_as is not None:
             event(logging.INFO, "database_left", unfinished=False, served_as=served_as)
             return False
-        found = "it has unfinished jobs" if self.unfinished else "its jobs could not be counted"
+        found = "it has unfinished jobs or timers" if self.unfinished else "its jobs could not be counted"
         advice = f"{found}, and no replica sends them; to have them sent, list the database again under this name"
         event(logging.WARNING, "database_left", unfinished=self.unfinished, advice=advice)
         return True
@@ -46,4 +47,6 @@ class Departure:
         with contextlib.suppress(RelayError, *ERRORS):
             async with open_pool(self._section, name, on_warning=lost, stays_connected=False) as database:
                 self.identity = await identity(database)
-                self.unfinished = (await Destinations(database).status()).has_unfinished
+                # The timers are read first, so one that fires meanwhile is found as a job.
+                has_timers = bool(await Timers(database, TimerSelection()).first(1))
+                self.unfinished = has_timers or (await Destinations(database).status()).has_unfinished

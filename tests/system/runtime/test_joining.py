@@ -113,8 +113,16 @@ async def test_a_database_that_leaves_is_drained_and_can_be_dropped(installation
     assert origins(await receiver.wait_for(2)) == ["leaves", "stays"]
 
 
+@pytest.mark.parametrize(
+    "later",
+    [
+        "INSERT INTO outbox.job (topic, payload, run_at) VALUES ('order.paid', '{}', now() + interval '1 day')",
+        "SELECT outbox.schedule('order.paid', 'a', now() + interval '1 day', '{}')",
+    ],
+    ids=["job", "timer"],
+)
 async def test_a_database_that_leaves_with_unfinished_jobs_is_reported_and_can_return(
-    installation, receiver: Receiver, control, several
+    installation, receiver: Receiver, control, several, later
 ):
     dsns = several("stays", "leaves")
     for name, dsn in dsns.items():
@@ -122,11 +130,10 @@ async def test_a_database_that_leaves_with_unfinished_jobs_is_reported_and_can_r
     installation.configure(shop(receiver), databases=control.section)
     replica = await installation.start()
     await replica.event("database_served", database="leaves")
-    later = "INSERT INTO outbox.job (topic, payload, run_at) VALUES ('order.paid', '{}', now() + interval '1 day')"
     await run(dsns["leaves"], later)
     await control.remove("leaves")
     await replica.event("database_left", database="leaves", unfinished=True, level="warning")
-    await run(dsns["leaves"], "UPDATE outbox.job SET run_at = now()")
+    await run(dsns["leaves"], "UPDATE outbox.job SET run_at = now(); UPDATE outbox.timer SET run_at = now()")
     await control.add("leaves", dsns["leaves"])
     assert origins(await receiver.wait_for(1)) == ["leaves"]
 
