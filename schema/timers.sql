@@ -260,6 +260,8 @@ BEGIN
     fired := 0;
     set_aside := 0;
     IF outbox.try_lock(122550254464891) THEN
+        -- A user's deferred constraint on outbox.job would fail the commit, and so stop all timers for one job.
+        SET CONSTRAINTS ALL IMMEDIATE;
         -- A migration can hold up the INSERT. Waiting for it here, before any timer is locked, holds up no producer.
         PERFORM outbox.fire_timers('{}');
         -- From here on, only a user's unique index, foreign key or trigger on outbox.job can wait for a producer.

@@ -27,7 +27,7 @@ class Firer:
         """Fires the earliest due timers; returns the seconds until the next step."""
         if not self._has_timers():
             return math.inf
-        _, [(fired, set_aside, due_in_s)] = await self._database.transact(("timer_constraints", {}), ("timer_fire", {}))
+        [(fired, set_aside, due_in_s)] = await self._database.fetch("timer_fire", {})
         if fired:
             self._on_fired()
         if set_aside:

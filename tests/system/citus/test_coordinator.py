@@ -28,6 +28,21 @@ async def test_a_job_commits_with_rows_on_the_workers_while_a_replica_listens(
     assert (level, sentence.partition(", with Citus ")[0]) == ("ok", "the outbox is on the coordinator")
 
 
+async def test_a_timer_is_set_and_taken_back_together_with_rows_on_the_workers(
+    cluster: Cluster, receiver: Receiver
+) -> None:
+    cluster.configure_coordinator(receiver.url())
+    await cluster.install()
+    for calls in (
+        "SELECT outbox.schedule('order.reminder', n::text, now(), to_json(n)) FROM generate_series(1, 2) n",
+        "SELECT outbox.unschedule('order.reminder', '1')",
+    ):
+        await cluster.run(f"BEGIN; UPDATE orders SET version = 1; {calls}; COMMIT", user="shop")
+    await cluster.installation.start()
+    assert [each.body for each in await receiver.wait_for(1)] == [b"2"]
+    assert await cluster.run("SELECT (SELECT count(*) FROM outbox.timer), count(*) FROM outbox.job") == [(0, 1)]
+
+
 async def test_settings_that_hand_new_tables_to_citus_leave_the_outbox_alone(cluster: Cluster) -> None:
     for name in ("use_citus_managed_tables", "enable_schema_based_sharding"):
         await cluster.run(f"ALTER ROLE owner SET citus.{name} = on")
