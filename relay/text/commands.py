@@ -14,7 +14,7 @@ _WORD = re.compile(r"""(?:'[^']*'|"[^"]*"|\S)+""")
 _AS_WRITTEN = re.compile(r"(run|portal|status|endpoint -h|migrate --sql|endpoint list)$")
 # The commands that bring databases to one state. Advice from a command on all databases leaves them without --database.
 _ON_ALL = re.compile(r"(sync|pause|resume|endpoint rekey)\b")
-_ALSO_ON_ALL = re.compile(r"(migrate|check|job list|dead list|endpoint list)\b")
+_ALSO_ON_ALL = re.compile(r"(migrate|check|job list|dead list|timer list|endpoint list)\b")
 
 
 def shell_word(text: str) -> str:

@@ -176,7 +176,8 @@ async def status_of(connection: Connection, *ids: int) -> list[str]:
 
 def expected_report(operation: str, **numbers: object) -> dict[str, object]:
     """Returns the JSON report of a redrive, discard or cancellation, with 0 for every number that is not given."""
-    zeros = dict.fromkeys(("matched", "changed", "marked", "refused", "overtaken", "left", "past_expiry"), 0)
+    counts = ("matched", "changed", "marked", "refused", "overtaken", "left", "past_expiry", "timers")
+    zeros = dict.fromkeys(counts, 0)
     return {"verb": operation, "dry_run": False, **zeros, "destinations": {}, "reasons": [], **numbers}
 
 
