@@ -15,25 +15,6 @@
 
 -- The trigger
 
--- Returns the priority of a job that names none: that of the setting outbox.priority, or 1. Only functions that run as
--- the owner call it. A copy of a job names the priority of its original, and so does not depend on the setting.
-CREATE FUNCTION outbox.default_priority() RETURNS smallint
-    LANGUAGE plpgsql STABLE
-    SET search_path = pg_catalog, pg_temp
-AS $$
-DECLARE
-    -- A setting that was local to an earlier transaction is empty in this one, not unknown.
-    setting text := coalesce(nullif(current_setting('outbox.priority', true), ''), '1');
-BEGIN
-    IF setting <> ALL ('{0,1,2,3}') THEN
-        RAISE EXCEPTION 'invalid value for parameter "outbox.priority": "%"', setting
-            USING ERRCODE = 'invalid_parameter_value',
-                  HINT = 'Set it to 0, 1, 2 or 3, of which 0 is sent first. An empty value means none.';
-    END IF;
-    RETURN setting::smallint;
-END
-$$;
-
 -- The function runs as its owner, since a producer may neither read outbox.destination and the sequence of ids nor
 -- write a status.
 --
@@ -129,8 +110,8 @@ BEGIN
         END IF;
 
         -- 2. ORMs write NULL where they mean the default, a due time in the past means now, and SET LOCAL
-        -- outbox.traceparent applies to all jobs of a transaction. So does outbox.priority, with which the column's
-        -- default is NULL. A restored row is older than this transaction and has no such NULL, so it stays as it is.
+        -- outbox.traceparent and outbox.priority apply to all jobs of a transaction. A restored row is older than this
+        -- transaction and has no such NULL, so it stays as it is.
         IF NEW.run_at IS DISTINCT FROM NEW.created_at OR NEW.priority IS NULL OR NEW.idempotency_key IS NULL
            OR current_setting('outbox.traceparent', true) <> '' THEN
             IF NEW.created_at = now() OR NEW.run_at IS NULL OR NEW.priority IS NULL OR NEW.idempotency_key IS NULL THEN

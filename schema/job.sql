@@ -4,6 +4,25 @@
 
 CREATE SCHEMA outbox;
 
+-- Returns the priority of a job that names none: that of the setting outbox.priority, or 1. A copy of a job names the
+-- priority of its original, and so does not depend on the setting.
+CREATE FUNCTION outbox.default_priority() RETURNS smallint
+    LANGUAGE plpgsql STABLE
+    SET search_path = pg_catalog, pg_temp
+AS $$
+DECLARE
+    -- A setting that was local to an earlier transaction is empty in this one, not unknown.
+    setting text := coalesce(nullif(current_setting('outbox.priority', true), ''), '1');
+BEGIN
+    IF setting <> ALL ('{0,1,2,3}') THEN
+        RAISE EXCEPTION 'invalid value for parameter "outbox.priority": "%"', setting
+            USING ERRCODE = 'invalid_parameter_value',
+                  HINT = 'Set it to 0, 1, 2 or 3, of which 0 is sent first. An empty value means none.';
+    END IF;
+    RETURN setting::smallint;
+END
+$$;
+
 -- One row is one event for one destination. A producer inserts it (insert.sql), a replica claims it and settles it, and
 -- retention deletes it. The jobs with the same destination and entity key are a lane, which is delivered in the order
 -- of ids. ARCHITECTURE.md lists every change of `status`.
@@ -27,9 +46,9 @@ CREATE TABLE outbox.job (
     locked_by       text,
 
     -- The event and how to send it. docs/produce/contract.md explains the columns that a producer writes.
-    -- NULL makes insert.sql read the setting. Every INSERT prepares this expression, so it is as short as can be.
+    -- The trigger could not tell a default of 1 from an explicit 1. The CASE spares most INSERTs the call.
     priority        smallint    NOT NULL DEFAULT CASE WHEN pg_catalog.current_setting('outbox.priority', true) <> ''
-                                                      THEN NULL ELSE 1::smallint END,
+                                                      THEN outbox.default_priority() ELSE 1::smallint END,
     max_attempts    integer,
     created_at      timestamptz NOT NULL DEFAULT now(),
     scheduled_at    timestamptz,

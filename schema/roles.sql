@@ -25,6 +25,9 @@ REVOKE EXECUTE ON ALL FUNCTIONS IN SCHEMA outbox FROM PUBLIC;
 -- two roles are named too, so that they keep working if an administrator revokes all functions from PUBLIC.
 GRANT EXECUTE ON FUNCTION outbox.check_job TO PUBLIC, outbox_producer, outbox_relay;
 
+-- The default of job.priority calls this one, likewise. It reads only a setting.
+GRANT EXECUTE ON FUNCTION outbox.default_priority TO PUBLIC, outbox_producer;
+
 -- Compatibility: only the relay's role needs these two, since the trigger runs as its owner. They reveal no secret.
 GRANT EXECUTE ON FUNCTION outbox.is_event_topic TO PUBLIC, outbox_producer, outbox_relay;
 GRANT SELECT ON SEQUENCE outbox.idle TO PUBLIC;

@@ -1,4 +1,4 @@
--- The setting outbox.priority applies to each job that names no priority. schema/insert.sql explains the functions.
+-- The setting outbox.priority applies to each job that names no priority. schema/job.sql explains the default.
 --
 -- why:          an import could not yield to other jobs if a capture or an ORM wrote its jobs
 -- locks:        ACCESS EXCLUSIVE on outbox.job, for a moment; no row is read or rewritten
@@ -15,9 +15,6 @@ BEGIN
     END IF;
 END
 $$;
-
-ALTER TABLE outbox.job ALTER COLUMN priority
-    SET DEFAULT CASE WHEN pg_catalog.current_setting('outbox.priority', true) <> '' THEN NULL ELSE 1::smallint END;
 
 CREATE FUNCTION outbox.default_priority() RETURNS smallint
     LANGUAGE plpgsql STABLE
@@ -36,7 +33,11 @@ BEGIN
 END
 $$;
 
-REVOKE EXECUTE ON FUNCTION outbox.default_priority FROM PUBLIC;
+GRANT EXECUTE ON FUNCTION outbox.default_priority TO PUBLIC, outbox_producer;
+
+ALTER TABLE outbox.job ALTER COLUMN priority
+    SET DEFAULT CASE WHEN pg_catalog.current_setting('outbox.priority', true) <> ''
+                     THEN outbox.default_priority() ELSE 1::smallint END;
 
 CREATE OR REPLACE FUNCTION outbox.route() RETURNS trigger
     LANGUAGE plpgsql
@@ -124,8 +125,8 @@ BEGIN
         END IF;
 
         -- 2. ORMs write NULL where they mean the default, a due time in the past means now, and SET LOCAL
-        -- outbox.traceparent applies to all jobs of a transaction. So does outbox.priority, with which the column's
-        -- default is NULL. A restored row is older than this transaction and has no such NULL, so it stays as it is.
+        -- outbox.traceparent and outbox.priority apply to all jobs of a transaction. A restored row is older than this
+        -- transaction and has no such NULL, so it stays as it is.
         IF NEW.run_at IS DISTINCT FROM NEW.created_at OR NEW.priority IS NULL OR NEW.idempotency_key IS NULL
            OR current_setting('outbox.traceparent', true) <> '' THEN
             IF NEW.created_at = now() OR NEW.run_at IS NULL OR NEW.priority IS NULL OR NEW.idempotency_key IS NULL THEN

@@ -55,9 +55,10 @@ def finish(shop: Shop) -> None:
 
 
 @contextlib.asynccontextmanager
-async def waiting(shop: Shop, folder, sentence: str, *options: str):
+async def waiting(shop: Shop, folder, sentence: str, *options: str, **variables: str):
     """The command, when it has said `sentence`."""
-    started = await start_relay([*SNAPSHOT, *options], {"RELAY_DATABASE_DSN": shop.dsn, **SECRETS}, folder)
+    environment = {"RELAY_DATABASE_DSN": shop.dsn, **SECRETS, **variables}
+    started = await start_relay([*SNAPSHOT, *options], environment, folder)
     try:
         await said(started, sentence)
         yield started
@@ -131,6 +132,13 @@ async def test_it_stops_at_the_backlog_and_continues_after_a_signal(run: Relay, 
     result = await run(*SNAPSHOT, "--json")
     assert (result.json["sent"], result.json["sent_before"]) == (25, 20)
     assert ids(shop) == list(range(1, 26))
+
+
+@pytest.mark.usefixtures("run")
+async def test_it_stops_at_the_backlog_with_the_priority_of_its_session(shop: Shop, tmp_path):
+    fill(shop, 25)
+    async with waiting(shop, tmp_path, "while search has 10+", "--backlog", "10", PGOPTIONS="-c outbox.priority=3"):
+        assert shop.admin.execute("SELECT priority FROM outbox.job").fetchall() == [(3,)] * 10
 
 
 async def test_an_abort_ends_the_running_command_and_the_next_begins_anew(run: Relay, shop: Shop, tmp_path):

@@ -38,6 +38,13 @@ async def test_copy_takes_the_setting_and_the_next_transaction_does_not(connecti
     assert await column(connection, PRIORITIES) == [3, 3, 1]
 
 
+async def test_the_setting_applies_while_triggers_are_disabled(connection):
+    async with connection.transaction(force_rollback=True):
+        await connection.execute("ALTER TABLE outbox.job DISABLE TRIGGER USER")
+        await write(connection, "3", UNNAMED["left out"])
+        assert await column(connection, PRIORITIES) == [3]
+
+
 async def test_an_explicit_priority_wins_for_each_subscriber(connection, producer):
     await subscribe(connection, "billing", "order.*")
     await subscribe(connection, "crm", "order.*")

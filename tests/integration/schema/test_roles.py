@@ -175,9 +175,10 @@ async def test_public_has_no_privileges(connection: Connection) -> None:
         "SELECT p.proname FROM pg_proc p WHERE p.pronamespace = 'outbox'::regnamespace"
         " AND has_function_privilege('public', p.oid, 'EXECUTE')"
     )
-    # The first runs with its caller's privileges, in outbox.longest_wait_s. The table's constraint and a trigger call
-    # the others, which read nothing but their arguments.
-    assert sorted(await column(connection, query)) == ["after_endpoints", "check_job", "is_event_topic"]
+    # The first runs with its caller's privileges, in outbox.longest_wait_s. A default and the triggers of outbox.job
+    # call the others, which read nothing but their arguments and a setting.
+    public = ["after_endpoints", "check_job", "default_priority", "is_event_topic"]
+    assert sorted(await column(connection, query)) == public
     query = (
         "SELECT oid::regclass::text FROM pg_class WHERE relnamespace = 'outbox'::regnamespace AND relkind = 'r'"
         " AND (has_any_column_privilege('public', oid, 'SELECT, INSERT, UPDATE, REFERENCES')"

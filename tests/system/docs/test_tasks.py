@@ -214,6 +214,19 @@ async def test_one_statement_sends_an_event_for_each_row(shop: Shop) -> None:
     assert sorted(json.loads(each.body)["order_id"] for each in await shop.delivered()) == [42, 43]
 
 
+async def test_only_the_jobs_of_an_import_have_its_priority(shop: Shop) -> None:
+    await shop.connection.execute("CREATE ROLE tasks_importer LOGIN IN ROLE outbox_producer")
+    dsn = shop.connection.info.dsn
+    async with await psycopg.AsyncConnection.connect(dsn, user="tasks_importer", autocommit=True) as importer:
+        await importer.execute(snippet(PRODUCE, "import").encode())
+        await importer.execute(snippet(PRODUCE, "event").encode())
+    await shop.connection.execute("DROP ROLE tasks_importer")
+
+    assert len({each.key for each in await shop.delivered()}) == 1_001
+    sent = await rows(shop.connection, "SELECT topic, priority, count(*) FROM outbox.job GROUP BY 1, 2 ORDER BY 1")
+    assert sent == [("order.imported", 3, 1_000), ("order.paid", 1, 1)]
+
+
 async def test_a_chosen_key_and_header_arrive_with_both_jobs(shop: Shop) -> None:
     await shop.produce(snippet(PRODUCE, "key") * 2)
     assert [(each.key, each.headers["X-Shop"]) for each in await shop.delivered()] == [("refund-7", "berlin")] * 2

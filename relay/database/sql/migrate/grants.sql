@@ -48,6 +48,7 @@ BEGIN
     GRANT SELECT ON outbox.timer TO outbox_reader;
     GRANT SELECT ON SEQUENCE outbox.idle TO PUBLIC;
     GRANT EXECUTE ON FUNCTION outbox.check_job, outbox.is_event_topic TO PUBLIC, outbox_producer, outbox_relay;
+    GRANT EXECUTE ON FUNCTION outbox.default_priority TO PUBLIC, outbox_producer;
 
     GRANT SELECT, UPDATE, DELETE ON outbox.job TO outbox_relay;
     GRANT SELECT, INSERT, UPDATE ON outbox.destination, outbox.sample, outbox.replay, outbox.backfill TO outbox_relay;

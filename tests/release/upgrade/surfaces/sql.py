@@ -85,7 +85,7 @@ async def of_schema(connection: Connection) -> set[str]:
         outcome = await _outcome(connection, _VALID | row)
         if outcome == "accepted" or name in _REFUSED:
             found.add(f"INSERT with {name}: {outcome}")
-    return {f"sql {entry}" for entry in found | await _trace_settings(connection)}
+    return {f"sql {entry}" for entry in found | await _settings(connection)}
 
 
 async def insert(connection: Connection, row: dict[str, object]) -> int:
@@ -109,11 +109,12 @@ async def _outcome(connection: Connection, row: dict[str, object]) -> str:
     return "accepted"
 
 
-async def _trace_settings(connection: Connection) -> set[str]:
+async def _settings(connection: Connection) -> set[str]:
+    settings = TRACE | {"priority": "3"}
     async with connection.transaction(force_rollback=True):
-        for name, value in TRACE.items():
+        for name, value in settings.items():
             await connection.execute("SELECT set_config(%s, %s, true)", (f"outbox.{name}", value))
         job_id = await insert(connection, _VALID)
         cursor = await connection.execute("SELECT to_jsonb(job) FROM outbox.job WHERE id = %s", (job_id,))
         [(stored,)] = await cursor.fetchall()
-    return {f"SET outbox.{name}" for name, value in TRACE.items() if stored[name] == value}
+    return {f"SET outbox.{name}" for name, value in settings.items() if str(stored[name]) == value}
