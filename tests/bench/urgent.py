@@ -65,8 +65,9 @@ def main() -> int:
         waits_s, out_of_order = asyncio.run(_waits(Rig(sandbox, postgres), arguments.imported))
     late = sum(each > _LIMIT_S for each in waits_s)
     print(
-        f"{_FRESH} fresh events behind {arguments.imported:,} imported jobs: median {statistics.median(waits_s):.2f} s, "
-        f"longest {max(waits_s):.2f} s, {late} later than {_LIMIT_S:.0f} s, {out_of_order} out of order"
+        f"{_FRESH} fresh events behind {arguments.imported:,} imported jobs: "
+        f"median {statistics.median(waits_s):.2f} s, longest {max(waits_s):.2f} s, "
+        f"{late} later than {_LIMIT_S:.0f} s, {out_of_order} out of order"
     )
     return 1 if late or out_of_order else 0
 
