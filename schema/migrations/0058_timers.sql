@@ -212,7 +212,6 @@ CREATE FUNCTION outbox.fire_due_timers(OUT fired integer, OUT set_aside integer,
     SECURITY DEFINER
     SET search_path = pg_catalog, pg_temp
     SET enable_seqscan = off
-    SET lock_timeout = '2s'
 AS $$
 DECLARE
     due CURSOR FOR SELECT t.ctid, coalesce(octet_length(t.payload::text), octet_length(t.body)) AS bytes
@@ -225,14 +224,17 @@ DECLARE
     bytes integer := 0;
     timers tid[];
     refused_by text;
+    usual_timeout CONSTANT text := current_setting('lock_timeout');
 BEGIN
     fired := 0;
     set_aside := 0;
     IF outbox.try_lock(122550254464891) THEN
         -- A user's deferred constraint on outbox.job would fail the commit, and so stop all timers for one job.
         SET CONSTRAINTS ALL IMMEDIATE;
-        -- A migration can hold up the INSERT. Waiting for it here, before any timer is locked, holds up no producer.
+        -- A migration or a vacuum can hold up the INSERT and its routing. Waiting for their tables here, before any timer
+        -- is locked, holds up no producer.
         PERFORM outbox.fire_timers('{}');
+        PERFORM FROM outbox.destination, outbox.routing_failure LIMIT 0;
         -- From here on, only a user's unique index, foreign key or trigger on outbox.job can wait for a producer.
         PERFORM set_config('lock_timeout', '10ms', true);
         BEGIN
@@ -272,6 +274,8 @@ BEGIN
                 EXIT WHEN bytes >= most_bytes;
             END LOOP;
         END;
+        -- The commit may have to wait longer, for the lock of NOTIFY.
+        PERFORM set_config('lock_timeout', usual_timeout, true);
     END IF;
     due_in_s := (SELECT date_part('epoch', min(t.run_at) - now()) FROM outbox.timer t WHERE t.failed_at IS NULL);
 END

@@ -7,6 +7,7 @@ import argparse
 import json
 import random
 import statistics
+import subprocess
 import sys
 import time
 from itertools import pairwise
@@ -14,17 +15,47 @@ from itertools import pairwise
 import psycopg
 
 from relay.local.sandbox import Sandbox
-from tests.bench.rig import NAME, PAYLOAD, Rig
+from tests.bench.rig import ENVIRONMENT, NAME, PAYLOAD, Rig
 from tests.support.postgres import Postgres
 
 _SCHEDULE = """
 SELECT max(outbox.schedule(%s, n::text, now() + %s * interval '1 s', %s::json, destination => 'bench'))
   FROM generate_series(1, %s) n
 """
+_FUTURE = b"""
+INSERT INTO outbox.timer (tenant, topic, name, run_at, created_at, priority, idempotency_key, payload)
+SELECT '', 'future', n, now() + interval '1 day' + n * interval '1 s', now(), 1, n, '{}' FROM generate_series(1, %s) n
+"""
+_JOBS = b"INSERT INTO outbox.job (destination, topic, payload) SELECT 'bench', 't', '{}' FROM generate_series(1, 1000)"
+_PAGES = """
+SELECT sum(heap_blks_read + heap_blks_hit + idx_blks_read + idx_blks_hit)::bigint
+  FROM pg_statio_user_tables
+ WHERE relname = 'timer'
+"""
+_ALONE = "SELECT count(*) = 1 FROM pg_stat_activity WHERE datname = current_database()"
 _FIRED_AT = "SELECT max(created_at) FROM outbox.job WHERE topic = %s"
 _HAS_DUE = "SELECT min(run_at) <= now() FROM outbox.timer WHERE failed_at IS NULL"
 # All jobs of a firing have the time at which its transaction began.
 _FIRINGS = b"SELECT DISTINCT created_at FROM outbox.job WHERE topic = 'burst' ORDER BY 1"
+
+
+def pages_so_far(rig: Rig) -> int:
+    """Returns how many pages of the timers have been read. A session reports them when it ends."""
+    with rig.connect() as connection:
+        while not rig.row(connection, _ALONE)[0]:
+            time.sleep(0.1)
+        return rig.row(connection, _PAGES)[0]
+
+
+def pages_of_other_work(rig: Rig, url: str) -> int:
+    """Returns the pages of the timers that a replica's start, 1,000 deliveries and `relay status` read together."""
+    before = pages_so_far(rig)
+    with rig.connect() as connection, rig.replica({NAME: {"url": url}}) as replica:
+        connection.execute(_JOBS)
+        rig.drained(connection)
+        status = [*list(replica.args)[:-1], "status"]
+        subprocess.run(status, env=ENVIRONMENT, stdout=subprocess.DEVNULL, check=True)
+    return pages_so_far(rig) - before
 
 
 def delay_s(rig: Rig, connection: psycopg.Connection, topic: str, in_s: float) -> float:
@@ -68,12 +99,16 @@ def main() -> int:
     arguments = parser.parse_args()
     with Sandbox() as sandbox, Postgres(sandbox, tcp=True) as postgres:
         rig = Rig(sandbox, postgres)
-        with rig.connect() as connection, rig.receiver(0) as url:
-            rig.row(connection, _SCHEDULE, "future", 86_400, "{}", arguments.future)
-            with rig.replica({NAME: {"url": url}}):
+        with rig.connect() as connection:
+            connection.execute(_FUTURE, [arguments.future])
+            connection.execute("VACUUM (ANALYZE) outbox.timer")
+        with rig.receiver(0) as url:
+            pages = pages_of_other_work(rig, url)
+            with rig.connect() as connection, rig.replica({NAME: {"url": url}}):
                 at_once, later = (delays_s(rig, connection, in_s, arguments.samples) for in_s in (0, 6))
                 fired = burst(rig, connection, arguments.burst)
-    print(json.dumps({**vars(arguments), "due_at_commit": at_once, "due_in_6_s": later, "due_together": fired}))
+    figures = {"pages_of_other_work": pages, "due_at_commit": at_once, "due_in_6_s": later, "due_together": fired}
+    print(json.dumps(vars(arguments) | figures))
     return 0 if at_once["worst_s"] <= 6 and later["worst_s"] <= 2 else 1
 
 

@@ -200,6 +200,13 @@ async def test_overdue_timers_fire_by_the_hundred_in_order_and_at_one_replica_at
     assert await column(connection, PAYLOADS) == list(range(1, 251))
 
 
+async def test_a_firing_leaves_the_lock_timeout_for_the_commit_as_it_was(replica):
+    async with replica.transaction():
+        await replica.execute("SET LOCAL lock_timeout = '7s'")
+        await fire(replica)
+        assert await value(replica, "SHOW lock_timeout") == "7s"
+
+
 async def test_large_timers_fire_a_few_at_a_time(producer, replica):
     for name in "abcdef":
         await schedule(producer, name, payload=json.dumps("x" * (2**20 - 2)))
@@ -270,10 +277,11 @@ async def test_a_firing_does_not_wait_for_a_producer_that_holds_a_key_of_a_uniqu
     assert await fire(own) == (1, 0)
 
 
-async def test_a_firing_that_waits_for_a_migration_has_locked_no_timer(database, connection, producer, replica):
+@pytest.mark.parametrize("table", ["job", "destination", "routing_failure"])
+async def test_a_firing_that_waits_for_a_table_has_locked_no_timer(database, connection, producer, replica, table):
     await schedule(producer)
     async with connected(database) as migration, migration.transaction():
-        await migration.execute("LOCK outbox.job IN SHARE MODE")
+        await migration.execute(f"LOCK outbox.{table}".encode())
         firing = asyncio.create_task(fire(replica))
         await until_blocked(connection, replica)
         assert await unschedule(producer)
