@@ -37,7 +37,7 @@ async def test_a_timer_is_set_and_taken_back_together_with_rows_on_the_workers(
         "SELECT outbox.schedule('order.reminder', n::text, now(), to_json(n)) FROM generate_series(1, 2) n",
         "SELECT outbox.unschedule('order.reminder', '1')",
     ):
-        await cluster.run(f"BEGIN; UPDATE orders SET version = 1; {calls}; COMMIT", user="shop")
+        await cluster.run(";".join(["BEGIN", "UPDATE orders SET version = 1", calls, "COMMIT"]), user="shop")
     await cluster.installation.start()
     assert [each.body for each in await receiver.wait_for(1)] == [b"2"]
     assert await cluster.run("SELECT (SELECT count(*) FROM outbox.timer), count(*) FROM outbox.job") == [(0, 1)]
