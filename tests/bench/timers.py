@@ -106,6 +106,7 @@ def main() -> int:
             pages = pages_of_other_work(rig, url)
             with rig.connect() as connection, rig.replica({NAME: {"url": url}}):
                 at_once, later = (delays_s(rig, connection, in_s, arguments.samples) for in_s in (0, 6))
+                print(f"pages: {pages}; due at the commit: {at_once}; due later: {later}", file=sys.stderr)
                 fired = burst(rig, connection, arguments.burst)
     figures = {"pages_of_other_work": pages, "due_at_commit": at_once, "due_in_6_s": later, "due_together": fired}
     print(json.dumps(vars(arguments) | figures))
