@@ -185,6 +185,7 @@ CREATE FUNCTION outbox.unschedule(topic text, name text, tenant text DEFAULT NUL
     SET search_path = pg_catalog, pg_temp
     -- The plan is kept for the session, and may be made while the table is empty.
     SET enable_seqscan = off
+    SET jit = off
 AS $$
 BEGIN
     IF (topic <> '' AND name <> '') IS NOT TRUE OR tenant = '' THEN
@@ -212,6 +213,7 @@ CREATE FUNCTION outbox.fire_timers(timers tid[]) RETURNS integer
     SECURITY DEFINER
     SET search_path = pg_catalog, pg_temp
     SET enable_seqscan = off
+    SET jit = off
 AS $$
 DECLARE
     jobs integer;
@@ -242,6 +244,7 @@ CREATE FUNCTION outbox.fire_due_timers(OUT fired integer, OUT set_aside integer,
     SECURITY DEFINER
     SET search_path = pg_catalog, pg_temp
     SET enable_seqscan = off
+    SET jit = off
 AS $$
 DECLARE
     due CURSOR FOR SELECT t.ctid, coalesce(octet_length(t.payload::text), octet_length(t.body)) AS bytes

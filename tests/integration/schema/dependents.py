@@ -7,6 +7,8 @@ from tests.integration.schema.rows import Connection, column, value
 #: The arguments of a call of each documented function. The calls succeed in this order.
 CALLS = {
     "enqueue_ordered": "'order.paid', 'o1', '{}', destination => 'archive', priority => 1::smallint",
+    "schedule": "'order.reminder', 'o1', 'epoch', '{}'",
+    "unschedule": "'order.reminder', 'o1'",
     "longest_wait_s": "",
     "add_endpoint": "'acme', 'https://acme.example/hooks'",
     "change_endpoint": "'acme', (SELECT min(e.name) FROM outbox.endpoint e), description => 'changed'",
