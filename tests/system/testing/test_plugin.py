@@ -364,8 +364,11 @@ def test_a_timer_that_is_missing_is_explained(outbox: "Outbox", application: psy
 def test_nothing_waits_only_when_a_due_timer_has_arrived(outbox: "Outbox", application: psycopg.Connection) -> None:
     application.cursor().executemany(TIMER, [("due", "0 s", None), ("later", "1 d", None)])
     outbox.nothing_waits()
-    outbox.timeout_s = 0.0
-    assert (outbox.delivered("reminder").payload, [each.name for each in outbox.timers()]) == ([1], ["later"])
+    assert application.execute("SELECT topic, status FROM outbox.job ORDER BY id DESC").fetchone() == (
+        "reminder",
+        "done",
+    )
+    assert [each.name for each in outbox.timers()] == ["later"]
 
 
 def test_no_timer_outlives_a_test_or_enters_one(outbox: "Outbox", application: psycopg.Connection) -> None:
