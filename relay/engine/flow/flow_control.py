@@ -356,7 +356,10 @@ class FlowControl:
     def learned(self, now_s: float) -> Learned | None:
         """The limit that the receiver has shown, if it still applies. Other threads may call this."""
         size, per_s = self._window.size, self._pace.per_s
-        if not self.has_answered_lately(now_s, KEPT_S):
+        # A receiver that only fails is down, whatever limit it had. One with a queue answers within each deadline.
+        times_out = self._window.has_queue and self._breaker.failures > 0
+        kept_s = _RECENT_S if self._breaker.is_down else self._window.deadline_s + _RECENT_S if times_out else KEPT_S
+        if not self.has_answered_lately(now_s, min(kept_s, KEPT_S)):
             return None
         if self._pace.is_confirmed and per_s < math.inf:
             return Learned(size, per_s)

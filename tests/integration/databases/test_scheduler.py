@@ -158,6 +158,14 @@ def test_each_of_two_databases_probes_with_its_newest_and_its_oldest_job_in_turn
     assert newest[FAILURES_TO_OPEN:] == [True, True, False, False]
 
 
+def test_a_database_sees_the_breaker_open_while_the_probe_of_another_is_in_flight():
+    queue = SharedQueue(SHOP)
+    for each in jobs("a", *range(FAILURES_TO_OPEN)):
+        queue.finish(queue.start(each, 0.0), AttemptResult(Settlement(each, "pending"), "timeout"), 0.0, 0.0)
+    queue.start(*jobs("a", 99), 2.0)
+    assert [queue.abnormal(2.0, 2.0, database)["breaker"] for database in "ab"] == ["half_open", "open"]
+
+
 def test_jobs_that_go_ahead_get_every_second_place():
     queue = DestinationQueue(SHOP)
     for each in jobs("busy", 1, 2, 3, 4):

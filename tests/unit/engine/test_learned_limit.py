@@ -121,3 +121,21 @@ def test_only_the_replica_that_got_a_retry_after_cuts_its_limit(refused_here, is
 
 def test_max_in_flight_remains_a_ceiling():
     assert max(each.share for each in results(lambda: AtOnce(8, 0.1), max_in_flight=4)) <= 0.5
+
+
+def test_a_receiver_that_was_slow_and_then_hangs_is_not_reported_as_full():
+    flow = FlowControl(64, deadline_s=10)
+    flow.finish(flow.take(0), "success", 9, 0.0, took_s=9)
+    for permit in [flow.take(9) for _ in range(3)]:
+        flow.finish(permit, "timeout", 19, 0.0)
+    assert flow.learned(19)
+    flow.finish(flow.take(20), "timeout", 30, 0.0)
+    assert flow.learned(30) is None
+
+
+def test_a_small_receiver_that_goes_down_is_not_reported_as_full():
+    [flow] = Simulation(Bucket(20, burst=20)).run(0, 20).flows
+    flow.finish(flow.take(21), "success", 21, 0.0)
+    assert flow.learned(45)
+    flow.finish(flow.take(22), "outage", 22, 0.0)
+    assert flow.learned(45) is None
