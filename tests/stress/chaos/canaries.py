@@ -49,6 +49,13 @@ class Canaries(Producer):
         self._pause_s = (3.0, 15.0) if quiet else (0.3, 6.0) if installation.sleeps else (0.2, 1.5)
         self._numbers = count()
 
+    async def send(self, topic: str) -> None:
+        """Inserts one further job, also after the producer has stopped."""
+        async with await AsyncConnection.connect(self._dsn, connect_timeout=5) as connection:
+            id_ = await self._job(connection, topic)
+        self.on_commit()
+        self._journal.expected.append(Expected(self._database, topic, id_, time.monotonic(), self.bound_s))
+
     async def _transaction(self, connection: AsyncConnection) -> None:
         if self._lacks_endpoint:
             await tenants.add_steady(connection, self._origin, self._database)

@@ -18,6 +18,8 @@ _RETRY = (("resume", "--now", "{name}"), ("job", "retry", "--destination={name}"
 class Incident:
     """One of the findings with these `codes` must explain it, and the `remedy` must end it.
 
+    One that has jobs and no remedy must end without a command.
+
     While it lasts, the receiver gives the `answer`, and with `one_database` only to the jobs of one of several. With a
     `bad_topic` it gives it only to the jobs of that topic, and with `per_s` only to requests beyond that capacity.
     """
@@ -34,8 +36,13 @@ class Incident:
     burst: tuple[str, ...] = ()
     #: Whether it is about the jobs of a destination or topic. The others begin when the random faults have ended.
     has_jobs: bool = True
-    #: Whether timed early tries end it, so that only a database that sleeps needs the remedy.
-    ends_by_itself: bool = False
+    #: Whether timed early tries end it. They wake no database.
+    has_timed_tries: bool = False
+
+    @property
+    def is_outage(self) -> bool:
+        """Whether the receiver fails every job of a database, which early tries must then deliver."""
+        return self.codes == _FAILING and not self.remedy
 
     def spares(self, topic: str) -> bool:
         """Whether the jobs of this topic are healthy, so that they must arrive while it lasts."""
@@ -51,13 +58,14 @@ class Incident:
 INCIDENTS = {
     each.name: each
     for each in (
-        Incident("down", _FAILING, _RETRY, 503, ends_by_itself=True),
+        Incident("down", _FAILING, answer=503, has_timed_tries=True),
         Incident("held", _FAILING, _RETRY, 429, {"Retry-After": "3600"}),
-        Incident("refusing", _FAILING, _RETRY, 401, ends_by_itself=True),
-        Incident("hanging", _FAILING, _RETRY, HANGS),
-        Incident("partial", _FAILING, _RETRY, 500, one_database=True),
+        Incident("refusing", _FAILING, answer=401, has_timed_tries=True),
+        Incident("hanging", _FAILING, answer=HANGS),
+        Incident("partial", _FAILING, answer=500, one_database=True),
         # The first burst is more than the receiver takes in a second, and the second one opens a breaker.
         Incident("small_receiver", (), answer=429, per_s=20, burst=("small_receiver",) * 30),
+        # Only a successful retry shows that a topic works again, and with `retry_base_s` that can take an hour.
         Incident("bad_topic", _FAILING, _RETRY, 500, bad_topic=BAD, burst=(*[BAD] * 24, "bad_topic")),
         Incident("fatal", ("dead_letters",), (("dead", "redrive", "--destination={name}", "--force", "--yes"),), 422),
         Incident("paused", ("destination_paused",), (("resume", "{name}"),)),

@@ -8,6 +8,7 @@ import time
 from collections.abc import Callable
 
 from tests.stress.chaos import outages
+from tests.stress.chaos.databases import Member
 from tests.stress.chaos.incidents import INCIDENTS, STEADY, Incident
 from tests.stress.chaos.liveness import Excuse
 from tests.stress.chaos.oracle import Verdict
@@ -20,8 +21,9 @@ _PATIENCE_S = 60.0
 # If commands wake no database, the next wake request comes when a replica's row would no longer count as alive.
 _SLEPT_THROUGH_S = 16.0
 _TRIES = 4
-# After an outage of up to ten minutes, delivery resumes within this time without a command.
-_RESUMES_S = 90.0
+# After an outage of up to ten minutes, delivery resumes within the first time without a command.
+# The delayed jobs follow a first delivery within the second time.
+_RESUMES_S, _FOLLOWS_S = 90.0, 60.0
 _RUNNING = b"SELECT count(*) FROM outbox.job WHERE status = 'running' AND destination = ANY (%s)"
 # A replica that has left maintenance to another one comes back after 15 s.
 _LATELY_SEEN = b"SELECT 1 FROM outbox.visit WHERE seen_at > now() - interval '17 s'"
@@ -107,10 +109,7 @@ class Standing:
         """Repairs the receivers, runs the remedies, and waits for the jobs. The application must have stopped."""
         site = self._site
         site.receiver.broken.clear()
-        # No early try wakes a database.
-        unaided = [each for each in self._incidents if each.ends_by_itself and not site.installation.sleeps]
-        for excuse in (excuse for each in unaided for excuse in self._excuses[each.name]):
-            excuse.ended_s = time.monotonic() + _RESUMES_S
+        repaired_s = time.monotonic()
         # A request that has met the broken receiver must be settled first, or its retry would come after the remedy.
         end_s = time.monotonic() + 3 * _PATIENCE_S
         while await self._has_running() and time.monotonic() < end_s:
@@ -118,10 +117,9 @@ class Standing:
         if site.installation.wakes:
             await self._fall_asleep()
         # A sync or a replay wakes databases, which would hide what the other remedies fail to do.
-        aided = [each for each in self._incidents if each.has_jobs and each.name != "unrouted" and each not in unaided]
+        aided = [each for each in self._incidents if each.has_jobs and each.name != "unrouted" and not each.is_outage]
         await self._remedies(aided, verdict)
-        if unaided:
-            await self._all_arrived(_RESUMES_S)
+        await self._recover([each for each in self._incidents if each.is_outage], repaired_s)
         await site.operators.replay(self._rng.choice(site.served()), STEADY)
         await self._all_arrived()
         if "unrouted" in self._excuses:
@@ -129,6 +127,23 @@ class Standing:
             site.fleet.reload()
             # A replica learns of the new destination from its file.
             await self._remedies([INCIDENTS["unrouted"]], verdict, after_s=site.installation.reload_s)
+
+    async def _recover(self, incidents: list[Incident], repaired_s: float) -> None:
+        """Waits for early tries. Where time causes none, each database gets one new job, whose delivery is evidence."""
+        site = self._site
+        for each in incidents:
+            ended_s = repaired_s + _RESUMES_S
+            if site.installation.sleeps or not each.has_timed_tries:
+                for member in self._affected(each):
+                    await member.canaries.send(each.name)
+                ended_s = time.monotonic() + _RESUMES_S + _FOLLOWS_S
+            for excuse in self._excuses[each.name]:
+                excuse.ended_s = ended_s
+        await self._all_arrived(_RESUMES_S + _FOLLOWS_S + _PATIENCE_S)
+
+    def _affected(self, incident: Incident) -> list[Member]:
+        names = {each.database for each in self._journal.expected if each.destination == incident.name}
+        return [each for each in self._site.served() if each.name in names]
 
     async def _fall_asleep(self) -> None:
         """Lets the first database fall asleep for good, since a replica that visits notices a remedy untold."""
@@ -165,12 +180,10 @@ class Standing:
         for pause in self._journal.pauses:
             if pause.destination == incident.name:
                 pause.ended_s = min(pause.ended_s, time.monotonic())
-        names = {each.database for each in self._journal.expected if each.destination == incident.name}
-        affected = [each for each in site.served() if each.name in names]
         for words in incident.remedy:
             arguments = [word.format(name=incident.name) for word in words]
             # These two work on all databases at once.
-            for member in [None] if words[0] in {"resume", "sync"} else affected:
+            for member in [None] if words[0] in {"resume", "sync"} else self._affected(incident):
                 # A command skips a job that a replica claims at that moment, and says to try again.
                 for _ in range(_TRIES):
                     if await site.operators.command(member, *arguments, wakes=False):
