@@ -29,10 +29,11 @@ CREATE TABLE outbox.attempt (
 CREATE INDEX attempt_failed_at ON outbox.attempt (failed_at);
 
 COMMENT ON TABLE outbox.attempt IS
-    'One row for each failed attempt, the newest 50 of a job, until their age deletes them.';
+    'One row for each failed attempt, at most 50 of a job, until their age deletes them.';
 
--- Keeps the newest 50 attempts of a job, since a job can be redriven any number of times. It skips locked rows, so that
--- a settle never waits for retention.
+-- Keeps 50 attempts of a job, since a job can be redriven any number of times. It first deletes the oldest of those that
+-- were not charged, whose number the next attempt has too, and then the oldest of all. It skips locked rows, so that a
+-- settle never waits for retention.
 CREATE FUNCTION outbox.forget_attempts() RETURNS trigger
     LANGUAGE plpgsql
     SET search_path = pg_catalog, pg_temp
@@ -42,12 +43,12 @@ BEGIN
      USING (SELECT b.job_id, b.claim
               FROM outbox.attempt b
              WHERE b.job_id = NEW.job_id
-               AND b.claim <= (SELECT k.claim
-                                 FROM outbox.attempt k
-                                WHERE k.job_id = NEW.job_id
-                                ORDER BY k.claim DESC
-                               OFFSET 50
-                                LIMIT 1)
+               AND b.claim = ANY (ARRAY(
+                   SELECT k.claim
+                     FROM outbox.attempt k
+                    WHERE k.job_id = NEW.job_id
+                    ORDER BY (k.attempt = lead(k.attempt) OVER (ORDER BY k.claim)) IS TRUE, k.claim DESC
+                   OFFSET 50))
                FOR UPDATE SKIP LOCKED) surplus
      WHERE a.job_id = surplus.job_id AND a.claim = surplus.claim;
     RETURN NULL;

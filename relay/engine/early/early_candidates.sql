@@ -7,7 +7,7 @@
 --   - it has had `max_attempts` early tries that may have had an effect. Those left a row in outbox.attempt, and were
 --     not charged, so that the next attempt got the same number. If retention has deleted rows, all claims that were
 --     not charged count instead;
---   - one more row could push a charged attempt out of the newest 50, which outbox.forget_attempts keeps;
+--   - its history has the 50 rows that outbox.forget_attempts keeps, so that one more could push out a charged attempt;
 --   - its last claim left no row, and it is due within the deadline. Its request may have been cut off by a stop, after
 --     which the receiver may still be at work.
 --
@@ -42,7 +42,7 @@ SELECT j.id, j.priority, j.run_at, j.claims, j.claims - j.attempts AS uncharged,
        j.attempts < j.max_attempts
        AND (last.status = ANY (%(permanent_statuses)s::integer[])) IS NOT TRUE
        AND CASE WHEN history.is_whole THEN history.with_effect ELSE j.claims - j.attempts END < j.max_attempts
-       AND history.rows + CASE WHEN j.max_attempts < 50 THEN j.max_attempts - j.attempts ELSE 0 END < 50
+       AND history.rows < 50
        AND (last.claim = j.claims OR j.run_at > now() + %(deadline_s)s::float8 * interval '1 s') IS TRUE AS may_try,
        greatest(0, CASE WHEN last.error_class = 'read' THEN greatest(%(rest_s)s::float8, %(deadline_s)s::float8)
                         ELSE %(rest_s)s::float8 END

@@ -107,9 +107,23 @@ async def test_every_uncharged_claim_counts_once_retention_has_deleted_the_histo
     assert [each.uncharged for each in await candidates(early)] == [11]
 
 
-async def test_the_history_keeps_room_for_all_charged_attempts(early, store, connection):
-    await insert_waiting(connection)
-    assert await tries_until_none(early, store, [500] * 11, replace(SHOP, retry=RetryPolicy(max_attempts=40))) == 10
+async def test_the_tries_end_when_the_history_is_full(early, store, connection):
+    await insert_waiting(connection, attempts=1)
+    assert await tries_until_none(early, store, [500] * 50, replace(SHOP, retry=RetryPolicy(max_attempts=99))) == 49
+
+
+async def test_a_full_history_forgets_early_tries_before_charged_attempts(early, store, connection):
+    patient = replace(SHOP, retry=RetryPolicy(max_attempts=50))
+    await insert_waiting(connection, attempts=1)
+    await tries_until_none(early, store, [500] * 10, patient)
+
+    for _ in range(49):
+        await connection.execute("UPDATE outbox.job SET run_at = now()")
+        [job], _ = await store.claim_few("shop", width=10)
+        await fail(store, job, 504, patient)
+
+    history = await rows(connection, "SELECT attempt, status FROM outbox.attempt ORDER BY claim")
+    assert history == [(1, 500), *((attempt, 504) for attempt in range(2, 51))]
 
 
 async def test_a_permanent_status_ends_the_tries(early, store, connection):
