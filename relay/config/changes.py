@@ -103,8 +103,11 @@ def _keys(configuration: Configuration) -> Iterator[tuple[KeyPath, object]]:
         # The default of `early` follows from whether a delay is set, even to its own default.
         retry = configuration.settings.destinations[destination.name].retry
         keys["retry"] |= {"early": retry.early} | {key: (keys["retry"][key], True) for key in retry.own_delays}
-        if auth := configuration.settings.destinations[destination.name].auth:
+        if destination.auth is not None and keys["headers"].get("Authorization") == "":
             del keys["headers"]["Authorization"]
+        if isinstance(destination.auth, model.Httpx):
+            keys["httpx"] = destination.auth
+        elif auth := configuration.settings.destinations[destination.name].auth:
             keys["auth"] = auth.model_dump()
         digests = dict(keys["tls"].pop("contents"))
         # New content in the same file counts as a change of the key that names the file.

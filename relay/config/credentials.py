@@ -1,12 +1,13 @@
 """Reads what proves to a receiver who sends: its secret URL, signing keys, headers and tokens."""
 
 import base64
+import json
 from collections.abc import Iterator
 from typing import Any
 
-from relay.config.destinations import PRESET_HEADERS, Auth, Basic, DestinationSettings, OAuth2
+from relay.config.destinations import PRESET_HEADERS, Auth, Basic, DestinationSettings, HttpxSection, OAuth2
 from relay.config.errors import KeyPath, KeyProblem
-from relay.config.secrets import Secret
+from relay.config.secrets import Secret, secrets_in, text_of
 from relay.config.url import normalized
 from relay.config.withheld import withheld
 from relay.identity.extras import missing_extra
@@ -30,9 +31,10 @@ class _Reader:
     def destination(self, name: str, settings: DestinationSettings, path: KeyPath) -> dict[str, Any]:
         url, auth = self._text(settings.url, (*path, "url")), settings.auth
         headers = list(self._headers(settings, (*path, "headers")))
-        if auth is not None:
+        authenticates = auth is not None or (settings.httpx is not None and settings.httpx.auth is not None)
+        if authenticates and not any(name.lower() == "authorization" for name in settings.headers):
             headers.append(("Authorization", ""))
-        return {
+        resolved = {
             "url": url,
             "secrets": tuple(self._keys(name, settings, (*path, "secrets"))),
             "signatures": tuple(self._signatures(settings, (*path, "signatures"))),
@@ -40,6 +42,9 @@ class _Reader:
             "auth": None if auth is None else self._auth(auth, url, (*path, "auth")),
             "withheld": withheld(settings),
         }
+        if settings.httpx is not None:
+            resolved["auth"] = self._httpx(settings.httpx, (*path, "httpx"), insecure_http=settings.insecure_http)
+        return resolved
 
     def _text(self, value: str | Secret, path: KeyPath) -> str:
         """Return a value as text, empty if it is a secret that cannot be read."""
@@ -85,6 +90,11 @@ class _Reader:
         if identity is not None and (fault := missing_extra(identity.cloud)):
             self._problems.append(KeyProblem((*path, identity.cloud), fault))
         return identity
+
+    def _httpx(self, section: HttpxSection, path: KeyPath, *, insecure_http: bool) -> model.Httpx:
+        for place, secret in secrets_in(section.arguments, (*path, "arguments")):
+            self._text(secret, place)
+        return model.Httpx(section.auth, json.dumps(section.arguments, default=text_of), insecure_http)
 
     def _basic(self, basic: Basic, path: KeyPath) -> model.FixedAuth:
         username = self._text(basic.username, (*path, "username"))

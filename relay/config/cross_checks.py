@@ -10,9 +10,9 @@ from relay.config.endpoints.section import EndpointSignature, EndpointsSection
 from relay.config.errors import KeyPath, KeyProblem
 from relay.config.secrets import REFERENCE, Secret, text_of
 from relay.config.sections import ReplicaSection, WebSection
-from relay.config.url import host, is_loopback
+from relay.config.url import host
 from relay.model.destination import DATABASE_FIELD
-from relay.rules.access.egress import is_address, refusal
+from relay.rules.access.egress import is_address, is_loopback, refusal
 from relay.rules.access.token_login import allows_strangers
 from relay.rules.grace_period import SETTLE_MARGIN_S, SHORTEST_GRACE_S, margin_s
 from relay.rules.requests.aws_signing import SIGNATURE_HEADERS
@@ -229,6 +229,12 @@ def _own(each: DestinationSettings, path: KeyPath) -> Iterator[KeyProblem]:
             yield from _reachable(
                 each, text_of(each.auth.oauth2.token_url), path, (*path, "auth", "oauth2", "token_url")
             )
+    if each.httpx is not None and each.auth is not None:
+        text = "cannot be combined with {other}; remove one of the two"
+        yield KeyProblem((*path, "httpx"), text, (*path, "auth"))
+    if each.httpx is not None and each.httpx.arguments and each.httpx.auth is None:
+        text = "needs {other}, the callable that gets them; set that, or remove this key"
+        yield KeyProblem((*path, "httpx", "arguments"), text, (*path, "httpx", "auth"))
     if each.signed and not (each.secrets or each.signatures):
         text = "no signing secret: list one, or set {other} to false"
         yield KeyProblem((*path, "secrets"), text, (*path, "signed"))

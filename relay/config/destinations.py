@@ -6,12 +6,14 @@ from pydantic import BeforeValidator, Field, field_validator, model_validator
 
 from relay.config.sections import Section
 from relay.config.value_types import (
+    Argument,
     Content,
     ContentType,
     Egress,
     File,
     HeaderName,
     HeaderValue,
+    ImportName,
     Number,
     PayloadFilter,
     Prefix,
@@ -262,6 +264,15 @@ class Auth(Section):
     azure: AzureAuth | None = None
 
 
+class HttpxSection(Section):
+    """Sends through httpx's client, which can run authentication code of your own (docs/receive/credentials.md)."""
+
+    auth: ImportName | None = None
+    """Callable that returns an `httpx.Auth`, as `MODULE:NAME`, such as `httpx:DigestAuth`. Default: none."""
+    arguments: dict[str, Argument] = Field(default={}, repr=False)
+    """Its keyword arguments. Give secrets by reference, at any depth."""
+
+
 class Request(Section):
     """The request for the jobs of a topic."""
 
@@ -305,6 +316,7 @@ class DestinationSettings(Defaults):
     key. List the old and the new one during a rotation."""
     signatures: tuple[Signature, ...] = ()
     auth: Auth | None = None
+    httpx: HttpxSection | None = None
     key_suffix: Suffix = ""
     """Text that is appended to idempotency keys, after a `-`. Needed if two destinations have receivers that share a
     store of keys. With `databases`, `{database}` in it stands for the name of the job's database, as in

@@ -28,6 +28,7 @@ OWN_KEYS = {
         "secrets",
         "signatures",
         "auth",
+        "httpx",
         "key_suffix",
         "insecure_http",
     )
@@ -45,6 +46,7 @@ _SECRET_KEYS = {
     "secrets",
     "signatures",
     "auth",
+    "arguments",
     "headers",
     "proxy",
     "admin_token",

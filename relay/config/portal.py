@@ -8,9 +8,10 @@ from pydantic import AfterValidator, Field
 
 from relay.config.errors import KeyProblem
 from relay.config.sections import Section
-from relay.config.url import host, is_loopback, normalized, webhook
+from relay.config.url import host, normalized, webhook
 from relay.config.value_types import File, Network, Number, Port, Seconds, matching
 from relay.model.portal import Logo, PortalPolicy
+from relay.rules.access.egress import is_loopback
 
 _MEDIA_TYPES = {
     ".svg": "image/svg+xml",

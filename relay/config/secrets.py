@@ -98,6 +98,15 @@ class References:
         return {key: self.resolve(item, (*path, key)) for key, item in value.items()}
 
 
+def secrets_in(value: object, path: KeyPath = ()) -> Iterator[tuple[KeyPath, Secret]]:
+    """Yield each secret in nested mappings and lists, with its path."""
+    if isinstance(value, Secret):
+        yield path, value
+    elif isinstance(value, dict | list):
+        for key, item in value.items() if isinstance(value, dict) else enumerate(value):
+            yield from secrets_in(item, (*path, key))
+
+
 def variables_in(value: Any, path: KeyPath = ()) -> Iterator[tuple[KeyPath, str]]:
     """Yield the path and the name of each `{env: NAME}` in `value`. Reads nothing."""
     match value:
@@ -109,7 +118,9 @@ def variables_in(value: Any, path: KeyPath = ()) -> Iterator[tuple[KeyPath, str]
 
 
 def _may_be_reference(value: Mapping[str, Any], path: KeyPath) -> bool:
-    # Below `headers`, `env` and `file` are header names.
+    # Below `httpx.arguments`, `env` and `file` are the names of arguments, and below `headers` those of headers.
+    if path[:1] == ("destinations",) and path[2:4] == ("httpx", "arguments"):
+        return len(value) == 1 and len(path) > 4
     return len(value) == 1 and (path[-1:] != ("headers",) or is_in_body(path))
 
 

@@ -1,6 +1,6 @@
 """All settings as one frozen tree, without the destinations that are skipped because they are invalid."""
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from dataclasses import replace
 from typing import Any, Self
 
@@ -123,6 +123,20 @@ class Settings(BaseSettings):
         """
         destinations, _ = self._resolved()
         return destinations
+
+    def with_code(self, load: Callable[[model.Destination], str | None]) -> Self:
+        """Call `load` for each destination that has `httpx.auth`; it returns why that code cannot be used, or None.
+
+        Such a destination is broken: see `without`. Only a process that is going to send should run the code.
+        """
+        problems = []
+        for name, each in self.destinations.items():
+            if each.httpx is not None and each.httpx.auth is not None:
+                unreadable: list[KeyProblem] = []
+                destination = resolve_destination(name, each, unreadable)
+                if not unreadable and (why := load(destination)):
+                    problems.append(KeyProblem(("destinations", name, "httpx", "auth"), why))
+        return self.without(problems) if problems else self
 
     def destination_names(self) -> frozenset[str]:
         """Return the names of all configured destinations, valid or not."""

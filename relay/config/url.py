@@ -1,6 +1,5 @@
 """Checks URLs with the parser that the sender uses, so that it can send to every accepted URL."""
 
-import ipaddress
 import re
 from urllib.parse import urlsplit
 
@@ -74,14 +73,6 @@ def origin(url: str) -> tuple[str, str, int]:
     """Return scheme, host and port (RFC 6454), with the scheme's default port if the URL has none."""
     read = httpx.URL(url)
     return read.scheme, read.raw_host.decode("ascii"), read.port or (443 if read.scheme == "https" else 80)
-
-
-def is_loopback(name: str) -> bool:
-    """Whether requests to this host stay on this machine."""
-    try:
-        return ipaddress.ip_address(name).is_loopback
-    except ValueError:
-        return name == "localhost" or name.endswith(".localhost")
 
 
 def _read(text: str, *, any_notation: bool = False) -> httpx.URL:

@@ -2,7 +2,7 @@
 
 import ipaddress
 import re
-from typing import Annotated
+from typing import Annotated, Any
 
 from pydantic import AfterValidator, BeforeValidator, Field, PlainValidator, StringConstraints, WithJsonSchema
 
@@ -205,6 +205,8 @@ Suffix = Annotated[
         "at most 64 of A-Z a-z 0-9 _ -, on each side of an optional {database}",
     ),
 ]
+ImportName = Annotated[str, matching(r"\w+(\.\w+)*:\w+(\.\w+)*", "MODULE:NAME, such as httpx:DigestAuth")]
+Argument = Annotated[Any, WithJsonSchema({"type": f"any value, {REFERENCE}"})]
 File = Annotated[str, StringConstraints(min_length=1)]
 # For secrets whose format has no space at either end. A password or the key of an HMAC may have one.
 _Trimmed = BeforeValidator(_trimmed)

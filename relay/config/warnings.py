@@ -12,7 +12,7 @@ from relay.config.destinations import DestinationSettings
 from relay.config.dsn import dsn_warnings
 from relay.config.errors import KeyPath, dotted
 from relay.config.library_files import tls_file_faults
-from relay.config.secrets import REFERENCE, UNEXPANDED, Secret, text_of
+from relay.config.secrets import REFERENCE, UNEXPANDED, Secret, secrets_in, text_of
 from relay.config.settings import Settings
 from relay.config.url import origin
 from relay.config.value_types import POSSIBLE_TOPIC, TOPIC_RULE
@@ -93,7 +93,7 @@ def _suspicious_secrets(settings: Settings) -> Iterator[str]:
     They are no error, because any text is a valid password or key of an HMAC.
     """
     passwords = (settings.database.password, *(password for *_, password in settings.databases.connections()))
-    places = [passwords, *((each.signatures, each.auth) for each in settings.destinations.values())]
+    places = [passwords, *((each.signatures, each.auth, each.httpx) for each in settings.destinations.values())]
     for source, secret in {secret.origin: secret for secret in _secrets_in(tuple(places))}.items():
         text, name = secret.get_secret_value(), escaped(source)
         if secret.had_bom:
@@ -114,6 +114,8 @@ def _secrets_in(value: object) -> Iterator[Secret]:
     elif isinstance(value, BaseModel | tuple):  # a section iterates as pairs of key and value
         for item in value:
             yield from _secrets_in(item)
+    elif isinstance(value, dict):
+        yield from (secret for _, secret in secrets_in(value))
 
 
 def _impossible_topics(settings: Settings) -> Iterator[str]:

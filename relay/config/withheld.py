@@ -7,7 +7,7 @@ from collections.abc import Iterator
 from urllib.parse import unquote
 
 from relay.config.destinations import Auth, DestinationSettings
-from relay.config.secrets import Secret, text_of
+from relay.config.secrets import Secret, secrets_in, text_of
 from relay.rules.outcomes.redact import CREDENTIAL_LENGTH, SHORTEST_VALUE, url_parts
 
 
@@ -19,6 +19,8 @@ def withheld(settings: DestinationSettings) -> tuple[str, ...]:
             found.update(_header(name, text_of(value)))
     if settings.auth is not None:
         found.update(_auth(settings.auth))
+    if settings.httpx is not None:
+        found.update(text_of(secret) for _, secret in secrets_in(settings.httpx.arguments))
     if settings.proxy is not None:
         found.update(_proxy(text_of(settings.proxy)))
     for body in filter(None, (each.body for each in settings.requests.values())):

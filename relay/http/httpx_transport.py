@@ -12,7 +12,7 @@ from relay.http.connections.response_parser import READ_BYTES
 from relay.http.resources.cpu_wait import Wait
 from relay.http.tls.handshakes import Handshakes
 from relay.http.transport import Transport, opening
-from relay.model.delivery import ErrorClass, Fault
+from relay.model.delivery import Answer, ErrorClass, Fault, Result
 from relay.model.destination import Destination
 
 _ERRORS = {
@@ -59,21 +59,10 @@ class ClientTransport(httpx.AsyncBaseTransport):
         """Send one request. Raises ShortageError, or httpx.TransportError with no part of the URL but its host."""
         destination = self._destination
         until_s = asyncio.get_running_loop().time() + destination.deadline_s
-        body = await request.aread()
-        lines = [b"%b: %b\r\n" % pair for pair in request.headers.raw if pair[0].lower() not in _NOT_SENT]
-        if any(line.count(b"\n") > 1 for line in lines) or request.method == "HEAD":
-            raise httpx.LocalProtocolError("a header has a line break, or the method is HEAD", request=request)
-        head = opening(request.method, request.url, self._proxy).encode("ascii") + b"".join(lines)
         wait = Wait(destination)
         self._waits.add(wait)
         try:
-            result = await self._transport(request.url).post(
-                head + b"Content-Length: %d\r\n\r\n" % len(body),
-                body,
-                connect_timeout_s=destination.connect_timeout_s,
-                until_s=until_s,
-                wait=wait,
-            )
+            result = await self.send(request, until_s, wait)
         except TimeoutError as phase:
             text = f"timed out after {destination.deadline_s} s {phase}"
             raise httpx.TimeoutException(text, request=request) from None
@@ -82,10 +71,22 @@ class ClientTransport(httpx.AsyncBaseTransport):
             self._waited_s += wait.spent_s
         if isinstance(result, Fault):
             raise _ERRORS.get(result.error_class, httpx.ConnectError)(result.detail, request=request)
-        # The reader decoded them as Latin-1; httpx would encode text as ASCII.
-        raw = [(name.encode("latin-1"), value.encode("latin-1")) for name, value in result.headers.items()]
-        headers = [pair for pair in raw if pair[0] not in _NOT_RETURNED]
-        return httpx.Response(result.status, headers=headers, content=result.body)
+        return response_of(result)
+
+    async def send(self, request: httpx.Request, until_s: float, wait: Wait) -> Result:
+        """Send one request as `Transport.post` does. Also raises httpx.LocalProtocolError if it cannot be written."""
+        body = await request.aread()
+        lines = [b"%b: %b\r\n" % pair for pair in request.headers.raw if pair[0].lower() not in _NOT_SENT]
+        if any(line.count(b"\n") > 1 for line in lines) or request.method == "HEAD":
+            raise httpx.LocalProtocolError("a header has a line break, or the method is HEAD", request=request)
+        head = opening(request.method, request.url, self._proxy).encode("ascii") + b"".join(lines)
+        return await self._transport(request.url).post(
+            head + b"Content-Length: %d\r\n\r\n" % len(body),
+            body,
+            connect_timeout_s=self._destination.connect_timeout_s,
+            until_s=until_s,
+            wait=wait,
+        )
 
     def close(self) -> None:
         """Close idle connections now, and the others when their requests have ended."""
@@ -112,3 +113,20 @@ class ClientTransport(httpx.AsyncBaseTransport):
             max_age_s = self._destination.connection_max_age_s
             self._transports[origin] = Transport(dialler, self._pool, self._handshakes, max_age_s)
         return self._transports[origin]
+
+
+class _Response(httpx.Response):
+    @property
+    def has_redirect_location(self) -> bool:
+        """httpx prepares even a redirect that it does not follow, and raises if Location is not a URL."""
+        return False
+
+
+def response_of(answer: Answer) -> httpx.Response:
+    """Return an answer as httpx's response, whose body is already decoded."""
+    # Cookies and challenges have commas of their own, so httpx needs the values of a repeated header apart.
+    repeated = answer.repeated or {}
+    pairs = [(name, value) for name, joined in answer.headers.items() for value in repeated.get(name, (joined,))]
+    # The reader decoded them as Latin-1; httpx would encode text as ASCII.
+    raw = [(name.encode("latin-1"), value.encode("latin-1")) for name, value in pairs]
+    return _Response(answer.status, headers=[pair for pair in raw if pair[0] not in _NOT_RETURNED], content=answer.body)

@@ -12,7 +12,8 @@ from typing import Self
 import httpx
 
 from relay.errors import ConfigError, ShortageError
-from relay.http.auth.authentication import Authenticator, Authenticators, Headers, Request
+from relay.http.auth.authentication import Authenticators
+from relay.http.auth.authenticator import Authenticator, Headers, Request
 from relay.http.connections.dial import Dialler, uses_tls
 from relay.http.connections.pool import Pool
 from relay.http.connections.resolver import Resolver
@@ -171,6 +172,8 @@ class Sender:
             prepared = self._prepared_for(destination)
         except httpx.InvalidURL:
             return Fault(ErrorClass.EGRESS, "the host in the URL is not a canonical address")
+        except ConfigError as error:
+            return Fault(ErrorClass.TOKEN, f"httpx.auth: {error}")
         except OSError as error:
             raise_if_short(error)
             return _unusable(destination.tls, error)

@@ -47,6 +47,11 @@ class ErrorClass(enum.StrEnum):
     LEASE_EXPIRED = "lease_expired"
 
 
+#: With these, a request has had no effect.
+HARMLESS_STATUSES = frozenset({401, 403, 404, 429, 503})
+HARMLESS_CLASSES = frozenset({ErrorClass.DNS, ErrorClass.CONNECT, ErrorClass.EGRESS, ErrorClass.TOKEN})
+
+
 @_value
 class Job:
     """A claimed row of `outbox.job`.
@@ -108,12 +113,16 @@ class Answer:
     """A receiver's answer. Names in `headers` are lower-case. `body` has only the first 4 KiB.
 
     `withheld` are the tokens and signatures that the request got from a provider, which the answer may repeat.
+    `headers` joins the values of a repeated header with commas, and `repeated` has them apart. `flow_error` says how
+    the destination's `httpx.Auth` failed after this answer.
     """
 
     status: int
     headers: Mapping[str, str]
     body: bytes = field(repr=False)
     withheld: tuple[str, ...] = field(default=(), repr=False)
+    repeated: Mapping[str, list[str]] | None = field(default=None, repr=False, compare=False)
+    flow_error: str = ""
 
 
 @dataclass(frozen=True, slots=True)

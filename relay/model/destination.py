@@ -147,8 +147,21 @@ class AzureIdentity:
     client_id: str | None = None
 
 
+@dataclass(frozen=True, slots=True)
+class Httpx:
+    """Requests go through httpx's client, with the `httpx.Auth` that the callable `factory` returns, if there is one.
+
+    `factory` is `MODULE:NAME`, and `arguments` are its keyword arguments as JSON, secrets included. With
+    `insecure_http`, its own requests may be plain http to any host.
+    """
+
+    factory: str | None = None
+    arguments: str = field(default="{}", repr=False)
+    insecure_http: bool = False
+
+
 Identity = AwsIdentity | GoogleIdentity | AzureIdentity
-Auth = FixedAuth | OAuth2 | Identity
+Auth = FixedAuth | OAuth2 | Identity | Httpx
 
 
 @dataclass(frozen=True, slots=True)
@@ -207,7 +220,7 @@ class Destination:
     `headers` are the operator's, in the order in which they are sent. They may contain credentials, so they do not
     appear in the `repr`. With `auth` one of them is an empty `Authorization`, which the sender fills in. `withheld`
     are the parts of a secret URL and all other credentials, which a receiver or a proxy may repeat in its response.
-    `egress` is `any`, `public`, or a tuple of CIDR networks.
+    The setting `httpx` is a kind of `auth` here. `egress` is `any`, `public`, or a tuple of CIDR networks.
     """
 
     name: str

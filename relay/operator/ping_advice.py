@@ -1,10 +1,12 @@
 """What the result of a test delivery means, what to check, and what would happen to a job."""
 
 import re
+from collections.abc import Iterable
 
 from relay.model.delivery import Answer, Delivered, ErrorClass, Gone, Outcome, Refused, Result, Unauthorized
 from relay.model.destination import Auth, AwsIdentity, AzureIdentity, GoogleIdentity
 from relay.rules.diagnosis.destination_condition import LastError
+from relay.rules.outcomes.redact import redacted
 
 _FAULTS = {
     ErrorClass.DNS: "This machine cannot resolve the host: check the host in `url`, and the resolver.",
@@ -16,7 +18,8 @@ _FAULTS = {
     ErrorClass.WRITE: "The receiver closed the connection before it had read the request: its log may say why.",
     ErrorClass.READ: "The receiver closed the connection before it answered: it may have crashed.",
     ErrorClass.PROTOCOL: "The response is not valid HTTP/1.1: check the port in `url`, and `http` or `https`.",
-    ErrorClass.TOKEN: "The relay got no token or credentials, so it sent nothing: check `auth` of the destination.",
+    ErrorClass.TOKEN: "The relay got no token or credentials, so it sent nothing: check `auth` or `httpx` of the "
+    "destination.",
     ErrorClass.BODY: "The relay sent nothing: correct `body` in `requests`, and try it with `relay try-request`.",
     ErrorClass.DEADLINE: "The receiver takes longer than `deadline_s`: it should store the job, answer, and do slow "
     "work afterwards.",
@@ -57,6 +60,10 @@ _NO_RECEIVER = (
     "Warning: the response is a web page. If `url` leads to a login form or a start page, jobs count as delivered and "
     "nobody processes them: check in the receiver's log that this request has arrived."
 )
+_QUOTED = re.compile(r'"(?:[^"\\]|\\.)*"?')
+# A challenge begins with its scheme, and a parameter with its name and "=" (RFC 9110, section 11.6.1).
+_SCHEME = re.compile(r"(?:\A|,)[ \t]*([A-Za-z][A-Za-z0-9._-]{0,23})(?=[ \t]*(?:,|\Z)|[ \t]+[^= \t])")
+_MOST_SCHEMES = 5
 _AWS_ACTIONS = {
     "lambda": "lambda:InvokeFunctionUrl and lambda:InvokeFunction on the function",
     "execute-api": "execute-api:Invoke on the route",
@@ -68,6 +75,14 @@ _AWS_ACTIONS = {
 def advice(result: Result, outcome: Outcome, method: str = "POST", auth: Auth | None = None) -> str:
     """Returns what the result means, and what would happen to a job with this result."""
     return f"{_meaning(result, outcome, method, auth)} {_consequence(outcome)}".strip()
+
+
+def challenge(result: Result, withheld: Iterable[str]) -> str:
+    """Returns a sentence with the schemes in the result's WWW-Authenticate, if it has any, but no parameters."""
+    header = result.headers.get("www-authenticate", "") if isinstance(result, Answer) else ""
+    text = redacted(_QUOTED.sub('""', header).encode(), withheld).decode(errors="replace")
+    schemes = list(dict.fromkeys(_SCHEME.findall(text)))[:_MOST_SCHEMES]
+    return f"The receiver asks for the authentication scheme {' or '.join(schemes)}." if schemes else ""
 
 
 def remedy_for(error: LastError | str | None) -> str:

@@ -107,14 +107,15 @@ class Reloader:
         Raises ConfigError if it is invalid, or breaks a destination that is in use.
         """
         file = self._started_with.origin.file
-        settings = load(Path(file) if file else None)
+        sender = self._replica.process.senders.configured
+        settings = load(Path(file) if file else None).with_code(sender.authenticators.load)
         usable = live(settings, self._started_with)
         in_use = {each.name for each in self._configuration.destinations}
         skipped = usable.broken_destinations()
         if broken := [why for name, why in skipped.items() if name in in_use]:
             raise ConfigError("\n".join(broken))
         destinations = usable.resolved_destinations()
-        self._replica.process.senders.configured.read(destinations)
+        sender.read(destinations)
         return Configuration(settings, destinations), usable, skipped
 
     def _apply(self, wanted: Configuration, usable: Settings) -> None:

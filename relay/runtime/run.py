@@ -51,10 +51,11 @@ async def run(
 
 
 async def _run(settings: Settings, watchdog: Watchdog, time_limit_s: float | None) -> Summary | None:
-    destinations, skipped = settings.resolved_destinations(), settings.broken_destinations()
     setting, endpoints = settings.replica.connection_budget, settings.endpoints
     budget = obtain_budget(setting, pool_size=settings.database_connections(), endpoints=endpoints.is_present)
     senders = Senders.within(budget, settings.resolved_endpoints())
+    settings = settings.with_code(senders.configured.authenticators.load)
+    destinations, skipped = settings.resolved_destinations(), settings.broken_destinations()
     process = Process(settings, destinations, senders, until_idle=time_limit_s is not None)
     replica = Replica(process)
     until_idle = None if time_limit_s is None else UntilIdle(replica, time_limit_s)

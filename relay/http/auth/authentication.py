@@ -6,46 +6,27 @@
 | oauth2        | `oauth2.py`               | Authorization with a bearer token            |
 | google, azure | `cloud_identities.py`     | Authorization with a bearer token            |
 | aws           | `cloud_identities.py`     | a signature of method, URL, headers and body |
+
+The setting `httpx` takes the place of `auth`; see `httpx_flow.py`.
 """
 
 import asyncio
 import functools
 from collections.abc import Awaitable, Callable, Iterable
-from typing import NamedTuple, Protocol
 
+from relay.errors import ConfigError
+from relay.http.auth.authenticator import EMPTY, Authenticator, Headers, Post, Request
 from relay.http.auth.cloud_identities import IdentityProvider, Vendors
+from relay.http.auth.httpx_flow import HttpxAuthenticator
 from relay.http.auth.oauth2 import OAuth2Provider
 from relay.http.auth.renewal import Provider, Renewal
 from relay.http.httpx_transport import ClientTransport
 from relay.http.resources.cpu_wait import Wait
 from relay.identity.aws import Signer
 from relay.model.delivery import Answer, Fault, Result
-from relay.model.destination import AwsIdentity, Destination, FixedAuth, Identity, OAuth2
+from relay.model.destination import AwsIdentity, Destination, FixedAuth, Httpx, Identity, OAuth2
 from relay.rules.outcomes.redact import CREDENTIAL_LENGTH
 from relay.rules.requests.aws_signing import canonical_target, signed_headers
-
-Headers = list[tuple[str, str]]
-#: Serialises the request with this path and query and these headers, and sends it.
-Post = Callable[[str, Headers], Awaitable[Result]]
-
-_EMPTY = ("Authorization", "")
-
-
-class Request(NamedTuple):
-    """A request as it is going to be sent. `origin` has the host as Host does, and `target` is the path and query."""
-
-    method: str
-    origin: str
-    target: str
-    headers: Headers
-    body: bytes
-
-
-class Authenticator(Protocol):
-    """One kind of authentication."""
-
-    def send(self, request: Request, post: Post, until_s: float, wait: Wait) -> Awaitable[Result]:
-        """Authenticate the request and `post` it. Without a credential by `until_s`, return a fault."""
 
 
 class Authenticators:
@@ -55,19 +36,34 @@ class Authenticators:
         self._transport = transport
         self._vendors = Vendors()
         self._renewals: dict[object, Renewal[str | Signer]] = {}
+        self._flows: dict[object, HttpxAuthenticator] = {}
 
     @functools.cached_property
     def _stopping(self) -> asyncio.Future[None]:
         return asyncio.get_running_loop().create_future()
 
     def of(self, destination: Destination) -> Authenticator | None:
-        """Return None if the destination has no `auth`. Raises OSError if its TLS files cannot be used."""
+        """Return None if the destination has no `auth`.
+
+        Raises OSError if its TLS files cannot be used, and ConfigError if the code of its `httpx.auth` cannot.
+        """
         auth = destination.auth
         if auth is None:
             return None
         if isinstance(auth, FixedAuth):
             return _Fixed(auth)
+        if isinstance(auth, Httpx):
+            return self._flow(destination, auth)
         return _Renewed(self._renewal(destination, auth), auth)
+
+    def load(self, destination: Destination) -> str | None:
+        """Make the destination's `httpx.Auth` unless it exists; return why that fails. Any thread may call this."""
+        try:
+            if isinstance(destination.auth, Httpx):
+                self._flow(destination, destination.auth)
+        except ConfigError as error:
+            return str(error)
+        return None
 
     async def fault(self, destination: Destination, identity: Identity) -> Fault | None:
         """Ask for the credential of the destination's identity, as a delivery would; return why there is none."""
@@ -80,12 +76,21 @@ class Authenticators:
         used = set(map(_client, destinations))
         for client in self._renewals.keys() - used:
             self._renewals.pop(client).provider.close()
+        for client in set(self._flows) - used:
+            self._flows.pop(client).close()
         self._vendors.keep(each for each in used if isinstance(each, Identity))
 
     def stop(self) -> None:
         """End the requests that wait for a credential, now or later, with UnsentError."""
         if not self._stopping.done():
             self._stopping.set_result(None)
+
+    def _flow(self, destination: Destination, auth: Httpx) -> HttpxAuthenticator:
+        client = _client(destination)
+        if (found := self._flows.get(client)) is None:
+            made = HttpxAuthenticator(auth, functools.partial(self._transport, destination))
+            found = self._flows.setdefault(client, made)
+        return found
 
     def _renewal(self, destination: Destination, auth: OAuth2 | Identity) -> Renewal[str | Signer]:
         client = _client(destination)
@@ -157,7 +162,7 @@ class _Renewed:
 
 def _with(headers: Headers, added: dict[str, str]) -> Headers:
     """Returns the headers with `added`. Drops the empty Authorization, which only kept out a job's own one."""
-    return [*(each for each in headers if each != _EMPTY), *added.items()]
+    return [*(each for each in headers if each != EMPTY), *added.items()]
 
 
 def _secrets(added: dict[str, str]) -> tuple[str, ...]:
@@ -172,7 +177,9 @@ def _secrets(added: dict[str, str]) -> tuple[str, ...]:
 
 def _client(destination: Destination) -> object:
     """Return what destinations that share a credential have in common."""
-    if not isinstance(destination.auth, OAuth2):
+    if not isinstance(destination.auth, OAuth2 | Httpx):
         return destination.auth
     timeouts_s = destination.deadline_s, destination.connect_timeout_s
-    return destination.auth, destination.tls, destination.proxy, destination.egress, timeouts_s
+    client = destination.auth, destination.tls, destination.proxy, destination.egress, timeouts_s
+    # An httpx.Auth may remember a challenge or a session, which another receiver must not get.
+    return (*client, destination.name, destination.url) if isinstance(destination.auth, Httpx) else client

@@ -62,6 +62,7 @@ class Reader:
         self._final = False
         self._complete = False
         self._headers: dict[str, str] = {}
+        self._repeated: dict[str, list[str]] | None = None
         self._head_bytes = 0
         self._body = b""
 
@@ -89,7 +90,7 @@ class Reader:
         """Return the response, once there is a status, with as much of the body as was read."""
         encoding = self._headers.get("content-encoding", "")
         body = _decoded(self._body, encoding, self._body_bytes) if encoding else self._body
-        return Answer(self.status, self._headers, body)
+        return Answer(self.status, self._headers, body, (), self._repeated)
 
     def _skip_interim(self, data: bytes) -> bytes:
         """Skip interim responses (RFC 9110, section 15.2); return the start of the final one, or b"" until it comes."""
@@ -145,7 +146,11 @@ class Reader:
         if self._head_bytes > HEAD_BYTES:
             raise MalformedError
         key, text = name.lower().decode("latin-1"), value.decode("latin-1").strip(" \t")
-        self._headers[key] = f"{self._headers[key]}, {text}" if key in self._headers else text
+        if key in self._headers:
+            self._repeated = self._repeated or {}
+            self._repeated.setdefault(key, [self._headers[key]]).append(text)
+            text = f"{self._headers[key]}, {text}"
+        self._headers[key] = text
 
     def on_headers_complete(self) -> None:
         """From here on the response counts, whatever happens to its body."""

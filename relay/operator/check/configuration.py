@@ -19,6 +19,7 @@ def check_configuration(settings: Settings) -> tuple[list[Verdict], tuple[Destin
     """Returns the verdicts on the configuration, and its destinations if they can be resolved."""
     destinations: tuple[Destination, ...] = ()
     try:
+        settings = settings.with_code(Sender().authenticators.load)
         destinations = settings.resolved_destinations()
         settings.resolved_tokens()
         settings.resolved_endpoints()

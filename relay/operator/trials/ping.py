@@ -9,11 +9,11 @@ from relay.database.connection.pool import Database
 from relay.database.statements import as_jsonb
 from relay.errors import ConfigError
 from relay.model.delivery import Fault, Job
-from relay.model.destination import Auth, AwsIdentity, Destination, FixedAuth, RequestForm
+from relay.model.destination import Auth, AwsIdentity, Destination, FixedAuth, Httpx, RequestForm
 from relay.operator import direct_delivery
 from relay.operator.destinations.configured import shown_url
 from relay.operator.destinations.registry import no_such_destination
-from relay.operator.ping_advice import advice, probe_advice
+from relay.operator.ping_advice import advice, challenge, probe_advice
 from relay.rules.outcomes.redact import credentials, redacted
 from relay.rules.requests.body import UnusableBodyError, shaped
 from relay.rules.requests.headers import headers
@@ -65,7 +65,11 @@ def request(destinations: Iterable[Destination], name: str, database: str = "") 
     job, form = _delivery(destination, database, with_secrets=False)
     sent = headers(job, destination, int(time.time()))
     shown = {header: redacted(value.encode(), credentials(destination)).decode() for header, value in sent}
-    if destination.auth is not None:
+    if isinstance(destination.auth, Httpx):
+        # Only running the user's code would tell what it adds.
+        if shown.get("Authorization") == "":
+            del shown["Authorization"]
+    elif destination.auth is not None:
         shown["Authorization"] = f"{_scheme(destination.auth)} [withheld]"
     return PingRequest(name, with_path(shown_url(destination), form.path), shown, job.body.decode(), form.method)
 
@@ -80,12 +84,13 @@ async def ping(destinations: Iterable[Destination], name: str, database: str = "
     job, form = _delivery(destination, database)
     sent = await direct_delivery.send(destination, job, form=form)
     result, outcome, auth = sent.result, sent.outcome, destination.auth
+    meaning = probe_advice(result, outcome, auth) if form == PROBE else advice(result, outcome, form.method, auth)
     return Pinged(
         name,
         delivered=sent.delivered,
         status=sent.status,
         duration_s=sent.duration_s,
-        advice=probe_advice(result, outcome, auth) if form == PROBE else advice(result, outcome, form.method, auth),
+        advice=f"{challenge(result, credentials(destination, result))} {meaning}".strip(),
         response=sent.response,
         error_class=sent.error_class,
         detail=sent.detail,

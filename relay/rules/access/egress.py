@@ -149,6 +149,14 @@ def within(address: str, cidrs: tuple[str, ...]) -> bool:
     return any((getattr(ip, "ipv4_mapped", None) or ip) in network for network in _networks(cidrs))
 
 
+def is_loopback(name: str) -> bool:
+    """Whether requests to this host stay on this machine."""
+    try:
+        return ip_address(name).is_loopback
+    except ValueError:
+        return name == "localhost" or name.endswith(".localhost")
+
+
 def is_address(host: str) -> bool:
     """Whether `host`, without brackets, is an address in its usual notation."""
     try:

@@ -4,8 +4,8 @@ Whoever reads a fingerprint can test guesses against it. So it is a salted scryp
 16 MB and as much time as the fingerprint itself.
 
 Headers and `auth` are not compared: each replica may have a token of its own. But the cloud of an identity counts as a
-part of the URL, and so does the use of bodies in `requests`. So a replica that cannot read such a setting, and goes on
-without it, is reported whatever its version.
+part of the URL, and so does the use of bodies in `requests`, or of `httpx.auth`. So a replica that cannot read such a
+setting, and goes on without it, is reported whatever its version.
 """
 
 import hashlib
@@ -14,7 +14,7 @@ from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Literal
 
-from relay.model.destination import Destination, Identity, PrivateKey
+from relay.model.destination import Destination, Httpx, Identity, PrivateKey
 from relay.model.fleet import Disagreement, Fingerprint
 
 #: For how many seconds replicas may disagree, as they do during a rollout.
@@ -37,6 +37,8 @@ def target(destination: Destination) -> Target:
     url = f"{destination.url} {destination.auth.cloud}" if isinstance(destination.auth, Identity) else destination.url
     if any(form.is_shaped for form in destination.requests):
         url += " with bodies"
+    if isinstance(destination.auth, Httpx) and destination.auth.factory:
+        url += " with httpx.auth"
     return Target(url, tuple(sorted(key.hex() for key in keys)))
 
 

@@ -95,6 +95,8 @@ def classify_failure(
         return Unauthorized(detail) if result.error_class is ErrorClass.TOKEN else Failed(result.error_class, detail)
     withheld = tuple(withheld)
     detail = _status_line(result, withheld, url)
+    if result.flow_error:
+        detail += f"; then {_one_line(result.flow_error)}"
     if result.status in permanent_statuses:
         return Refused(ErrorClass.STATUS, detail)
     if result.status == 410:

@@ -232,10 +232,11 @@ def _percent_encoded(text: str) -> str:
 
 def _refuse_unsafe(sent: list[tuple[str, str]]) -> None:
     """Raise ValueError for control characters, above all line breaks, even if an earlier check has missed them."""
-    if not _is_safe("".join(chain.from_iterable(sent))):
-        name = next(name for name, value in sent if not _is_safe(name + value))
+    if not is_safe("".join(chain.from_iterable(sent))):
+        name = next(name for name, value in sent if not is_safe(name + value))
         raise ValueError(f"header {name!r} contains a character that cannot be sent in a header")
 
 
-def _is_safe(text: str) -> bool:
+def is_safe(text: str) -> bool:
+    """Whether `text` has only characters that can be sent in a header."""
     return text.isascii() and not text.encode().translate(None, _SAFE_BYTES)

@@ -37,6 +37,7 @@ _KINDS: Mapping[str, Schema] = {
     },
     "topic, `prefix.*` or `*`": _TEXT,
     "JSON value": {"type": ["object", "array", "string", "number", "boolean", "null"]},
+    "any value, {env: NAME} or {file: PATH}": {"type": ["object", "array", "string", "number", "boolean", "null"]},
     "JSON with fields": {"type": ["object", "array", "string", "number", "boolean"]},
     "filter": {"anyOf": [{"$ref": "#/definitions/filter"}, {"type": "null"}]},
     "any, public, list of networks": {

@@ -59,6 +59,7 @@ _RULES = """\
 - `retry.base_s` ≤ `retry.cap_s`.
 - `signed: true` requires `secrets` or `signatures`; `signed: false` forbids them.
 - No two of `headers`, `signatures` and `auth` may set the same header.
+- `httpx` cannot be combined with `auth`.
 - `http://` to a host other than loopback requires `insecure_http: true`.
 - `tls.client_key_file` requires `tls.client_certificate_file`.
 - The headers `Authorization` and `Cookie` must be given by reference.

@@ -1,10 +1,14 @@
 import math
 from collections.abc import AsyncIterator, Callable, Iterator
+from dataclasses import replace
+from typing import Any
 
 import pytest
 
 from relay.http import transport
 from relay.http.sender import Sender
+from relay.model.delivery import Result
+from relay.model.destination import Destination, Httpx
 from tests.support.clock import stopped_clock
 
 #: How long a test waits for a connection to close. After IDLE_S, it would be closed for being idle.
@@ -24,7 +28,15 @@ def start_clock() -> Iterator[Callable[[], None]]:
         yield start
 
 
-@pytest.fixture
-async def sender() -> AsyncIterator[Sender]:
-    async with Sender() as sender:
+class ThroughHttpx(Sender):
+    """Sends as if each destination without `auth` had `httpx: {}`."""
+
+    async def send(self, destination: Destination, *arguments: Any, **keywords: Any) -> Result:
+        return await super().send(replace(destination, auth=destination.auth or Httpx()), *arguments, **keywords)
+
+
+@pytest.fixture(params=[pytest.param(Sender, id="own"), pytest.param(ThroughHttpx, id="httpx", marks=pytest.mark.rest)])
+async def sender(request: pytest.FixtureRequest) -> AsyncIterator[Sender]:
+    """Each test of the sender runs over both ways of sending."""
+    async with request.param() as sender:
         yield sender

@@ -1,24 +1,21 @@
 """Requests with a method and a path of their own, as they arrive."""
 
-from relay.http.sender import Sender
 from relay.model.destination import Destination, RequestForm
 
 FORM = RequestForm("*", "PATCH", "/a%2Fb%20%25")
 
 
-async def test_the_method_and_the_path_are_those_of_one_request(receiver):
+async def test_the_method_and_the_path_are_those_of_one_request(sender, receiver):
     destination = Destination("search", receiver.url("/docs/?refresh=true"))
-    async with Sender() as sender:
-        await sender.send(destination, [], b"{}", form=FORM)
-        await sender.send(destination, [], b"{}")
+    await sender.send(destination, [], b"{}", form=FORM)
+    await sender.send(destination, [], b"{}")
     assert [(each.method, each.target, each.body) for each in receiver.arrivals] == [
         ("PATCH", "/docs/a%2Fb%20%25?refresh=true", b"{}"),
         ("POST", "/docs/?refresh=true", b"{}"),
     ]
 
 
-async def test_a_proxy_gets_the_whole_url_with_the_path(receiver):
-    async with Sender() as sender:
-        await sender.send(Destination("search", "http://127.0.0.1:9/docs", proxy=receiver.url("")), [], b"", form=FORM)
+async def test_a_proxy_gets_the_whole_url_with_the_path(sender, receiver):
+    await sender.send(Destination("search", "http://127.0.0.1:9/docs", proxy=receiver.url("")), [], b"", form=FORM)
     [arrival] = receiver.arrivals
     assert (arrival.method, arrival.target) == ("PATCH", "http://127.0.0.1:9/docs/a%2Fb%20%25")

@@ -1,0 +1,172 @@
+"""Sends a job through `httpx.AsyncClient`, which runs the flow of the user's `httpx.Auth`.
+
+The client's transport tells the job's request from the flow's own ones, such as a login. The job's request goes over
+the same connections as every delivery, and `relay.rules.outcomes.auth_flow` makes one result from its answers.
+"""
+
+import asyncio
+import logging
+from collections.abc import Awaitable, Callable
+from dataclasses import replace
+from http.cookiejar import CookieJar
+
+import httpx
+
+from relay.errors import ShortageError, UnsentError
+from relay.http.auth.authenticator import Post, Request
+from relay.http.auth.httpx_request import FlowError, JobRequest
+from relay.http.auth.user_code import make_auth
+from relay.http.connections.dial import authority, host
+from relay.http.httpx_transport import ClientTransport, response_of
+from relay.http.resources.cpu_wait import Wait
+from relay.http.resources.shortage import shortage
+from relay.model.delivery import Answer, ErrorClass, Fault, Result
+from relay.model.destination import Httpx
+from relay.rules.access.egress import is_loopback
+from relay.rules.outcomes.auth_flow import concluded, is_harmless
+
+_SendOther = Callable[[httpx.Request, float, Wait], Awaitable[Answer]]
+
+_LATE = "httpx.auth had not finished at the deadline"
+_NO_STREAM = httpx.ByteStream(b"")
+
+# httpx logs each URL, which may be a secret, and the user's module may lower the level of the root logger.
+logging.getLogger("httpx").setLevel(logging.WARNING)
+
+
+class HttpxAuthenticator:
+    """The `httpx.Auth` of one destination, which all its attempts share. Raises ConfigError if it cannot be made.
+
+    `transport` makes the connections for the flow's own requests.
+    """
+
+    def __init__(self, setting: Httpx, transport: Callable[[], ClientTransport]) -> None:
+        self._auth = None if setting.factory is None else make_auth(setting.factory, setting.arguments)
+        self._insecure_http = setting.insecure_http
+        self._make_transport = transport
+        self._transport: ClientTransport | None = None
+
+    def send(self, request: Request, post: Post, until_s: float, wait: Wait) -> Awaitable[Result]:
+        """Run the flow until `until_s`."""
+        return _Attempt(self._auth, JobRequest(request), post, self._send_other, until_s, wait).run()
+
+    def close(self) -> None:
+        """Close the flow's own connections, once their requests have ended."""
+        if self._transport is not None:
+            self._transport.close()
+
+    async def _send_other(self, request: httpx.Request, until_s: float, wait: Wait) -> Answer:
+        url = request.url
+        if url.scheme not in {"http", "https"} or not url.host:
+            raise FlowError("httpx.auth made a request without an http or https URL")
+        if url.scheme == "http" and not (self._insecure_http or is_loopback(host(url))):
+            raise FlowError(f"httpx.auth made a plain http request to {authority(url)}, which needs insecure_http")
+        self._transport = self._transport or self._make_transport()
+        try:
+            result = await self._transport.send(request, until_s, wait)
+        except TimeoutError as phase:
+            result = Fault(ErrorClass.DEADLINE, f"timed out {phase}")
+        if isinstance(result, Fault):
+            raise FlowError(f"httpx.auth got no response from {authority(url)}: {result.detail}")
+        return result
+
+
+class _NoCookies(CookieJar):
+    def extract_cookies(self, response: object, request: object) -> None:
+        """Keep none."""
+
+
+class _Attempt(httpx.AsyncBaseTransport):
+    """One run of a flow, and the transport of its client."""
+
+    def __init__(
+        self, auth: httpx.Auth | None, job: JobRequest, post: Post, send_other: _SendOther, until_s: float, wait: Wait
+    ) -> None:
+        self._auth = auth
+        self._job = job
+        self._post = post
+        self._send_other = send_other
+        self._until_s = until_s
+        self._wait = wait
+        self._timeout = asyncio.timeout_at(until_s)
+        self._results: list[Result] = []  # of the job's requests
+        self._responses: list[httpx.Response] = []
+        self._withheld: tuple[str, ...] = ()
+        self._after_other = ""
+        # What the relay's own code has raised. The flow's `finally` may raise something else in its place.
+        self._raised: BaseException | None = None
+
+    async def run(self) -> Result:
+        """Return the attempt's result. Raises as `post` does, but not "unsent" once the job may have had an effect."""
+        client = httpx.AsyncClient(transport=self, cookies=_NoCookies(), timeout=None, trust_env=False)  # noqa: S113
+        failure = None
+        try:
+            async with self._timeout:
+                # Unlike the client's other methods, this one adds no header.
+                await client.send(self._job.request, auth=self._auth)
+        except (Exception, SystemExit, asyncio.CancelledError) as error:  # noqa: BLE001 - the user's code may raise any
+            # The flow also gets CancelledError if it awaits a task that another attempt's deadline has cancelled.
+            if (task := asyncio.current_task()) is not None and task.cancelling():
+                raise asyncio.CancelledError from None
+            self._raised = self._raised or shortage(error)
+            if self._raised is not None and not self._is_unsent_too_late():
+                raise self._raised from None
+            failure = self._failure(error)
+        finally:
+            # Both are cycles of references, which would keep the payload in memory until the next garbage collection.
+            self._raised = None
+            for response in self._responses:
+                response.stream = _NO_STREAM
+        return concluded(self._results, failure)
+
+    async def handle_async_request(self, request: httpx.Request) -> httpx.Response:
+        """Send a request that the flow has yielded."""
+        body = await request.aread()
+        # Code that blocks cannot be interrupted, and a request after the deadline could outlast the job's lease.
+        if self._auth is not None and (self._timeout.expired() or asyncio.get_running_loop().time() >= self._end_s):
+            raise FlowError(_LATE)
+        # A connection keeps the deadline itself, since a response counts even if its body is not complete by then.
+        self._timeout.reschedule(None)
+        try:
+            if self._job.matches(request, body):
+                self._after_other = ""
+                answer = await self._send_job(request)
+            else:
+                answer = await self._send_other(request, self._until_s, self._wait)
+                self._after_other = f" after status {answer.status} from {authority(request.url)}"
+        except UnsentError as error:
+            self._raised = error
+            raise
+        finally:
+            self._timeout.reschedule(self._end_s)
+        self._responses.append(response_of(answer))
+        return self._responses[-1]
+
+    @property
+    def _end_s(self) -> float:
+        return self._until_s + self._wait.spent_s
+
+    async def _send_job(self, request: httpx.Request) -> Answer:
+        target, headers = self._job.written(request)
+        self._withheld += self._job.credentials(target, headers)
+        try:
+            result = await self._post(target, headers)
+        except Exception as error:
+            self._raised = error
+            raise
+        if isinstance(result, Fault):
+            self._results.append(result)
+            raise FlowError(result.detail)
+        self._results.append(replace(result, withheld=self._withheld))
+        return result
+
+    def _is_unsent_too_late(self) -> bool:
+        """Whether the error would release the job as if it had never been sent, although it may have had an effect."""
+        return isinstance(self._raised, UnsentError | ShortageError) and not all(map(is_harmless, self._results))
+
+    def _failure(self, error: BaseException) -> str:
+        if self._raised is not None:
+            return f"the flow's next request was not sent ({type(self._raised).__name__})"
+        if isinstance(error, FlowError):
+            return str(error)
+        return _LATE if self._timeout.expired() else f"httpx.auth raised {type(error).__name__}{self._after_other}"

@@ -1,0 +1,48 @@
+"""The result of an attempt whose `httpx.Auth` may have sent the job several times or never, and may have failed.
+
+| the job's last request             | the flow has ended | the flow has failed                              |
+|------------------------------------|--------------------|--------------------------------------------------|
+| was never sent                     | a `token` fault    | a `token` fault, which is not charged            |
+| got no answer                      | its fault          | its fault                                        |
+| got 401 or 403                     | that answer        | a `token` fault, as when OAuth's renewal fails   |
+| got 2xx                            | that answer        | an `internal` fault, so the job is sent again    |
+| got another answer                 | that answer        | that answer, with the failure in its detail      |
+
+A 2xx does not count after a failure, since the flow may have read in it that its session had ended.
+
+Early tries are not counted if their result says that they had no effect. So such a result becomes an `internal` fault
+if an earlier request of the job may have had one.
+"""
+
+from collections.abc import Sequence
+from dataclasses import replace
+
+from relay.model.delivery import HARMLESS_CLASSES, HARMLESS_STATUSES, Answer, ErrorClass, Fault, Result
+
+_UNAUTHENTICATED = frozenset({401, 403})
+
+
+def concluded(results: Sequence[Result], failure: str | None) -> Result:
+    """Return the attempt's result. `results` are those of the job's requests, and `failure` is how the flow failed."""
+    result = _of_last(results[-1] if results else None, failure)
+    earlier = next((each for each in results if not is_harmless(each)), None)
+    if isinstance(earlier, Answer) and is_harmless(result):
+        end = result.detail if isinstance(result, Fault) else f"status {result.status}"
+        return Fault(ErrorClass.INTERNAL, f"httpx.auth sent the job again after status {earlier.status}; then {end}")
+    return result
+
+
+def is_harmless(result: Result) -> bool:
+    """Whether a request with this result has certainly had no effect."""
+    return result.status in HARMLESS_STATUSES if isinstance(result, Answer) else result.error_class in HARMLESS_CLASSES
+
+
+def _of_last(last: Result | None, failure: str | None) -> Result:
+    if last is None:
+        return Fault(ErrorClass.TOKEN, failure or "httpx.auth ended without sending the job's request")
+    if failure is None or isinstance(last, Fault):
+        return last
+    detail = f"the receiver answered {last.status}; then {failure}"
+    if last.status in _UNAUTHENTICATED:
+        return Fault(ErrorClass.TOKEN, detail)
+    return Fault(ErrorClass.INTERNAL, detail) if 200 <= last.status <= 299 else replace(last, flow_error=failure)
