@@ -1,0 +1,263 @@
+"""The setting `httpx` in the configuration, in commands and in replicas."""
+
+import asyncio
+import hmac
+import json
+import signal
+import sys
+import types
+
+import pytest
+import yaml
+from aiohttp import web
+
+from relay.config.changes import Configuration, difference
+from relay.local.sandbox import last_lines
+from relay.model.delivery import Answer
+from relay.model.destination import Httpx
+from relay.operator.ping_advice import challenge
+from relay.rules.diagnosis.fingerprints import target
+from tests.support import outside
+from tests.support.pages import snippet
+from tests.support.ports import free_port, listens
+from tests.support.receiver import Receiver
+from tests.support.table import rows, until
+from tests.system.credentials import flows
+
+PAGE = "docs/receive/credentials.md"
+FLOWS = flows.__name__
+HIDDEN = "hunter2-hidden"
+SHOP = "destinations: {shop: {url: 'https://shop.example', signed: false, %s}}"
+INSERT = """
+INSERT INTO outbox.job (topic, destination, entity_key, payload)
+SELECT 't', %s, n::text, json_build_object('n', n) FROM generate_series(1, %s) n
+"""
+LIGHTTPD = """
+server.bind = "127.0.0.1"
+server.port = {port}
+server.document-root = "{folder}"
+server.modules = ("mod_auth", "mod_authn_file", "mod_proxy")
+auth.backend = "plain"
+auth.backend.plain.userfile = "{folder}/users"
+auth.require = ("/" => (
+    "method" => "digest", "algorithm" => "SHA-256|MD5", "realm" => "hooks", "require" => "valid-user"
+))
+proxy.server = ("" => (("host" => "127.0.0.1", "port" => {behind})))
+"""
+
+
+def example(name):
+    return yaml.safe_load(snippet(PAGE, "httpx"))["destinations"][name]["httpx"]
+
+
+@pytest.fixture
+def _partner_auth(monkeypatch):
+    """The manual's module can be imported."""
+    module = types.ModuleType("partner_auth")
+    exec(snippet(PAGE, "partner_auth"), vars(module))  # noqa: S102 - the manual's own code
+    monkeypatch.setitem(sys.modules, "partner_auth", module)
+
+
+@pytest.mark.parametrize(
+    ("keys", "why"),
+    [
+        ("httpx: {}, auth: {bearer: {env: K}}",
+         "httpx: cannot be combined with destinations.shop.auth; remove one of the two"),
+        ("httpx: {auth: httpx.DigestAuth}", "httpx.auth: expected MODULE:NAME, such as httpx:DigestAuth"),
+        ("httpx: {arguments: {a: 1}}",
+         "httpx.arguments: needs destinations.shop.httpx.auth, the callable that gets them; "
+         "set that, or remove this key"),
+        (f"httpx: {{auth: 'a:b', arguments: {HIDDEN}}}", "httpx.arguments: is text; must be a mapping"),
+        ("httpx: {auth: 'a:b', arguments: {keys: [{env: NOPE}]}}",
+         "httpx.arguments.keys[0]: environment variable NOPE is not set or empty"),
+    ],
+)  # fmt: skip
+def test_a_wrong_setting_is_refused(refused, keys, why):
+    assert refused(SHOP % keys, K=HIDDEN) == [f"relay.yaml:1: destinations.shop.{why}"]
+
+
+@pytest.mark.parametrize("section", ["defaults", "endpoints"])
+def test_only_a_configured_destination_can_name_code(refused, section):
+    [line] = refused(f"{section}: {{httpx: {{auth: 'httpx:Auth'}}}}")
+    assert f"{section}.httpx: unknown key" in line
+
+
+def test_arguments_keep_their_types_and_a_reference_is_a_secret_at_any_depth(loaded):
+    settings = loaded(SHOP % "httpx: {auth: 'a:b', arguments: {n: 1, of: {headers: {env: K}}}}", K=HIDDEN)
+    [shop] = settings.resolved_destinations()
+    assert json.loads(shop.auth.arguments) == {"n": 1, "of": {"headers": HIDDEN}}
+    assert HIDDEN in shop.withheld
+    assert HIDDEN not in f"{settings!r} {shop!r} {settings.model_dump()}"
+
+
+def test_an_only_argument_may_be_named_file(loaded):
+    [shop] = loaded(SHOP % "httpx: {auth: 'httpx:NetRCAuth', arguments: {file: netrc}}").resolved_destinations()
+    assert json.loads(shop.auth.arguments) == {"file": "netrc"}
+
+
+@pytest.mark.parametrize("keys", ["httpx: {}", "httpx: {auth: 'httpx:Auth'}"])
+def test_a_reload_notices_the_setting(loaded, keys):
+    old, new = (Configuration(each, each.resolved_destinations()) for each in (loaded(SHOP % ""), loaded(SHOP % keys)))
+    assert difference(old, new) == ["destinations.shop.httpx"]
+
+
+def test_replicas_disagree_if_only_one_has_the_code():
+    assert target(Receiver().destination()) != target(Receiver().destination(auth=Httpx("a:b")))
+
+
+@pytest.mark.parametrize(
+    ("name", "why"),
+    [
+        ("absent_module:Auth", "cannot be imported: there is no module absent_module;"),
+        ("httpx:Absent", "cannot be imported: AttributeError;"),
+        ("httpx:__version__", "is not callable;"),
+        ("httpx:DigestAuth", "does not accept its arguments: missing a required argument: 'username';"),
+        (f"{FLOWS}:refusing", "raised ValueError;"),
+        (f"{FLOWS}:exiting", "raised SystemExit;"),
+        ("builtins:dict", "returned dict; it must return an httpx.Auth"),
+        (f"{FLOWS}:OnlySync", "has only sync_auth_flow, which is never called;"),
+    ],
+)
+async def test_code_that_cannot_be_used_is_named_with_the_cause(sender, name, why):
+    said = sender.authenticators.load(Receiver().destination(auth=Httpx(name, json.dumps({"key": HIDDEN}))))
+    assert said.startswith(f"{name} {why}")
+    assert HIDDEN not in said
+
+
+async def test_only_commands_that_send_or_check_import_the_code(installation, receiver):
+    installation.configure({"shop": {"url": receiver.url(), "httpx": {"auth": "absent_module:Auth"}}})
+    for command in (["sync"], ["status"], ["ping", "shop", "--dry-run"]):
+        done = await installation.command(*command)
+        assert (done.code, "absent_module" in done.output + done.error) == (0, False)
+    for command in (["check"], ["run"], ["ping", "shop"]):
+        done = await installation.command(*command)
+        assert done.code != 0
+        assert "httpx.auth: absent_module:Auth cannot be imported" in done.output + done.error
+    assert receiver.arrivals == []
+
+
+async def test_a_replica_may_skip_a_destination_whose_code_is_broken(installation, receiver):
+    destinations = {"shop": {"url": receiver.url(), "httpx": {"auth": "a:b"}}, "other": {"url": receiver.url()}}
+    installation.configure(destinations, replica={"skip_broken_destinations": True})
+    await (await installation.start()).event("destination_skipped", destination="shop")
+
+
+async def test_a_reload_takes_a_changed_secret_and_refuses_broken_code(installation, receiver, connection, tmp_path):
+    def configure(name):
+        httpx = {"auth": f"{FLOWS}:{name}", "arguments": {"key": {"file": str(key)}}}
+        installation.configure({"shop": {"url": receiver.url(), "httpx": httpx}})
+
+    key = tmp_path / "key"
+    key.write_text("first-key")
+    configure("Keyed")
+    replica = await installation.start()
+    key.write_text("second-key")
+    replica.signal(signal.SIGHUP)
+    await replica.event("configuration_read", changed=["destinations.shop.httpx"])
+    configure("refusing")
+    replica.signal(signal.SIGHUP)
+    await replica.event("configuration_refused")
+    await connection.execute(
+        "INSERT INTO outbox.job (topic, destination, payload, headers) VALUES ('t', 'shop', '{}', %s)",
+        [json.dumps({"authorization": "of the producer", "x-key": "of the producer"})],
+    )
+    [arrival] = await receiver.wait_for(1)
+    assert (arrival.headers.getall("X-Key"), arrival.headers.get("Authorization")) == (["second-key"], None)
+    assert "-key" not in str(replica.events).replace(str(tmp_path), "")
+
+
+async def test_a_flow_that_raises_is_recorded_by_its_type_and_disturbs_no_other_destination(
+    installation, receiver, connection
+):
+    installation.environment["KEY"] = HIDDEN
+    raising = {"auth": f"{FLOWS}:Raising", "arguments": {"key": {"env": "KEY"}}}
+    installation.configure(
+        {"shop": {"url": receiver.url(), "httpx": raising}, "other": {"url": receiver.url(), "httpx": {}}}
+    )
+    await connection.execute(INSERT, ["shop", 5])
+    replica = await installation.start()
+    await until(connection, "SELECT count(*) > 0 FROM outbox.attempt")
+    await connection.execute(INSERT, ["other", 5])
+    await until(connection, "SELECT count(*) = 5 FROM outbox.job WHERE status = 'done'")
+    assert await replica.stop() == 0
+    assert await rows(connection, "SELECT DISTINCT attempts FROM outbox.job WHERE destination = 'shop'") == [(0,)]
+    recorded = await rows(connection, "SELECT DISTINCT error_class, detail FROM outbox.attempt")
+    assert recorded == [("token", "httpx.auth raised LookupError")]
+    assert HIDDEN not in str(replica.events)
+
+
+@pytest.mark.usefixtures("_partner_auth")
+async def test_the_manuals_signature_verifies(loaded, sender, receiver):
+    settings = {"url": receiver.url("/hook?a=b"), "signed": False, "deadline_s": 50, "httpx": example("partner")}
+    text = json.dumps({"defaults": {"connect_timeout_s": 50}, "destinations": {"partner": settings}})
+    [partner] = loaded(text, PARTNER_KEY=HIDDEN).resolved_destinations()
+    await sender.send(partner, [], b"{}")
+    [arrival] = receiver.arrivals
+    signed = f"/hook?a=b\n{arrival.headers['X-Nonce']}\n{{}}".encode()
+    assert arrival.headers["X-Signature"] == hmac.new(HIDDEN.encode(), signed, "sha256").hexdigest()
+
+
+@pytest.mark.usefixtures("_partner_auth")
+async def test_the_manuals_login_is_shared_by_all_attempts_and_renewed_once(sender, receiver):
+    tokens = []
+
+    async def answer(arrival):
+        if arrival.path == "/login":
+            tokens.append(f"token-{len(tokens)}")
+            return web.json_response({"token": tokens[-1]})
+        return web.Response(status=204 if arrival.headers["Authorization"] == f"Bearer {tokens[-1]}" else 401)
+
+    receiver.answer = answer
+    login = Httpx("partner_auth:Login", json.dumps({"url": receiver.url("/login"), "password": HIDDEN}))
+    destination = receiver.destination(auth=login)
+    for _ in range(2):
+        results = await asyncio.gather(*(sender.send(destination, [], b"{}") for _ in range(5)))
+        assert [each.status for each in results] == [204] * 5
+        tokens.append("revoked")
+    assert tokens == ["token-0", "revoked", "token-2", "revoked"]
+
+
+@pytest.mark.parametrize(
+    ("header", "schemes"),
+    [
+        ('Digest realm="a, Bearer b", qop="auth", stale=false, Basic realm=a', "Digest or Basic"),
+        ("Negotiate, NTLM", "Negotiate or NTLM"),
+        ("Bearer error = invalid, scope = a", "Bearer"),
+        (f"{HIDDEN}, \x1b[2J", None),
+        ("", None),
+    ],
+)
+def test_ping_shows_only_the_schemes_of_a_challenge(header, schemes):
+    said = challenge(Answer(401, {"www-authenticate": header}, b""), [HIDDEN])
+    assert said == (f"The receiver asks for the authentication scheme {schemes}." if schemes else "")
+
+
+@pytest.mark.needs("lighttpd")
+async def test_the_manuals_digest_delivers_through_lighttpd(installation, sandbox, receiver, connection, tmp_path):
+    port = free_port()
+    (tmp_path / "users").write_text(f"shop:{HIDDEN}\n")
+    (tmp_path / "lighttpd.conf").write_text(LIGHTTPD.format(port=port, folder=tmp_path, behind=receiver.port))
+    argv = [outside.program("lighttpd"), "-D", "-f", str(tmp_path / "lighttpd.conf")]
+    server = sandbox.start(argv, log=tmp_path / "lighttpd.log")
+    try:
+        await listens(port)
+        assert server.poll() is None, last_lines(tmp_path / "lighttpd.log")
+        installation.environment["ARCHIVE_PASSWORD"] = HIDDEN
+        url = f"http://127.0.0.1:{port}/hooks?a=b"
+        requests = {"t": {"method": "PUT", "path": "/{entity_key}"}, "relay.ping": {}}
+        archive = {"url": url, "httpx": example("archive"), "requests": requests}
+        installation.configure({"archive": archive, "plain": {"url": url}})
+        assert "asks for the authentication scheme Digest." in (await installation.command("ping", "plain")).output
+        assert "delivered, status 204" in (await installation.command("ping", "archive")).output
+        await connection.execute(INSERT, ["archive", 20])
+        assert (await installation.command("run", "--until-idle")).code == 0
+    finally:
+        server.kill()
+        server.wait()
+        sandbox.forget(server)
+    assert await rows(connection, "SELECT status, attempts, count(*) FROM outbox.job GROUP BY 1, 2") == [
+        ("done", 1, 20)
+    ]
+    assert {(each.target, each.body) for each in receiver.arrivals if each.method == "PUT"} == {
+        (f"/hooks/{n}?a=b", b'{"n" : %d}' % n) for n in range(1, 21)
+    }

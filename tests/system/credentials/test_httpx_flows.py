@@ -1,0 +1,361 @@
+"""What a flow of `httpx.auth` may do with the job's request, and what its attempt then ends with."""
+
+import asyncio
+import gc
+import itertools
+import json
+import logging
+import sys
+import time
+
+import httpx
+import pytest
+from aiohttp import web
+
+from relay.engine.deliver.outcome import decide
+from relay.engine.early.failures import is_harmless
+from relay.errors import ExpiredError
+from relay.model.delivery import Answer, ErrorClass, Fault
+from relay.model.destination import Httpx, RequestForm
+from relay.operator.direct_delivery import unstored_job
+from relay.rules.outcomes.auth_flow import concluded
+from relay.rules.requests.headers import headers
+from relay.rules.requests.method_and_path import filled
+from tests.support.clock import skip_time
+from tests.support.ports import free_port
+from tests.support.receiver import OK, Receiver, answering, receiving, status
+from tests.system.credentials import flows
+
+__all__ = ["skip_time"]  # a fixture
+
+SCRIPTED = Httpx(f"{flows.__name__}:Scripted")
+JOB = unstored_job("receiver", "order.paid", '{"total":  "19.99"}')
+TOKEN = "token-of-the-flow-123"
+
+
+@pytest.fixture
+def send(sender, receiver, monkeypatch):
+    """Sends JOB, signed, with the flow that it is given."""
+
+    async def run(flow, to=receiver, expires_s=float("inf"), **settings):
+        monkeypatch.setattr(flows, "script", flow)
+        destination = to.destination(**{"auth": SCRIPTED, "secrets": (b"key",), **settings})
+        return await sender.send(destination, headers(JOB, destination, 0), JOB.body, expires_s)
+
+    return run
+
+
+def settled(result, receiver):
+    return decide(JOB, result, receiver.destination(), duration_s=0, rng=0, now_epoch_s=0)
+
+
+def in_turn(*statuses):
+    left = iter(statuses)
+
+    async def answer(_arrival):
+        return web.Response(status=next(left))
+
+    return answer
+
+
+async def once(request):
+    yield request
+
+
+async def raising_afterwards(request):
+    yield request
+    raise LookupError(TOKEN)
+
+
+@pytest.mark.parametrize("body", [b"", b"\xff\x00 {}"])
+@pytest.mark.parametrize("method", ["POST", "DELETE"])
+async def test_both_ways_send_the_same_bytes_whatever_the_environment(sender, monkeypatch, tmp_path, method, body):
+    seen = []
+
+    async def record(connection):
+        while True:
+            seen.append(await connection.request())
+            await connection.write(OK.replace(b"\r\n", b"\r\nSet-Cookie: a=b\r\n", 1))
+
+    (tmp_path / "netrc").write_text("default login shop password hidden")
+    monkeypatch.setenv("NETRC", str(tmp_path / "netrc"))
+    monkeypatch.setenv("ALL_PROXY", f"http://127.0.0.1:{free_port()}")
+    job = unstored_job("receiver", "t", "{}")
+    job.entity_key = "a/b ü%2e..?#[]"
+    form = filled(RequestForm("*", method, "//!$&'()*+,;=:@%2f/{entity_key}"), job, "")
+    async with receiving(record) as receiver:
+        for auth in (None, Httpx(), Httpx()):
+            own = (("Accept-Encoding", "gzip"), ("x-lower", "a"))
+            destination = receiver.destination(url=receiver.url("/a%20b?c=%2F+d&e"), auth=auth, headers=own)
+            await sender.send(destination, headers(job, destination, 0), body, form=form)
+    assert seen == [seen[0]] * 3
+
+
+async def test_a_login_gets_none_of_the_jobs_headers_and_no_cookie_is_kept(send, receiver):
+    async def flow(request):
+        yield httpx.Request("POST", login.url("/login"), content=b"me")
+        yield request
+
+    receiver.answer = status(204, Set_Cookie="a=b")
+    async with Receiver(status(200, Set_Cookie="a=b")) as login:
+        assert [(await send(flow)).status for _ in range(2)] == [204, 204]
+    assert [set(each.headers) for each in login.arrivals] == [{"Host", "Content-Length"}] * 2
+    assert [("webhook-signature" in each.headers, "Cookie" in each.headers) for each in receiver.arrivals] == [
+        (True, False)
+    ] * 2
+
+
+async def test_the_flow_gets_the_values_of_a_repeated_header_apart(send):
+    cookies = {}
+
+    async def flow(request):
+        cookies.update((yield request).cookies)
+
+    two = b"\r\nSet-Cookie: a=1; Expires=Fri, 01 Jan 2100 00:00:00 GMT\r\nSet-Cookie: b=2\r\n"
+    async with receiving(answering(OK.replace(b"\r\n", two, 1))) as receiver:
+        await send(flow, receiver)
+    assert cookies == {"a": "1", "b": "2"}
+
+
+@pytest.mark.parametrize("location", ["http://[", "mailto:a", "http://a:b/"])
+async def test_a_location_that_is_no_url_is_no_failure_of_the_flow(send, receiver, location):
+    receiver.answer = status(302, Location=location)
+    result = await send(once)
+    assert (result.status, result.flow_error) == (302, "")
+
+
+@pytest.mark.parametrize("copies_headers", [True, False])
+async def test_a_new_request_with_the_jobs_body_is_the_jobs_request(send, receiver, copies_headers):
+    async def flow(request):
+        own = request.headers if copies_headers else None
+        yield httpx.Request("POST", request.url, params={"sig": "1"}, headers=own, content=request.content)
+
+    assert (await send(flow)).status == 204
+    [arrival] = receiver.arrivals
+    assert (arrival.target, arrival.body) == ("/hook?sig=1", JOB.body)
+    assert arrival.headers.getall("Idempotency-Key") == [JOB.idempotency_key]
+
+
+@pytest.mark.parametrize("change", ["origin", "method", "body", "origin in place"])
+async def test_the_jobs_headers_go_on_no_other_request(send, receiver, change):
+    async def flow(request):
+        if change == "origin in place":
+            request.url = httpx.URL(other.url())
+            yield request
+        method, url = "PUT" if change == "method" else "POST", other.url() if change == "origin" else request.url
+        yield httpx.Request(method, url, headers=request.headers, content=b"" if change == "body" else request.content)
+
+    async with Receiver() as other:
+        result = await send(flow)
+    why = "httpx.auth made a request with the job's headers, but another method, origin or body"
+    assert (result, receiver.arrivals, other.arrivals) == (Fault(ErrorClass.TOKEN, why), [], [])
+
+
+async def test_a_header_with_a_line_break_is_not_sent(send, receiver):
+    async def flow(request):
+        request.headers["X-Token"] = "a\r\nX-Other: b"
+        yield request
+
+    assert ((await send(flow)).error_class, receiver.arrivals) == (ErrorClass.TOKEN, [])
+
+
+async def test_the_answer_to_a_login_delivers_no_job(send, receiver):
+    async def flow(_request):
+        yield httpx.Request("POST", receiver.url("/login"))
+
+    assert await send(flow) == Fault(ErrorClass.TOKEN, "httpx.auth ended without sending the job's request")
+
+
+async def test_the_answer_to_a_logout_does_not_replace_the_jobs(send, receiver):
+    async def flow(request):
+        yield request
+        yield httpx.Request("POST", receiver.url("/logout"))
+
+    receiver.answer = in_turn(500, 200)
+    assert (await send(flow)).status == 500
+
+
+@pytest.mark.parametrize("error", [LookupError, SystemExit, TimeoutError, asyncio.CancelledError])
+async def test_an_exception_before_the_jobs_request_is_not_charged(send, receiver, error):
+    async def flow(request):
+        raise error(TOKEN)
+        yield request
+
+    settlement = settled(await send(flow), receiver)
+    assert (settlement.charged, settlement.failure.detail) == (False, f"httpx.auth raised {error.__name__}")
+
+
+@pytest.mark.parametrize(
+    ("answer", "charged", "error_class", "detail"),
+    [
+        (401, False, "token", "the receiver answered 401"),
+        (200, True, "internal", "the receiver answered 200"),
+        (503, True, "status", "503 Service Unavailable"),
+    ],
+)
+async def test_an_exception_after_the_jobs_request(send, receiver, answer, charged, error_class, detail):
+    receiver.answer = status(answer)
+    settlement = settled(await send(raising_afterwards), receiver)
+    assert (settlement.status, settlement.charged, settlement.failure.error_class) == ("pending", charged, error_class)
+    assert settlement.failure.detail == f"{detail}; then httpx.auth raised LookupError"
+
+
+def test_no_attempt_counts_as_harmless_once_one_of_its_requests_may_have_had_an_effect():
+    receiver = Receiver()
+    answers = [Answer(each, {}, b"") for each in (200, 302, 401, 403, 404, 429, 500, 503)]
+    for first, last, failure in itertools.product(
+        answers, [*answers, *(Fault(each, "") for each in ErrorClass)], (None, "failed")
+    ):
+        settlement = settled(concluded([first, last], failure), receiver)
+        if first.status in {200, 302, 500} and settlement.failure is not None:
+            assert settlement.charged
+            assert not is_harmless(settlement.failure), (first, last, failure)
+
+
+async def test_a_login_without_a_connection_is_not_charged(send, receiver):
+    async def flow(request):
+        yield httpx.Request("GET", f"http://127.0.0.1:{port}/{TOKEN}")
+        yield request
+
+    port = free_port()
+    why = f"httpx.auth got no response from 127.0.0.1:{port}: cannot connect to 127.0.0.1:{port}: Connection refused"
+    assert (await send(flow), receiver.arrivals) == (Fault(ErrorClass.TOKEN, why), [])
+
+
+async def test_the_egress_policy_applies_to_a_login(send, receiver):
+    async def flow(_request):
+        yield httpx.Request("GET", receiver.url("/login"))
+
+    assert "not allowed" in (await send(flow, egress="public")).detail
+    assert receiver.arrivals == []
+
+
+@pytest.mark.parametrize("insecure_http", [False, True])
+async def test_a_login_goes_through_the_proxy_and_by_plain_http_only_if_allowed(send, receiver, insecure_http):
+    async def flow(_request):
+        yield httpx.Request("GET", "http://login.invalid/")
+
+    await send(flow, proxy=receiver.url(""), auth=Httpx(SCRIPTED.factory, insecure_http=insecure_http))
+    assert [each.target for each in receiver.arrivals] == ["http://login.invalid/"] * insecure_http
+
+
+@pytest.mark.parametrize("hangs", [True, False], ids=["awaits", "blocks"])
+async def test_no_request_is_sent_after_the_deadline(send, receiver, skip_time, hangs):
+    async def flow(request):
+        skip_time(61)
+        if hangs:
+            await asyncio.Event().wait()
+        yield request
+
+    late = Fault(ErrorClass.TOKEN, "httpx.auth had not finished at the deadline")
+    assert (await send(flow), receiver.arrivals) == (late, [])
+
+
+async def test_all_requests_of_a_flow_share_one_deadline(send, receiver, skip_time):
+    async def slow(arrival):
+        skip_time(400)
+        if arrival.path == "/hook":
+            await asyncio.Event().wait()
+        return web.Response()
+
+    async def flow(request):
+        yield httpx.Request("GET", receiver.url("/login"))
+        try:
+            yield request
+        finally:
+            raise LookupError
+
+    receiver.answer = slow
+    assert (await send(flow, deadline_s=600, connect_timeout_s=600)).error_class is ErrorClass.DEADLINE
+
+
+async def test_an_endless_flow_ends(send, receiver):
+    async def flow(request):
+        while True:
+            yield request
+
+    receiver.answer = status(401)
+    assert (await send(flow)).detail.endswith("httpx.auth raised TooManyRedirects")
+    assert len(receiver.arrivals) == 21
+
+
+@pytest.mark.parametrize("first", [401, 500])
+async def test_an_expired_job_is_not_sent_again_and_is_unsent_only_without_an_effect(send, receiver, skip_time, first):
+    async def flow(request):
+        yield request
+        skip_time(400)
+        yield request
+
+    receiver.answer = status(first)
+    sending = send(flow, expires_s=time.monotonic() + 300, deadline_s=600)
+    if first == 401:
+        with pytest.raises(ExpiredError):
+            await sending
+    else:
+        assert (await sending).status == 500
+    assert len(receiver.arrivals) == 1
+
+
+async def test_a_cancelled_attempt_stays_cancelled_whatever_the_flow_raises(send):
+    async def flow(request):
+        waits.set()
+        try:
+            await asyncio.Event().wait()
+        finally:
+            raise LookupError
+        yield request
+
+    waits = asyncio.Event()
+    task = asyncio.create_task(send(flow))
+    await waits.wait()
+    task.cancel()
+    with pytest.raises(asyncio.CancelledError):
+        await task
+
+
+async def test_what_the_flow_has_added_is_withheld_from_the_response(send, receiver):
+    async def flow(request):
+        request.headers["X-Session"] = f"id={TOKEN}"
+        request.url = request.url.copy_add_param("sig", TOKEN[::-1])
+        yield request
+
+    async def echo(arrival):
+        return web.Response(status=500, text=f"{arrival.target} {arrival.headers['X-Session']}")
+
+    receiver.answer = echo
+    assert settled(await send(flow), receiver).failure.response == b"/hook?sig=[withheld] id=[withheld]"
+
+
+async def test_httpx_logs_no_url(send, caplog):
+    with caplog.at_level(logging.DEBUG):
+        await send(once)
+    assert [each for each in caplog.records if each.name.startswith("http")] == []
+
+
+async def test_a_failed_flow_keeps_no_payload_in_memory(sender, monkeypatch):
+    monkeypatch.setattr(flows, "script", raising_afterwards)
+    body = bytes(1_000)
+    references = sys.getrefcount(body)
+    gc.disable()
+    try:
+        async with receiving(answering(OK)) as receiver:
+            await sender.send(receiver.destination(auth=SCRIPTED), [], body)
+        assert sys.getrefcount(body) == references
+    finally:
+        gc.enable()
+
+
+async def test_digest_is_found_behind_another_challenge_and_remembered_across_a_reload(sender, receiver):
+    async def challenge(arrival):
+        if "Authorization" in arrival.headers:
+            return web.Response(status=204)
+        offers = ['Basic realm="a"', 'Digest realm="a", nonce="n", qop="auth"']
+        return web.Response(status=401, headers=[("WWW-Authenticate", each) for each in offers])
+
+    receiver.answer = challenge
+    digest = Httpx("httpx:DigestAuth", json.dumps({"username": "shop", "password": "hidden"}))
+    for max_in_flight in (1, 2):
+        destination = receiver.destination(auth=digest, max_in_flight=max_in_flight)
+        sender.configure([destination])
+        await sender.send(destination, [], b"{}")
+    assert [each.status for each in receiver.arrivals] == [401, 204, 204]
