@@ -46,6 +46,7 @@ OF_THEIR_OWN = {
     "pages": Measurement("the database pages that each page of the dashboard reads"),
     "portal-pages": Measurement("the database pages that each page of the portal reads"),
     "tracing": Measurement("deliveries per CPU second with tracing off, at 1 % and at 100 %"),
+    "httpx": Measurement("what a job costs a replica with the setting httpx, and without", command="tests.bench.ways"),
     "libraries": Measurement("what the relay gains by undocumented parts of libraries"),
 }
 #: `make bench` runs these in one go.

@@ -5,10 +5,10 @@ the same connections as every delivery, and `relay.rules.outcomes.auth_flow` mak
 """
 
 import asyncio
+import functools
 import logging
 from collections.abc import Awaitable, Callable
 from dataclasses import replace
-from http.cookiejar import CookieJar
 
 import httpx
 
@@ -45,10 +45,13 @@ class HttpxAuthenticator:
         self._insecure_http = setting.insecure_http
         self._make_transport = transport
         self._transport: ClientTransport | None = None
+        # Parsing is slow, and without `requests` every job has the same URL.
+        self._parsed = functools.lru_cache(maxsize=1)(httpx.URL)
 
     def send(self, request: Request, post: Post, until_s: float, wait: Wait) -> Awaitable[Result]:
         """Run the flow until `until_s`."""
-        return _Attempt(self._auth, JobRequest(request), post, self._send_other, until_s, wait).run()
+        job = JobRequest(request, self._parsed(request.origin + request.target))
+        return _Attempt(self._auth, job, post, self._send_other, until_s, wait).run()
 
     def close(self) -> None:
         """Close the flow's own connections, once their requests have ended."""
@@ -71,9 +74,13 @@ class HttpxAuthenticator:
         return result
 
 
-class _NoCookies(CookieJar):
-    def extract_cookies(self, response: object, request: object) -> None:
-        """Keep none."""
+class _NoCookies(httpx.Cookies):
+    def extract_cookies(self, response: httpx.Response) -> None:
+        """Keep none. Even looking for them would take a seventh of a request's CPU time."""
+
+
+class _Client(httpx.AsyncClient):
+    cookies = _NoCookies()
 
 
 class _Attempt(httpx.AsyncBaseTransport):
@@ -98,7 +105,7 @@ class _Attempt(httpx.AsyncBaseTransport):
 
     async def run(self) -> Result:
         """Return the attempt's result. Raises as `post` does, but not "unsent" once the job may have had an effect."""
-        client = httpx.AsyncClient(transport=self, cookies=_NoCookies(), timeout=None, trust_env=False)  # noqa: S113
+        client = _Client(transport=self, timeout=None, trust_env=False)
         failure = None
         try:
             async with self._timeout:

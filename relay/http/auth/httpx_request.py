@@ -21,12 +21,15 @@ class FlowError(Exception):
 class JobRequest:
     """A flow may change the headers, path and query of `request`, or of a copy, but not its method, origin or body."""
 
-    def __init__(self, job: Request) -> None:
+    def __init__(self, job: Request, url: httpx.URL) -> None:
         self._job = job
         self._headers = [each for each in job.headers if each != EMPTY]
-        self._url = httpx.URL(job.origin + job.target)
-        self.request = httpx.Request(job.method, self._url, headers=self._headers, content=job.body)
-        self._key = self.request.headers.get("idempotency-key")
+        self._url = url
+        self._key = dict(self._headers).get("Idempotency-Key")
+        # With a stream, httpx adds no headers, for which it would search and copy ours several times.
+        complete = [("Host", url.netloc.decode("ascii")), *self._headers, ("Content-Length", str(len(job.body)))]
+        self.request = httpx.Request(job.method, url, headers=complete, stream=httpx.ByteStream(job.body))
+        self.request.read()
 
     def matches(self, request: httpx.Request, body: bytes) -> bool:
         """Whether a request of the flow delivers the job. Raises FlowError if it only has the job's headers.

@@ -236,6 +236,13 @@ async def test_a_response_has_its_warnings_and_what_differs(application: httpx.A
     assert (moved["name"], [each["code"] for each in moved["warnings"]]) == (name, ["headers_removed"])
 
 
+async def test_no_request_of_the_api_can_name_code(application: httpx.AsyncClient, owned: Owned) -> None:
+    path, code = f"{API}/v1/tenants/acme/endpoints", {"httpx": {"auth": "httpx:Auth"}}
+    added_one = await application.post(path, json={"url": URL, **code})
+    changed = await application.patch(f"{path}/{owned.name}", json=code)
+    assert [(each.is_client_error, "httpx" in each.text) for each in (added_one, changed)] == [(True, True)] * 2
+
+
 async def test_a_link_carries_its_look_and_an_unknown_theme_is_refused(application: httpx.AsyncClient) -> None:
     path = f"{API}/v1/tenants/acme/portal/link"
     assert "/open#" in (await application.post(path)).json()["url"]
