@@ -1,6 +1,6 @@
 """What a job costs one replica on each way of sending: its own client, httpx, and httpx with an Auth.
 
-    python -m tests.bench.ways [--rounds 5] [--jobs 5000]
+    python -m tests.bench.ways [--rounds 5] [--jobs 3000]
 
 The ways take turns. The receiver answers at once, and the time includes the INSERT of the jobs.
 """
@@ -50,7 +50,7 @@ def main() -> None:
     """Prints the medians."""
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--rounds", type=int, default=5)
-    parser.add_argument("--jobs", type=int, default=5_000)
+    parser.add_argument("--jobs", type=int, default=3_000)
     arguments = parser.parse_args()
     found: dict[str, list[tuple[float, float]]] = {way: [] for way in WAYS}
     with Sandbox() as sandbox, Postgres(sandbox, tcp=True) as postgres:

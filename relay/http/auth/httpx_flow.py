@@ -80,7 +80,7 @@ class _NoCookies(httpx.Cookies):
 
 
 class _Client(httpx.AsyncClient):
-    cookies = _NoCookies()
+    cookies = _NoCookies()  # type: ignore[override]  # nothing assigns to it
 
 
 class _Attempt(httpx.AsyncBaseTransport):
