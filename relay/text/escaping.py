@@ -1,4 +1,4 @@
-"""How foreign text appears in messages, so that a terminal interprets none of it."""
+"""How foreign text appears in messages, so that neither a terminal nor a browser interprets any of it."""
 
 import json
 import re
@@ -6,12 +6,20 @@ import re
 # JSON text has the controls below a space only as white space between its values.
 _DELETE_OR_NOT_ASCII = re.compile(r"[^\x00-\x7e]+")
 _NOT_PLAIN = re.compile(r"[^ -~]+")
+# Controls, and what changes the direction of text or takes no space. Joiners and the spaces of other scripts are
+# ordinary text on a page.
+_CONTROLS = re.compile(r"[\x00-\x1f\x7f-\x9f\u061c\u200b\u200e\u200f\u2028-\u202e\u2060-\u206f\ufeff]+")
 _QUOTED_IN_SQL = re.compile(r"""(?:"[^"]*")+|E?(?:'[^']*')+""")
 
 
 def escaped(text: str) -> str:
     """Returns foreign text as one line, without characters that a terminal would interpret."""
     return text if text.isprintable() else _NOT_PLAIN.sub(_escaped_run, text)
+
+
+def spelled_out(text: str) -> str:
+    """Returns foreign text for a page, with its control and bidirectional characters as `escaped` writes them."""
+    return text if text.isprintable() else _CONTROLS.sub(_escaped_run, text)
 
 
 def _escaped_run(found: re.Match[str]) -> str:

@@ -131,9 +131,9 @@ class DestinationQueue:
         self._timer_s = math.inf
         self._log = log
         self._newest_s = -math.inf
-        # The last failed attempt and when it ended, and the last delivery. They are kept by source, because a
+        # The last failed attempt with its end and its job, and the last delivery. They are kept by source, because a
         # receiver's answer is about its job, and must not be written to another source.
-        self._last_failure: dict[str, tuple[float, Failure]] = {}
+        self._last_failure: dict[str, tuple[float, Failure, int]] = {}
         self._delivered_s: dict[str, float] = {}
         self._finished = 0
         self._counted_since_s = time.monotonic()
@@ -360,7 +360,7 @@ class DestinationQueue:
             self._finished_per_s = self._rate_per_s(now_s)
             self._finished, self._counted_since_s = 0, now_s
         if settlement.failure is not None:
-            self._last_failure[job.source] = now_s, settlement.failure
+            self._last_failure[job.source] = now_s, settlement.failure, job.id
         elif settlement.status == "done":
             self._delivered_s[job.source] = now_s
         if self._log is not None and (result.signal != "success" or self._log.awaits_success):
@@ -398,12 +398,13 @@ class DestinationQueue:
             if self.account.fails:
                 found["limited"] = True  # more replicas would not deliver its jobs either
         if (last := self._last_failure.get(source)) is not None and now_s - last[0] < _RECENT_S:
-            failed_s, failure = last
+            failed_s, failure, job_id = last
             found["error"] = {
                 "at": now_epoch_s - (now_s - failed_s),
                 "class": failure.error_class,
                 "detail": failure.detail,
                 "trace_id": failure.trace_id,
+                "job": job_id,
             }
         return found
 

@@ -33,7 +33,7 @@ STATUSES = {
 # Lists also take this status, which means pending or blocked.
 WAITING = "waiting"
 STATUS_FILTERS = (*STATUSES, WAITING)
-DUE_FILTERS = ("now", "later", "retrying", "scheduled")
+DUE_FILTERS = ("now", "later", "retrying", "scheduled", "failed")
 SORTS = ("newest", "oldest")
 # How many jobs one page scans in each direction. A filter by error reads the last attempt of each, and the jobs of one
 # tenant can each lie on another page of the table.
@@ -158,6 +158,8 @@ async def list_jobs(
             more = True
             break
         last, more = position, row.more
+        if row.more and due and scan["walk"] == "due" and status == "pending":
+            last = _past_other_jobs(row, due, now)
         examined += row.matches
         if row.matches and row.id in accepted:
             jobs.append(row.into(ListedJob))
@@ -193,7 +195,8 @@ async def _scanned(database: Database, scan: Mapping[str, Any]) -> list[Row]:
 async def count_jobs(database: Database, selection: Selection) -> dict[str, JobCount]:
     """Counts the selected jobs of each status among the first COUNTED that `list_jobs` would scan for it.
 
-    The unfinished and dead jobs of an entity are counted among its own, however many others wait.
+    The unfinished and dead jobs of an entity are counted among its own, however many others wait. After the statuses
+    come the pending jobs by the filters `now`, `failed` and `scheduled` of `due`.
     """
     [[(now,)]] = await database.transact(("now", {}))
     limits = {"counting": True, "most": COUNTED, "width": COUNTED}
@@ -211,13 +214,19 @@ async def count_jobs(database: Database, selection: Selection) -> dict[str, JobC
         ]
     scans = [*usual, *filter(None, map(_rest, usual))]
     results = await database.transact(*(("jobs", scan) for scan in scans))
-    found: dict[object, list[Row]] = {status: [] for status in STATUSES}
+    found: dict[str, list[Row]] = {status: [] for status in STATUSES}
     for scan, rows in zip(scans, results, strict=True):
-        found[scan["status"]] += rows
+        found[str(scan["status"])] += rows
     found[WAITING] = found["pending"] + found["blocked"]
-    return {
-        status: JobCount(sum(row.matches for row in found[status]), any(row.more for row in found[status]))
-        for status in STATUS_FILTERS
+    counts = {
+        status: JobCount(sum(row.matches for row in rows), any(row.more for row in rows))
+        for status, rows in found.items()
+    }
+    pending, more = [row for row in found["pending"] if row.matches], counts["pending"].more
+    return counts | {
+        "now": JobCount(sum(row.run_at <= now for row in pending), more),
+        "failed": JobCount(sum(row.retry for row in pending), more),
+        "scheduled": JobCount(sum(row.run_at > now and not row.retry for row in pending), more),
     }
 
 
@@ -248,6 +257,17 @@ async def _read_waiting(database: Database, scan: Mapping[str, Any]) -> list[tup
         unordered |= IndexPosition(0, Selection(destination=scan["destination"]).first_destination)._asdict()
     [rows] = await database.transact(("jobs", unordered))
     return found + [(row, IndexPosition.of(row)._replace(after_entity_key=None)) for row in rows]
+
+
+def _past_other_jobs(row: Row, due: str, now: datetime) -> IndexPosition:
+    """Returns the position after a job in job_due, and after the following jobs of its range that cannot match `due`.
+
+    So a list of a few retries or scheduled jobs does not read a whole backlog of due ones.
+    """
+    has_no_match = row.retry if due == "scheduled" else not row.retry and due in {"failed", "retrying"}
+    start = LATEST if has_no_match else now if due in {"later", "retrying", "scheduled"} else row.run_at
+    position = IndexPosition.of(row)
+    return position._replace(after_run_at=start.isoformat(" "), after_id=0) if start > row.run_at else position
 
 
 def _rest(scan: Mapping[str, Any]) -> Parameters | None:

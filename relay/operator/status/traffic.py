@@ -1,6 +1,6 @@
 """What all replicas delivered, from outbox.traffic."""
 
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from datetime import datetime
 
@@ -12,6 +12,8 @@ from relay.telemetry.tally import ATTEMPT_S
 
 # The periods of a chart, each with its steps.
 PERIODS = {"1h": ("minute", 60), "24h": ("hour", 24), "7d": ("hour", 168)}
+# How many destinations a chart tells apart.
+_LARGEST = 4
 
 
 @dataclass(frozen=True, slots=True)
@@ -33,6 +35,30 @@ class Step:
     p99_s: float | None
     sampled: bool = True
     capped: bool = False
+
+
+@dataclass(frozen=True, slots=True)
+class History:
+    """The steps of one of the PERIODS.
+
+    `largest` has the `backlog` by time of the few destinations with the highest peak, the highest first. It is empty in
+    the history of one destination.
+    """
+
+    period: str
+    steps: list[Step]
+    largest: Mapping[str, Mapping[datetime, int]]
+
+
+async def history(database: Database, period: str, destination: str | None = None) -> History:
+    """Returns what the charts show of one destination, or of all together."""
+    step, steps = PERIODS[period]
+    largest: dict[str, dict[datetime, int]] = {}
+    if destination is None:
+        for row in await database.fetch("traffic_largest", {"step": step, "steps": steps, "most": _LARGEST}):
+            largest.setdefault(row.destination, {})[row.at] = row.backlog
+    # The totals are read last. Stored numbers only grow, so no total is below the sum of its parts.
+    return History(period, await traffic(database, period, destination), largest)
 
 
 async def traffic(database: Database, period: str, destination: str | None = None) -> list[Step]:

@@ -27,12 +27,13 @@ _WORST_LAST: tuple[Breaker, ...] = ("closed", "half_open", "open", "held")
 
 @dataclass(frozen=True, slots=True)
 class LastError:
-    """A failed attempt. `trace_id` is None if it was not traced."""
+    """A failed attempt. `trace_id` is None if it was not traced, `job_id` if a replica before 1.9 reports it."""
 
     at: datetime
     error_class: str
     detail: str
     trace_id: str | None
+    job_id: int | None = None
 
 
 @dataclass(frozen=True, slots=True)
@@ -70,12 +71,16 @@ def summarise(replicas: int, states: Sequence[Mapping[str, Any]], now_epoch_s: f
         _WORST_LAST[worst],
         len(affected),
         max(0.0, min((state["until"] for state in affected), default=now_epoch_s) - now_epoch_s),
-        newest
-        and LastError(datetime.fromtimestamp(newest["at"], UTC), newest["class"], newest["detail"], newest["trace_id"]),
+        newest and _last_error(newest),
         next((state[key] for key in ("short_of", "limit") for state in states if key in state), None),
         sifts=any("sifts" in state for state in affected),
         learned=learned if limits else None,
     )
+
+
+def _last_error(published: Mapping[str, Any]) -> LastError:
+    at = datetime.fromtimestamp(published["at"], UTC)
+    return LastError(at, published["class"], published["detail"], published["trace_id"], published.get("job"))
 
 
 def allowance(learned: Learned) -> str:

@@ -75,7 +75,7 @@ class Jobs(_Filters, _Status):
     """Only jobs that were discarded for this reason."""
     due: Annotated[str, choices(DUE_FILTERS)] = ""
     """Only pending jobs whose time has come (`now`) or has not (`later`). The latter wait for a retry (`retrying`) or
-    for their `run_at` (`scheduled`)."""
+    for their `run_at` (`scheduled`). Those that have `failed` wait for a retry, whether or not its time has come."""
     sort: Annotated[str, choices(SORTS)] = ""
     """By id instead."""
     limit: _Limit = 50

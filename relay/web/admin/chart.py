@@ -3,22 +3,39 @@
 import math
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field
+from datetime import UTC
 
-from relay.operator.status.traffic import Step
+from relay.model.endpoints import ALL_ENDPOINTS
+from relay.operator.status.traffic import History, Step
 
 WIDTH, HEIGHT = 600, 120
+# For each period: the minutes between two labels of the time axis, and their format.
+_TICKS = {"1h": (15, "%H:%M"), "24h": (360, "%H:%M"), "7d": (1_440, "%a")}
+
+
+@dataclass(frozen=True, slots=True)
+class Series:
+    """One part of stacked bars, with a value for each step. `style` is its CSS class."""
+
+    style: str
+    name: str
+    values: Sequence[int]
+
+    @property
+    def key(self) -> tuple[str, str]:
+        """Its entry in the key of a chart."""
+        return self.style, self.name
 
 
 @dataclass(frozen=True, slots=True)
 class Bar:
-    """The attempts of one step in SVG units: delivered at the bottom, failed on top."""
+    """The value of one series in one step, in SVG units."""
 
+    style: str
     x: float
+    y: float
     width: float
-    delivered_y: float
-    delivered_height: float
-    failed_y: float
-    failed_height: float
+    height: float
 
 
 @dataclass(frozen=True, slots=True)
@@ -43,7 +60,8 @@ class Chart:
 def attempts(steps: Sequence[Step]) -> Chart:
     """Returns a chart of the attempts in each step."""
     top = _round_up(max((each.delivered + each.failed for each in steps), default=0))
-    return Chart(top, bars=[_bar(place, WIDTH / len(steps), each, HEIGHT / top) for place, each in enumerate(steps)])
+    delivered = Series("delivered", "delivered", [each.delivered for each in steps])
+    return Chart(top, _bars([delivered, Series("failed", "failed", [each.failed for each in steps])], top))
 
 
 def durations(steps: Sequence[Step]) -> Chart:
@@ -57,8 +75,24 @@ def durations(steps: Sequence[Step]) -> Chart:
     return Chart(top, lines={name: _lines(steps, value, top) for name, value in percentiles.items()})
 
 
-def waiting(steps: Sequence[Step]) -> Chart:
-    """Returns a chart of the backlog and the dead letters in each step that has a sample.
+def shares(history: History) -> list[Series]:
+    """Splits the waiting jobs into those of the largest destinations, and the rest."""
+    parts = [
+        Series(
+            f"share-{rank}",
+            "endpoints" if name == ALL_ENDPOINTS else name,
+            [backlogs.get(each.at, 0) for each in history.steps],
+        )
+        for rank, (name, backlogs) in enumerate(history.largest.items())
+    ]
+    rest = [each.backlog - sum(part.values[place] for part in parts) for place, each in enumerate(history.steps)]
+    if not parts:
+        return [Series("share-0", "waiting", rest)]
+    return [*parts, Series("others", "all others", rest)] if any(rest) else parts
+
+
+def waiting(steps: Sequence[Step], parts: Sequence[Series] = ()) -> Chart:
+    """Returns a chart of the backlog, in its `parts`, and of the dead letters in each step that has a sample.
 
     The lower bounds of a count that was cut short get lines of their own, so that they do not look like a change.
     """
@@ -69,20 +103,32 @@ def waiting(steps: Sequence[Step]) -> Chart:
         "backlog capped": lambda each: each.backlog if each.capped else None,
         "dead capped": lambda each: each.dead if each.capped else None,
     }
-    return Chart(top, lines={name: _lines(steps, value, top) for name, value in numbers.items()})
+    # The smallest part is at the bottom, where its growth shows against a flat line.
+    return Chart(top, _bars(parts[::-1], top), {name: _lines(steps, value, top) for name, value in numbers.items()})
 
 
-def _bar(place: int, width: float, each: Step, scale: float) -> Bar:
-    delivered, failed = each.delivered * scale, each.failed * scale
-    gap = min(2.0, width / 4)
-    return Bar(
-        x=round(place * width + gap / 2, 1),
-        width=round(width - gap, 1),
-        delivered_y=round(HEIGHT - delivered, 1),
-        delivered_height=round(delivered, 1),
-        failed_y=round(HEIGHT - delivered - failed, 1),
-        failed_height=round(failed, 1),
-    )
+def ticks(history: History) -> list[tuple[float, str]]:
+    """Returns the round times of the period in UTC, each with its distance from the left edge in percent."""
+    minutes, pattern = _TICKS[history.period]
+    return [
+        (round(100 * place / len(history.steps), 1), each.at.astimezone(UTC).strftime(pattern))
+        for place, each in enumerate(history.steps)
+        if each.at.timestamp() % (60 * minutes) == 0
+    ]
+
+
+def _bars(stack: Sequence[Series], top: float) -> list[Bar]:
+    """Stacks the series, the first at the bottom. A value of 0 gets no bar."""
+    bars = []
+    for place, values in enumerate(zip(*(each.values for each in stack), strict=True)):
+        width, y = WIDTH / len(stack[0].values), float(HEIGHT)
+        gap = min(2.0, width / 8)
+        x = round(place * width + gap / 2, 1)
+        for series, value in zip(stack, values, strict=True):
+            if height := value * HEIGHT / top:
+                y -= height
+                bars.append(Bar(series.style, x, round(y, 1), round(width - gap, 1), round(height, 1)))
+    return bars
 
 
 def _lines(steps: Sequence[Step], value: Callable[[Step], float | None], top: float) -> list[str]:

@@ -32,6 +32,11 @@ def database() -> str:
     return service.name if (service := _SERVICE.get()) else ""
 
 
+def is_configured(destination: str) -> bool:
+    """Whether this replica has the destination in the request's database."""
+    return (service := _SERVICE.get()) is not None and service.is_configured(destination)
+
+
 class InDatabase:
     """The base of all handlers that read or change one database."""
 

@@ -53,7 +53,7 @@ def routes(guard: Guard, templating: Templating) -> list[Route]:
     """Returns the routes of these pages, below /admin."""
     pages = OutboxPages(guard, templating)
     return [
-        guard.get("/", pages.overview),
+        guard.get("/", pages.overview, query=("period",)),
         guard.get("/destinations/{name}", pages.destination, query=("period",)),
         guard.get("/dead", pages.dead, query=(*FILTERS, "after")),
         guard.get("/dead/groups", pages.dead_groups, query=FILTERS),
@@ -67,6 +67,10 @@ def routes(guard: Guard, templating: Templating) -> list[Route]:
     ]
 
 
+def _period(request: Request) -> str:
+    return chosen(request.query_params, "period", PERIODS) or "1h"
+
+
 class OutboxPages(Pages):
     """The dashboard's pages about destinations, jobs, captures and the audit log."""
 
@@ -75,7 +79,6 @@ class OutboxPages(Pages):
         if notice := self._templating.unrefreshed(request, session):
             return notice
         overview = await self._service.overview()
-        steps = await self._service.traffic("1h")
         destinations = troubled_first(overview.destinations, overview.findings)
         outlooks = {each.status.name: each.status.outlook for each in destinations}
         outlooks[ALL_ENDPOINTS] = overview.endpoints.outlook if overview.endpoints else None
@@ -86,12 +89,12 @@ class OutboxPages(Pages):
             destinations=destinations,
             backlogs=notable(outlooks),
             codes=codes_by_destination(overview.findings),
-            steps=steps,
+            history=await self._service.history(_period(request)),
         )
 
     async def destination(self, request: Request, session: Session) -> Response:
         """Shows one destination."""
-        name, period = request.path_params["name"], chosen(request.query_params, "period", PERIODS) or "1h"
+        name = request.path_params["name"]
         if is_endpoint(name):
             return self._guard.redirect(f"/endpoints/{name}" if is_name(name) else "/endpoints")
         overview = await self._service.overview()
@@ -105,8 +108,7 @@ class OutboxPages(Pages):
             counted_at=overview.counted_at,
             findings=[each for each in overview.findings if each.destination == name or each.code in STOP_ALL],
             codes=codes_by_destination(overview.findings),
-            period=period,
-            steps=await self._service.traffic(period, name),
+            history=await self._service.history(_period(request), name),
             operations=await self._service.operations(name),
         )
 
@@ -124,6 +126,7 @@ class OutboxPages(Pages):
             selected=selected,
             without_endpoints=leaves_out_endpoints(selected),
             jobs=page.jobs,
+            responses=await self._service.last_responses([job.id for job in page.jobs], session.role),
             names=await self._service.destination_names(),
             time_range=page.range,
             following=following,
@@ -154,12 +157,14 @@ class OutboxPages(Pages):
         )
         shared = {name: value for name, value in filters.items() if name not in _OF_ONE_TAB}
         following = urlencode({**filters, "cursor": page.cursor}) if page.cursor else None
+        dead = [job.id for job in page.jobs if job.status == "dead"]
         return self._templating.page(
             session,
             "jobs.html",
             filters=filters,
             selected=selection(filters),
             page=page,
+            responses=await self._service.last_responses(dead, session.role),
             following=following,
             progress=progress,
             counts=await self._service.job_counts(shared),

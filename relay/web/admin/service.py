@@ -51,7 +51,7 @@ from relay.operator.progress import Progress, unobserved
 from relay.operator.replay.replays import Replays
 from relay.operator.status.audit_log import Operation, audit_log
 from relay.operator.status.snapshot import LiveReplica, WaitingLane
-from relay.operator.status.traffic import Step, traffic
+from relay.operator.status.traffic import History, Step, history, traffic
 from relay.operator.status.vacuum import VacuumHolder
 from relay.operator.trials.ping import Pinged, PingRequest, ping, record, request
 from relay.text.commands import on_database
@@ -192,6 +192,10 @@ class AdminService:
         """Returns what all replicas did in one of the PERIODS, for one destination or for all together."""
         return await traffic(self._database, period, destination)
 
+    async def history(self, period: str, destination: str | None = None) -> History:
+        """Returns the same as `traffic`, with what else the charts need."""
+        return await history(self._database, period, destination)
+
     async def attempts(self, filters: Mapping[str, str], *, most: int) -> list[EndedAttempt]:
         """Returns the newest attempts that match the filters `destination` and `entity`."""
         destination, entity_key = filters.get("destination"), filters.get("entity")
@@ -200,6 +204,10 @@ class AdminService:
     async def dead_letters(self, selection: Selection, *, after: Position | None, most: int) -> Page:
         """Returns some of the selected dead letters; see `DeadLetters.page`."""
         return await self._dead_letters().page(selection, after=after, most=most, behind_cap=BEHIND_CAP)
+
+    async def last_responses(self, ids: Sequence[int], role: Role | None) -> dict[int, str]:
+        """Returns the start of the last response to each of these jobs; nothing if the role may not see responses."""
+        return await self._jobs().last_responses(ids) if ids and self.shows_payloads(role) else {}
 
     async def dead_groups(self, selection: Selection, *, most: int) -> DeadGroups:
         """Returns the largest groups of the selected dead letters."""
@@ -340,6 +348,10 @@ class AdminService:
         registry = Destinations(self._database, actor=actor)
         await registry.refuse_unknown(destination, self._destinations)
         return registry
+
+    def is_configured(self, destination: str) -> bool:
+        """Whether this replica has the destination, and so can test it."""
+        return destination in self._destinations
 
     def ping_request(self, destination: str) -> PingRequest:
         """Returns what `ping` would send. Raises RelayError for an unknown destination."""

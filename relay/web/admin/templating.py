@@ -11,12 +11,12 @@ from relay.endpoints import counts as endpoint_counts
 from relay.model.endpoints import ALL_ENDPOINTS, is_endpoint
 from relay.operator.bulk.dead_letters import BEHIND_CAP
 from relay.text.counts import by_name, counted
-from relay.text.sentences import worded
 from relay.web.admin import chart, current
 from relay.web.admin.access import Access, Session, may
 from relay.web.admin.findings import finding_path
 from relay.web.admin.guard import FORM_TOKEN, Guard, session_cookie
 from relay.web.admin.links import CENSUS_PATHS, dead_path, jobs_path
+from relay.web.admin.remedies import remedy_parts
 from relay.web.admin.service import MOST_AT_ONCE, REACH
 from relay.web.databases.paths import in_database
 from relay.web.ui.environment import environment
@@ -64,7 +64,7 @@ class Templating:
             jobs_path=jobs_path,
             dead_path=dead_path,
             finding_path=finding_path,
-            worded=worded,
+            remedy_parts=remedy_parts,
             census_paths=CENSUS_PATHS,
             census_parts=endpoint_counts.parts,
         )

@@ -3,20 +3,21 @@
 from jinja2 import ChoiceLoader, Environment, PackageLoader, PrefixLoader, StrictUndefined
 from starlette.staticfiles import StaticFiles
 
-from relay.web.ui.filters import FILTERS
+from relay.web.ui.filters import FILTERS, shown
 
 _SHARED = "relay.web.ui"
 
 
 def environment(package: str) -> Environment:
-    """Returns an environment that escapes every value. The shared templates are `ui/frame.html` and `ui/macros.html`.
+    """Returns an environment that escapes every value, and spells out its control characters.
 
-    The frame needs the variable `base`, the path below which `static_files` is mounted as /static, or else
-    `root` if that path differs from the one of the links.
+    The shared templates are `ui/frame.html` and `ui/macros.html`. The frame needs the variable `base`, the path below
+    which `static_files` is mounted as /static, or else `root` if that path differs from the one of the links.
     """
     templates = Environment(
         loader=ChoiceLoader([PrefixLoader({"ui": PackageLoader(_SHARED)}), PackageLoader(package)]),
         autoescape=True,
+        finalize=shown,
         undefined=StrictUndefined,
         trim_blocks=True,
         lstrip_blocks=True,

@@ -1,18 +1,37 @@
-"""How pages show times, durations and counts. A missing value is a dash."""
+"""How pages show texts, times, durations and counts. A missing value is a dash."""
 
+import re
 from collections.abc import Callable
 from datetime import UTC, datetime
 
-from markupsafe import Markup
+from markupsafe import Markup, escape
 
 from relay.text import times
 from relay.text.counts import counted
+from relay.text.escaping import spelled_out
 
 _MISSING = "–"
 _UNITS = ((86_400, "d"), (3_600, "h"), (60, "min"), (1, "s"))
 # The clocks of the database and of this process may differ by a few seconds.
 _JUST_NOW_S = 5
 _LONGEST_PART = 30
+# A carriage return is spelled out unless it is part of a line break.
+_BETWEEN_BREAKS = re.compile(r"(?:[^\t\r\n]+|\r(?!\n))+")
+
+
+def shown(value: object) -> str:
+    """Returns any value that a template prints, with its control characters spelled out. Markup stays as it is."""
+    return value if isinstance(value, Markup) else spelled_out(str(value))
+
+
+def multiline(text: str) -> Markup:
+    """Like `shown`, for a <pre> element: keeps line breaks and tabs."""
+    return text if isinstance(text, Markup) else escape(_BETWEEN_BREAKS.sub(lambda found: spelled_out(found[0]), text))
+
+
+def verbatim(value: object) -> Markup:
+    """Returns the value of a form's field with nothing spelled out, because the browser sends it back."""
+    return escape(value)
 
 
 def instant(at: datetime | None) -> str:
@@ -69,4 +88,6 @@ FILTERS: dict[str, Callable[..., str]] = {
     "count": count,
     "counted": counted,
     "abridged": abridged,
+    "multiline": multiline,
+    "verbatim": verbatim,
 }

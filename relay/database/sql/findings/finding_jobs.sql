@@ -25,7 +25,7 @@ SELECT n.name, worst.id AS failing_id, worst.attempts AS failing_attempts, worst
        dead.id AS dead_id, dead.first_at AS dead_since,
        least(running.lease_end, (SELECT k.locked_until FROM outbox.job k WHERE k.id = n.lease_id)) AS lease_end,
        f.failed_at AS failure_at, f.error_class AS failure_error_class, f.detail AS failure_detail,
-       f.trace_id AS failure_trace_id,
+       f.trace_id AS failure_trace_id, f.job_id AS failure_job_id, d.job_id AS death_job_id,
        d.failed_at AS death_at, d.error_class AS death_error_class, d.detail AS death_detail, d.trace_id AS death_trace_id
   FROM unnest(%(destinations)s::text[], %(failing_ids)s::bigint[], %(death_ids)s::bigint[], %(lease_ids)s::bigint[])
        AS n (name, failing_id, death_id, lease_id)

@@ -21,8 +21,8 @@
 -- `since` and `until` refer to the insert, or with `by_end` to the time when the job ended. `error` is the class and
 -- detail of the last attempt, and `exact_error` all of that.
 -- `due` selects the pending jobs whose time is `now` or `later`; the latter are `retrying`
--- or `scheduled`. A filter that is null matches everything.
--- A caller that only counts sets `counting`, and gets no `error`.
+-- or `scheduled`. Those with an attempt behind them have `failed`, whatever their time.
+-- A filter that is null matches everything. A caller that only counts sets `counting`, and gets no `error`.
 --
 -- `created_at` is the start of the job's transaction, which may draw the id any time later. So it ends no walk. But
 -- `newest` ends at a job that a later transaction finished before `since`: all lower ids were drawn before that. The
@@ -232,8 +232,9 @@ found AS MATERIALIZED (
                        AND (%(walk)s::text <> 'due' OR s.entity_key IS NULL)))
                   AND (%(due)s::text IS NULL
                        OR (s.status = 'pending'
-                           AND %(due)s::text = ANY (CASE WHEN s.run_at <= now() THEN '{now}'::text[]
-                                                         WHEN s.attempts > 0 THEN '{later,retrying}'
+                           AND %(due)s::text = ANY (CASE WHEN s.run_at <= now() AND s.attempts > 0 THEN '{now,failed}'
+                                                         WHEN s.run_at <= now() THEN '{now}'::text[]
+                                                         WHEN s.attempts > 0 THEN '{later,retrying,failed}'
                                                          ELSE '{later,scheduled}' END)))
                   AND (%(destination)s::text IS NULL OR s.destination = %(destination)s::text
                        OR (%(destination)s::text = 'ep.*' AND starts_with(s.destination, 'ep.')))
