@@ -3,6 +3,8 @@
 from collections.abc import Mapping, Sequence
 from dataclasses import replace
 
+import click
+
 from relay.model.finding import OF_REPLICAS, Finding, worst_first
 from relay.text.counts import some_of
 from relay.text.escaping import escaped
@@ -12,7 +14,7 @@ _SHOWN = 20
 
 
 def findings_lines(findings: Sequence[Finding]) -> list[str]:
-    """Three lines for each of the first findings, between empty lines; nothing without a finding."""
+    """Three lines for each of the first findings; nothing without a finding."""
     return _block([_lines(each, each.subject) for each in findings[:_SHOWN]], len(findings))
 
 
@@ -40,10 +42,11 @@ def _merged(first: Finding, group: Mapping[str, Finding]) -> list[str]:
 
 def _lines(each: Finding, about: str) -> list[str]:
     since = f", since {instant(each.since)}" if each.since else ""
-    head = f"{each.level} {each.code}: {about}{since}"
-    return [escaped(head), f"  cause:  {escaped(each.cause)}", f"  remedy: {escaped(each.remedy)}"]
+    colour = "red" if each.level == "critical" else "yellow"
+    head = click.style(escaped(f"{each.level} {each.code}: {about}"), fg=colour, bold=True)
+    return [head + since, f"  cause:  {escaped(each.cause)}", f"  remedy: {escaped(each.remedy)}"]
 
 
 def _block(blocks: Sequence[list[str]], total: int) -> list[str]:
     more = [f"{total - len(blocks):,} more findings; --json has all"] if total > len(blocks) else []
-    return ["", *(line for each in blocks for line in each), *more, ""] if blocks else []
+    return [*(line for each in blocks for line in each), *more]

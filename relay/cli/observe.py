@@ -47,19 +47,19 @@ class _OneDestination(DestinationView):
 
 @click.command()
 @click.argument("destination", required=False, shell_complete=complete_destination)
+@click.option("--details", is_flag=True, help="Add what the jobs wait for, the last errors, the attempts and discards.")
 @click.option("--fail-on-findings", is_flag=True, help="Exit with 8 if there is a finding, for monitoring.")
 @json_option
 @async_command
-async def status(context: click.Context, *, destination: str | None, fail_on_findings: bool, as_json: bool) -> int:
-    """Show the jobs in each state by destination, the findings, a line about all endpoints, and the live replicas.
+async def status(
+    context: click.Context, *, destination: str | None, details: bool, fail_on_findings: bool, as_json: bool
+) -> int:
+    """Show the findings, a row for each destination, and the live replicas.
 
-    A finding says why jobs do not arrive, and what to do. With DESTINATION, show only what concerns this one, and its
-    URL, limits and retry policy as configured on this machine.
+    A finding says why jobs do not arrive, and what to do. With DESTINATION, show only what concerns this one, with its
+    details, and its URL, limits and retry policy as configured on this machine.
 
-    Large numbers are from the replicas' last full count, whose time is shown. Without one, the command counts for a few
-    seconds; `2000+` means that a count was cut short. BACKLOG has the lateness of the oldest job, and the expected end.
-    BLOCKED counts jobs that wait for an earlier job of their entity, BLOCKED BY DEAD entities blocked by a dead job.
-    The last column says what keeps replicas from sending: a pause, an open circuit breaker, a Retry-After.
+    WAITING leaves out jobs that are scheduled for later. `2,000+` means that a count was cut short.
 
     Of several databases, show the first 20, those with trouble first, and the sums for each destination. --json prints
     a line for every database, with the keys database, troubles and error added.
@@ -69,18 +69,19 @@ async def status(context: click.Context, *, destination: str | None, fail_on_fin
     """
     settings = load_settings(context)
     if covers_all(context, settings):
-        code, findings = await _print_all(context, settings, destination, as_json=as_json)
+        code, findings = await _print_all(context, settings, destination, details=details, as_json=as_json)
     else:
-        code, findings = 0, await _print_one(await one_database(context, settings), destination, as_json=as_json)
+        own = await one_database(context, settings)
+        code, findings = 0, await _print_one(own, destination, details=details, as_json=as_json)
     return code or (_HAS_FINDINGS if fail_on_findings and findings else 0)
 
 
-async def _print_one(settings: Settings, destination: str | None, *, as_json: bool) -> list[Finding]:
+async def _print_one(settings: Settings, destination: str | None, *, details: bool, as_json: bool) -> list[Finding]:
     async with open_database(settings) as database:
         found = await _status(database, settings, destination)
     found = replace(found, findings=[each.in_database(settings.database.name) for each in found.findings])
     if destination is None:
-        output.print_result(found, status_text(found), json=as_json)
+        output.print_result(found, status_text(found, details=details), json=as_json)
         return found.findings
     own = settings.destinations.get(destination)
     # Credentials that are missing on this machine are not shown anyway.
@@ -91,7 +92,7 @@ async def _print_one(settings: Settings, destination: str | None, *, as_json: bo
 
 
 async def _print_all(
-    context: click.Context, settings: Settings, destination: str | None, *, as_json: bool
+    context: click.Context, settings: Settings, destination: str | None, *, details: bool, as_json: bool
 ) -> tuple[int, list[Finding]]:
     jobs: dict[str, frozenset[int]] = {}
 
@@ -103,7 +104,7 @@ async def _print_all(
     covered = await read_all(context, settings, read)
     databases = seen(covered.outcomes, copies(jobs))
     if not as_json:
-        click.echo(overview_text(databases, covered.findings))
+        click.echo(overview_text(databases, covered.findings, details=details))
     else:
         for each in databases:
             click.echo(seen_json(each, covered.findings))

@@ -1,71 +1,108 @@
 """Formats the tables of `relay status`."""
 
-from collections.abc import Collection, Sequence
+from collections.abc import Sequence
 from datetime import datetime
+
+import click
 
 from relay.cli.findings_output import findings_lines
 from relay.cli.output import capped, table
 from relay.cli.voice import addressed
 from relay.databases.sleep_status import Asleep
-from relay.endpoints import counts as endpoint_counts
-from relay.endpoints.summary import EndpointSummary
 from relay.model.discard import DISCARD_REASONS
 from relay.model.endpoints import ALL_ENDPOINTS
 from relay.model.finding import Finding
-from relay.model.traffic import Traffic
 from relay.operator.destinations.configured import Configured, DestinationView, RequestForm
+from relay.operator.findings.of_destination import LATE_S
 from relay.operator.status.snapshot import DestinationStatus, Status, WaitingLane
-from relay.rules.diagnosis.backlog import Outlook, notable
-from relay.rules.diagnosis.destination_condition import FOR_VISIT
-from relay.text.counts import by_name, counted
+from relay.operator.status.table import DestinationRow, attempts_text, rows, split
+from relay.text.counts import by_name
 from relay.text.escaping import escaped
 from relay.text.times import duration, instant
 
 _UNREGISTERED = "no destination is registered: `relay sync` registers the configured ones"
-_TRAFFIC = ("ATTEMPTS", "LAST 5 MIN", "SUCCESS", "P50", "P99", "LAST HOUR", "SUCCESS", "P50", "P99")
+_FAILING_ENDPOINTS = "`relay endpoint list --state failing` shows whose endpoints fail, since when, and why"
+#: The columns of `number_cells`.
+NUMBERS = ("LAST DELIVERY", "RATE", "WAITING", "OLDEST", "DEAD")
+# The fields of a `Split`.
+_SPLIT = ("next in line", "being sent", "retrying", "behind their entity", "scheduled for later")
+_COLOURS = {"bad": "red", "warn": "yellow", "good": "green"}
+_LONGEST_KEY = 40
 
 
-def status_text(status: Status) -> str:
-    """The tables of `relay status`, the findings, and the replicas."""
-    failing = _failing(status.findings)
-    head = ("DESTINATION", "DUE", "OLDEST", "LATER", "RUNNING", "BLOCKED", "DEAD", "BLOCKED BY DEAD", "DONE/S", "")
-    lines = table([head, *(_status_row(each, failing) for each in status.destinations)])
-    if not status.destinations:
-        lines = [] if status.endpoints else [addressed(_UNREGISTERED)]
-    if status.endpoints:
-        lines += [*([""] if lines else []), *_endpoint_lines(status.endpoints)]
-    lines += _backlog_lines(status)
-    if errors := [(each.name, each.last_error) for each in status.destinations if each.last_error]:
-        rows = [(name, instant(e.at), e.trace_id or "-", escaped(f"{e.error_class}: {e.detail}")) for name, e in errors]
-        lines += ["", *table([("LAST ERROR", "AT", "TRACE", "ERROR"), *rows])]
-    attempts = [_traffic_row(each.name, each) for each in status.destinations if each.last_hour]
-    if status.endpoints and status.endpoints.last_hour:
-        attempts.append(_traffic_row(ALL_ENDPOINTS, status.endpoints))
-    if attempts:
-        lines += ["", *table([_TRAFFIC, *attempts])]
-    if ruled := [each for each in status.destinations if each.discarded_last_hour]:
-        lines += [
-            "",
-            *table([("DISCARDED IN THE LAST HOUR", *map(str.upper, DISCARD_REASONS)), *map(_discards, ruled)]),
-        ]
-    if status.lanes:
-        titles = ("LONGEST-WAITING ENTITIES", "WAITS FOR", "WHY", "BEHIND", "AGE")
-        lines += ["", *table([titles, *(_lane_row(each, status.cap) for each in status.lanes)])]
-    lines += findings_lines(status.findings) or ([""] if status.lanes else [])
-    return "\n".join([*lines, _sleep_line(status.asleep) if status.asleep else _replicas_line(status)])
+def status_text(status: Status, *, details: bool) -> str:
+    """The findings, the table of destinations, the entities that are late, and the replicas."""
+    found = rows(status.destinations, status.endpoints, status.findings)
+    lines = destination_lines(found) or [addressed(_UNREGISTERED)]
+    if status.endpoints and status.endpoints.counts.failing:
+        lines.append(addressed(_FAILING_ENDPOINTS))
+    lanes = [_lane_row(each, status.cap) for each in status.lanes if details or (each.behind and each.age_s >= LATE_S)]
+    return sections(
+        findings_lines(status.findings),
+        lines,
+        *(detail_sections(status) if details else ()),
+        titled(("LONGEST-WAITING ENTITIES", "WAITS FOR", "WHY", "BEHIND", "AGE"), lanes),
+        [_sleep_line(status.asleep) if status.asleep else _replicas_line(status)],
+    )
 
 
-def _backlog_lines(status: Status) -> list[str]:
-    """The table of the backlogs that are late, and the time of the count if it has given any number."""
-    outlooks = {each.name: each.outlook for each in status.destinations}
-    outlooks[ALL_ENDPOINTS] = status.endpoints.outlook if status.endpoints else None
-    rows = [
-        (name, str(each.jobs), duration(each.late_s or 0.0), each.sentence) for name, each in notable(outlooks).items()
+def sections(*parts: Sequence[str]) -> str:
+    """Joins those groups of lines that are not empty."""
+    return "\n\n".join("\n".join(lines) for lines in parts if lines)
+
+
+def titled(head: tuple[str, ...], body: Sequence[tuple[str, ...]]) -> list[str]:
+    """Returns the lines of a table; nothing without a row."""
+    return table([head, *body]) if body else []
+
+
+def destination_lines(found: Sequence[DestinationRow]) -> list[str]:
+    """The table of destinations. A note has a line of its own, so that it widens nothing."""
+    body = [(escaped(row.name), row.state, *number_cells(row), row.end.text if row.end else "-") for row in found]
+    head, *plain = table([("DESTINATION", "STATE", *NUMBERS, "BACKLOG ENDS"), *body])
+    lines, at = [head], head.index("STATE")
+    for line, row in zip(plain, found, strict=True):
+        lines.append(line[:at] + click.style(row.state, fg=_COLOURS.get(row.tone)) + line[at + len(row.state) :])
+        lines += [f"  {escaped(row.note)}"] if row.note else []
+    return lines if found else []
+
+
+def number_cells(row: DestinationRow) -> tuple[str, ...]:
+    """Returns the cells of `NUMBERS`."""
+    return row.delivered, row.rate, str(row.waiting), _late(row) or "-", str(row.dead)
+
+
+def _late(row: DestinationRow) -> str | None:
+    return None if row.late_s is None else f"{duration(row.late_s)} late"
+
+
+def detail_sections(status: Status) -> list[list[str]]:
+    """The sections of --details, some of which may be empty."""
+    all_of = status.destinations
+    states = [(each.name, *_split_cells(each)) for each in all_of if each.unfinished]
+    errors = [
+        (each.name, instant(error.at), error.trace_id or "-", escaped(f"{error.error_class}: {error.detail}"))
+        for each in all_of
+        if (error := each.last_error)
     ]
-    lines = ["", *table([("BACKLOG", "JOBS", "LATE", "TREND"), *rows])] if rows else []
-    if status.counted_at and (rows or status.has_large_numbers):
-        lines.append(f"counted at {instant(status.counted_at)}")
-    return lines
+    attempts = [
+        (name, period, attempts_text(traffic))
+        for name, each in (*((each.name, each) for each in all_of), (ALL_ENDPOINTS, status.endpoints))
+        if each and each.last_hour
+        for period, traffic in (("last 5 minutes", each.last_5_min), ("last hour", each.last_hour))
+    ]
+    discards = [_discards(each) for each in all_of if each.discarded_last_hour]
+    return [
+        titled(("JOBS", *map(str.upper, _SPLIT)), states),
+        [f"counted at {instant(status.counted_at)}"] if status.counted_at and status.has_large_numbers else [],
+        titled(("LAST ERROR", "AT", "TRACE", "ERROR"), errors),
+        titled(("ATTEMPTS", "PERIOD", "RESULT"), attempts),
+        titled(("DISCARDED IN THE LAST HOUR", *map(str.upper, DISCARD_REASONS)), discards),
+    ]
+
+
+def _split_cells(each: DestinationStatus) -> list[str]:
+    return ["not known" if number is None else str(number) for number in split(each)]
 
 
 def _replicas_line(status: Status) -> str:
@@ -81,59 +118,31 @@ def _sleep_line(sleep: Asleep) -> str:
     )
 
 
-def _failing(findings: Sequence[Finding]) -> set[str]:
-    return {each.subject for each in findings if each.code == "destination_failing"}
-
-
-def _remark(each: DestinationStatus, failing: Collection[str]) -> str | None:
-    if each.remark is None and each.name in failing:
-        return "failing"
-    if each.remark is None and each.due and each.condition and each.condition.asleep:
-        return f"asleep: a due job {FOR_VISIT}"
-    return each.remark
-
-
-def _endpoint_lines(endpoints: EndpointSummary) -> list[str]:
-    lines = [endpoint_counts.line(endpoints.counts)]
-    if endpoints.counts.failing:
-        lines.append(addressed("`relay endpoint list --state failing` shows whose endpoints fail, since when, and why"))
-    return lines
-
-
 def destination_text(view: DestinationView, counted_at: datetime | None, findings: Sequence[Finding]) -> str:
     """The output of `relay status NAME`."""
     status, configured = view.status, view.configured
-    error, usual = status.last_error, "asleep" if status.condition and status.condition.asleep else "sending"
+    [row], error = rows([status], None, findings), status.last_error
+    *parts, scheduled = zip(_SPLIT, _split_cells(status), strict=True)
     facts = [
-        ("state", _remark(status, _failing(findings)) or usual),
+        ("state", row.note if row.note.startswith(row.state) else ", ".join(filter(None, (row.state, row.note)))),
+        ("last delivery", row.delivered),
+        ("rate", row.rate),
+        ("waiting", str(row.waiting)),
+        *((f"  {name}", number) for name, number in parts if row.waiting.value),
+        ("oldest", _late(row)),
+        ("backlog ends", row.end.text if row.end else None),
+        scheduled,
+        ("dead", str(row.dead)),
+        ("counted at", instant(counted_at) if counted_at else None),
         ("last error", f"{instant(error.at)} {error.error_class}: {error.detail}" if error else None),
         ("trace", error.trace_id if error else None),
-        ("backlog", _backlog_text(status.outlook)),
-        ("counted at", instant(counted_at) if counted_at else None),
-        ("due", _number(status, "due")),
-        ("oldest due", duration(status.oldest_due_age_s) if status.oldest_due_age_s is not None else None),
-        ("retrying", _number(status, "retrying")),
-        ("scheduled", _number(status, "scheduled")),
-        ("running", _number(status, "running")),
-        ("blocked", _number(status, "blocked")),
-        ("dead", _number(status, "dead")),
-        ("last 5 minutes", _traffic_text(status.last_5_min)),
-        ("last hour", _traffic_text(status.last_hour)),
+        ("last 5 minutes", attempts_text(status.last_5_min)),
+        ("last hour", attempts_text(status.last_hour)),
         ("discarded in the last hour", by_name(status.discarded_last_hour) or None),
         *(_configuration(configured) if configured else [("configuration", "none on this machine")]),
     ]
     lines = table([(f"  {name}", escaped(text)) for name, text in facts if text is not None])
-    return "\n".join([status.name, *lines, *findings_lines(findings)[:-1]])
-
-
-def _number(each: DestinationStatus, name: str) -> str:
-    return capped(getattr(each, name), each.cap_of(name))
-
-
-def _backlog_text(outlook: Outlook | None) -> str | None:
-    if outlook is None or outlook.late_s is None:
-        return None
-    return f"{counted(outlook.jobs, 'job')}, the oldest {duration(outlook.late_s)} late; {outlook.sentence}"
+    return sections(findings_lines(findings), [status.name, *lines])
 
 
 def _configuration(configured: Configured) -> list[tuple[str, str | None]]:
@@ -166,44 +175,11 @@ def _request_text(form: RequestForm) -> str:
     return f"{form.method} {form.path}".strip() + content_type + also + body
 
 
-def _traffic_text(traffic: Traffic | None) -> str:
-    if traffic is None:
-        return "no attempt"
-    _attempts, success, median, slowest = _traffic_cells(traffic)
-    return f"{counted(traffic.attempts, 'attempt')}: {success} successful, median {median}, 99 % within {slowest}"
-
-
-def _traffic_row(name: str, each: DestinationStatus | EndpointSummary) -> tuple[str, ...]:
-    return (name, *_traffic_cells(each.last_5_min), *_traffic_cells(each.last_hour))
-
-
-def _traffic_cells(traffic: Traffic | None) -> tuple[str, ...]:
-    if traffic is None:
-        return ("0", "-", "-", "-")
-    times = ("-" if seconds is None else f"{seconds:.3f}s" for seconds in (traffic.p50_s, traffic.p99_s))
-    return (str(traffic.attempts), f"{100 * traffic.success_ratio:.1f}%", *times)
-
-
 def _discards(each: DestinationStatus) -> tuple[str, ...]:
     return (each.name, *(str(each.discarded_last_hour.get(reason, 0)) for reason in DISCARD_REASONS))
 
 
 def _lane_row(lane: WaitingLane, cap: int) -> tuple[str, ...]:
-    name = f"{lane.destination} {escaped(lane.entity_key)}"
-    return (name, str(lane.holder), lane.why, capped(lane.behind, cap), duration(lane.age_s))
-
-
-def _status_row(each: DestinationStatus, failing: Collection[str]) -> tuple[str, ...]:
-    oldest = "-" if each.oldest_due_age_s is None else duration(each.oldest_due_age_s)
-    return (
-        each.name,
-        _number(each, "due"),
-        oldest,
-        _number(each, "later"),
-        _number(each, "running"),
-        _number(each, "blocked"),
-        _number(each, "dead"),
-        _number(each, "standing_lanes"),
-        f"{each.done_per_s:.1f}" + ("+" if "done_per_s" in each.capped else ""),
-        escaped(_remark(each, failing) or ""),
-    )
+    key, half = escaped(lane.entity_key), _LONGEST_KEY // 2
+    name = f"{lane.destination} {key if len(key) <= _LONGEST_KEY else f'{key[:half]}…{key[1 - half :]}'}"
+    return (name, f"job {lane.holder}", lane.why, capped(lane.behind, cap), duration(lane.age_s))

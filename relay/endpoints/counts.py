@@ -75,9 +75,9 @@ def parts(census: Census) -> list[Part]:
     return [each for each in found if each.field not in {"paused", "dead"} or getattr(census, each.field)]
 
 
-def line(census: Census) -> str:
+def line(census: Census, *, with_jobs: bool = True) -> str:
     """Returns a line such as `3 endpoints: 1 failing, 1 disabled, 5 jobs waiting`."""
-    total, *others = (each.text for each in parts(census))
+    total, *others = (each.text for each in parts(census) if with_jobs or each.field not in {"waiting", "dead"})
     return f"{total}: {', '.join(others)}"
 
 

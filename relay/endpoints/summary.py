@@ -7,7 +7,7 @@ from relay.database.connection.pool import Database
 from relay.database.statements import Parameters
 from relay.endpoints.counts import Census, outage
 from relay.model.endpoints import ALL_ENDPOINTS
-from relay.model.traffic import Traffic
+from relay.model.traffic import LastDelivery, Traffic
 from relay.rules.diagnosis.backlog import Count, Outlook
 from relay.text.counts import counted
 
@@ -32,6 +32,7 @@ class EndpointSummary:
     outage: str | None
     proxy_down: str | None = None
     outlook: Outlook | None = None
+    last_delivery: LastDelivery | None = None
 
 
 def census_statement(cap: int) -> tuple[str, Parameters]:

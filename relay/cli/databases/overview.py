@@ -5,20 +5,21 @@ from dataclasses import asdict, dataclass, replace
 
 from relay.cli.findings_output import merged_lines
 from relay.cli.output import json_line, table
+from relay.cli.status_output import NUMBERS, destination_lines, detail_sections, number_cells, sections
 from relay.databases.fan_out import Done, Duplicate, Outcome
 from relay.databases.findings import of_unread
 from relay.endpoints import counts as endpoint_counts
 from relay.errors import SchemaError
 from relay.model.finding import Code, Finding, worst_first
-from relay.operator.status.snapshot import DestinationStatus, Status
+from relay.operator.status.snapshot import Status
+from relay.operator.status.table import DestinationRow, merged, rows, summed
 from relay.text.commands import on_database
 from relay.text.counts import counted, some_of
 from relay.text.escaping import escaped
-from relay.text.times import duration, instant
+from relay.text.times import duration
 
 #: How many databases get a row.
 SHOWN = 20
-_COUNTS = ("DUE", "OLDEST", "LATER", "RUNNING", "BLOCKED", "DEAD", "DONE/S", "LATE")
 # The short text for a finding in a table row. A finding that is not listed here is shown by its code.
 _TROUBLES: Mapping[Code, str] = {
     "no_replica": "no replica serves it",
@@ -88,32 +89,33 @@ def seen_json(each: Seen, of_list: Sequence[Finding]) -> str:
     return json_line(own | (asdict(replace(each.status, findings=[])) if each.status else {}) | {"findings": findings})
 
 
-def overview_text(databases: Sequence[Seen], of_list: Sequence[Finding]) -> str:
-    """A table of the first databases, one of the destinations with their sums over all databases, and the findings."""
+def overview_text(databases: Sequence[Seen], of_list: Sequence[Finding], *, details: bool) -> str:
+    """The findings, a table of the destinations in all databases together, and one of the first databases."""
     findings = merged_lines({"": of_list, **{each.database: each.findings for each in databases}})
     if not databases:
-        return "\n".join(["no database", *findings[:-1]])
-    lines = table([("DATABASE", *_COUNTS, "REPLICAS", ""), *map(_database_row, databases[:SHOWN])])
+        return sections(findings, ["no database"])
+    lines = table([("DATABASE", *NUMBERS, "REPLICAS", ""), *map(_database_row, databases[:SHOWN])])
     hidden = databases[SHOWN:]
     for troubled, word in ((True, "with"), (False, "without")):
         if names := [each.database for each in hidden if bool(each.troubles) == troubled]:
             lines.append(f"{len(names):,} more {word} trouble: {some_of(names)}")
     statuses = [each.status for each in databases if each.status]
-    by_name: dict[str, list[DestinationStatus]] = {}
-    for status in statuses:
-        for each in status.destinations:
-            by_name.setdefault(each.name, []).append(each)
-    if by_name:
-        rows = [(name, *_sums(parts), _paused(parts)) for name, parts in sorted(by_name.items())]
-        lines += ["", *table([("DESTINATION", *_COUNTS, ""), *rows])]
     troubled_count = sum(bool(each.troubles) for each in databases)
     total = f"{counted(len(databases), 'database')}, {troubled_count:,} with trouble"
     if ages_s := [status.asleep.seen_age_s for status in statuses if status.asleep]:
         total += f", {len(ages_s):,} asleep and seen within {duration(max(ages_s))}"
-    if times := [status.counted_at for status in statuses if status.counted_at and status.has_large_numbers]:
-        total += f", counted since {instant(min(times))}"
     total += "; `relay status --database NAME` shows one in full"
-    return "\n".join([*lines, *(findings or [""]), *_endpoints(statuses), total])
+    destinations = destination_lines(merged([_rows(status) for status in statuses]))
+    more = [_details(each.database, each.status) for each in databases[:SHOWN] if details and each.status]
+    return sections(findings, destinations, lines, *more, [*_endpoints(statuses), total])
+
+
+def _rows(status: Status) -> list[DestinationRow]:
+    return rows(status.destinations, status.endpoints, status.findings)
+
+
+def _details(database: str, status: Status) -> list[str]:
+    return [f"{database}: {line}" for lines in detail_sections(status) for line in lines]
 
 
 def _database_row(each: Seen) -> tuple[str, ...]:
@@ -122,36 +124,10 @@ def _database_row(each: Seen) -> tuple[str, ...]:
         remarks.append(f"asleep, last seen {duration(status.asleep.seen_age_s)} ago")
     remark = escaped("; ".join(remarks))
     if status is None:
-        return (each.database, *("-" for _ in _COUNTS), "-", remark)
-    return (each.database, *_sums(status.destinations), str(len(status.replicas)), remark)
-
-
-def _sums(parts: Sequence[DestinationStatus]) -> tuple[str, ...]:
-    """Returns the cells of `_COUNTS`, summed over destinations."""
-
-    def total(field: str, form: str = "d") -> str:
-        more = any(field in each.capped for each in parts)
-        return f"{sum(getattr(each, field) for each in parts):{form}}{'+' if more else ''}"
-
-    ages_s = [each.oldest_due_age_s for each in parts if each.oldest_due_age_s is not None]
-    late_s = [each.outlook.late_s for each in parts if each.outlook and each.outlook.late_s is not None]
-    return (
-        total("due"),
-        duration(max(ages_s)) if ages_s else "-",
-        total("later"),
-        total("running"),
-        total("blocked"),
-        total("dead"),
-        total("done_per_s", ".1f"),
-        duration(max(late_s)) if late_s else "-",
-    )
-
-
-def _paused(parts: Sequence[DestinationStatus]) -> str:
-    paused = sum(bool(each.paused_why) for each in parts)
-    return f"paused in {paused:,} of {counted(len(parts), 'database')}" if paused else ""
+        return (each.database, *("-" for _ in NUMBERS), "-", remark)
+    return (each.database, *number_cells(summed(each.database, _rows(status))), str(len(status.replicas)), remark)
 
 
 def _endpoints(statuses: Sequence[Status]) -> list[str]:
     counts = [each.endpoints.counts for each in statuses if each.endpoints]
-    return [endpoint_counts.line(endpoint_counts.summed(counts))] if counts else []
+    return [endpoint_counts.line(endpoint_counts.summed(counts), with_jobs=False)] if counts else []

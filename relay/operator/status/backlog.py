@@ -17,7 +17,8 @@ MOST = 10_000_000
 IN_LANES = 500_000
 #: The name under which a count has the unrouted jobs.
 UNROUTED = ""
-_SUMMED = ("due", "retrying", "scheduled", "running", "blocked", "dead", "standing_lanes")
+_STATES = ("due", "retrying", "scheduled", "running", "blocked", "dead")
+_SUMMED = (*_STATES, "standing_lanes", "due_retries", "postponed")
 # The table has no column for `Count.took_before_s`. It is a key of the unrouted jobs, which older replicas ignore.
 _TOOK_BEFORE = "took_before_s"
 _FIELDS = frozenset(each.name for each in fields(Counted))
@@ -85,6 +86,9 @@ def _counted(rows: Sequence[Row]) -> Counted:
     return Counted(
         **{name: sum(getattr(row, name) for row in rows) for name in _SUMMED},
         sendable=sum(row.jobs - row.dead - row.scheduled for row in sendable),
+        behind=sum(row.queued for row in rows),
+        stuck=sum(row.queued for row in rows if row not in sendable),
+        retry_in_s=max((row.retry_in_s for row in rows if row.retry_in_s is not None), default=None),
         late_s=_latest(rows),
         overdue_s=_latest(sendable),
         free_s=max((row.free_s for row in sendable if row.free_s is not None), default=None),

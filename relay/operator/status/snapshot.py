@@ -17,9 +17,10 @@ from relay.model.endpoints import ALL_ENDPOINTS
 from relay.model.finding import Finding
 from relay.model.fleet import HEARTBEAT_S, Disagreement
 from relay.model.marks import Listing
-from relay.model.traffic import Traffic
+from relay.model.traffic import LastDelivery, Traffic
 from relay.operator.status import backlog
 from relay.operator.status.backlog import UNROUTED
+from relay.operator.status.last_delivery import last_deliveries
 from relay.operator.status.traffic import discarded, recent
 from relay.operator.status.vacuum import VacuumHolder, vacuum_holder
 from relay.rules.diagnosis.backlog import Count, Counted, Outlook, outlook
@@ -82,11 +83,22 @@ class DestinationStatus:
     last_error: LastError | None = None
     capped: list[str] = field(default_factory=list)
     outlook: Outlook | None = None
+    last_delivery: LastDelivery | None = None
 
     @property
     def unfinished(self) -> int:
         """The jobs that wait or run."""
         return self.due + self.later + self.running + self.blocked
+
+    @property
+    def waiting(self) -> int:
+        """The unfinished jobs, except those that are scheduled for later."""
+        return self.outlook.waiting if self.outlook else self.due + self.retrying + self.running + self.blocked
+
+    @property
+    def is_waiting_capped(self) -> bool:
+        """Whether `waiting` means "or more"."""
+        return self.cap_of("due", "retrying", "running", "blocked") is not None
 
     def cap_of(self, *names: str) -> int | None:
         """The `cap` with which these numbers or their sum are printed: 0 if one means "or more", otherwise None."""
@@ -212,9 +224,11 @@ async def status_and_count(database: Database, registered: int, *, may_count: bo
     known = {row.name: summarise(row.replicas, row.states, row.now_epoch_s) for row in published}
     traffic, discards = recent(attempts), discarded(attempts)
     disagreeing, sleep = disagreements(fingerprints), asleep(visits, replicas)
+    last = await last_deliveries(database, [ALL_ENDPOINTS, *(row.name for row in found)])
     destinations = [
         replace(
             each,
+            last_delivery=last[each.name],
             condition=known.get(each.name) or unpublished(each.name, visits, replicas),
             last_5_min=traffic.get((each.name, 5)),
             last_hour=traffic.get((each.name, 60)),
@@ -224,7 +238,7 @@ async def status_and_count(database: Database, registered: int, *, may_count: bo
         for each in counted_destinations(found, listing, cap=cap)
     ]
     enabled = any(row.enabled for row in setting)
-    endpoints = await summary(database, traffic) if setting else None
+    endpoints = replace(await summary(database, traffic), last_delivery=last[ALL_ENDPOINTS]) if setting else None
     snapshot = Status(
         cap=cap,
         destinations=destinations,
@@ -312,6 +326,7 @@ def corrected(each: DestinationStatus, count: Count | None) -> DestinationStatus
         return each
     if each.unfinished == each.scheduled and own.unfinished != own.scheduled:
         own = Counted()  # the late jobs were delivered since the count
+    own = replace(own, retrying=each.retrying, scheduled=each.scheduled)
     is_sending = each.remark is None and each.failing_since is None
     attempt_s = each.last_5_min.p50_s if each.last_5_min else None
     return replace(each, outlook=outlook(own, each.unfinished, is_sending=is_sending, attempt_s=attempt_s))

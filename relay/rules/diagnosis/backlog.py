@@ -1,5 +1,6 @@
 """What a full count says about a destination's backlog: how late it is, how it changes, and when it will be gone."""
 
+import math
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 from datetime import datetime
@@ -21,8 +22,8 @@ BUSY_FROM = 100
 _FEW = 16
 # The change is measured over about this time, and at least over `_SHORTEST_S`.
 _WINDOW_S, _SHORTEST_S = 60.0, 2.0
-# A backlog that is less late is the usual work in progress.
-_NOTABLE_S = 60.0
+# A backlog that takes less time is the usual work in progress, whose trend is noise.
+_BRIEF_S = 10.0
 
 
 class Held(NamedTuple):
@@ -41,6 +42,7 @@ class Counted:
     `overdue_s` without the wait behind a job that was then redriven. `queued_s` and `queued_id` are about the latest
     lane that moves and has several jobs. `busy` has the lengths of the busy lanes if they are few. `held` has the
     fields of a `Held` for each `why`, and `lane_ids` a job of the latest lane of each, and of each `busy` lane.
+    `behind` jobs wait for an earlier one of their lane, and `stuck` of those for a dead or a scheduled one.
     """
 
     due: int = 0
@@ -51,6 +53,11 @@ class Counted:
     dead: int = 0
     standing_lanes: int = 0
     unrouted: int = 0
+    due_retries: int = 0
+    postponed: int = 0
+    behind: int = 0
+    stuck: int = 0
+    retry_in_s: float | None = None
     sendable: int = 0
     late_s: float | None = None
     overdue_s: float | None = None
@@ -87,13 +94,17 @@ class Point(NamedTuple):
 
 @dataclass(frozen=True, slots=True)
 class Outlook:
-    """The `jobs` that wait or run, and what will become of them. Times are in seconds.
+    """The unfinished `jobs`, and what will become of them. Times are in seconds.
 
-    The oldest is `late_s` late: since it could first be sent, or since a person last sent it again. The other fields
-    leave out scheduled jobs, and the jobs behind those or behind a dead letter. `overdue_s` is the lateness of the
-    rest, and `change_per_s` how their number has changed in about the last minute; null before a second count.
-    `ends_in_s` is null unless it shrinks. If `busy_entities` is not 0, so many entities decide that time, since each
-    gets one request at a time.
+    All are `waiting` except those that a producer has scheduled for later. Of these, `retrying` have failed, and the
+    last retry is due in `retry_in_s`. `behind` wait for an earlier job of their entity, and `stuck` of those for a dead
+    letter or a scheduled job.
+
+    The oldest is `late_s` late: since it could first be sent, or since a person last sent it again. The next fields
+    leave out scheduled and stuck jobs. `overdue_s` is the lateness of the rest, and `change_per_s` how their number has
+    changed in about the last minute; null before a second count. `ends_in_s` is null unless it shrinks, and never
+    before the last retry. If `busy_entities` is not 0, so many entities decide that time, since each gets one request
+    at a time.
     """
 
     jobs: int
@@ -102,40 +113,55 @@ class Outlook:
     change_per_s: float | None
     ends_in_s: float | None
     busy_entities: int
+    waiting: int
+    retrying: int
+    behind: int
+    stuck: int
+    retry_in_s: float | None
 
-    @property
-    def trend(self) -> str:
-        """How the backlog changes, and when it will be gone."""
-        if self.overdue_s is None:
-            return "waits behind dead letters or scheduled jobs"
-        if self.change_per_s is None:
-            return "no earlier count to compare with"
-        if not self.change_per_s:
-            return "does not shrink"
-        per_s = abs(self.change_per_s)
-        rate = f"{per_s:,.0f}/s" if per_s >= 10 else f"{60 * per_s:,.0f}/min"
-        if self.change_per_s > 0:
-            return f"grows by {rate}"
-        return f"shrinks by {rate}" + (f", gone in about {_roughly(self.ends_in_s)}" if self.ends_in_s else "")
 
-    @property
-    def sentence(self) -> str:
-        """The trend, and the entities that decide it."""
-        if not self.busy_entities:
-            return self.trend
-        entities = counted(self.busy_entities, "busy entity", "busy entities")
-        return f"{self.trend}; the end depends on {entities}, so more replicas would not help"
+class End(NamedTuple):
+    """When a backlog will be gone, in words. `in_s` orders several ends, and is infinite if none is in sight."""
+
+    in_s: float
+    text: str
+
+
+def end(outlook: Outlook | None, per_s: float, *, wait_s: float = 0.0) -> End:
+    """Returns the end of a backlog that is delivered at `per_s`, and whose next request has to wait for `wait_s`."""
+    if outlook is None:
+        return End(math.inf, "not known yet")
+    retry_s = max(outlook.retry_in_s or 0.0, wait_s)
+    if outlook.stuck >= outlook.waiting and not retry_s:
+        return End(math.inf, "after a scheduled job" if outlook.late_s is None else "not while dead letters block it")
+    found = _end_of_sendable(outlook, per_s, retry_s)
+    if outlook.busy_entities:
+        entities = counted(outlook.busy_entities, "busy entity", "busy entities")
+        found = End(found.in_s, f"{found.text}; it depends on {entities}, so more replicas would not help")
+    if outlook.stuck and found.in_s < math.inf:
+        return End(math.inf, f"{found.text}, except {outlook.stuck:,} behind dead or scheduled jobs")
+    return found
+
+
+def _end_of_sendable(outlook: Outlook, per_s: float, retry_s: float) -> End:
+    ends_in_s, change_per_s = outlook.ends_in_s, outlook.change_per_s
+    if retry_s and retry_s >= (ends_in_s or 0.0):
+        return End(retry_s, f"not before a retry in {_roughly(retry_s)}")
+    is_brief = (outlook.overdue_s or 0.0) < _BRIEF_S and outlook.waiting - outlook.stuck <= max(1.0, _BRIEF_S * per_s)
+    if is_brief and not retry_s:
+        return End(0.0, "within seconds")
+    if ends_in_s is not None:
+        return End(ends_in_s, f"in about {_roughly(ends_in_s)}")
+    if change_per_s is None or change_per_s < 0:
+        return End(math.inf, "not known yet")
+    growth = f"{change_per_s:,.0f}/s" if change_per_s >= 10 else f"{math.ceil(60 * change_per_s):,}/min"
+    return End(math.inf, f"not in sight: it grows by {growth}" if change_per_s else "not in sight: it does not shrink")
 
 
 def _roughly(seconds: float) -> str:
-    """Returns an estimated duration, which has seconds only below two minutes."""
-    return duration(seconds if seconds < 120 else 60 * round(seconds / 60))
-
-
-def notable(outlooks: Mapping[str, Outlook | None]) -> dict[str, Outlook]:
-    """Returns the backlogs that are more than the usual work in progress, the largest first."""
-    late = [(name, each) for name, each in outlooks.items() if each and (each.late_s or 0.0) >= _NOTABLE_S]
-    return dict(sorted(late, key=lambda named: -named[1].jobs))
+    """Returns an estimated duration, rounded up. It has seconds only below two minutes."""
+    unit_s = 1 if seconds < 120 else 60 if seconds < 86_400 else 3_600
+    return duration(unit_s * math.ceil(seconds / unit_s))
 
 
 def few(lanes: Sequence[T]) -> Sequence[T]:
@@ -167,7 +193,22 @@ def outlook(count: Counted, jobs: int, *, is_sending: bool, attempt_s: float | N
     if together_s is not None and alone_s is not None:
         ends_in_s, decide = max(together_s, alone_s), decide or alone_s > together_s
     busy = len(count.busy) if decide and is_sending else 0
-    return Outlook(jobs, count.late_s, count.overdue_s, count.change_per_s, ends_in_s, busy)
+    retry_in_s = count.retry_in_s if count.later else None
+    if count.retrying and retry_in_s is None:
+        ends_in_s = None  # the count is older than the retries, or was taken by an earlier version
+    return Outlook(
+        jobs,
+        count.late_s,
+        count.overdue_s,
+        count.change_per_s,
+        None if ends_in_s is None else max(ends_in_s, retry_in_s or 0.0),
+        busy,
+        waiting=max(0, jobs - max(0, count.scheduled - count.postponed)),
+        retrying=count.retrying + count.due_retries,
+        behind=count.behind,
+        stuck=count.stuck,
+        retry_in_s=retry_in_s,
+    )
 
 
 def _longest_gone_in_s(count: Counted, attempt_s: float | None) -> float | None:

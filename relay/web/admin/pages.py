@@ -18,11 +18,10 @@ from relay.operator.jobs.listing import WAITING
 from relay.operator.jobs.tail import WIDTH
 from relay.operator.progress import LastProgress
 from relay.operator.status.snapshot import Forecast
+from relay.operator.status.table import attempts_text, rows, split
 from relay.operator.status.traffic import PERIODS
-from relay.rules.diagnosis.backlog import notable
 from relay.web.admin.access import Session
 from relay.web.admin.find import meanings, unsearched_history
-from relay.web.admin.findings import codes_by_destination, troubled_first
 from relay.web.admin.guard import Guard
 from relay.web.admin.links import jobs_path
 from relay.web.admin.params import (
@@ -79,16 +78,11 @@ class OutboxPages(Pages):
         if notice := self._templating.unrefreshed(request, session):
             return notice
         overview = await self._service.overview()
-        destinations = troubled_first(overview.destinations, overview.findings)
-        outlooks = {each.status.name: each.status.outlook for each in destinations}
-        outlooks[ALL_ENDPOINTS] = overview.endpoints.outlook if overview.endpoints else None
         return self._templating.page(
             session,
             "overview.html",
             overview=overview,
-            destinations=destinations,
-            backlogs=notable(outlooks),
-            codes=codes_by_destination(overview.findings),
+            rows=rows([each.status for each in overview.destinations], overview.endpoints, overview.findings),
             history=await self._service.history(_period(request)),
         )
 
@@ -101,13 +95,16 @@ class OutboxPages(Pages):
         found = [each for each in overview.destinations if each.status.name == name]
         if not found:
             raise HTTPException(404, f"there is no destination {name}, and no unfinished job for it")
+        status = found[0].status
         return self._templating.page(
             session,
             "destination.html",
             each=found[0],
+            row=rows([status], None, overview.findings)[0],
+            split=split(status),
+            attempts=[attempts_text(status.last_5_min), attempts_text(status.last_hour)],
             counted_at=overview.counted_at,
             findings=[each for each in overview.findings if each.destination == name or each.code in STOP_ALL],
-            codes=codes_by_destination(overview.findings),
             history=await self._service.history(_period(request), name),
             operations=await self._service.operations(name),
         )

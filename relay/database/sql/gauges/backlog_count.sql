@@ -4,7 +4,10 @@
 --
 -- `why` is `dead`, `backoff` or `scheduled` if the lane's first job is in that state and others wait behind it.
 -- Otherwise it is `moving`, as for jobs without a lane. `held_s` is the age of the oldest such first job. `queues` are
--- the lanes with several jobs, of which so many wait `behind` the first.
+-- the lanes with several jobs, of which so many wait `behind` the first; `queued` of those are due or blocked.
+--
+-- `due_retries` are among the due jobs. `postponed` are among the scheduled ones, but have been put off by a replica, as
+-- after a failure that is not charged. `retry_in_s` is the time until the last retry or postponed job is due.
 --
 -- A job is late since it could first be sent, or since its last redrive; a replay sets `scheduled_at`. No job is late
 -- while its lane's first one is scheduled for later. `free_s` and `queued_s` also leave out the time for which a lane
@@ -36,6 +39,9 @@ WITH lane AS (
            count(*) FILTER (WHERE j.state = 'running') AS running,
            count(*) FILTER (WHERE j.state = 'blocked') AS blocked,
            count(*) FILTER (WHERE j.state = 'dead') AS dead,
+           count(*) FILTER (WHERE j.attempts > 0 AND j.state = 'due') AS due_retries,
+           count(*) FILTER (WHERE j.is_postponed AND j.attempts = 0) AS postponed,
+           max(j.run_at) FILTER (WHERE j.is_postponed) AS retry_at,
            CASE WHEN j.entity_key IS NULL OR count(*) = 1 THEN 'moving'
                 WHEN min(j.id) = min(j.id) FILTER (WHERE j.state = 'dead') THEN 'dead'
                 WHEN min(j.id) = min(j.id) FILTER (WHERE j.state = 'backoff') THEN 'backoff'
@@ -52,7 +58,8 @@ WITH lane AS (
                FILTER (WHERE j.attempts > 0 AND j.state IN ('due', 'backoff')) AS failing,
            max(ARRAY[date_part('epoch', j.finished_at)::bigint, j.id]) FILTER (WHERE j.state = 'dead') AS death,
            min(ARRAY[date_part('epoch', j.locked_until)::bigint, j.id]) FILTER (WHERE j.locked_until < now()) AS lease
-      FROM (SELECT k.id, k.attempts, k.finished_at, k.locked_until, coalesce(k.destination, '') COLLATE "C" AS destination,
+      FROM (SELECT k.id, k.attempts, k.run_at, k.finished_at, k.locked_until,
+                   coalesce(k.destination, '') COLLATE "C" AS destination,
                    CASE WHEN k.holds_lane AND k.destination IS NOT NULL
                              AND (k.status <> 'pending' OR row_number() OVER () <= %(in_lanes)s)
                         THEN k.entity_key END COLLATE "C" AS entity_key,
@@ -62,6 +69,8 @@ WITH lane AS (
                         ELSE 'scheduled' END COLLATE "C" AS state,
                    coalesce(k.scheduled_at, k.created_at) AS since,
                    (k.scheduled_at > now() AND k.run_at > now()) IS NOT TRUE AS is_reached,
+                   k.run_at > statement_timestamp() AND k.status = 'pending'
+                   AND (k.attempts > 0 OR (k.scheduled_at > now()) IS NOT TRUE) AS is_postponed,
                    CASE WHEN k.revived AND k.status <> 'dead'
                         THEN (SELECT max(o.at) FROM outbox.operation o WHERE o.job_id = k.id AND o.verb = 'redrive')
                    END AS redriven_at
@@ -78,6 +87,9 @@ counted AS (
            sum(l.dead)::bigint AS dead, count(*) FILTER (WHERE l.is_lane AND l.dead > 0) AS standing_lanes,
            count(*) FILTER (WHERE l.is_lane AND l.jobs > 1) AS queues,
            coalesce(sum(l.jobs - 1) FILTER (WHERE l.is_lane), 0)::bigint AS behind,
+           coalesce(sum(l.due + l.blocked - (l.why = 'moving' AND l.running = 0)::integer)
+                    FILTER (WHERE l.is_lane AND l.jobs > 1), 0)::bigint AS queued,
+           sum(l.due_retries)::bigint AS due_retries, sum(l.postponed)::bigint AS postponed, max(l.retry_at) AS retry_at,
            min(l.held_since) AS held_since, min(l.late_since) AS late_since,
            min(greatest(l.late_since, l.redriven_at)) AS free_since,
            min(greatest(l.late_since, l.redriven_at))
@@ -99,7 +111,8 @@ placed AS (
            SELECT c.name IN ('', 'ep.*') OR c.name IN (SELECT d.name FROM outbox.destination d) AS is_known) k
 )
 SELECT p.name, p.why, p.jobs, p.due, p.retrying, p.scheduled, p.running, p.blocked, p.dead, p.standing_lanes, p.queues,
-       p.behind, greatest(extract(epoch FROM now() - p.held_since), 0)::float8 AS held_s,
+       p.behind, p.queued, p.due_retries, p.postponed, extract(epoch FROM p.retry_at - now())::float8 AS retry_in_s,
+       greatest(extract(epoch FROM now() - p.held_since), 0)::float8 AS held_s,
        extract(epoch FROM now() - p.late_since)::float8 AS late_s,
        extract(epoch FROM now() - p.free_since)::float8 AS free_s,
        extract(epoch FROM now() - p.queued_since)::float8 AS queued_s, p.late[2] AS late_id, p.longest,

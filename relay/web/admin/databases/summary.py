@@ -43,7 +43,8 @@ class Remark:
 class Backlog:
     """The unfinished jobs of configured destinations. `capped` names the counts that mean "or more".
 
-    The oldest of them is `late_s` late. Of a sleeping database, that leaves out pauses and jobs behind a dead letter.
+    All are `waiting` except the scheduled ones and the dead letters. The oldest is `late_s` late. Of a sleeping
+    database, that leaves out pauses and jobs behind a dead letter.
     """
 
     due: int
@@ -55,6 +56,7 @@ class Backlog:
     oldest_due_age_s: float | None
     done_per_s: float
     late_s: float | None = None
+    waiting: int = 0
 
 
 @dataclass(frozen=True, slots=True)
@@ -148,7 +150,8 @@ def _sampled(name: str, values: Counter[str], cap: int) -> DestinationSummary:
     capped = sorted(each for each, count in counts.items() if count == cap or values[f"capped {each}"])
     age_s = values["relay.backlog.age"] if counts["due"] else None
     late_s = values["relay.backlog.lateness"] or None
-    backlog = Backlog(**counts, capped=capped, oldest_due_age_s=age_s, done_per_s=0.0, late_s=late_s)
+    waiting = counts["due"] + counts["retrying"] + counts["blocked"]
+    backlog = Backlog(**counts, capped=capped, oldest_due_age_s=age_s, done_per_s=0.0, late_s=late_s, waiting=waiting)
     return DestinationSummary(name, bool(values["relay.destination.paused"]), backlog)
 
 
@@ -213,6 +216,7 @@ def _backlog(status: DestinationStatus) -> Backlog:
         oldest_due_age_s=status.oldest_due_age_s,
         done_per_s=status.done_per_s,
         late_s=status.outlook.late_s if status.outlook else None,
+        waiting=status.waiting,
     )
 
 
@@ -223,4 +227,5 @@ def _total(parts: Sequence[Backlog]) -> Backlog:
         oldest_due_age_s=max((age_s for each in parts if (age_s := each.oldest_due_age_s) is not None), default=None),
         done_per_s=sum(each.done_per_s for each in parts),
         late_s=max((each.late_s for each in parts if each.late_s is not None), default=None),
+        waiting=sum(each.waiting for each in parts),
     )
