@@ -80,7 +80,7 @@ def shares(history: History) -> list[Series]:
     parts = [
         Series(
             f"share-{rank}",
-            "endpoints" if name == ALL_ENDPOINTS else name,
+            "all endpoints" if name == ALL_ENDPOINTS else name,
             [backlogs.get(each.at, 0) for each in history.steps],
         )
         for rank, (name, backlogs) in enumerate(history.largest.items())
@@ -88,7 +88,7 @@ def shares(history: History) -> list[Series]:
     rest = [each.backlog - sum(part.values[place] for part in parts) for place, each in enumerate(history.steps)]
     if not parts:
         return [Series("share-0", "waiting", rest)]
-    return [*parts, Series("others", "all others", rest)] if any(rest) else parts
+    return [*parts, Series("others", "others", rest)] if any(rest) else parts
 
 
 def waiting(steps: Sequence[Step], parts: Sequence[Series] = ()) -> Chart:

@@ -1,10 +1,7 @@
-"""How the dashboard shows the findings: where each leads, and which destinations come first."""
-
-from collections.abc import Sequence
+"""The page to which each finding leads."""
 
 from relay.model.captures import FAULT_DESTINATION
 from relay.model.finding import Code, Finding
-from relay.operator.destinations.configured import DestinationView
 from relay.web.admin.links import CENSUS_PATHS, dead_path, jobs_path
 
 
@@ -28,18 +25,3 @@ _PATHS: dict[Code, str] = {
     "endpoints_overdue": CENSUS_PATHS["waiting"],
     "endpoints_failing": CENSUS_PATHS["failing"],
 }
-
-
-def codes_by_destination(findings: Sequence[Finding]) -> dict[str, list[Code]]:
-    """Returns the codes of each destination that has a finding, in the order of the findings."""
-    codes: dict[str, list[Code]] = {}
-    for each in findings:
-        if each.destination:
-            codes.setdefault(each.destination, []).append(each.code)
-    return codes
-
-
-def troubled_first(destinations: Sequence[DestinationView], findings: Sequence[Finding]) -> list[DestinationView]:
-    """Sorts destinations: those with a finding in the order of their first one, and then the others."""
-    ranks = {name: rank for rank, name in enumerate(codes_by_destination(findings))}
-    return sorted(destinations, key=lambda each: ranks.get(each.status.name, len(ranks)))

@@ -13,6 +13,7 @@ import pytest
 
 from relay.database.connection.pool import Database
 from relay.database.statements import Parameters
+from relay.operator.jobs import listing
 from relay.operator.jobs.listing import STATUSES, list_jobs, parse_cursor
 from relay.operator.jobs.selection import IndexPosition, Selection
 from tests.integration.cli.conftest import DEAD, DONE, RUNNING, Connection, Insert, Relay, fail
@@ -42,6 +43,28 @@ async def test_jobs_are_listed_as_a_table_or_as_json_lines(
     assert [(each["id"], each["idempotency_key"], each["error"]) for each in result.lines] == [(2, "k-2", None)]
     cursor = result.err.removeprefix("relay: there are more; continue with --cursor ").strip()
     assert [each["id"] for each in (await relay("job", "list", "--json", "--cursor", cursor)).lines] == [1]
+
+
+@pytest.mark.parametrize(
+    ("due", "keys"),
+    [("failed", ["late", "retry"]), ("retrying", ["retry"]), ("scheduled", ["timed"]), ("later", ["timed", "retry"])],
+)
+async def test_a_list_of_retries_or_scheduled_jobs_skips_the_backlog(
+    pool: Database, connection: Connection, monkeypatch: pytest.MonkeyPatch, due: str, keys: list[str]
+) -> None:
+    monkeypatch.setattr(listing, "WIDTH", 10)
+    await connection.execute(
+        "INSERT INTO outbox.job (destination, topic, payload, idempotency_key, attempts, claims, run_at)"
+        " SELECT d, 'a', '{}', key || n, tried, tried, now() + hours * interval '1 h'"
+        " FROM unnest('{a,b}'::text[]) d,"
+        "      (VALUES ('due', 0, -1, 500), ('timed', 0, 1, 1), ('late', 1, -1, 1), ('retry', 1, 1, 1))"
+        "      AS v (key, tried, hours, jobs), generate_series(1, jobs) n"
+    )
+    pages = [await list_jobs(pool, Selection(), most=50, status="pending", due=due)]
+    while cursor := pages[-1].cursor:
+        pages.append(await list_jobs(pool, Selection(), most=50, status="pending", due=due, after=parse_cursor(cursor)))
+    found = [(job.destination, job.idempotency_key) for page in pages for job in page.jobs]
+    assert (found, len(pages)) == ([(name, f"{key}1") for name in "ab" for key in keys], 3)
 
 
 async def test_a_wrong_cursor_or_destination_is_refused(relay: Relay) -> None:

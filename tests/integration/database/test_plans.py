@@ -301,6 +301,7 @@ CASES = {
     "show": Case("show", one_of_each),
     "body": Case("body", one_of_each),
     "attempts": Case("attempts", one_of_each),
+    "last_responses": Case("last_responses", one_of_each),
     "payload_matches": Case("payload_matches", lambda planner: {**one_of_each(planner), "path": "$.a == 1"}),
     "erase_attempts": Case("erase_attempts", one_of_each),
     "lane_of": Case("lane_of", one_blocked),

@@ -106,6 +106,22 @@ async def test_foreign_text_is_shown_as_text(acme, portal, connection, receiver)
     assert f'Payload "{MARKUP}"' in await customer.read(event(job_id))
 
 
+async def test_bidirectional_characters_are_spelled_out_except_in_the_fields_of_forms(acme, portal, connection):
+    turned = "a\u202eb"
+    name = await added(acme, URL, on_dead="block")
+    job_id = await job(connection, "acme", BLOCKING, entity_key=turned)
+    await failed(connection, job_id)
+    await connection.execute("UPDATE outbox.endpoint SET description = %s", (turned,))
+    await connection.execute("UPDATE outbox.job SET payload = %s", (json.dumps(turned),))
+    await connection.execute("UPDATE outbox.attempt SET response = %s", (turned.encode(),))
+    customer = await portal.enter()
+    paths = [page.path for page in portal.portal.pages if page.method == "GET"]
+    paths = [each.replace("/events/{event}", event(job_id)).format(endpoint=name) for each in paths]
+    pages = "".join([(await customer.get(path)).text for path in paths])
+    assert re.findall(r"(\S*)a\u202eb", pages) == ['value="']
+    assert r"a\u202eb" in await customer.read(event(job_id))
+
+
 async def test_no_page_has_a_word_a_name_or_an_id_of_the_operator(acme, portal, customer, connection):
     await connection.execute("SELECT setval('outbox.job_id_seq', %s)", (FIRST_ID,))
     name = await added(acme, on_dead="block")

@@ -91,9 +91,9 @@ async def test_a_tab_counts_and_lists_the_jobs_that_match_the_filters(
 ) -> None:
     assert seeded
     expected = {
-        "": [14, 0, 20, 6, 1, 90, 0],
-        "status=dead&destination=billing&topic=order.paid": [1, 0, 20, 3, 0, 0, 0],
-        "destination=billing&entity=order-1": [0, 0, 6, 1, 0, 0, 0],
+        "": [13, 1, 0, 0, 20, 6, 1, 90, 0],
+        "status=dead&destination=billing&topic=order.paid": [0, 1, 0, 0, 20, 3, 0, 0, 0],
+        "destination=billing&entity=order-1": [0, 0, 0, 0, 6, 1, 0, 0, 0],
     }
     for query, counts in expected.items():
         found = _TAB.findall((await viewer.get(f"/admin/jobs?{query}")).text)
@@ -101,15 +101,29 @@ async def test_a_tab_counts_and_lists_the_jobs_that_match_the_filters(
         assert [len(await listed(viewer, link)) for link, _, _ in found] == counts
 
 
-async def test_a_tab_that_stopped_counting_claims_no_exact_number(
+async def test_the_tab_retrying_has_the_failed_jobs_whether_or_not_they_are_due(
     viewer: httpx.AsyncClient, connection: Connection
 ) -> None:
+    await connection.execute(
+        "INSERT INTO outbox.job (destination, topic, payload, attempts, claims, run_at)"
+        " SELECT 'billing', 'a', '{}', n, n, now() + hours * interval '1 h'"
+        " FROM (VALUES (1, 0), (1, 3.5), (0, 4.5), (0, 0)) AS v (n, hours)"
+    )
+    # An INSERT moves a past time to the present.
+    await connection.execute("UPDATE outbox.job SET run_at = now() - interval '2.5 h' WHERE run_at <= now()")
+    links = {name: link for link, name, _ in _TAB.findall((await viewer.get("/admin/jobs")).text)}
+    for name, times in (("Retrying", ["2 h ago", "in 3 h"]), ("Scheduled", ["in 4 h"])):
+        page = (await viewer.get(html.unescape(links[name]))).text
+        assert re.findall(r'data-label="Next due".*?>([^<]+)</time>', page) == times
+
+
+async def test_a_tab_that_stopped_counting_shows_no_number(viewer: httpx.AsyncClient, connection: Connection) -> None:
     await connection.execute(
         "INSERT INTO outbox.job (destination, topic, payload) SELECT 'billing', 'a', '{}' FROM generate_series(0, %s)",
         (COUNTED,),
     )
     exact = dict.fromkeys(("Running", "Blocked", "Dead", "Unrouted"), "0")
-    assert await tabs(viewer, "") == {"Pending": f"{COUNTED}+", **exact}
+    assert await tabs(viewer, "") == exact
 
 
 async def test_an_entity_with_the_characters_of_a_query_leads_to_its_jobs(

@@ -40,6 +40,44 @@ async def test_markup_in_headers_errors_and_entity_keys_is_escaped(
         assert path.startswith("/admin/dead/") or "&lt;i&gt;" in page
 
 
+async def test_control_characters_are_spelled_out_and_still_find_their_jobs(
+    admin: httpx.AsyncClient, connection: Connection
+) -> None:
+    key = "a\u202eb\x1b\nc"
+    await connection.execute(
+        "INSERT INTO outbox.job (destination, topic, entity_key, body, content_type, status, finished_at, claims)"
+        " VALUES ('billing', 'a', %s, %s, 'text/plain', 'dead', now(), 1)",
+        (key, key.encode()),
+    )
+    await connection.execute(
+        "INSERT INTO outbox.attempt (job_id, claim, attempt, replica, error_class, detail, duration_s, response)"
+        " VALUES (1, 1, 1, 'r', 'status', %s, 1, %s)",
+        (key, key.encode()),
+    )
+    for path in ("/", "/destinations/billing", "/dead", "/dead/groups", "/jobs", "/jobs/1", "/attempts"):
+        page = (await admin.get(f"/admin{path}")).text
+        assert (path, re.findall("[\u202e\x1b]", page), r"a\u202eb\x1b\nc" in page) == (path, [], True)
+    page = (await admin.get("/admin/dead", params={"entity": key})).text
+    assert (f'name="entity" value="{key}"' in page, "1 shown." in page) == (True, True)
+
+
+async def test_the_last_error_leads_to_its_job_with_the_last_response_unfolded(
+    admin: httpx.AsyncClient, seeded: Seeded, connection: Connection
+) -> None:
+    async def followed(destination: str) -> tuple[int, list[str]]:
+        page = (await admin.get(f"/admin/destinations/{destination}")).text
+        [job_id] = re.findall(r'Last error</dt>.*?href="/admin/jobs/(\d+)#response"', page)
+        shown = (await admin.get(f"/admin/jobs/{job_id}")).text
+        return int(job_id), re.findall(r'<details id="response" open>.*?"Response to attempt (\d)"', shown)
+
+    await connection.execute(
+        "UPDATE outbox.replica SET state = jsonb_set(state, '{billing,error,job}', to_jsonb(%s::bigint))",
+        (seeded.loose[1],),
+    )
+    assert await followed("billing") == (seeded.loose[1], ["3"])
+    assert await followed("search") == (seeded.overtaken, ["3"])
+
+
 async def test_a_run_at_beyond_pythons_range_is_shown(admin: httpx.AsyncClient, connection: Connection) -> None:
     await connection.execute(
         "INSERT INTO outbox.job (destination, topic, payload, run_at)"
@@ -256,7 +294,7 @@ async def test_a_destination_has_charts_and_its_configuration(
     )
     page = (await admin.get(f"/admin/destinations/billing?period={period}")).text
     assert len(re.findall(r'<rect class="delivered"', page)) == bars
-    assert f'<a href="?period={period}" aria-current="page">' in page
+    assert f'<a href="?period={period}#history" aria-current="page">' in page
     assert "<code>http://127.0.0.1:9/</code>" in page
     assert "3 attempts: after 5 s" in page
 

@@ -1,21 +1,70 @@
 """The charts of the dashboard."""
 
-from datetime import UTC, datetime
+from contextlib import closing
+from datetime import UTC, datetime, timedelta, timezone
+from typing import get_args
 
-from relay.operator.status.traffic import Step
+import pytest
+
+from relay.database.connection.pool import Database
+from relay.operator.status.traffic import PERIODS, History, Step, history
 from relay.web.admin import chart
+from tests.conftest import Connection
+from tests.integration.database.plan import Mode, Planner, buffers
 
 AT = datetime(2026, 1, 1, tzinfo=UTC)
 
 
-def test_bars_are_scaled_to_a_round_number() -> None:
+def test_bars_are_stacked_and_scaled_to_a_round_number() -> None:
     drawn = chart.attempts([Step(AT, 30, 10, 0, 0, 0.01, 0.02, 0.02), Step(AT, 0, 0, 0, 0, None, None, None)])
     assert drawn.top == 50
-    [full, empty] = drawn.bars
-    assert (full.delivered_height, full.failed_height) == (72.0, 24.0)
-    assert full.delivered_y + full.delivered_height == chart.HEIGHT
-    assert full.failed_y + full.failed_height == full.delivered_y
-    assert (empty.delivered_height, empty.failed_height) == (0, 0)
+    assert [(bar.style, bar.y, bar.height) for bar in drawn.bars] == [("delivered", 48, 72), ("failed", 24, 24)]
+
+
+async def test_waiting_jobs_are_split_by_the_destinations_with_the_highest_peaks(
+    database: str, connection: Connection
+) -> None:
+    await connection.execute(
+        "INSERT INTO outbox.traffic (step, at, destination, backlog)"
+        " SELECT 'minute', date_trunc('minute', now()) - ago * interval '1 min', name, jobs"
+        " FROM (VALUES ('a', 1, 1), ('b', 1, 2), ('c', 1, 30), ('c', 2, 30), ('d', 1, 40), ('ep.*', 2, 50),"
+        "              ('e', 1, 3), ('earlier', 90, 900)) AS v (name, ago, jobs)"
+    )
+    async with Database(database, name="test") as pool:
+        of_all, of_one = await history(pool, "1h"), await history(pool, "1h", "c")
+    shares = [(each.name, sum(each.values)) for each in chart.shares(of_all)]
+    assert shares == [("all endpoints", 50), ("d", 40), ("c", 60), ("e", 3), ("others", 3)]
+    assert [(each.name, sum(each.values)) for each in chart.shares(of_one)] == [("waiting", 60)]
+
+
+async def test_the_split_reads_no_more_pages_than_the_totals(database: str, connection: Connection) -> None:
+    await connection.execute(
+        "INSERT INTO outbox.traffic (step, at, destination, backlog)"
+        " SELECT s.step, date_trunc(s.step, now(), 'UTC') - ago * ('1 ' || s.step)::interval, 'd' || n, n"
+        " FROM (VALUES ('minute', 120), ('hour', 192)) AS s (step, steps), generate_series(0, s.steps) ago,"
+        "      generate_series(1, 100) n ORDER BY 1, 2; ANALYZE outbox.traffic"
+    )
+    parameters = {"step": "minute", "steps": 60, "destination": None, "most": 4}
+    with closing(Planner(database)) as planner:
+        for mode in get_args(Mode):
+            split, totals = (
+                buffers(planner.explain(name, parameters, mode, analyze=True))
+                for name in ("traffic_largest", "traffic")
+            )
+            assert split <= totals
+
+
+@pytest.mark.parametrize(
+    ("period", "ticks"),
+    [
+        ("1h", [(16.7, "00:00"), (41.7, "00:15"), (66.7, "00:30"), (91.7, "00:45")]),
+        ("24h", [(16.7, "18:00"), (41.7, "00:00"), (66.7, "06:00"), (91.7, "12:00")]),
+    ],
+)
+def test_the_axis_has_round_times_in_utc(period: str, ticks: list[tuple[float, str]]) -> None:
+    unit, steps = PERIODS[period]
+    times = [AT.astimezone(timezone(timedelta(hours=5))) + timedelta(**{f"{unit}s": n - 10}) for n in range(steps)]
+    assert chart.ticks(History(period, [Step(at, 0, 0, 0, 0, None, None, None) for at in times], {})) == ticks
 
 
 def test_a_line_has_a_gap_for_steps_without_attempts() -> None:
@@ -27,5 +76,5 @@ def test_a_line_has_a_gap_for_steps_without_attempts() -> None:
 def test_a_period_without_attempts_can_be_drawn() -> None:
     steps = [Step(AT, 0, 0, 0, 0, None, None, None)] * 60
     assert chart.durations(steps).lines["p50"] == []
-    assert len(chart.attempts(steps).bars) == 60
+    assert chart.attempts(steps).bars == []
     assert len(chart.waiting(steps).lines["backlog"]) == 1

@@ -23,6 +23,8 @@ async def test_a_viewer_without_payloads_sees_none(database: str, seeded: Seeded
                 assert any(each["response"] for each in view["job"]["failures"]) == shows
                 page = (await browser.get(f"/admin/{path}")).text
                 assert ("&lt;script&gt;" in page, "does not show payloads" in page) == (shows, not shows)
+                for listed in ("/admin/dead", "/admin/jobs?status=dead"):
+                    assert (await browser.get(listed)).text.count("upstream is down") == (6 if shows else 0)
                 for client, address in ((program, "/admin/api/v1/"), (browser, "/admin/")):
                     assert (await client.get(address + search)).status_code == (200 if shows else 403)
 

@@ -88,8 +88,8 @@ async def test_dead_letters_are_found_and_opened(window: Open, seeded: Seeded) -
         await expect(page.get_by_role("heading", level=1)).to_contain_text(f"Job {seeded.heads[1]} dead")
         await expect(page.get_by_label("Payload")).to_have_text('{"order_id": 2, "total": "19.99"}')
         await expect(page.locator("main")).to_contain_text(TRACE_ID)
-        await page.get_by_text("start of the response").first.click()
-        await expect(page.locator("details pre").first).to_contain_text("upstream is down")
+        await expect(page.get_by_label("Response to attempt 3")).to_be_visible()
+        await expect(page.get_by_label("Response to attempt 3")).to_contain_text("upstream is down")
 
 
 async def test_a_redrive_shows_a_preview_first(window: Open, seeded: Seeded, connection: Connection) -> None:
@@ -146,7 +146,7 @@ async def test_a_destination_is_paused_with_a_reason_and_resumed(window: Open, c
         await page.get_by_label("Reason").fill("looking at it")
         await page.get_by_role("button", name="Pause billing").click()
         await expect(page.locator(".facts").first).to_contain_text("paused: looking at it")
-        await page.get_by_role("link", name="Resume…").click()
+        await page.locator(".remedy").get_by_role("link", name="Resume…").click()
         await page.get_by_role("button", name="Resume billing").click()
         await expect(page.get_by_role("link", name="Pause…")).to_be_visible()
     assert await one(connection, "SELECT paused_at FROM outbox.destination WHERE name = 'billing'") == (None,)
@@ -169,7 +169,7 @@ async def test_a_waiting_retry_is_found_by_filters_and_sent_now(
 ) -> None:
     async with window() as page:
         await page.get_by_role("link", name="Jobs", exact=True).click()
-        await page.get_by_role("link", name="Pending 14").click()
+        await page.get_by_role("link", name="Retrying 1").click()
         await page.get_by_label("Destination").fill("billing")
         await page.get_by_label("Idempotency key", exact=True).fill("backoff")
         await page.get_by_role("button", name="Search").click()
@@ -212,7 +212,7 @@ async def test_sending_now_is_requested_on_the_destinations_page(window: Open, c
     async with window() as page:
         await page.goto("/admin/destinations/billing")
         await expect(page.locator(".facts").first).to_contain_text("circuit open (answered 503")
-        await page.get_by_role("link", name="Send now…").click()
+        await page.locator(".heading").get_by_role("link", name="Send now…").click()
         await page.get_by_role("button", name="Send to billing now").click()
         await expect(page.locator("main")).to_contain_text("now: True")
     assert await one(connection, "SELECT verb, actor FROM outbox.operation") == ("resume", "Ada (admin token)")

@@ -56,3 +56,17 @@ def test_macros_show_markup_as_text(use: str) -> None:
     page = template.render(text='"><i>')
     assert "&#34;&gt;&lt;i&gt;" in page
     assert "<i>" not in page
+
+
+@pytest.mark.parametrize(
+    ("use", "text", "shown"),
+    [
+        ("{{ text }}", "a\u202e\u2066\u200f\x1b\x9b\n<", r"a\u202e\u2066\u200f\x1b\x9b\n&lt;"),
+        ("{{ [text]|join ~ text }}", "\u202e", r"\u202e\u202e"),
+        ("{{ text }}", "שלום\xa0می\u200cرود\u3000👩\u200d💻", "שלום\xa0می\u200cرود\u3000👩\u200d💻"),
+        ("{{ text|multiline }}", "a\r\n\tb\rc\u202e<", "a\r\n\tb\\rc\\u202e&lt;"),
+        ("{{ text|verbatim }}", '\u202e\n"', "\u202e\n&#34;"),
+    ],
+)
+def test_control_characters_are_spelled_out_except_in_the_values_of_forms(use: str, text: str, shown: str) -> None:
+    assert environment("relay.web.ui").from_string(use).render(text=text) == shown

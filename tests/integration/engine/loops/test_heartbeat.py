@@ -86,7 +86,7 @@ async def test_only_what_is_not_normal_is_published(connections: Database, conne
     error = published["mail"].pop("error")
     assert published["mail"] == {"failures": 1}
     assert error.pop("at") == pytest.approx(now_epoch_s, abs=margin_s)
-    assert error == {"class": "status", "detail": "503 Service Unavailable", "trace_id": "0af7"}
+    assert error == {"class": "status", "detail": "503 Service Unavailable", "trace_id": "0af7", "job": 1}
     assert published["shop"]["breaker"] == "held"
     assert published["shop"]["until"] == pytest.approx(now_epoch_s + 60, abs=margin_s)
 

@@ -10,6 +10,7 @@ from tests.integration.endpoints.policy import POLICY
 from tests.integration.web.dashboard import TOKENS, Site, form_token, log_in, site_of
 from tests.integration.web.databases.test_api import HOOK, contents
 from tests.integration.web.test_authorisation import FORMS, LOOK
+from tests.integration.web.test_remedies import buttons, remedies
 
 
 def targets(answer: httpx.Response) -> set[str]:
@@ -65,6 +66,12 @@ async def test_suggested_commands_name_the_database(admin: httpx.AsyncClient) ->
         "/jobs/130": "`relay route --database north`",
     }.items():
         assert command in (await admin.get(f"/admin/databases/north{path}")).text, path
+
+
+async def test_the_buttons_of_remedies_name_the_database(admin: httpx.AsyncClient) -> None:
+    text = await remedies(admin, "/admin/databases/north/")
+    assert "/admin/databases/north/dead/redrive?destination=billing" in buttons(text)
+    assert "<code>relay sync --database north</code>" in text
 
 
 async def test_the_login_leads_back_into_the_database(anybody: httpx.AsyncClient) -> None:

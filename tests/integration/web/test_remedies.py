@@ -1,0 +1,75 @@
+"""The remedy of a finding is the button or the link that does it."""
+
+import html
+import re
+
+import httpx
+import pytest
+
+from relay.text.commands import shell_word
+from relay.text.sentences import Code
+from relay.web.admin.remedies import Action, remedy_parts
+from tests.conftest import Connection
+from tests.integration.web.seed import Seeded, one
+
+
+async def remedies(browser: httpx.AsyncClient, path: str = "/admin/") -> str:
+    """Returns the HTML of all remedies on a page."""
+    return "".join(re.findall(r'<div class="remedy">(.*?)</div>', (await browser.get(path)).text, re.DOTALL))
+
+
+def buttons(text: str) -> list[str]:
+    """Returns the addresses of the buttons."""
+    return [html.unescape(each) for each in re.findall(r'class="button" href="([^"]+)"', text)]
+
+
+@pytest.mark.usefixtures("seeded")
+async def test_each_button_leads_to_a_dry_run(admin: httpx.AsyncClient, connection: Connection) -> None:
+    found = buttons(await remedies(admin))
+    assert [each.removeprefix("/admin") for each in found] == [
+        "/destinations/billing/ping",
+        "/destinations/billing/resume?now=1",
+        "/jobs/retry?destination=billing",
+        "/destinations/shipping/resume",
+        "/dead/redrive?destination=billing",
+        "/dead/discard?destination=billing",
+        "/dead/redrive?destination=search",
+        "/dead/discard?destination=search",
+        "/route",
+        "/jobs/cancel?all=1&status=unrouted",
+    ]
+    for each in found:
+        assert (each, (await admin.get(each)).status_code) == (each, 200)
+    assert await one(connection, "SELECT count(*) FROM outbox.operation") == (0,)
+
+
+async def test_a_viewer_gets_the_commands_instead(viewer: httpx.AsyncClient, seeded: Seeded) -> None:
+    assert seeded
+    text = await remedies(viewer)
+    assert buttons(text) == []
+    assert "run <code>relay dead redrive --destination billing</code>, or" in text
+
+
+def test_a_viewer_gets_the_link_to_a_job() -> None:
+    assert remedy_parts("`relay job show 7`", may_change=False) == [Action("job 7", "/jobs/7#response", changes=False)]
+
+
+def test_a_name_is_one_value_in_the_address() -> None:
+    [action] = remedy_parts(f"`relay job cancel --destination {shell_word('a b&all=1')}`", may_change=True)
+    assert action == Action("Cancel jobs…", "/jobs/cancel?destination=a+b%26all%3D1")
+
+
+@pytest.mark.parametrize(
+    "code",
+    [
+        "relay sync",
+        "rate_per_s: 2",
+        "relay ping unconfigured",
+        "relay job cancel --destination billing --topic a",
+        "relay job cancel --destination billing --database other",
+        f"relay job cancel --destination {shell_word('a`b')}",
+        "relay resume 'a",
+    ],
+)
+def test_code_that_no_page_does_exactly_stays_as_it_is(code: str) -> None:
+    assert remedy_parts(f"run `{code}`", may_change=True) == ["run ", Code(code)]
