@@ -30,7 +30,7 @@ _COLOURS = {"bad": "red", "warn": "yellow", "good": "green"}
 _LONGEST_KEY = 40
 
 
-def status_text(status: Status, *, details: bool) -> str:
+def status_text(status: Status, *, details: bool = False) -> str:
     """The findings, the table of destinations, the entities that are late, and the replicas."""
     found = rows(status.destinations, status.endpoints, status.findings)
     lines = destination_lines(found) or [addressed(_UNREGISTERED)]
@@ -69,11 +69,7 @@ def destination_lines(found: Sequence[DestinationRow]) -> list[str]:
 
 def number_cells(row: DestinationRow) -> tuple[str, ...]:
     """Returns the cells of `NUMBERS`."""
-    return row.delivered, row.rate, str(row.waiting), _late(row) or "-", str(row.dead)
-
-
-def _late(row: DestinationRow) -> str | None:
-    return None if row.late_s is None else f"{duration(row.late_s)} late"
+    return row.delivered, row.rate, str(row.waiting), row.late or "-", str(row.dead)
 
 
 def detail_sections(status: Status) -> list[list[str]]:
@@ -129,7 +125,7 @@ def destination_text(view: DestinationView, counted_at: datetime | None, finding
         ("rate", row.rate),
         ("waiting", str(row.waiting)),
         *((f"  {name}", number) for name, number in parts if row.waiting.value),
-        ("oldest", _late(row)),
+        ("oldest", row.late),
         ("backlog ends", row.end.text if row.end else None),
         scheduled,
         ("dead", str(row.dead)),

@@ -15,20 +15,27 @@ from relay.rules.diagnosis.backlog import Counted
 from relay.rules.diagnosis.destination_condition import LastError
 from relay.text.sentences import Advice
 
+_LIMITS = ("rate_per_s", "rate_per_s_total", "max_in_flight", "max_in_flight_total", "max_age_s", "deadline_s")
+
 
 @dataclass(frozen=True, slots=True)
 class Expected:
-    """The configuration of the process that reads the findings: each destination's topics and `rate_per_s_total`."""
+    """The configuration of the process that reads the findings: each destination's topics and limits."""
 
     topics: Mapping[str, Sequence[str]]
     generation: int
-    rate_totals: Mapping[str, float | None] = field(default_factory=dict)
+    #: By destination and setting, those that a remedy may name. A limit that is not set is left out.
+    limits: Mapping[str, Mapping[str, float]] = field(default_factory=dict)
 
     @classmethod
     def of(cls, destinations: Mapping[str, Destination] | Mapping[str, DestinationSettings], generation: int) -> Self:
         """Returns the values of these destinations, which may be resolved or as the file has them."""
         topics = {name: each.topics for name, each in destinations.items()}
-        return cls(topics, generation, {name: each.rate_per_s_total for name, each in destinations.items()})
+        limits = {
+            name: {key: value for key in _LIMITS if (value := getattr(each, key)) is not None}
+            for name, each in destinations.items()
+        }
+        return cls(topics, generation, limits)
 
     @classmethod
     def by(cls, settings: Settings) -> Self:

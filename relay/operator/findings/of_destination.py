@@ -1,6 +1,7 @@
 """The findings about configured destinations and their jobs. No I/O."""
 
-from collections.abc import Iterator
+import math
+from collections.abc import Iterator, Mapping
 from datetime import datetime
 
 from relay.engine.flow.fleet_rate_limit import first_request_s
@@ -28,11 +29,20 @@ SEVERAL = 3
 _MANY_FAILURES, _FAILED_SHARE = 10, 0.25
 _SYNC = "run `relay sync`; the jobs that it has missed until then need a backfill"
 _SHARED_NAME = "make sure that no other service has a destination of this name"
-_SLOW = "if the receiver can take more, raise `max_in_flight` or add replicas"
+_SLOW = "if the receiver can take more, raise {} or add replicas"
 _FULL = "give the receiver more capacity, or wait; more replicas or a higher `max_in_flight` would not help"
 _ONE_BY_ONE = "have the receiver answer sooner, or use finer entity keys or `latest_only`"
 _IDLE = "none is being sent; unless a rate limit is that low, the log and /readyz of the replicas say why"
 _ASLEEP = "the database sleeps while they wait for a limit; raise that of the destination, or `database.max_awake`"
+# From this share of a rate limit on, that limit decides the rate.
+_AT_LIMIT = 0.8
+# The settings behind each limit that replicas report.
+_SETTINGS = {
+    "rate": ("rate_per_s", "rate_per_s_total"),
+    "total": ("max_in_flight_total",),
+    "payload": ("replica.payload_budget_bytes",),
+    "connections": ("replica.connection_budget",),
+}
 
 
 def findings(status: Status, facts: Facts) -> Iterator[Finding]:
@@ -136,7 +146,7 @@ class _Rule:
         cause = f"its attempts fail ({error or obstacle(it.condition) or 'with an unknown error'})"
         if self._topics.topics and it.last_error and it.last_error.error_class == "status" and self._sends_untried():
             cause += f", so far for {named_topics(self._topics.topics)}"
-        remedy = f"{remedy_for(it.last_error or error)}; test it with `relay ping {self._name}`"
+        remedy = f"{self._against(it.last_error or error)}; test it with `relay ping {self._name}`"
         if waits:
             remedy += f"; the jobs are then retried by themselves, or at once with {self._retry_now()}"
         return self._found("destination_failing", cause, remedy, it.failing_since)
@@ -230,8 +240,8 @@ class _Rule:
         if behind := sum(lane.behind for lane in self._status.lanes if lane.holder == jobs.failing_id):
             cause += f", with {counted(behind, 'job', cap=self._status.cap)} behind it"
         remedy = (
-            f"{remedy_for(jobs.failure)}; `relay job show {jobs.failing_id}` has the responses; after the repair, the "
-            f"jobs are retried by themselves, or at once with {self._retry_now()}"
+            f"{self._against(jobs.failure)}; `relay job show {jobs.failing_id}` has the responses; after the repair, "
+            f"the jobs are retried by themselves, or at once with {self._retry_now()}"
         )
         return self._found("jobs_failing", cause, remedy, jobs.failing_since)
 
@@ -268,19 +278,44 @@ class _Rule:
         if condition is not None and condition.breaker != "closed":
             return f"wait for the receiver, or end that wait with `relay resume {self._name} --now`"
         # The database does not record whether its visits are runs, nor their time limit.
-        if self._facts.visit_s is not None and (total := self._facts.expected.rate_totals.get(self._it.name)):
+        if self._facts.visit_s is not None and (total := self._limits().get("rate_per_s_total")):
             return (
-                "raise `rate_per_s_total` if the receiver can take more; under that limit, `relay run --until-idle` "
-                f"sends nothing in its first {duration(first_request_s(total))}, so runs need a longer `--time-limit`, "
-                "or `rate_per_s` instead"
+                f"raise {self._setting('rate_per_s_total')} if the receiver can take more; under that limit, "
+                f"`relay run --until-idle` sends nothing in its first {duration(first_request_s(total))}, so runs need "
+                "a longer `--time-limit`, or `rate_per_s` instead"
             )
-        if condition is not None and condition.limit:
-            return "raise that limit if the receiver can take more, or wait"
+        if remedy := self._against_limit():
+            return remedy
         # In a large backlog, `running` is that of a count, which may be from before the receiver was repaired.
         is_sending = self._it.running or self._it.done_per_s
         if is_sending and self._it.outlook is not None and self._it.outlook.busy_entities:
             return _ONE_BY_ONE
-        return _ASLEEP if self._status.asleep else _SLOW if is_sending else _IDLE
+        slow = _SLOW.format(self._setting("max_in_flight"))
+        return _ASLEEP if self._status.asleep else slow if is_sending else _IDLE
+
+    def _against_limit(self) -> str | None:
+        condition, limits = self._it.condition, self._limits()
+        limit = condition.limit if condition else None
+        replicas = max(1, condition.replicas if condition else 1)
+        allowed = min(replicas * limits.get("rate_per_s", math.inf), limits.get("rate_per_s_total", math.inf))
+        # A replica reports its rate limit only if it has no token at the moment of its heartbeat.
+        if limit is None and self._it.done_per_s >= _AT_LIMIT * allowed:
+            limit = "rate"
+        if limit == "resources":
+            return "follow `resources_exhausted` in the log of the replicas"
+        return limit and f"raise {self._setting(*_SETTINGS[limit])} if the receiver can take more, or wait"
+
+    def _limits(self) -> Mapping[str, float]:
+        return self._facts.expected.limits.get(self._it.name, {})
+
+    def _setting(self, *names: str) -> str:
+        """Returns those of the settings that this configuration has, as `rate_per_s: 2`; otherwise only their names."""
+        limits = self._limits()
+        known = [f"`{name}: {limits[name]:.10g}`" for name in names if name in limits]
+        return " or ".join(known or (f"`{name}`" for name in names))
+
+    def _against(self, error: LastError | str | None) -> str:
+        return remedy_for(error).replace("`deadline_s`", self._setting("deadline_s"))
 
     def _is_late(self) -> bool:
         """Whether a due job is late. Its age includes the time before a redrive, which only a count leaves out."""
@@ -299,7 +334,8 @@ class _Rule:
         if not (jobs := self._it.discarded_last_hour.get("expired")):
             return None
         cause = f"in the last hour, {counted(jobs, 'job')} expired before a delivery"
-        remedy = "remove what held them up, or allow more time with `max_age_s` or `expires_at`; this ends in an hour"
+        limit = self._setting("max_age_s")
+        remedy = f"remove what held them up, or allow more time than {limit} or `expires_at`; this ends in an hour"
         return self._found("jobs_expired", cause, remedy)
 
     def _dead(self) -> Finding | None:

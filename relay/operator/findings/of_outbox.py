@@ -53,7 +53,7 @@ def _no_replica(facts: Facts) -> Finding:
     if facts.visit_s is None:
         return finding("no_replica", "replicas", cause, remedy, facts.sampled_at)
     cause += f", and the runs or visits that were expected every {duration(facts.visit_s)} have stopped"
-    remedy += "; for `relay run --until-idle`, check its schedule, and that `database.visit_s` matches it"
+    remedy += f"; for `relay run --until-idle`, check that its schedule matches `database.visit_s: {facts.visit_s:g}`"
     return finding("no_replica", "replicas", cause, remedy, facts.visited_at)
 
 

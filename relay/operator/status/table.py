@@ -58,6 +58,8 @@ _OF_ENDPOINTS: Mapping[Code, str] = {
 }
 # In these states a backlog has no end, whatever its trend was.
 _STOPPED = {"failing": "not while it fails", "paused": "not while it is paused", "not served": "not without a replica"}
+# Somebody who is about to remove a destination must see that it is not finished.
+_ONLY_SCHEDULED = End(-1.0, "no backlog, only scheduled jobs")
 
 
 class Number(NamedTuple):
@@ -100,9 +102,14 @@ class DestinationRow:
         if last.max_age_s is None:
             return f"none in {duration(last.min_age_s)}"
         if last.min_age_s == last.max_age_s:
-            return f"{duration(last.min_age_s)} ago"
+            return f"{_age(last.min_age_s)} ago"
         unit_s = 60 if last.max_age_s - last.min_age_s <= 60 else 3_600
         return f"about {duration(unit_s * max(1, round((last.min_age_s + last.max_age_s) / 2 / unit_s)))} ago"
+
+    @property
+    def late(self) -> str | None:
+        """How late the oldest waiting job is."""
+        return None if self.late_s is None else f"{_age(self.late_s)} late"
 
     @property
     def rate(self) -> str:
@@ -110,6 +117,10 @@ class DestinationRow:
         per_s = self.per_s.value
         digits = 0 if per_s == 0 or per_s >= 100 else 1 if per_s >= 0.1 else 2
         return f"{per_s:,.{digits}f}{'+' * self.per_s.more}/s"
+
+
+def _age(seconds: float) -> str:
+    return duration(seconds if seconds < 60 else seconds // 60 * 60)
 
 
 def rows(
@@ -134,7 +145,8 @@ def _row(it: DestinationStatus, codes: Collection[Code]) -> DestinationRow:
     if not it.done_per_s and it.last_delivery and it.last_delivery.min_age_s != it.last_delivery.max_age_s:
         per_s = Number(it.last_delivery.per_s)  # its finished jobs are deleted, or hidden by those of others
     is_held = condition is not None and not condition.sifts and condition.affected >= condition.replicas
-    ends = end(outlook, per_s.value, wait_s=condition.wait_s if condition and is_held else 0.0)
+    wait_s = condition.wait_s if condition and is_held else 0.0
+    ends = end(outlook, per_s.value, has_dead=bool(it.standing_lanes), wait_s=wait_s)
     if why := _STOPPED.get(state if condition and (condition.replicas or condition.asleep) else "not served"):
         ends = End(math.inf, why)
     is_asleep = it.due and condition and condition.asleep
@@ -145,10 +157,20 @@ def _row(it: DestinationStatus, codes: Collection[Code]) -> DestinationRow:
         last_delivery=it.last_delivery,
         per_s=per_s,
         waiting=waiting,
-        late_s=(outlook.late_s if outlook else it.oldest_due_age_s) if waiting.value else None,
+        late_s=_late_s(it),
         dead=Number(it.dead, "dead" in it.capped),
-        end=ends if waiting.value or waiting.more else None,
+        end=ends if waiting.value or waiting.more else _ONLY_SCHEDULED if it.scheduled else None,
     )
+
+
+def _late_s(it: DestinationStatus) -> float | None:
+    if not it.waiting:
+        return None
+    if it.outlook is None:
+        return it.oldest_due_age_s
+    if it.outlook.late_s is None and not it.outlook.stuck:
+        return it.oldest_due_age_s or 0.0  # the jobs are newer than the count
+    return it.outlook.late_s
 
 
 def _state(it: DestinationStatus, codes: Collection[Code]) -> str:
@@ -169,7 +191,7 @@ def _endpoints_row(it: EndpointSummary, codes: Collection[Code]) -> DestinationR
     state = min(states, key=_RANKS.__getitem__)
     waiting = Number(outlook.waiting) if outlook else Number(census.waiting, census.waiting_more)
     per_s = it.last_delivery.per_s if it.last_delivery else 0.0
-    ends = End(math.inf, _STOPPED[state]) if state in _STOPPED else end(outlook, per_s)
+    ends = End(math.inf, _STOPPED[state]) if state in _STOPPED else end(outlook, per_s, has_dead=bool(census.dead))
     if ends.in_s < math.inf and census.healthy < census.total:
         ends = End(ends.in_s, f"{ends.text}, if their endpoints work")
     return DestinationRow(
@@ -181,7 +203,7 @@ def _endpoints_row(it: EndpointSummary, codes: Collection[Code]) -> DestinationR
         waiting=waiting,
         late_s=outlook.late_s if outlook else None,
         dead=Number(census.dead, census.dead_more),
-        end=ends if waiting.value or waiting.more else None,
+        end=ends if waiting.value or waiting.more else _ONLY_SCHEDULED if census.waiting else None,
     )
 
 

@@ -127,19 +127,19 @@ class End(NamedTuple):
     text: str
 
 
-def end(outlook: Outlook | None, per_s: float, *, wait_s: float = 0.0) -> End:
+def end(outlook: Outlook | None, per_s: float, *, has_dead: bool, wait_s: float = 0.0) -> End:
     """Returns the end of a backlog that is delivered at `per_s`, and whose next request has to wait for `wait_s`."""
     if outlook is None:
         return End(math.inf, "not known yet")
     retry_s = max(outlook.retry_in_s or 0.0, wait_s)
-    if outlook.stuck >= outlook.waiting and not retry_s:
-        return End(math.inf, "after a scheduled job" if outlook.late_s is None else "not while dead letters block it")
-    found = _end_of_sendable(outlook, per_s, retry_s)
+    found, first = _end_of_sendable(outlook, per_s, retry_s), "dead letters" if has_dead else "scheduled jobs"
+    if outlook.stuck and not retry_s and (outlook.stuck >= outlook.waiting or not found.in_s):
+        return End(math.inf, f"not while {first} block it")
     if outlook.busy_entities:
         entities = counted(outlook.busy_entities, "busy entity", "busy entities")
         found = End(found.in_s, f"{found.text}; it depends on {entities}, so more replicas would not help")
     if outlook.stuck and found.in_s < math.inf:
-        return End(math.inf, f"{found.text}, except {outlook.stuck:,} behind dead or scheduled jobs")
+        return End(math.inf, f"{found.text}, except {outlook.stuck:,} behind {first}")
     return found
 
 

@@ -4,6 +4,7 @@ import asyncio
 import json
 import os
 import pty
+import re
 from collections.abc import AsyncIterator, Awaitable, Callable, Coroutine, Sequence
 from dataclasses import dataclass
 from pathlib import Path
@@ -203,3 +204,11 @@ def words(lines: Sequence[str], first: str) -> list[str]:
     """Returns the words of the only line that begins with `first`."""
     [line] = [line for line in lines if line.startswith(first)]
     return line.split()
+
+
+def cells(text: str, first: str, head: str = "DESTINATION") -> dict[str, str]:
+    """Returns by column the row that begins with the cell `first`, in the table whose first column is `head`."""
+    [table] = [each for each in text.split("\n\n") if each.startswith(f"{head}  ")]
+    names, *others = (re.split("  +", line) for line in table.splitlines())
+    [row] = [each for each in others if each[0] == first]
+    return dict(zip(names, row, strict=False))

@@ -4,7 +4,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.integration.cli.conftest import Connection, Insert, Relay, Result, configure
+from tests.integration.cli.conftest import Connection, Insert, Relay, Result, cells, configure
 from tests.integration.cli.shards import VISIT, Shards, _second, dsns, query, shards
 from tests.support.databases import dbname
 
@@ -23,8 +23,8 @@ async def test_status_says_that_it_sleeps_and_when_it_was_seen(relay: Relay, con
     await relay("sync")
     await insert()
     await connection.execute(VISIT, [120])
-    _, billing, search, last = (await relay("status")).out.splitlines()
-    assert (billing.endswith(f"asleep: a due job {WAITS}"), search.split()[-1]) == (True, "0.0")
+    _, billing, note, search, _, last = (await relay("status")).out.splitlines()
+    assert (billing.split()[1], note, search.split()[1]) == ("asleep", f"  asleep: a due job {WAITS}", "asleep")
     assert last.startswith("asleep: last seen 2 min")
     assert last.endswith(" ago by r2-0ddba11 (1.2.0); replicas visit this database every 5 min")
     assert (await relay("status", "search")).out.splitlines()[1].split() == ["state", "asleep"]
@@ -98,8 +98,9 @@ async def test_among_several_databases_sleep_is_no_trouble(shards: Shards, dsns:
         ("south", ["no replica serves it"], False),
         ("north", [], True),
     ]
-    _, _, north, *_, total = (await shards("status")).out.splitlines()
+    *_, north, _, total = (text := (await shards("status")).out).splitlines()
     assert "asleep, last seen 2 min" in north
+    assert (cells(text, "billing")["STATE"], "\n  not served in 1 of 2 databases\n" in text) == ("not served", True)
     assert total.startswith("2 databases, 1 with trouble, 1 asleep and seen within 2 min")
     await insert(**dict.fromkeys(waiting, "now() - interval '7 min'"))
     assert (await shards("status", "--json")).lines[1]["troubles"] == ["jobs are late"]

@@ -19,7 +19,7 @@ from relay.operator.status.snapshot import DestinationStatus, status
 from relay.operator.status.traffic import traffic
 from relay.telemetry.tally import Tally
 from relay.web.admin import chart
-from tests.integration.cli.conftest import DEAD, DONE, RUNNING, Connection, Insert, Relay, fail, rows, words
+from tests.integration.cli.conftest import DEAD, DONE, RUNNING, Connection, Insert, Relay, cells, fail, rows
 
 YESTERDAY = "now() - interval '1 d'"
 BLOCKED = {"status": "'blocked'", "created_at": YESTERDAY}
@@ -168,7 +168,7 @@ async def test_a_rate_beyond_what_is_read_is_marked(relay: Relay, connection: Co
         "INSERT INTO outbox.job (destination, topic, payload, status, finished_at, holds_lane) "
         "SELECT 'billing', 'a', '{}', 'done', now() + interval '1 h', false FROM generate_series(1, 2100)"
     )
-    assert words((await relay("status")).out.splitlines(), "billing")[8] == "2000.0+"
+    assert cells((await relay("status")).out, "billing")["RATE"] == "2,000+/s"
 
 
 async def test_a_job_behind_its_own_entity_is_late_although_none_is_due(pool: Database, insert: Insert) -> None:

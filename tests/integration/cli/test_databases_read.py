@@ -4,7 +4,7 @@ import asyncio
 import json
 import signal
 
-from tests.integration.cli.conftest import SECRETS, words
+from tests.integration.cli.conftest import SECRETS, cells
 from tests.integration.cli.shards import AWAY, Shards, _second, add_job, dsns, query, shards
 from tests.support.command import start_relay
 from tests.support.databases import silent_server
@@ -21,12 +21,14 @@ async def test_status_shows_troubled_databases_first(
     for dsn in (database, south, south):
         add_job(dsn)
     result = await shards("status")
-    lines = result.out.splitlines()
+    lines = result.out[result.out.index("DATABASE  ") :].splitlines()
     assert result.code == 7
     assert [line.split()[0] for line in lines[:5]] == ["DATABASE", "new", "away", "south", "north"]
     assert lines[2].endswith("did not answer")
     assert lines[3].endswith("no replica serves it")
-    assert [words(lines, name)[1] for name in ("north", "south", "billing")] == ["1", "2", "3"]
+    assert [cells(result.out, name, "DATABASE")["WAITING"] for name in ("north", "south")] == ["1", "2"]
+    assert cells(result.out, "billing")["WAITING"] == "3"
+    assert "\nsouth: JOBS " in (await shards("status", "--details")).out
     assert "4 databases, 3 with trouble" in lines[-1]
     assert "relay: new: the database has no outbox schema; run `relay migrate --database new`" in result.err
     assert "missed 2 of 4 databases: new, away;" in result.err

@@ -5,7 +5,7 @@ import re
 import pytest
 from aiohttp import web
 
-from tests.integration.cli.conftest import Connection, Insert, Relay, rows, until, words
+from tests.integration.cli.conftest import Connection, Insert, Relay, rows, until
 from tests.support.receiver import Arrival, Receiver
 from tests.support.replica import Installation
 
@@ -16,7 +16,7 @@ async def test_a_pause_is_shown_and_can_be_resumed(relay: Relay, connection: Con
     await connection.execute("INSERT INTO outbox.destination (name) VALUES ('billing')")
     paused = await relay("pause", "billing", "--why", "their maintenance", "--by", "ada")
     assert (paused.code, paused.out) == (0, "billing is paused; `relay resume billing` resumes deliveries\n")
-    assert words((await relay("status")).out.splitlines(), "billing")[-3:] == ["paused:", "their", "maintenance"]
+    assert "\n  paused: their maintenance\n" in (await relay("status")).out
     resumed = await relay("resume", "billing", "--by", "grace", "--why", "it works again")
     assert (resumed.code, resumed.out) == (0, "billing is resumed\n")
     assert await rows(connection, OPERATIONS) == [

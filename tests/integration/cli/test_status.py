@@ -5,8 +5,9 @@ import time
 import pytest
 
 from relay import __version__
-from tests.integration.cli.conftest import DEAD, RUNNING, TRACE, Connection, Insert, Relay, words
+from tests.integration.cli.conftest import DEAD, RUNNING, TRACE, Connection, Insert, Relay, cells
 
+LANES = "LONGEST-WAITING ENTITIES"
 NORMAL = {
     "replicas": 1,
     "breaker": "closed",
@@ -62,6 +63,7 @@ async def test_as_json(relay: Relay, replica: str) -> None:
     assert 90 <= by_name["billing"].pop("oldest_due_age_s") < 150
     assert 5 <= by_name["search"].pop("oldest_due_age_s") < 65
     assert [by_name[name].pop("outlook")["jobs"] for name in ("billing", "search")] == [9, 1]
+    assert [by_name[name].pop("last_delivery")["max_age_s"] is None for name in ("billing", "search")] == [True, False]
     assert by_name["billing"] == {
         "registered": True, "retired": False, "paused_why": None, "due": 3, "later": 2, "running": 1, "blocked": 3,
         "blocked_more": False, "dead": 2, "standing_lanes": 1, "done_per_s": 0.0, "condition": NORMAL,
@@ -88,15 +90,14 @@ async def test_as_text(relay: Relay) -> None:
     result = await relay("status")
     assert (result.code, result.err) == (0, "")
     lines = result.out.splitlines()
-    assert lines[0].split() == [
-        "DESTINATION", "DUE", "OLDEST", "LATER", "RUNNING", "BLOCKED", "DEAD", "BLOCKED", "BY", "DEAD", "DONE/S",
+    assert [each.split()[0] for each in result.out.split("\n\n")] == ["warning", "DESTINATION", "replicas:"]
+    found = [cells(result.out, name) for name in ("billing", "search", "attic", "nobody")]
+    assert [[row[each] for each in ("STATE", "RATE", "WAITING", "DEAD")] for row in found] == [
+        ["late", "0/s", "8", "2"], ["paused", "0.5/s", "1", "0"], ["retired", "0/s", "0", "0"],
+        ["unknown", "0/s", "1", "0"],
     ]  # fmt: skip
-    billing = words(lines[:5], "billing")
-    assert (billing[:2], billing[-6:]) == (["billing", "3"], ["2", "1", "3", "2", "1", "0.0"])
-    assert "min" in billing
-    assert words(lines[:5], "search")[-8:] == ["0", "0", "0", "0", "0", "0.5", "paused:", "reindexing"]
-    assert words(lines[:5], "attic")[-1] == "retired"
-    assert words(lines[:5], "nobody")[1:] == ["0", "-", "0", "1", "0", "0", "0", "0.0", "not", "registered"]
+    assert cells(result.out, "search")["BACKLOG ENDS"] == "not while it is paused"
+    assert "  paused: reindexing" in lines
     assert "  cause:  2 unrouted jobs, the first with the topic nobody.asked" in lines
     assert lines[-1] == f"replicas: r1-0badcafe ({__version__}, 1 h 30 min)"
 
@@ -113,7 +114,7 @@ async def test_the_cause_is_in_status_and_in_the_job(relay: Relay, insert: Inser
         (TRACE,),
     )
     cause = "on hold at 2 of 2 replicas: the receiver sent Retry-After; next request in"
-    text = (await relay("status")).out
+    text = (await relay("status", "--details")).out
     assert cause in text
     assert f"billing     2026-01-02 03:04:05Z  {TRACE}  status: answered 503" in text
     job_id = await insert()
@@ -152,8 +153,8 @@ async def test_one_destination_is_shown_with_its_configuration(relay: Relay, con
     facts = {name: value.strip() for name, _, value in (line.strip().partition("  ") for line in text.splitlines())}
     assert facts["url"] == "http://127.0.0.1:9/hook?…"
     assert facts["attempts"] == "12"
-    assert facts["last hour"] == "4 attempts: 75.0% successful, median 0.018s, 99 % within 0.025s"
-    assert words((await relay("status")).out.splitlines()[2:], "billing")[1:5] == ["4", "75.0%", "0.018s", "0.025s"]
+    assert facts["last hour"] == "3 of 4 attempts succeeded (75.0 %); half took up to 18 ms, 99 % up to 25 ms"
+    assert [facts["last hour"] in (await relay("status", *flag)).out for flag in ((), ("--details",))] == [False, True]
     shown = (await relay("status", "billing", "--json")).json
     assert (shown["status"]["name"], shown["configured"]["max_in_flight"]) == ("billing", 64)
     assert "did you mean billing?" in (await relay("status", "biling")).err
@@ -183,9 +184,8 @@ async def test_waiting_lanes_are_shown_oldest_first(relay: Relay, insert: Insert
         ("due", "due", 1), ("later", "scheduled", 1),
     ]  # fmt: skip
     assert lanes[-1]["age_s"] == 0
-    text = (await relay("status")).out
-    assert "LONGEST-WAITING ENTITIES" in text
-    assert words(text.splitlines(), "billing dead")[3:5] == ["dead", "2"]
+    dead = cells((await relay("status")).out, "billing dead", LANES)
+    assert (dead["WHY"], dead["BEHIND"]) == ("dead", "2")
 
 
 async def test_a_lane_of_a_retired_destination_is_shown_as_retired(
@@ -206,7 +206,7 @@ async def test_a_lane_of_a_retired_destination_is_shown_as_retired(
     assert {each["entity_key"]: each["why"] for each in lanes} == {
         "dead": "dead", "runs": "running", "due": "retired", "later": "retired",
     }  # fmt: skip
-    assert words((await relay("status")).out.splitlines(), "old due")[3] == "retired"
+    assert cells((await relay("status", "--details")).out, "old due", LANES)["WHY"] == "retired"
 
 
 async def test_busy_lanes_do_not_hide_lanes_blocked_by_a_dead_job(
@@ -230,8 +230,7 @@ async def test_busy_lanes_do_not_hide_lanes_blocked_by_a_dead_job(
 
 async def test_an_empty_outbox(relay: Relay) -> None:
     advice = "no destination is registered: `relay sync` registers the configured ones"
-    first, *_, last = (await relay("status")).out.splitlines()
-    assert (first, last) == (advice, "replicas: none connected")
+    assert (await relay("status", "--details")).out.split("\n\n")[1:] == [advice, "replicas: none connected\n"]
     assert (await relay("job", "list")).out == "no job matches\n"
     status = (await relay("status", "--json")).json
     assert [(each["code"], each["subject"]) for each in status.pop("findings")] == [
@@ -252,7 +251,7 @@ async def test_the_command_counts_beyond_the_cap_that_destinations_share(relay: 
         status = (await relay("status", "--json")).json
         [billing] = [each for each in status["destinations"] if each["name"] == "billing"]
         assert (billing["due"], status["cap"]) == (2_001, cap)
-        assert words((await relay("status")).out.splitlines(), "billing")[1] == "2001"
+        assert cells((await relay("status")).out, "billing")["WAITING"] == "2,001"
 
 
 async def test_a_capped_status_has_the_oldest_job_and_blocked_lanes(
@@ -289,8 +288,7 @@ async def test_with_a_thousand_destinations_a_count_is_true(relay: Relay, connec
     await connection.execute(
         "INSERT INTO outbox.job (destination, topic, payload) SELECT 'd77', 'a', '{}' FROM generate_series(1, 21)"
     )
-    lines = (await relay("status")).out.splitlines()
-    assert words(lines, "d77 ")[1] == "21"
+    assert cells((await relay("status")).out, "d77")["WAITING"] == "21"
 
 
 async def test_the_rate_is_measured_over_the_newest_finished_jobs(relay: Relay, connection: Connection) -> None:

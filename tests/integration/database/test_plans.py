@@ -268,6 +268,7 @@ CASES = {
     "id_after": given("id_after", {"after_id": 0, "width": 64}),
     "finding_jobs": given("finding_jobs", {**NAMED, "running": True}, extra=400),
     "finding_topics": given("finding_topics", {"destinations": ["backoff"], "least": 3}, extra=400),
+    "last_deliveries": given("last_deliveries", {"destinations": list(DESTINATIONS)}, extra=200),
     "late_endpoint": given("late_endpoint", {"late_s": 300.0}),
     "finding_outbox": given("finding_outbox", {}),
     "may_have_findings": given(*may_have_findings(Expected({}, 0)), extra=100),

@@ -16,12 +16,15 @@ from relay.operator.status.traffic import traffic
 from relay.telemetry.tally import Tally
 from relay.web.admin import chart
 from tests.conftest import Connection
+from tests.integration.cli.conftest import cells
 from tests.integration.endpoints.conftest import DEAD, job
 from tests.integration.endpoints.outage import LINE, many_fail, outage
 from tests.integration.endpoints.policy import POLICY
 from tests.integration.endpoints.test_commands import result, said
 from tests.integration.web.dashboard import TOKENS, log_in, site
 from tests.support.replica import Installation
+
+STATES = "3 endpoints: 1 failing, 1 disabled"
 
 
 @pytest.fixture
@@ -41,9 +44,9 @@ def sampler(scope: Scope, tally: Tally) -> Sampler:
 
 
 @pytest.mark.usefixtures("names")
-async def test_the_status_of_endpoints_alone_is_one_line(installation: Installation) -> None:
+async def test_the_status_of_endpoints_alone_is_one_row(installation: Installation) -> None:
     text = await said(installation, "status")
-    assert (text.splitlines()[0], "no destination" in text) == (LINE, False)
+    assert (cells(text, "ep.*")["WAITING"], f"\n  {STATES}\n" in text, "no destination" in text) == ("5", True, False)
     endpoints = (await result(installation, "status"))["endpoints"]
     assert (endpoints["counts"]["pending"], endpoints["counts"]["blocked"], endpoints["outage"]) == (3, 2, None)
 
@@ -56,12 +59,12 @@ async def test_the_check_counts_endpoints_and_misses_their_replica(installation:
     assert (found["tenants"], found["served"][0]) == (("ok", LINE), "warning")
 
 
-async def test_each_part_of_the_line_on_the_overview_is_a_link(database: str, names: dict[str, str]) -> None:
+async def test_each_part_of_their_row_on_the_overview_is_a_link(database: str, names: dict[str, str]) -> None:
     async with site(database, endpoints=POLICY) as found, found.browser() as viewer:
         await log_in(viewer, TOKENS["viewer"])
         page = (await viewer.get("/admin/")).text
-        [counts] = re.findall(r'<p class="counts">(.*)</p>', page)
-        assert re.sub("<.*?>", "", counts) == LINE
+        [counts] = re.findall(r'<span class="hint">(<a href="/admin/endpoints">.*)</span>', page)
+        assert re.sub("<.*?>", "", counts) == f"{STATES}; their jobs"
         *lists, jobs = map(html.unescape, re.findall('href="(.*?)"', counts))
         waiting = (await viewer.get(jobs)).text
         shown = [(await viewer.get(path)).text for path in lists]

@@ -38,10 +38,11 @@ async def test_every_count_leads_to_as_many_jobs(
         " locked_until = now() + interval '1 h' WHERE id = %s",
         (seeded.waits,),
     )
-    need_attention, destinations, entities, unrouted = [5, 1, 1], [1, 1, 20, 5, 1, 11, 1], [6, 7, 7], [1]
+    need_attention, destinations, unrouted = [5, 1, 1], [5, 1], [1]
     expected = {
-        "/": need_attention + destinations + entities + unrouted,
-        "/destinations/billing": [1, 1, 20, 5, 5, 5],
+        "/": need_attention + destinations + unrouted,
+        "/destinations/billing": [1, 5, 5],
+        "/destinations/shipping": [1],
         "/dead": [6, 7, 7],
         f"/jobs/{seeded.heads[0]}": [6],
         "/route": [1],
@@ -63,7 +64,7 @@ async def test_each_group_of_dead_letters_leads_to_its_jobs(admin: httpx.AsyncCl
         assert f"{counted(int(count), 'job')} would be discarded" in (await admin.get(html.unescape(preview))).text
 
 
-async def test_due_retrying_and_scheduled_lead_to_different_jobs(
+async def test_retrying_and_scheduled_lead_to_different_jobs(
     viewer: httpx.AsyncClient, seeded: Seeded, connection: Connection
 ) -> None:
     [(scheduled,)] = await rows(
@@ -72,10 +73,9 @@ async def test_due_retrying_and_scheduled_lead_to_different_jobs(
         " VALUES ('billing', 'a', '{}', now() + interval '1 d') RETURNING id",
     )
     page = (await viewer.get("/admin/destinations/billing")).text
-    links = dict(re.findall(r'<dt>(Due|Retrying|Scheduled)</dt><dd><a href="([^"]+)"', page))
-    assert await listed(viewer, links["Due"]) == [seeded.binary]
-    assert await listed(viewer, links["Retrying"]) == [seeded.backoff]
-    assert await listed(viewer, links["Scheduled"]) == [scheduled]
+    [retrying] = re.findall(r'<a href="([^"]+)">1</a>\s*retrying', page)
+    [later] = re.findall(r'Scheduled for later</dt><dd>\s*<a href="([^"]+)">1<', page)
+    assert (await listed(viewer, retrying), await listed(viewer, later)) == ([seeded.backoff], [scheduled])
     assert await listed(viewer, "/admin/jobs?status=pending&due=later") == [scheduled, seeded.backoff]
     assert (await viewer.get("/admin/jobs?due=soon")).status_code == 400
 

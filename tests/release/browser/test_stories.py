@@ -48,17 +48,15 @@ async def test_the_overview_starts_with_what_needs_attention(window: Open) -> No
         await expect(attention).to_contain_text("its attempts fail (answered 503")
         rows = page.get_by_role("table", name="Destinations").get_by_role("row")
         row = rows.filter(has=page.get_by_role("rowheader", name="billing"))
-        await expect(row.get_by_role("cell").nth(5)).to_have_text("20")
+        await expect(row.locator("[data-label=Waiting]")).to_have_text("22")
         await expect(page.get_by_role("img", name="Attempts per minute")).to_be_visible()
 
 
-async def test_findings_and_backlogs_fit_into_a_laptops_window(window: Open) -> None:
+async def test_findings_and_destinations_fit_into_a_laptops_window(window: Open) -> None:
     async with window() as page:
         table = page.get_by_role("table", name="Destinations")
         await expect(table.get_by_role("row").nth(1)).to_contain_text(re.compile(r"billing\s+failing.*answered 503"))
-        backlogs = page.get_by_role("table", name="Backlog").get_by_role("row")
-        await expect(backlogs).to_have_count(3)
-        for row in await backlogs.all():
+        for row in await table.get_by_role("row").all():
             await expect(row).to_be_in_viewport(ratio=0.99)
 
 

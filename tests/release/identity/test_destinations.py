@@ -132,7 +132,7 @@ async def test_a_provider_that_fails_is_the_shown_reason_and_costs_no_attempt(
     await until(connection, DONE, 5)
     await until(connection, "SELECT count(*) = 3 FROM outbox.replica, jsonb_each(state) s WHERE s.value ? 'breaker'")
 
-    shown = (await installation.command("status")).output
+    shown = (await installation.command("status", "--details")).output
     async with httpx.AsyncClient(base_url=f"http://127.0.0.1:{port}") as browser:
         browser.headers["Origin"] = f"http://127.0.0.1:{port}"
         await web_pages.log_in(browser, web_pages.SECRETS["ADMIN"])

@@ -36,7 +36,7 @@ async def test_an_outage_of_the_provider_charges_no_attempt(
         assert await rows(connection, "SELECT max(attempts) FROM outbox.job WHERE status <> 'running'") == [(0,)]
         assert await rows(connection, "SELECT DISTINCT error_class, detail FROM outbox.attempt") == [("token", why)]
         await until(connection, "SELECT count(*) > 0 FROM outbox.replica WHERE state #> '{shop,breaker}' IS NOT NULL")
-        shown = await installation.command("status")
+        shown = await installation.command("status", "--details")
         assert re.search(rf"^shop .* token: {re.escape(why)}$", shown.output, re.MULTILINE)
         assert receiver.arrivals == []
         identity.answer = provider.answer

@@ -183,5 +183,5 @@ async def test_the_status_has_the_attempts_and_the_failing_endpoint(installation
     await until(connection, "SELECT sum(delivered) = 1 AND sum(failed) > 0 FROM outbox.traffic WHERE step = 'hour'")
 
     found = (await installation.command("status")).output
-    assert (found.startswith("2 endpoints: 1 failing, 0 disabled, "), "\nep.* " in found) == (True, True)
+    assert ("\n  2 endpoints: 1 failing, 0 disabled\n" in found, "\nep.* " in found) == (True, True)
     assert "503" in (await installation.command("endpoint", "list", "--state", "failing")).output

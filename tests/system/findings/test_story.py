@@ -38,8 +38,9 @@ async def test_the_error_outlasts_the_replica_that_saw_it(it):
     await it.shows("destination_failing")
 
     [row] = re.findall(r'<tr role="row" class="failing">.*?</tr>', page := await it.page("/"), re.DOTALL)
-    assert [each for each in (">failing<", "401 Unauthorized", 'due=retrying">23<') if each not in row] == []
+    assert [each for each in (">failing<", "401 Unauthorized", ">23<", "not while it fails") if each not in row] == []
     assert page.index("<caption>Destinations") < page.index('class="charts"')
-    assert re.search(r"LAST ERROR.*\nshop .* status: 401 Unauthorized", (await it.command("status")).output)
+    details = (await it.command("status", "--details")).output
+    assert re.search(r"LAST ERROR.*\nshop .* status: 401 Unauthorized", details)
     assert (await it.command("status")).code == 0
     assert (await it.command("status", "shop", "--fail-on-findings")).code == 8

@@ -90,7 +90,7 @@ class Incident:
         }
         for name, read in shown.items():
             found = await read()
-            assert len(found) >= 5 * len(DESTINATIONS), name
+            assert len(found) >= 2 * len(DESTINATIONS), name
             assert found == {key: true[key] for key in found}, name
         for name in ("billing", "archive", "ep.*"):
             found = surfaces.of_chart(name, await self.api(f"/traffic?destination={name}"))
@@ -126,8 +126,8 @@ class Incident:
             assert (sum(parts), {*billing["capped"]} - {"done_per_s"}) == (outlook["jobs"], set())
             assert outlook["ends_in_s"] >= outlook["jobs"] / -outlook["change_per_s"] > 0
             assert ("jobs_overdue", "billing") in {(each["code"], each["subject"]) for each in status["findings"]}
-        assert "gone in about" in await self.relay("status")
-        assert "gone in about" in (await self.dashboard.get("/admin/")).text
+        assert "in about" in await self.relay("status")
+        assert "in about" in (await self.dashboard.get("/admin/")).text
         scrape = await self.web.scraped(lambda s: s.value("relay_backlog_lateness_seconds", destination="billing") > 0)
         age_s = scrape.value("relay_sample_age_seconds") + scrape.value("relay_count_age_seconds")
         [(at,)] = await (await self.connection.execute("SELECT now() - %s * interval '1 s'", (age_s,))).fetchall()

@@ -14,6 +14,7 @@ from tests.integration.telemetry.metrics.scrape import Scrape
 Numbers = dict[tuple[str, str], object]
 
 STATES = ("due", "retrying", "scheduled", "running", "blocked", "dead")
+_COLUMNS = {"Waiting": "backlog", "Dead": "dead"}
 _TRUTH = """
 SELECT CASE WHEN destination LIKE 'ep.%' THEN 'ep.*' ELSE coalesce(destination, '') END AS name,
        count(*) FILTER (WHERE status = 'pending' AND run_at <= now()) AS due,
@@ -25,6 +26,8 @@ SELECT CASE WHEN destination LIKE 'ep.%' THEN 'ep.*' ELSE coalesce(destination, 
        count(*) FILTER (WHERE status = 'dead') AS dead,
        count(*) FILTER (WHERE status = 'dead' AND holds_lane) AS standing_lanes,
        count(*) FILTER (WHERE status IN ('pending', 'blocked')) AS waiting,
+       count(*) FILTER (WHERE status IN ('pending', 'blocked', 'running')
+                          AND (attempts = 0 AND scheduled_at > now() AND run_at > now()) IS NOT TRUE) AS backlog,
        count(*) FILTER (WHERE status = 'unrouted') AS unrouted
   FROM outbox.job
  GROUP BY 1
@@ -52,16 +55,17 @@ def of_json(status: Mapping[str, Any]) -> Numbers:
 
 def of_text(text: str) -> Numbers:
     """Reads the output of `relay status`."""
-    found = _of_sentences(text, r"([\d,+]+) unrouted jobs")
-    for line in text.split("\n\n", maxsplit=1)[0].splitlines()[1:]:
-        name, due, _oldest, *others = re.split("  +", line)
-        keys = ("due", "later", "running", "blocked", "dead", "standing_lanes")
-        found |= {(name, key): _number(cell) for key, cell in zip(keys, (due, *others), strict=False)}
+    [table] = [each for each in text.split("\n\n") if each.startswith("DESTINATION")]
+    head, *rows = (re.split("  +", line) for line in table.splitlines())
+    found = _of_unrouted(text, r"([\d,+]+) unrouted jobs")
+    for row in rows:
+        if row[0] and row[1:]:
+            found |= {(row[0], key): _number(row[head.index(label.upper())]) for label, key in _COLUMNS.items()}
     return found
 
 
 def of_overview(page: httpx.Response) -> Numbers:
-    found = _of_sentences(re.sub("<[^>]*>", "", page.text), r"([\d,+]+) jobs: no destination subscribed")
+    found = _of_unrouted(re.sub("<[^>]*>", "", page.text), r"([\d,+]+) jobs: no destination subscribed")
     return found | of_table(page, "Destinations")
 
 
@@ -69,9 +73,9 @@ def of_table(page: httpx.Response, caption: str) -> Numbers:
     """Reads a table of a page that has a row for each destination."""
     found: Numbers = {}
     for row in page.text.split(f">{caption}</caption>")[1].split("</table>")[0].split('scope="row">')[1:]:
-        name = _plain(row.split("</th>")[0])
-        cells = re.findall(r'data-label="(\w+)"[^>]*>(.*?)</td>', row, re.DOTALL)
-        found |= {(name, label.lower()): _number(_plain(cell)) for label, cell in cells if label.lower() in STATES}
+        name = _plain(row.split("</th>")[0]).replace("All endpoints", "ep.*")
+        cells = dict(re.findall(r'data-label="(\w+)"[^>]*>(.*?)</td>', row, re.DOTALL))
+        found |= {(name, key): _number(_plain(cells[label])) for label, key in _COLUMNS.items()}
     return found
 
 
@@ -110,10 +114,8 @@ def lines_of(output: str) -> list[Any]:
     return [json.loads(line) for line in output.splitlines()]
 
 
-def _of_sentences(text: str, unrouted: str) -> Numbers:
-    [(waiting, dead)] = re.findall(r"([\d,+]+) jobs waiting, ([\d,+]+) dead letters", text)
-    numbers = {("ep.*", "waiting"): waiting, ("ep.*", "dead"): dead, ("", "unrouted"): re.findall(unrouted, text)[0]}
-    return {key: _number(each) for key, each in numbers.items()}
+def _of_unrouted(text: str, pattern: str) -> Numbers:
+    return {("", "unrouted"): _number(re.findall(pattern, text)[0])}
 
 
 def _marked(number: int, *, more: bool) -> object:

@@ -84,7 +84,7 @@ async def test_each_rule_ends_its_job_unsent_and_is_reported(
     await until(connection, "SELECT sum(expired + superseded + filtered) = 3 FROM outbox.traffic WHERE step = 'minute'")
     [shop] = json.loads((await installation.command("status", "--json")).output)["destinations"]
     assert shop["discarded_last_hour"] == dict.fromkeys(spans, 1)
-    lines = (await installation.command("status")).output.splitlines()
+    lines = (await installation.command("status", "--details")).output.splitlines()
     head = lines.index("DISCARDED IN THE LAST HOUR  EXPIRED  SUPERSEDED  FILTERED")
     assert lines[head + 1].split() == ["shop", "1", "1", "1"]
 

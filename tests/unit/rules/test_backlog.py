@@ -4,7 +4,7 @@ from dataclasses import replace
 
 import pytest
 
-from relay.rules.diagnosis.backlog import Counted, Point, baseline, few, outlook, remembered
+from relay.rules.diagnosis.backlog import Counted, Point, baseline, end, few, outlook, remembered
 
 DRAINS = Counted(due=60_000, sendable=60_000, late_s=3_600.0, overdue_s=3_600.0, longest=3, change_per_s=-100.0)
 BUSY = replace(DRAINS, longest=1_200, busy=[1_200, 1_100], longest_change_per_s=-1.0)
@@ -13,23 +13,27 @@ BUSY = replace(DRAINS, longest=1_200, busy=[1_200, 1_100], longest_change_per_s=
 @pytest.mark.parametrize(
     ("count", "sentence"),
     [
-        (DRAINS, "shrinks by 100/s, gone in about 10 min"),
-        (replace(DRAINS, change_per_s=0.5), "grows by 30/min"),
-        (replace(DRAINS, change_per_s=0.0), "does not shrink"),
-        (replace(DRAINS, change_per_s=None), "no earlier count to compare with"),
-        (replace(DRAINS, overdue_s=None), "waits behind dead letters or scheduled jobs"),
-        (replace(BUSY, longest_change_per_s=-10.0), "shrinks by 100/s, gone in about 10 min"),
-        (
-            BUSY,
-            (
-                "shrinks by 100/s, gone in about 20 min; the end depends on 2 busy entities, so more replicas would "
-                "not help"
-            ),
-        ),
+        (DRAINS, "in about 10 min"),
+        (replace(DRAINS, change_per_s=0.5), "not in sight: it grows by 30/min"),
+        (replace(DRAINS, change_per_s=0.0), "not in sight: it does not shrink"),
+        (replace(DRAINS, change_per_s=None), "not known yet"),
+        (replace(DRAINS, stuck=60_000, sendable=0), "not while dead letters block it"),
+        (replace(DRAINS, stuck=6_000, sendable=54_000), "in about 9 min, except 6,000 behind dead letters"),
+        (replace(DRAINS, retrying=1, retry_in_s=3_470.0), "not before a retry in 58 min"),
+        (replace(DRAINS, retrying=1, retry_in_s=30.0), "in about 10 min"),
+        (replace(DRAINS, retrying=1), "not known yet"),
+        (Counted(due=3, sendable=3, late_s=0.1, overdue_s=0.1, change_per_s=0.05), "within seconds"),
+        (replace(BUSY, longest_change_per_s=-10.0), "in about 10 min"),
+        (BUSY, "in about 20 min; it depends on 2 busy entities, so more replicas would not help"),
     ],
 )
-def test_the_outlook_says_how_the_backlog_changes(count: Counted, sentence: str) -> None:
-    assert outlook(count, 60_000, is_sending=True).sentence == sentence
+def test_the_end_of_a_backlog_is_honest(count: Counted, sentence: str) -> None:
+    assert end(outlook(count, count.due, is_sending=True), 100.0, has_dead=True).text == sentence
+
+
+def test_no_end_lies_before_a_planned_retry_or_the_end_of_a_hold() -> None:
+    assert outlook(replace(DRAINS, retrying=1, retry_in_s=3_480.0), 60_000, is_sending=True).ends_in_s == 3_480
+    assert end(outlook(DRAINS, 60_000, is_sending=False), 100.0, has_dead=False, wait_s=900.0).in_s == 900
 
 
 def test_a_busy_entity_is_expected_to_speed_up_when_the_other_jobs_are_gone() -> None:

@@ -1,0 +1,112 @@
+"""The table of destinations answers an operator's questions, also where the engine's states would mislead."""
+
+from pathlib import Path
+
+import click
+import pytest
+
+from relay.cli.status_output import status_text
+from relay.database.connection.pool import Database
+from relay.operator.findings.facts import Expected
+from relay.operator.findings.reading import examine
+from tests.integration.cli.conftest import DEAD, DONE, Connection, Insert, Relay, cells, configure
+
+pytestmark = pytest.mark.usefixtures("replica")
+
+TOMORROW = dict.fromkeys(("run_at", "scheduled_at"), "now() + interval '1 d'")
+LATE = dict.fromkeys(("run_at", "created_at"), "now() - interval '1 d'")
+FAILED = {"attempts": "1", "claims": "1"}
+_TRAFFIC = """
+INSERT INTO outbox.traffic (step, at, destination, delivered, failed)
+VALUES (%(step)s, now() - %(ago)s::interval, 'billing', 3, 0), (%(step)s, now(), 'billing', 0, 2)
+"""
+
+
+async def billing(relay: Relay) -> dict[str, str]:
+    await relay("sync")
+    return cells((await relay("status")).out, "billing")
+
+
+async def test_a_job_for_tomorrow_is_no_backlog(relay: Relay, insert: Insert) -> None:
+    await insert(**TOMORROW)
+    row = await billing(relay)
+    assert (row["WAITING"], row["OLDEST"], row["BACKLOG ENDS"]) == ("0", "-", "no backlog, only scheduled jobs")
+
+
+@pytest.mark.parametrize("attempts", [FAILED, {}], ids=["charged", "not charged"])
+async def test_no_end_is_promised_before_a_retry(
+    relay: Relay, insert: Insert, connection: Connection, attempts: dict[str, str]
+) -> None:
+    await insert(**attempts)
+    await connection.execute("UPDATE outbox.job SET run_at = now() + interval '47 h 30 min'")
+    row = await billing(relay)
+    assert (row["WAITING"], row["BACKLOG ENDS"]) == ("1", "not before a retry in 2 d")
+
+
+async def test_jobs_behind_a_dead_letter_wait_without_an_end(relay: Relay, insert: Insert) -> None:
+    await insert(entity_key="order", **DEAD)
+    await insert(entity_key="order", **LATE)
+    row = await billing(relay)
+    assert [row[each] for each in ("WAITING", "OLDEST", "DEAD", "BACKLOG ENDS")] == [
+        "1", "1 d late", "1", "not while dead letters block it",
+    ]  # fmt: skip
+
+
+async def test_due_jobs_are_split_by_what_they_wait_for(relay: Relay, insert: Insert) -> None:
+    for entity, how in (("a", FAILED), ("a", {}), ("a", {}), ("a", TOMORROW), ("b", {}), ("b", {}), (None, {})):
+        await insert(entity_key=entity, **how)
+    assert cells((await relay("status", "--details")).out, "billing", "JOBS") == {
+        "JOBS": "billing", "NEXT IN LINE": "2", "BEING SENT": "0", "RETRYING": "1", "BEHIND THEIR ENTITY": "3",
+        "SCHEDULED FOR LATER": "1",
+    }  # fmt: skip
+
+
+async def test_the_last_delivery_is_that_of_the_newest_delivered_job(relay: Relay, insert: Insert) -> None:
+    assert (await billing(relay))["LAST DELIVERY"] == "none in 7 d"
+    for status, ago in (("done", "100 min"), ("done", "1 h"), ("discarded", "1 s")):
+        await insert(**{**DONE, "status": f"'{status}'", "finished_at": f"now() - interval '{ago}'"})
+    last = (await relay("status", "billing", "--json")).json["status"]["last_delivery"]
+    assert 3_600 <= last["min_age_s"] == last["max_age_s"] < 6_000
+
+
+@pytest.mark.parametrize(
+    ("step", "ago", "shown"), [("minute", "90 min", "about 1 h 3"), ("hour", "330 min", "about 5 h")]
+)
+async def test_the_traffic_knows_a_delivery_whose_job_is_gone(
+    relay: Relay, connection: Connection, step: str, ago: str, shown: str
+) -> None:
+    await connection.execute(_TRAFFIC, {"step": step, "ago": ago})
+    assert (await billing(relay))["LAST DELIVERY"].startswith(shown)
+
+
+async def test_a_long_key_does_not_widen_the_table(relay: Relay, insert: Insert) -> None:
+    for _ in range(2):
+        await insert(entity_key=f"first-{'x' * 200}-last", **LATE)
+    [line] = [each for each in (await relay("status")).out.splitlines() if "first-" in each]
+    assert (len(line) < 100, "-last " in line) == (True, True)
+
+
+@pytest.mark.parametrize("reported", [True, False], ids=["as the replica reports", "as the rate shows"])
+async def test_the_remedy_names_the_rate_limit(
+    relay: Relay, insert: Insert, connection: Connection, configured: Path, *, reported: bool
+) -> None:
+    configure(configured, more="  slow: {url: 'http://127.0.0.1:9/', topics: [a], signed: false, rate_per_s: 0.02}\n")
+    await relay("sync")
+    await insert("slow", **LATE)
+    state = '{"slow": {"limit": "rate"}}' if reported else "{}"
+    await connection.execute("UPDATE outbox.replica SET destinations = destinations || '{slow}', state = %s", (state,))
+    if not reported:
+        await insert("slow", **{**DONE, "finished_at": "now() + interval '1 h'"})
+    assert "remedy: raise `rate_per_s: 0.02` if the receiver" in (await relay("status")).out
+
+
+async def test_colour_marks_findings_and_states_and_moves_no_column(
+    relay: Relay, insert: Insert, database: str
+) -> None:
+    await relay("sync")
+    await insert(**DEAD)
+    async with Database(database, name="status") as pool:
+        text = status_text(await examine(pool, Expected({}, 0)))
+    assert text.startswith(click.style("warning dead_letters: billing", fg="yellow", bold=True))
+    assert click.style("ok", fg="green") in text
+    assert f"{click.unstyle(text)}\n".split("\n\n")[:2] == (await relay("status")).out.split("\n\n")[:2]
