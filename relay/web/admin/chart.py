@@ -99,10 +99,11 @@ def waiting(steps: Sequence[Step], parts: Sequence[Series] = ()) -> Chart:
     top = _round_up(max((max(each.backlog, each.dead) for each in steps), default=0))
     numbers: dict[str, Callable[[Step], float | None]] = {
         "backlog": lambda each: each.backlog if each.sampled and not each.capped else None,
-        "dead": lambda each: each.dead if each.sampled and not each.capped else None,
         "backlog capped": lambda each: each.backlog if each.capped else None,
-        "dead capped": lambda each: each.dead if each.capped else None,
     }
+    if any(each.dead for each in steps):
+        numbers["dead"] = lambda each: each.dead if each.sampled and not each.capped else None
+        numbers["dead capped"] = lambda each: each.dead if each.capped else None
     # The smallest part is at the bottom, where its growth shows against a flat line.
     return Chart(top, _bars(parts[::-1], top), {name: _lines(steps, value, top) for name, value in numbers.items()})
 

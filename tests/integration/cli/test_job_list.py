@@ -6,6 +6,7 @@ import re
 from collections.abc import Iterator, Mapping
 from contextlib import closing
 from datetime import timedelta
+from functools import partial
 from typing import Any, get_args
 
 import psycopg
@@ -50,7 +51,7 @@ async def test_jobs_are_listed_as_a_table_or_as_json_lines(
     [("failed", ["late", "retry"]), ("retrying", ["retry"]), ("scheduled", ["timed"]), ("later", ["timed", "retry"])],
 )
 async def test_a_list_of_retries_or_scheduled_jobs_skips_the_backlog(
-    pool: Database, connection: Connection, monkeypatch: pytest.MonkeyPatch, due: str, keys: list[str]
+    database: str, connection: Connection, monkeypatch: pytest.MonkeyPatch, due: str, keys: list[str]
 ) -> None:
     monkeypatch.setattr(listing, "WIDTH", 10)
     await connection.execute(
@@ -60,9 +61,11 @@ async def test_a_list_of_retries_or_scheduled_jobs_skips_the_backlog(
         "      (VALUES ('due', 0, -1, 500), ('timed', 0, 1, 1), ('late', 1, -1, 1), ('retry', 1, 1, 1))"
         "      AS v (key, tried, hours, jobs), generate_series(1, jobs) n"
     )
-    pages = [await list_jobs(pool, Selection(), most=50, status="pending", due=due)]
-    while cursor := pages[-1].cursor:
-        pages.append(await list_jobs(pool, Selection(), most=50, status="pending", due=due, after=parse_cursor(cursor)))
+    async with Database(database, name="test") as pool:
+        read = partial(list_jobs, pool, Selection(), most=50, status="pending", due=due)
+        pages = [await read()]
+        while cursor := pages[-1].cursor:
+            pages.append(await read(after=parse_cursor(cursor)))
     found = [(job.destination, job.idempotency_key) for page in pages for job in page.jobs]
     assert (found, len(pages)) == ([(name, f"{key}1") for name in "ab" for key in keys], 3)
 
