@@ -103,7 +103,8 @@ def _status(destinations: int) -> Sequence[tuple[str, Mapping[str, object]]]:
         "retired": True,
     }
     status = {"cap": cap, "running": True, "marked": False, "complete": False}
-    return [("status", status), ("lanes", lanes), ("unrouted", {"cap": cap}), ("replicas", {})]
+    last = ("last_deliveries", {"destinations": names})
+    return [("status", status), ("lanes", lanes), last, ("unrouted", {"cap": cap}), ("replicas", {})]
 
 
 class Report:

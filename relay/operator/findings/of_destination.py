@@ -254,8 +254,7 @@ class _Rule:
             remedy = "end the transaction that has locked its row, or that of its entity's next job"
             return self._found("jobs_overdue", cause, remedy, self._jobs.lease_end)
         if self._is_late():
-            cause = f"jobs start late, with {counted(it.due, 'job', cap=it.cap_of('due'))} due"
-            cause += f" ({why})" if (why := obstacle(it.condition)) else ""
+            cause = f"jobs start late ({why})" if (why := obstacle(it.condition)) else "jobs start late"
             return self._found("jobs_overdue", cause, self._against_lateness(), self._due_since())
         for job_id, age_s in self._moving_lanes():
             if age_s >= STUCK_S + self._late_s:

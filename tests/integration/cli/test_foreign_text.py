@@ -22,7 +22,7 @@ async def test_no_command_prints_raw_controls(relay: Relay, insert: Insert, conn
         ("pause", "billing", "--dry-run"),
         ("resume", "billing", "--dry-run"),
         ("pause", TEXT),
-        ("status",),
+        ("status", "--details"),
         ("operations",),
         ("dead", "list"),
         ("dead", "show", str(job_id)),

@@ -104,7 +104,7 @@ async def test_colour_marks_findings_and_states_and_moves_no_column(
     relay: Relay, insert: Insert, database: str
 ) -> None:
     await relay("sync")
-    await insert(**DEAD)
+    await insert(entity_key="order", **DEAD)
     async with Database(database, name="status") as pool:
         text = status_text(await examine(pool, Expected({}, 0)))
     assert text.startswith(click.style("warning dead_letters: billing", fg="yellow", bold=True))
