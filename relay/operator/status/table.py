@@ -149,11 +149,10 @@ def _row(it: DestinationStatus, codes: Collection[Code]) -> DestinationRow:
     ends = end(outlook, per_s.value, has_dead=bool(it.standing_lanes), wait_s=wait_s)
     if why := _STOPPED.get(state if condition and (condition.replicas or condition.asleep) else "not served"):
         ends = End(math.inf, why)
-    is_asleep = it.due and condition and condition.asleep
     return DestinationRow(
         name=it.name,
         state=state,
-        note=it.remark or (f"asleep: a due job {FOR_VISIT}" if is_asleep else ""),
+        note=_note(it, state),
         last_delivery=it.last_delivery,
         per_s=per_s,
         waiting=waiting,
@@ -161,6 +160,14 @@ def _row(it: DestinationStatus, codes: Collection[Code]) -> DestinationRow:
         dead=Number(it.dead, "dead" in it.capped),
         end=ends if waiting.value or waiting.more else _ONLY_SCHEDULED if it.scheduled else None,
     )
+
+
+def _note(it: DestinationStatus, state: str) -> str:
+    if it.remark:
+        return it.remark
+    if it.last_error and state in {"failing", "some fail"}:
+        return f"last error: {it.last_error.detail}"
+    return f"asleep: a due job {FOR_VISIT}" if it.due and it.condition and it.condition.asleep else ""
 
 
 def _late_s(it: DestinationStatus) -> float | None:

@@ -215,7 +215,9 @@ def timeless(found: Status) -> object:
     """Returns the counts and lanes of a status, without what changes with time."""
     return (
         [
-            replace(each, oldest_due_age_s=each.oldest_due_age_s and 1.0, done_per_s=0, outlook=None)
+            replace(
+                each, oldest_due_age_s=each.oldest_due_age_s and 1.0, done_per_s=0, outlook=None, last_delivery=None
+            )
             for each in found.destinations
         ],
         [replace(each, age_s=0) for each in found.lanes],

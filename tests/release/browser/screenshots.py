@@ -9,6 +9,16 @@ from tests.integration.web.seed import Seeded
 from tests.release.browser.conftest import Open
 
 IMAGES = Path(__file__).parents[3] / "docs" / "images"
+# The history that fits the seeded outbox: billing has failed for nine minutes, and shipping is paused.
+_OUTAGE = """
+UPDATE outbox.traffic SET delivered = 60 + delivered % 30, failed = 0, backlog = 0;
+UPDATE outbox.traffic
+   SET delivered = 0, failed = 4, backlog = 23 - 2.4 * extract(epoch FROM now() - at) / 60
+ WHERE destination = 'billing' AND at > now() - interval '9 min';
+INSERT INTO outbox.traffic (step, at, destination, backlog)
+SELECT 'minute', date_trunc('minute', now()) - ago * interval '1 min', 'shipping', 12 FROM generate_series(0, 8) ago;
+UPDATE outbox.job SET created_at = now() - interval '9 min' WHERE status = 'blocked';
+"""
 
 
 async def _keep(page: Page, name: str) -> None:
@@ -17,6 +27,7 @@ async def _keep(page: Page, name: str) -> None:
 
 
 async def test_the_overview_in_the_light_scheme(window: Open, connection: Connection) -> None:
+    await connection.execute(_OUTAGE)
     await connection.execute(
         "INSERT INTO outbox.sample (latest, taken_at, taken_by, gauges) VALUES (true, now(), '', '[]')"
     )
@@ -33,7 +44,8 @@ async def test_a_dead_letter_in_the_dark_scheme(window: Open, seeded: Seeded) ->
         await _keep(page, "job-dark")
 
 
-async def test_the_overview_on_a_phone(window: Open) -> None:
+async def test_the_overview_on_a_phone(window: Open, connection: Connection) -> None:
+    await connection.execute(_OUTAGE)
     async with window(phone=True) as page:
         await page.goto("/admin/")
         await _keep(page, "overview-phone")
