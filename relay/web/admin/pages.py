@@ -83,6 +83,7 @@ class OutboxPages(Pages):
             "overview.html",
             overview=overview,
             rows=rows([each.status for each in overview.destinations], overview.endpoints, overview.findings),
+            errors={each.status.name: each.status.last_error for each in overview.destinations},
             history=await self._service.history(_period(request)),
         )
 

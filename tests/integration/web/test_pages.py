@@ -75,6 +75,7 @@ async def test_the_last_error_leads_to_its_job_with_the_last_response_unfolded(
         (seeded.loose[1],),
     )
     assert await followed("billing") == (seeded.loose[1], ["3"])
+    assert f'circuit open (<a href="/admin/jobs/{seeded.loose[1]}#response">' in (await admin.get("/admin/")).text
     assert await followed("search") == (seeded.overtaken, ["3"])
 
 
