@@ -33,7 +33,7 @@ _SLOW = "if the receiver can take more, raise {} or add replicas"
 _FULL = "give the receiver more capacity, or wait; more replicas or a higher `max_in_flight` would not help"
 _ONE_BY_ONE = "have the receiver answer sooner, or use finer entity keys or `latest_only`"
 _IDLE = "none is being sent; unless a rate limit is that low, the log and /readyz of the replicas say why"
-_ASLEEP = "the database sleeps while they wait for a limit; raise that of the destination, or `database.max_awake`"
+_ASLEEP = "the database sleeps while they wait for a limit; raise {} or `database.max_awake`"
 # From this share of a rate limit on, that limit decides the rate.
 _AT_LIMIT = 0.8
 # The settings behind each limit that replicas report.
@@ -283,14 +283,16 @@ class _Rule:
                 f"`relay run --until-idle` sends nothing in its first {duration(first_request_s(total))}, so runs need "
                 "a longer `--time-limit`, or `rate_per_s` instead"
             )
-        if remedy := self._against_limit():
-            return remedy
+        return self._against_limit() or self._against_slowness()
+
+    def _against_slowness(self) -> str:
         # In a large backlog, `running` is that of a count, which may be from before the receiver was repaired.
         is_sending = self._it.running or self._it.done_per_s
         if is_sending and self._it.outlook is not None and self._it.outlook.busy_entities:
             return _ONE_BY_ONE
-        slow = _SLOW.format(self._setting("max_in_flight"))
-        return _ASLEEP if self._status.asleep else slow if is_sending else _IDLE
+        if self._status.asleep:
+            return _ASLEEP.format(self._setting(*_SETTINGS["rate"], *_SETTINGS["total"]))
+        return _SLOW.format(self._setting("max_in_flight")) if is_sending else _IDLE
 
     def _against_limit(self) -> str | None:
         condition, limits = self._it.condition, self._limits()
@@ -302,7 +304,7 @@ class _Rule:
             limit = "rate"
         if limit == "resources":
             return "follow `resources_exhausted` in the log of the replicas"
-        return limit and f"raise {self._setting(*_SETTINGS[limit])} if the receiver can take more, or wait"
+        return limit and f"raise the limit {self._setting(*_SETTINGS[limit])} if the receiver can take more, or wait"
 
     def _limits(self) -> Mapping[str, float]:
         return self._facts.expected.limits.get(self._it.name, {})
@@ -333,8 +335,10 @@ class _Rule:
         if not (jobs := self._it.discarded_last_hour.get("expired")):
             return None
         cause = f"in the last hour, {counted(jobs, 'job')} expired before a delivery"
-        limit = self._setting("max_age_s")
-        remedy = f"remove what held them up, or allow more time than {limit} or `expires_at`; this ends in an hour"
+        now = f" (now {self._setting('max_age_s')})" if "max_age_s" in self._limits() else ""
+        remedy = (
+            f"remove what held them up, or allow more time with `max_age_s`{now} or `expires_at`; this ends in an hour"
+        )
         return self._found("jobs_expired", cause, remedy)
 
     def _dead(self) -> Finding | None:

@@ -69,9 +69,7 @@ async def test_the_last_delivery_is_that_of_the_newest_delivered_job(relay: Rela
     assert 3_600 <= last["min_age_s"] == last["max_age_s"] < 6_000
 
 
-@pytest.mark.parametrize(
-    ("step", "ago", "shown"), [("minute", "90 min", "about 1 h 3"), ("hour", "330 min", "about 5 h")]
-)
+@pytest.mark.parametrize(("step", "ago", "shown"), [("minute", "30 min", "about 3"), ("hour", "330 min", "about 5 h")])
 async def test_the_traffic_knows_a_delivery_whose_job_is_gone(
     relay: Relay, connection: Connection, step: str, ago: str, shown: str
 ) -> None:
@@ -97,7 +95,7 @@ async def test_the_remedy_names_the_rate_limit(
     await connection.execute("UPDATE outbox.replica SET destinations = destinations || '{slow}', state = %s", (state,))
     if not reported:
         await insert("slow", **{**DONE, "finished_at": "now() + interval '1 h'"})
-    assert "remedy: raise `rate_per_s: 0.02` if the receiver" in (await relay("status")).out
+    assert "remedy: raise the limit `rate_per_s: 0.02` if the receiver" in (await relay("status")).out
 
 
 async def test_colour_marks_findings_and_states_and_moves_no_column(

@@ -23,7 +23,7 @@ minutes AS MATERIALIZED (
     SELECT t.destination AS name, max(t.at) AS at,
            sum(t.delivered) FILTER (WHERE t.at = date_trunc('minute', now(), 'UTC') - interval '1 min') AS last_minute
       FROM outbox.traffic t
-     WHERE t.step = 'minute' AND t.at > now() - interval '2 h' AND t.delivered > 0
+     WHERE t.step = 'minute' AND t.at > now() - interval '1 h' AND t.delivered > 0
      GROUP BY t.destination
 ),
 hours AS MATERIALIZED (
