@@ -1,10 +1,6 @@
 """What a failed attempt says about whether the receiver has processed its job."""
 
-from relay.model.delivery import ErrorClass, Failure
-
-#: With these, a request has had no effect.
-HARMLESS_STATUSES = frozenset({401, 403, 404, 429, 503})
-HARMLESS_CLASSES = frozenset({ErrorClass.DNS, ErrorClass.CONNECT, ErrorClass.EGRESS, ErrorClass.TOKEN})
+from relay.model.delivery import HARMLESS_CLASSES, HARMLESS_STATUSES, ErrorClass, Failure
 
 # 502, and Cloudflare's forms of it.
 _BAD_GATEWAY = frozenset({502, *range(520, 527), 530})

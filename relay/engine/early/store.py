@@ -10,7 +10,7 @@ from relay.database.statements import Parameters
 from relay.engine.early import failures
 from relay.engine.early.plan import Candidate, Page, Position
 from relay.engine.owner import LeaseOwner, leased_job
-from relay.model.delivery import Job
+from relay.model.delivery import HARMLESS_CLASSES, HARMLESS_STATUSES, Job
 from relay.model.destination import Destination
 from relay.model.fleet import HEARTBEAT_S
 
@@ -20,8 +20,8 @@ _SOON_S = 10.0
 # One heartbeat publishes a Retry-After, and the next one of another replica reads it.
 _REST_S = 2 * HEARTBEAT_S
 _OF_FAILURES: Parameters = {
-    "harmless_statuses": sorted(failures.HARMLESS_STATUSES),
-    "harmless_classes": sorted(each.value for each in failures.HARMLESS_CLASSES),
+    "harmless_statuses": sorted(HARMLESS_STATUSES),
+    "harmless_classes": sorted(each.value for each in HARMLESS_CLASSES),
     "outage_statuses": sorted(failures.OUTAGE_STATUSES),
     "outage_classes": sorted(each.value for each in failures.OUTAGE_CLASSES),
 }

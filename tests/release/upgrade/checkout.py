@@ -22,7 +22,7 @@ RELEASES = {
     "28c35d39": 50,
     "a4dd9a32": 51,
     "c0f955fa": 52,
-    "0e8fa325": 56,
+    "43172ece": 56,
 }
 #: The releases whose database needs a migration.
 OLDER = {commit: schema for commit, schema in RELEASES.items() if schema < len(migrations())}
