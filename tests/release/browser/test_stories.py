@@ -55,7 +55,7 @@ async def test_the_overview_starts_with_what_needs_attention(window: Open) -> No
 async def test_findings_and_destinations_fit_into_a_laptops_window(window: Open) -> None:
     async with window() as page:
         table = page.get_by_role("table", name="Destinations")
-        await expect(table.get_by_role("row").nth(1)).to_contain_text(re.compile(r"billing\s+failing.*answered 503"))
+        await expect(table.get_by_role("row").nth(1)).to_contain_text(re.compile(r"billing\s+failing\s+.*answered 503"))
         for row in await table.get_by_role("row").all():
             await expect(row).to_be_in_viewport(ratio=0.99)
 
