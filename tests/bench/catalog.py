@@ -33,6 +33,7 @@ OF_THEIR_OWN = {
     "retain": Measurement("what retention costs concurrent claims, and bloat over 20 turnovers", "QUICK JSON"),
     "snapshot": Measurement("the snapshot of a large captured table, killed and continued", "JSON", always_json=True),
     "timers": Measurement("how punctual timers are, and how 100,000 fire together", "JSON", always_json=True),
+    "urgent": Measurement("how long fresh events wait behind an import of their entities"),
     "kept": Measurement("what delivered jobs cost a claim while they are kept"),
     "backlog": Measurement("the pages that a claim reads with 10 million jobs due", command="tests.bench.flat"),
     "recurring": Measurement("the pages of a job whose entity recurs, while vacuum is held back"),
