@@ -22,12 +22,15 @@ from tests.support.distance import distant
 
 COMMIT_MS, ANSWER_MS = 4, 10
 _OPTIONS = OPTIONS | {"commit_delay": str(1000 * COMMIT_MS), "commit_siblings": "0"}
-_TURNS, _SECONDS = 3, 4.0
-_QUICK_SHARE = 20
+_TURNS, _SECONDS = 5, 10.0
+# A tuning is tried for so long, on a backlog that is smaller in proportion.
+_TRIAL_S = 3.0
+_QUICK_S = 0.5
 # graphile-worker does not wait for a job's completion before it fetches again. So it finds the next job of a named
 # queue only at a poll, which by default comes every 2 s.
 _POLLS = {"pollInterval": 1}
-#: Its first turn in each case tries these options, and it keeps the fastest. The sizes are those of its documentation.
+#: In each case it tries these options before its turns, and keeps the fastest.
+#: The sizes are those of its documentation.
 TUNINGS: Mapping[str, Mapping[str, object]] = {
     "local queue of 65": {"localQueue": {"size": SLOTS + 1}, **_POLLS},
     "local queue of 500": {"localQueue": {"size": 500}, **_POLLS},
@@ -37,19 +40,23 @@ TUNINGS: Mapping[str, Mapping[str, object]] = {
 
 @dataclass(frozen=True)
 class Case:
-    """A backlog of jobs of so many entities, or of unordered ones, and the round trip to the database."""
+    """A backlog of jobs of so many entities, or of unordered ones, and the round trip to the database.
 
-    jobs: int
+    It has `jobs_per_s` jobs for each second of a turn, which is more than a side delivers on two cores.
+    """
+
+    title: str
+    jobs_per_s: int
     entities: int
     round_trip_ms: int = 2
 
 
 # graphile-worker's documentation warns of many named queues, and a claim locks all idle ones. So entities recur.
 CASES = {
-    "ordered": Case(20_000, entities=1_000),
-    "unordered": Case(20_000, entities=0),
-    "busy": Case(500, entities=1),
-    "far": Case(10_000, entities=1_000, round_trip_ms=30),
+    "ordered": Case("ordered jobs of 1,000 entities", 5_000, entities=1_000),
+    "unordered": Case("unordered jobs", 5_000, entities=0),
+    "busy": Case("one busy entity", 125, entities=1),
+    "far": Case("ordered jobs, the database 30 ms away", 3_000, entities=1_000, round_trip_ms=30),
 }
 
 
@@ -66,20 +73,21 @@ def _started(side: Side, round_trip_ms: int, url: str) -> Iterator[Sender]:
 
 
 def compared(name: str, peer: Side, *, quick: bool) -> tuple[dict[str, object], bool]:
-    """Prints a table for the case. Returns its figures, and whether the relay kept the order."""
+    """Prints the case as a table and as a row of Markdown. Returns its figures, and whether the relay kept the order."""
     case = CASES[name]
-    jobs = numbered(case.jobs // _QUICK_SHARE if quick else case.jobs, case.entities)
+    turns, turn_s, trial_s = (1, _QUICK_S, _QUICK_S) if quick else (_TURNS, _SECONDS, _TRIAL_S)
 
-    def measured(side: Side) -> Turn:
-        return turn(partial(_started, side, case.round_trip_ms), jobs, answer_ms=ANSWER_MS, seconds=_SECONDS)
+    def measured(side: Side, seconds: float) -> Turn:
+        jobs = numbered(round(case.jobs_per_s * seconds), case.entities)
+        return turn(partial(_started, side, case.round_trip_ms), jobs, answer_ms=ANSWER_MS, seconds=seconds)
 
     tuned = {label: replace(peer, environment={"BENCH_WORKER": json.dumps(each)}) for label, each in TUNINGS.items()}
-    tried = {label: measured(side) for label, side in tuned.items()}
+    tried = {label: measured(side, trial_s) for label, side in tuned.items()}
     best = max(tried, key=lambda label: tried[label].per_s)
-    theirs, ours = [tried[best]], [measured(RELAY)]
-    while not quick and len(ours) < _TURNS:
-        theirs.append(measured(tuned[best]))
-        ours.append(measured(RELAY))
+    theirs, ours = list[Turn](), list[Turn]()
+    for _ in range(turns):
+        theirs.append(measured(tuned[best], turn_s))
+        ours.append(measured(RELAY, turn_s))
     ratios = sorted(round(our.per_s / their.per_s, 2) for our, their in zip(ours, theirs, strict=True))
     found = {RELAY.system: summary(ours), peer.system: summary(theirs)}
     title = f"{name}, {case.round_trip_ms} ms away"
@@ -87,6 +95,8 @@ def compared(name: str, peer: Side, *, quick: bool) -> tuple[dict[str, object], 
     for system, each in found.items():
         print(f"{system:24}{each.per_s:8.0f}{each.client_ms:11.3f}{each.postgres_ms:8.3f}{each.out_of_order:14}")
     print(f"{'ratio':24}{statistics.median(ratios):8.2f}, the median of {', '.join(map(str, ratios))}")
+    rates = " | ".join(f"{each.per_s:,.0f}" for each in found.values())
+    print(f"| {case.title} | {rates} | {statistics.median(ratios):.2f} | {ratios[0]:.2f} to {ratios[-1]:.2f} |")
     print(f"{peer.system} with", "; ".join(f"{label}: {each.per_s:.0f}" for label, each in tried.items()), flush=True)
     figures = {system: asdict(each) for system, each in found.items()}
     # What a turn leaves of its backlog is not lost.
@@ -99,7 +109,7 @@ def compared(name: str, peer: Side, *, quick: bool) -> tuple[dict[str, object], 
 def main() -> int:
     """Measures each case, and returns the exit code."""
     parser = argparse.ArgumentParser(description=__doc__)
-    parser.add_argument("--quick", action="store_true", help="one turn with a twentieth of the jobs")
+    parser.add_argument("--quick", action="store_true", help="one turn of half a second")
     parser.add_argument("--json", action="store_true", help="end with a line of JSON")
     parser.add_argument("--only", choices=CASES)
     arguments = parser.parse_args()

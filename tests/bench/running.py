@@ -1,4 +1,4 @@
-"""A running side with a receiver in this process and a producer: the base of trickle, idle, rest and hot."""
+"""A running side with a receiver in this process and a producer: the base of trickle, traffic, idle, rest and hot."""
 
 import asyncio
 import contextlib
@@ -76,10 +76,16 @@ class Running:
 
 @contextlib.asynccontextmanager
 async def running(
-    sandbox: Sandbox, postgres: Postgres, side: Side, slots: int = SLOTS, chain: Chain | None = None
+    sandbox: Sandbox,
+    postgres: Postgres,
+    side: Side,
+    slots: int = SLOTS,
+    chain: Chain | None = None,
+    *,
+    answer_ms: float = 0,
 ) -> AsyncIterator[Running]:
     """Starts a side in a database of its own. With a `chain`, its receiver speaks TLS."""
-    async with receiver(chain) as (url, arrivals):
+    async with receiver(chain, answer_ms) as (url, arrivals):
         stage = await asyncio.to_thread(Stage, sandbox, postgres, side.trusting(chain))
         async with in_thread(stage.running(url, slots)) as process, in_thread(stage.producer()) as put:
             with stage.connect() as connection:
@@ -103,13 +109,18 @@ async def in_thread(context: AbstractContextManager[_T]) -> AsyncIterator[_T]:
 
 
 @contextlib.asynccontextmanager
-async def receiver(chain: Chain | None = None) -> AsyncIterator[tuple[str, asyncio.Queue[Arrival]]]:
-    """Serves a receiver that answers at once; its URL and its arrivals."""
+async def receiver(
+    chain: Chain | None = None, answer_ms: float = 0
+) -> AsyncIterator[tuple[str, asyncio.Queue[Arrival]]]:
+    """Serves a receiver that answers after `answer_ms`; its URL and its arrivals."""
     arrivals: asyncio.Queue[Arrival] = asyncio.Queue()
 
     def take(sink: Sink, head: bytes, request: bytes) -> None:
         arrivals.put_nowait(Arrival(sink.at_s, request[len(head) :]))
-        sink.transport.write(ANSWER_WITH_LENGTH)
+        if answer_ms:
+            asyncio.get_running_loop().call_later(answer_ms / 1000, sink.transport.write, ANSWER_WITH_LENGTH)
+        else:
+            sink.transport.write(ANSWER_WITH_LENGTH)
 
     async with listening(take, chain.server() if chain else None) as port:
         yield f"{'https' if chain else 'http'}://127.0.0.1:{port}/", arrivals

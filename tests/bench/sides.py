@@ -6,6 +6,7 @@ from dataclasses import dataclass, field, replace
 from pathlib import Path
 
 from tests.bench.peers import runtimes
+from tests.bench.rig import ROOT
 from tests.bench.tls import Chain
 
 SLOTS = 64
@@ -22,7 +23,8 @@ class Side:
     of its jobs: `each` for one per job, empty for unordered jobs. `keys` says whether the system has entity keys.
     `kept` counts the rows that its deliveries leave for retention to delete, and is empty if they leave none.
     With a `port`, its process reaches the database there; its producer still connects directly.
-    `python` replaces the interpreter of a peer that needs an environment of its own.
+    `python` replaces the interpreter of a peer that needs an environment of its own. `root` is the checkout whose code
+    it runs, with the packages of this one.
     """
 
     name: str
@@ -36,6 +38,7 @@ class Side:
     environment: Mapping[str, str] = field(default_factory=dict)
     port: int | None = None
     python: str | None = None
+    root: Path = ROOT
 
     @property
     def system(self) -> str:

@@ -16,7 +16,7 @@ import psycopg
 
 from relay.local.sandbox import Sandbox
 from tests.bench.peers.verbs import Job
-from tests.bench.rig import ENVIRONMENT, ROOT
+from tests.bench.rig import ENVIRONMENT
 from tests.bench.sides import SLOTS, Side
 from tests.support import majors
 from tests.support.postgres import Postgres
@@ -70,9 +70,10 @@ class Stage:
         self.dsn = postgres.create_database(self.database)
         self._log = sandbox.path / f"{self.database}.log"
         self.environment = {
-            **ENVIRONMENT, "BENCH_HOME": str(sandbox.path), "BENCH_LANES": side.lanes, **side.environment
+            **ENVIRONMENT, "PYTHONPATH": str(side.root), "BENCH_HOME": str(sandbox.path), "BENCH_LANES": side.lanes,
+            **side.environment,
         }  # fmt: skip
-        subprocess.run([*side.program(), "prepare", self.dsn], env=self.environment, cwd=ROOT, check=True)
+        subprocess.run([*side.program(), "prepare", self.dsn], env=self.environment, cwd=side.root, check=True)
 
     def insert(self, jobs: int, payload_bytes: int) -> None:
         """Commits jobs with payloads of this size."""
@@ -93,7 +94,7 @@ class Stage:
         dsn = self.dsn.replace("//postgres@", "//producer@")
         argv = [*self.side.program(), "put", dsn]
         with subprocess.Popen(
-            argv, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True, env=self.environment, cwd=ROOT
+            argv, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True, env=self.environment, cwd=self.side.root
         ) as process:
             assert process.stdin is not None
             assert process.stdout is not None
@@ -109,7 +110,7 @@ class Stage:
 
     def retain(self) -> None:
         """Deletes what the deliveries have left behind."""
-        subprocess.run([*self.side.program(), "retain", self.dsn], env=self.environment, cwd=ROOT, check=True)
+        subprocess.run([*self.side.program(), "retain", self.dsn], env=self.environment, cwd=self.side.root, check=True)
 
     def connect(self) -> psycopg.Connection:
         """A connection in autocommit of a superuser that is not the side's own."""
