@@ -23,6 +23,7 @@ _ALL = "QUICK JSON ONLY"
 #: Those that the nightly or the extended run has a stage for.
 OF_THEIR_OWN = {
     "ordinary": Measurement("beside graphile-worker, with a distant database and slow commits", _ALL),
+    "traffic": Measurement("steady traffic of 20, 100 and 500 jobs a second, beside graphile-worker", _ALL),
     "senders": Measurement("beside pgrelay, and beside ulak if RELAY_TEST_ULAK is set", _ALL),
     "insert": Measurement("what an INSERT costs the producer's backend", "JSON"),
     "commits": Measurement("the rate of producers with slow commits, with NOTIFY and without", _ALL),

@@ -25,7 +25,7 @@ _OPTIONS = OPTIONS | {"commit_delay": str(1000 * COMMIT_MS), "commit_siblings": 
 _TURNS, _SECONDS = 5, 10.0
 # A tuning is tried for so long, on a backlog that is smaller in proportion.
 _TRIAL_S = 3.0
-_QUICK_S = 0.5
+_QUICK_SHARE = 20
 # graphile-worker does not wait for a job's completion before it fetches again. So it finds the next job of a named
 # queue only at a poll, which by default comes every 2 s.
 _POLLS = {"pollInterval": 1}
@@ -73,21 +73,21 @@ def _started(side: Side, round_trip_ms: int, url: str) -> Iterator[Sender]:
 
 
 def compared(name: str, peer: Side, *, quick: bool) -> tuple[dict[str, object], bool]:
-    """Prints the case as a table and as a row of Markdown. Returns its figures, and whether the relay kept the order."""
+    """Prints the case as a table and a row of Markdown. Returns its figures, and whether the relay kept the order."""
     case = CASES[name]
-    turns, turn_s, trial_s = (1, _QUICK_S, _QUICK_S) if quick else (_TURNS, _SECONDS, _TRIAL_S)
+    jobs_per_s = case.jobs_per_s / _QUICK_SHARE if quick else case.jobs_per_s
 
     def measured(side: Side, seconds: float) -> Turn:
-        jobs = numbered(round(case.jobs_per_s * seconds), case.entities)
+        jobs = numbered(round(jobs_per_s * seconds), case.entities)
         return turn(partial(_started, side, case.round_trip_ms), jobs, answer_ms=ANSWER_MS, seconds=seconds)
 
     tuned = {label: replace(peer, environment={"BENCH_WORKER": json.dumps(each)}) for label, each in TUNINGS.items()}
-    tried = {label: measured(side, trial_s) for label, side in tuned.items()}
+    tried = {label: measured(side, _TRIAL_S) for label, side in tuned.items()}
     best = max(tried, key=lambda label: tried[label].per_s)
     theirs, ours = list[Turn](), list[Turn]()
-    for _ in range(turns):
-        theirs.append(measured(tuned[best], turn_s))
-        ours.append(measured(RELAY, turn_s))
+    for _ in range(1 if quick else _TURNS):
+        theirs.append(measured(tuned[best], _SECONDS))
+        ours.append(measured(RELAY, _SECONDS))
     ratios = sorted(round(our.per_s / their.per_s, 2) for our, their in zip(ours, theirs, strict=True))
     found = {RELAY.system: summary(ours), peer.system: summary(theirs)}
     title = f"{name}, {case.round_trip_ms} ms away"
@@ -100,8 +100,8 @@ def compared(name: str, peer: Side, *, quick: bool) -> tuple[dict[str, object], 
     print(f"{peer.system} with", "; ".join(f"{label}: {each.per_s:.0f}" for label, each in tried.items()), flush=True)
     figures = {system: asdict(each) for system, each in found.items()}
     # What a turn leaves of its backlog is not lost.
-    for each in figures.values():
-        del each["missing"]
+    for counts in figures.values():
+        del counts["missing"]
     report = {**figures, "ratio": statistics.median(ratios), "ratios": ratios, "tuning": best}
     return report, not found[RELAY.system].out_of_order
 
@@ -109,7 +109,7 @@ def compared(name: str, peer: Side, *, quick: bool) -> tuple[dict[str, object], 
 def main() -> int:
     """Measures each case, and returns the exit code."""
     parser = argparse.ArgumentParser(description=__doc__)
-    parser.add_argument("--quick", action="store_true", help="one turn of half a second")
+    parser.add_argument("--quick", action="store_true", help="one turn with a twentieth of the jobs")
     parser.add_argument("--json", action="store_true", help="end with a line of JSON")
     parser.add_argument("--only", choices=CASES)
     arguments = parser.parse_args()
