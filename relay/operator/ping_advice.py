@@ -93,6 +93,8 @@ def remedy_for(error: LastError | str | None) -> str:
             check = "check that the receiver has this destination's secret, then its credentials and clock"
             return check if status == 401 else f"{check}, unless its response says that it throttles, as AWS does"
         meaning = _of_status(status, detail, "such request")
+    elif "httpx.auth " in detail:
+        meaning = "Check the code of `httpx.auth`, and the servers that it asks."
     else:
         meaning = _BY_CLASS.get(error.error_class, "") if isinstance(error, LastError) else ""
     meaning = meaning.replace("This machine", "A replica").replace(": ", "; ").rstrip(".") or "Repair the receiver"

@@ -28,6 +28,8 @@ from relay.rules.outcomes.auth_flow import concluded, is_harmless
 _SendOther = Callable[[httpx.Request, float, Wait], Awaitable[Answer]]
 
 _LATE = "httpx.auth had not finished at the deadline"
+# How long a cancelled attempt waits for a flow that goes on after its request was closed.
+_CLOSE_S = 1.0
 _NO_STREAM = httpx.ByteStream(b"")
 
 # httpx logs each URL, which may be a secret, and the user's module may lower the level of the root logger.
@@ -102,38 +104,57 @@ class _Attempt(httpx.AsyncBaseTransport):
         self._after_other = ""
         # What the relay's own code has raised. The flow's `finally` may raise something else in its place.
         self._raised: BaseException | None = None
+        self._flow_error: BaseException | None = None
+        self._is_sending = self._is_over = False
 
     async def run(self) -> Result:
         """Return the attempt's result. Raises as `post` does, but not "unsent" once the job may have had an effect."""
-        client = _Client(transport=self, timeout=None, trust_env=False)
-        failure = None
         try:
-            async with self._timeout:
-                # Unlike the client's other methods, this one adds no header.
-                await client.send(self._job.request, auth=self._auth)
-        except (Exception, SystemExit, asyncio.CancelledError) as error:  # noqa: BLE001 - the user's code may raise any
-            # The flow also gets CancelledError if it awaits a task that another attempt's deadline has cancelled.
-            if (task := asyncio.current_task()) is not None and task.cancelling():
-                raise asyncio.CancelledError from None
+            if (error := await self._await_flow()) is None:
+                return concluded(self._results, None)
             self._raised = self._raised or shortage(error)
             if self._raised is not None and not self._is_unsent_too_late():
                 raise self._raised from None
-            failure = self._failure(error)
+            return concluded(self._results, self._failure(error))
         finally:
-            # Both are cycles of references, which would keep the payload in memory until the next garbage collection.
-            self._raised = None
+            # These are cycles of references, which would keep the payload in memory until the next garbage collection.
+            error = self._raised = self._flow_error = None
             for response in self._responses:
                 response.stream = _NO_STREAM
-        return concluded(self._results, failure)
+
+    async def _await_flow(self) -> BaseException | None:
+        """Return what has ended the flow early. It has a task of its own, since it may ignore its cancellation."""
+        flow = asyncio.create_task(self._run_flow())
+        try:
+            async with self._timeout:
+                await asyncio.shield(flow)
+        except TimeoutError:
+            if not flow.done():  # a response counts also if it has ended at the deadline
+                return FlowError(_LATE)
+        finally:
+            self._is_over = True
+            # The job may be released next, so its request must end first.
+            if flow.cancel() and self._is_sending:
+                await asyncio.wait([flow], timeout=_CLOSE_S)
+        return self._flow_error
+
+    async def _run_flow(self) -> None:
+        try:
+            # Unlike the client's other methods, `send` adds no header.
+            await _Client(transport=self, timeout=None, trust_env=False).send(self._job.request, auth=self._auth)
+        except BaseException as error:  # noqa: BLE001 - the user's code may raise any
+            self._flow_error = None if self._is_over else error
 
     async def handle_async_request(self, request: httpx.Request) -> httpx.Response:
         """Send a request that the flow has yielded."""
         body = await request.aread()
         # Code that blocks cannot be interrupted, and a request after the deadline could outlast the job's lease.
-        if self._auth is not None and (self._timeout.expired() or asyncio.get_running_loop().time() >= self._end_s):
+        has_blocked = self._auth is not None and asyncio.get_running_loop().time() >= self._end_s
+        if self._is_over or self._timeout.expired() or has_blocked:
             raise FlowError(_LATE)
         # A connection keeps the deadline itself, since a response counts even if its body is not complete by then.
         self._timeout.reschedule(None)
+        self._is_sending = True
         try:
             if self._job.matches(request, body):
                 self._after_other = ""
@@ -145,7 +166,9 @@ class _Attempt(httpx.AsyncBaseTransport):
             self._raised = error
             raise
         finally:
-            self._timeout.reschedule(self._end_s)
+            self._is_sending = False
+            if not self._is_over:
+                self._timeout.reschedule(self._end_s)
         self._responses.append(response_of(answer))
         return self._responses[-1]
 
@@ -176,4 +199,4 @@ class _Attempt(httpx.AsyncBaseTransport):
             return f"the flow's next request was not sent ({type(self._raised).__name__})"
         if isinstance(error, FlowError):
             return str(error)
-        return _LATE if self._timeout.expired() else f"httpx.auth raised {type(error).__name__}{self._after_other}"
+        return f"httpx.auth raised {type(error).__name__}{self._after_other}"

@@ -15,7 +15,7 @@ from relay.config.changes import Configuration, difference
 from relay.local.sandbox import last_lines
 from relay.model.delivery import Answer
 from relay.model.destination import Httpx
-from relay.operator.ping_advice import challenge
+from relay.operator.ping_advice import challenge, remedy_for
 from relay.rules.diagnosis.fingerprints import target
 from tests.support import outside
 from tests.support.pages import snippet
@@ -99,6 +99,11 @@ def test_an_only_argument_may_be_named_file(loaded):
 def test_a_reload_notices_the_setting(loaded, keys):
     old, new = (Configuration(each, each.resolved_destinations()) for each in (loaded(SHOP % ""), loaded(SHOP % keys)))
     assert difference(old, new) == ["destinations.shop.httpx"]
+
+
+@pytest.mark.parametrize("before", ["", "the receiver answered 200; then "])
+def test_the_remedy_for_a_failed_flow_names_the_code_and_not_the_receiver(before):
+    assert "`httpx.auth`" in remedy_for(f"{before}httpx.auth raised LookupError")
 
 
 def test_replicas_disagree_if_only_one_has_the_code():

@@ -1,6 +1,7 @@
 """What a flow of `httpx.auth` may do with the job's request, and what its attempt then ends with."""
 
 import asyncio
+import contextlib
 import gc
 import itertools
 import json
@@ -175,7 +176,7 @@ async def test_the_answer_to_a_logout_does_not_replace_the_jobs(send, receiver):
     assert (await send(flow)).status == 500
 
 
-@pytest.mark.parametrize("error", [LookupError, SystemExit, TimeoutError, asyncio.CancelledError])
+@pytest.mark.parametrize("error", [LookupError, SystemExit, KeyboardInterrupt, TimeoutError, asyncio.CancelledError])
 async def test_an_exception_before_the_jobs_request_is_not_charged(send, receiver, error):
     async def flow(request):
         raise error(TOKEN)
@@ -311,6 +312,33 @@ async def test_a_cancelled_attempt_stays_cancelled_whatever_the_flow_raises(send
     task.cancel()
     with pytest.raises(asyncio.CancelledError):
         await task
+
+
+@pytest.mark.parametrize("ends_by", ["deadline", "stop"])
+async def test_a_flow_that_ignores_its_cancellation_is_left_behind_and_sends_nothing(
+    send, receiver, skip_time, ends_by
+):
+    async def flow(request):
+        waits.set()
+        with contextlib.suppress(asyncio.CancelledError):
+            await asyncio.Event().wait()
+        await may_go_on.wait()
+        try:
+            yield request
+        finally:
+            has_ended.set()
+
+    waits, may_go_on, has_ended = asyncio.Event(), asyncio.Event(), asyncio.Event()
+    attempt = asyncio.create_task(send(flow))
+    await waits.wait()
+    skip_time(61) if ends_by == "deadline" else attempt.cancel()
+    await asyncio.wait([attempt])
+    may_go_on.set()
+    await has_ended.wait()
+
+    late = Fault(ErrorClass.TOKEN, "httpx.auth had not finished at the deadline")
+    assert attempt.result() == late if ends_by == "deadline" else attempt.cancelled()
+    assert receiver.arrivals == []
 
 
 async def test_what_the_flow_has_added_is_withheld_from_the_response(send, receiver):
