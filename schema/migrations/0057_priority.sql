@@ -339,7 +339,7 @@ BEGIN
                              'destination', write_event.destination, 'data', data)
       FROM unnest(outbox.subscribers(event_topic)) AS s (name)
      WHERE s.name IS DISTINCT FROM write_event.destination;
-EXCEPTION WHEN OTHERS THEN
+EXCEPTION WHEN OTHERS OR assert_failure THEN
     IF current_setting('outbox.events', true) = 'required' THEN
         RAISE EXCEPTION 'outbox: the event % cannot be written: %', event_topic, SQLERRM
             USING ERRCODE = 'serialization_failure';

@@ -249,7 +249,7 @@ BEGIN
             END LOOP;
             PERFORM outbox.fire_timers(timers);
             fired := coalesce(cardinality(timers), 0);
-        EXCEPTION WHEN OTHERS THEN
+        EXCEPTION WHEN OTHERS OR assert_failure THEN
             -- The locks are gone with the block. Each timer now gets a try of its own.
             bytes := 0;
             FOR timer IN due LOOP
@@ -262,7 +262,7 @@ BEGIN
                     WHEN transaction_rollback OR insufficient_resources OR operator_intervention OR system_error
                          OR connection_exception THEN
                         RAISE; -- The server has failed, and not the timer.
-                    WHEN OTHERS THEN
+                    WHEN OTHERS OR assert_failure THEN
                         GET STACKED DIAGNOSTICS refused_by = CONSTRAINT_NAME;
                         -- The sequence of ids is behind, until `relay advance-ids` has run.
                         IF refused_by = 'job_pkey' THEN

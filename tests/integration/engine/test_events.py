@@ -16,8 +16,14 @@ from relay.operator.destinations.registry import Destinations
 from tests.integration.database.jobs import FAILURE, Jobs, claim, dead, done, reclaim, settled_ids, webhook
 from tests.support.store import Store
 
-REFUSE = "ALTER TABLE outbox.job ADD CONSTRAINT no_events CHECK (NOT starts_with(topic, 'relay.')) NOT VALID"
-ACCEPT = "ALTER TABLE outbox.job DROP CONSTRAINT IF EXISTS no_events"
+REFUSE = {
+    "check": "ALTER TABLE outbox.job ADD CONSTRAINT no_events CHECK (NOT starts_with(topic, 'relay.')) NOT VALID",
+    "assert": """
+        CREATE FUNCTION no_events() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN ASSERT false; END';
+        CREATE TRIGGER no_events AFTER INSERT ON outbox.job
+            FOR EACH ROW WHEN (starts_with(NEW.topic, 'relay.')) EXECUTE FUNCTION no_events()""",
+}
+ACCEPT = "ALTER TABLE outbox.job DROP CONSTRAINT IF EXISTS no_events; DROP FUNCTION IF EXISTS no_events CASCADE"
 
 
 @pytest.fixture
@@ -191,10 +197,10 @@ async def test_a_dead_job_that_holds_back_others_is_reported_once(store: Store, 
     assert await report(0.0) == told * 2
 
 
-@pytest.fixture
-async def refusing(watched: Jobs) -> Any:
+@pytest.fixture(params=REFUSE)
+async def refusing(watched: Jobs, request: pytest.FixtureRequest) -> Any:
     """A table that refuses events."""
-    await watched.connection.execute(REFUSE)
+    await watched.connection.execute(REFUSE[request.param])
     yield watched
     await watched.connection.execute(ACCEPT)
 

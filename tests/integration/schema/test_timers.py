@@ -231,9 +231,9 @@ CREATE CONSTRAINT TRIGGER refuse AFTER INSERT ON outbox.job {}
 """
 
 
-@pytest.mark.parametrize("when", ["", "INITIALLY DEFERRED"])
-async def test_a_timer_whose_job_is_refused_is_set_aside_until_it_is_scheduled_again(own, copy, when):
-    await own.execute(REFUSE.format("P0001", when).encode())
+@pytest.mark.parametrize(("error", "when"), [("P0001", ""), ("P0001", "INITIALLY DEFERRED"), ("assert_failure", "")])
+async def test_a_timer_whose_job_is_refused_is_set_aside_until_it_is_scheduled_again(own, copy, error, when):
+    await own.execute(REFUSE.format(error, when).encode())
     for name in ("a", "bad", "c"):
         await schedule(own, name, entity_key=name)
 

@@ -86,7 +86,8 @@ def test_the_page_has_every_column_of_status_in_order(
     assert done.exit_code == 0, done.output
     columns = [code for row in table(STATUS, "column") for code in inline_code(row[0])]
     # Two spaces or more separate the columns; a heading may have several words.
-    assert re.split("  +", done.output.splitlines()[0]) == columns
+    [head] = [line for line in done.output.splitlines() if line.startswith("DESTINATION")]
+    assert re.split("  +", head)[1:] == columns
 
 
 async def test_the_query_for_vacuum_runs_as_a_reader(connection: Connection) -> None:
