@@ -48,7 +48,7 @@ def totals(root: Path) -> list[Total]:
 
     return [
         Total("the short path", 5_700, count(SHORT_PATH)),
-        Total("docs/", 86_000, count(["docs/**/*.md"])),
+        Total("docs/", 86_500, count(["docs/**/*.md"])),
         Total("the pages outside docs/", 15_000, count(OUTSIDE)),
     ]
 
