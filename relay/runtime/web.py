@@ -51,7 +51,7 @@ async def _dashboard(replica: Replica) -> AsyncIterator[Sequence[BaseRoute]]:
         AdminService,
         replica=process.locked_by,
         destinations=process.destinations,
-        generation=lambda: process.settings.registry.generation,
+        settings=lambda: process.settings,
         local=local,
         viewer_payloads=web.viewer_payloads,
         endpoints=process.endpoint_policy,

@@ -3,6 +3,7 @@
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 from datetime import datetime, timedelta
+from operator import attrgetter
 from typing import Self
 
 from relay.config import Settings
@@ -16,6 +17,7 @@ from relay.rules.diagnosis.destination_condition import LastError
 from relay.text.sentences import Advice
 
 _LIMITS = ("rate_per_s", "rate_per_s_total", "max_in_flight", "max_in_flight_total", "max_age_s", "deadline_s")
+_SHARED_LIMITS = ("replica.payload_budget_bytes", "replica.connection_budget", "database.max_awake")
 
 
 @dataclass(frozen=True, slots=True)
@@ -28,19 +30,24 @@ class Expected:
     limits: Mapping[str, Mapping[str, float]] = field(default_factory=dict)
 
     @classmethod
-    def of(cls, destinations: Mapping[str, Destination] | Mapping[str, DestinationSettings], generation: int) -> Self:
+    def of(
+        cls,
+        destinations: Mapping[str, Destination] | Mapping[str, DestinationSettings],
+        settings: Settings | None = None,
+    ) -> Self:
         """Returns the values of these destinations, which may be resolved or as the file has them."""
         topics = {name: each.topics for name, each in destinations.items()}
+        shared = {key: value for key in _SHARED_LIMITS if settings and (value := attrgetter(key)(settings))}
         limits = {
-            name: {key: value for key in _LIMITS if (value := getattr(each, key)) is not None}
+            name: shared | {key: value for key in _LIMITS if (value := getattr(each, key)) is not None}
             for name, each in destinations.items()
         }
-        return cls(topics, generation, limits)
+        return cls(topics, settings.registry.generation if settings else 0, limits)
 
     @classmethod
     def by(cls, settings: Settings) -> Self:
         """Returns the values of these settings."""
-        return cls.of(settings.destinations, settings.registry.generation)
+        return cls.of(settings.destinations, settings)
 
 
 @dataclass(frozen=True, slots=True)

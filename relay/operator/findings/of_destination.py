@@ -33,7 +33,7 @@ _SLOW = "if the receiver can take more, raise {} or add replicas"
 _FULL = "give the receiver more capacity, or wait; more replicas or a higher `max_in_flight` would not help"
 _ONE_BY_ONE = "have the receiver answer sooner, or use finer entity keys or `latest_only`"
 _IDLE = "none is being sent; unless a rate limit is that low, the log and /readyz of the replicas say why"
-_ASLEEP = "the database sleeps while they wait for a limit; raise {} or `database.max_awake`"
+_ASLEEP = "the database sleeps while they wait for a limit; raise {} or {}"
 # From this share of a rate limit on, that limit decides the rate.
 _AT_LIMIT = 0.8
 # The settings behind each limit that replicas report.
@@ -291,7 +291,8 @@ class _Rule:
         if is_sending and self._it.outlook is not None and self._it.outlook.busy_entities:
             return _ONE_BY_ONE
         if self._status.asleep:
-            return _ASLEEP.format(self._setting(*_SETTINGS["rate"], *_SETTINGS["total"]))
+            own = self._setting(*_SETTINGS["rate"], *_SETTINGS["total"])
+            return _ASLEEP.format(own, self._setting("database.max_awake"))
         return _SLOW.format(self._setting("max_in_flight")) if is_sending else _IDLE
 
     def _against_limit(self) -> str | None:
@@ -312,7 +313,7 @@ class _Rule:
     def _setting(self, *names: str) -> str:
         """Returns those of the settings that this configuration has, as `rate_per_s: 2`; otherwise only their names."""
         limits = self._limits()
-        known = [f"`{name}: {limits[name]:.10g}`" for name in names if name in limits]
+        known = [f"`{name}: {limits[name]:.15g}`" for name in names if name in limits]
         return " or ".join(known or (f"`{name}`" for name in names))
 
     def _against(self, error: LastError | str | None) -> str:

@@ -9,6 +9,7 @@ from starlette.exceptions import HTTPException
 
 from relay.captures.explanation import reworded
 from relay.captures.listing import CaptureList, list_captures
+from relay.config import Settings
 from relay.database.connection.faults import INVALID_VALUES
 from relay.database.connection.pool import Database
 from relay.database.connection.unstorable import traced_to
@@ -133,7 +134,7 @@ class AdminService:
 
     `name` is that of the database, if there are several. `destinations` are the configured ones by name. Without
     `viewer_payloads`, viewers see no payloads, headers and responses. `endpoints` and `portal` are None without these
-    sections of the configuration. `generation` returns `registry.generation`.
+    sections of the configuration. `settings` returns the current ones.
     """
 
     def __init__(
@@ -144,7 +145,7 @@ class AdminService:
         replica: str,
         destinations: Mapping[str, Destination],
         local: LocalState,
-        generation: Callable[[], int] = lambda: 0,
+        settings: Callable[[], Settings | None] = lambda: None,
         viewer_payloads: bool = True,
         endpoints: EndpointPolicy | None = None,
         portal: PortalPolicy | None = None,
@@ -158,11 +159,11 @@ class AdminService:
         self.local = local
         self._database = database
         self._destinations = destinations
-        self._generation = generation
+        self._settings = settings
 
     async def overview(self) -> Overview:
         """Returns a snapshot of the outbox."""
-        status = await examine(self._database, Expected.of(self._destinations, self._generation()))
+        status = await examine(self._database, Expected.of(self._destinations, self._settings()))
         destinations = [
             DestinationView(
                 each, configured(self._destinations[each.name]) if each.name in self._destinations else None
