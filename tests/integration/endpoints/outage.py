@@ -6,7 +6,8 @@ from relay.endpoints.scope import Scope
 from tests.conftest import Connection
 from tests.integration.endpoints.conftest import DONE, added, failed, job
 
-LINE = "3 endpoints: 1 failing, 1 disabled, 5 jobs waiting"
+STATES = "3 endpoints: 1 failing, 1 disabled"
+LINE = f"{STATES}, 5 jobs waiting"
 FAIL = "UPDATE outbox.endpoint SET failing_since = now() - interval '2 h', failing_why = %s WHERE tenant = %s"
 
 

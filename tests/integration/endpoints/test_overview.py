@@ -18,13 +18,11 @@ from relay.web.admin import chart
 from tests.conftest import Connection
 from tests.integration.cli.conftest import cells
 from tests.integration.endpoints.conftest import DEAD, job
-from tests.integration.endpoints.outage import LINE, many_fail, outage
+from tests.integration.endpoints.outage import LINE, STATES, many_fail, outage
 from tests.integration.endpoints.policy import POLICY
 from tests.integration.endpoints.test_commands import result, said
 from tests.integration.web.dashboard import TOKENS, log_in, site
 from tests.support.replica import Installation
-
-STATES = "3 endpoints: 1 failing, 1 disabled"
 
 
 @pytest.fixture

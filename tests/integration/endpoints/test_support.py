@@ -11,7 +11,7 @@ import pytest
 from relay.endpoints.scope import Scope
 from tests.conftest import Connection
 from tests.integration.endpoints.conftest import rows
-from tests.integration.endpoints.outage import LINE, outage
+from tests.integration.endpoints.outage import LINE, STATES, outage
 from tests.integration.endpoints.policy import POLICY
 from tests.integration.endpoints.test_commands import result, said
 from tests.integration.web.dashboard import TOKENS, form_token, log_in, site
@@ -70,7 +70,7 @@ async def test_a_reader_without_the_key_follows_every_documented_step(
     steps = [re.sub(r"ep\.\w+", name, each).replace("4711", str(job_id)) for each in steps_of_support()]
     told = "".join([await said(reader, each) for each in steps])
     assert len(steps) >= 6
-    assert (LINE in told, "has been failing since" in told, "order-42" in told) == (True, True, True)
+    assert (STATES in told, "has been failing since" in told, "order-42" in told) == (True, True, True)
     assert not re.search("hunter2|whsec_|key that the relay lacks", told)
     assert (await result(reader, f"endpoint show {name}"))["next_try_at"] is not None
 
