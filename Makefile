@@ -14,7 +14,7 @@ DEMO := .venv/.demo
 SITE := .venv/.site
 # The gate's tests. `make test-long` and `make test-timed` have the others.
 GATE := -m 'not long and not timed'
-SUITES := tests/unit tests/integration tests/system
+SUITES := tests/unit tests/integration tests/system tests/promises
 # Paths in ARGS replace those of a target, unless they are the value of an option.
 WORDS = $(subst --ignore ,--ignore=,$(subst --deselect ,--deselect=,$(subst ',,$(subst ",,$(ARGS)))))
 PATHS = $(filter tests tests/% ./tests/% $(CURDIR)/tests/%,$(WORDS))
@@ -93,18 +93,18 @@ lint: $(READY) ## check style, types, imports, migrations, the manual's length, 
 	@$(BIN)/mypy
 	@$(BIN)/lint-imports --no-logo
 	@$(BIN)/squawk schema/migrations/*.sql
-	@$(BIN)/python -m tests.generated --check
-	@$(BIN)/python -m tests.words
+	@$(BIN)/python -m tools.generate --check
+	@$(BIN)/python -m tools.words
 
 generate: $(READY) ## write every generated file: references, the catalog, the chart's schema
-	@$(BIN)/python -m tests.generated
+	@$(BIN)/python -m tools.generate
 
 site: $(SITE) ## build site/ from the pages; fails on a broken link
 	@NO_MKDOCS_2_WARNING=1 $(BIN)/mkdocs build --config-file docs/site/mkdocs.yml
 	@echo "read it with: $(BIN)/python -m http.server --directory site" >&2
 
 bench: $(READY) ## compare the relay with a textbook queue and with peers; QUICK=1 JOBS= JSON=1
-	@$(BIN)/python -m tests.bench $(if $(QUICK),--quick) $(if $(JOBS),--jobs $(JOBS)) $(if $(JSON),--json)
+	@$(BIN)/python -m benchmarks $(if $(QUICK),--quick) $(if $(JOBS),--jobs $(JOBS)) $(if $(JSON),--json)
 
 nightly: ## run every check that .ci/run leaves out, as root, in two to three hours; ONLY=chaos for one part
 	@bash .ci/nightly $(ONLY)
@@ -141,7 +141,7 @@ package-test: $(READY) ## run the wheel's demo in a clean environment with every
 	@$(BIN)/pytest $(SHORT) tests/release/package
 
 bare: ## run `make demo` and `make test` in a Debian 12 with only python3-venv and make, as root (Debian: debootstrap); ONLY=user-clone
-	@bash tests/release/bare.sh $(ONLY)
+	@bash tools/bare.sh $(ONLY)
 
 image-test: $(READY) ## build and run the image, and docker-compose.yml, without a daemon (Debian: see .ci/with)
 	@$(BIN)/pytest tests/release/image
@@ -181,10 +181,10 @@ identity-cost: $(READY) ## compare the CPU time of a request with each kind of a
 	@$(OFFLINE) $(BIN)/python -m tests.release.identity.cost $(if $(REQUESTS),--requests $(REQUESTS)) $(if $(JSON),--json)
 
 matrix: $(READY) ## run the database tests once on each PostgreSQL from 14 to 18 and with each Python on this machine; MAJORS= ARGS=
-	@$(BIN)/python -m tests.release.matrix $(if $(MAJORS),--majors $(MAJORS)) $(if $(ARGS),--tests $(ARGS))
+	@$(BIN)/python -m tools.matrix $(if $(MAJORS),--majors $(MAJORS)) $(if $(ARGS),--tests $(ARGS))
 
 versions: $(READY) ## run tests with the lowest and the newest allowed versions of the dependencies; QUICK=1 ONLY=lowest ARGS=
-	@$(BIN)/python -m tests.release.versions --workers $(WORKERS) $(if $(QUICK),--quick) $(if $(ONLY),--only $(ONLY)) $(if $(ARGS),--tests $(ARGS))
+	@$(BIN)/python -m tools.versions --workers $(WORKERS) $(if $(QUICK),--quick) $(if $(ONLY),--only $(ONLY)) $(if $(ARGS),--tests $(ARGS))
 
 ### Load and faults (tests/stress)
 
@@ -227,10 +227,10 @@ capacity: $(READY) ## measure how much of a small receiver's capacity is used, a
 	@$(BIN)/python -m tests.stress.capacity $(if $(JSON),--json) $(if $(ONLY),--only '$(ONLY)')
 
 tenants: $(READY) ## measure what 100,000 endpoints of 20,000 tenants cost, a tenth of them broken; QUICK=1 JSON=1 ONLY=deliveries
-	@$(BIN)/python -m tests.stress.tenants $(if $(QUICK),--quick) $(if $(JSON),--json) $(if $(ONLY),--only $(ONLY))
+	@$(BIN)/python -m benchmarks.tenants $(if $(QUICK),--quick) $(if $(JSON),--json) $(if $(ONLY),--only $(ONLY))
 
 https: $(READY) ## measure what HTTPS costs, and check that a storm of handshakes delays nobody else; QUICK=1 JSON=1 ONLY=peers
-	@$(BIN)/python -m tests.stress.https $(if $(QUICK),--quick) $(if $(JSON),--json) $(if $(ONLY),--only $(ONLY))
+	@$(BIN)/python -m benchmarks.https $(if $(QUICK),--quick) $(if $(JSON),--json) $(if $(ONLY),--only $(ONLY))
 
 replay: $(READY) ## replay delivered jobs and backfill a destination while producers go on; QUICK=1 JSON=1
 	@$(BIN)/python -m tests.stress.replay $(if $(QUICK),--quick) $(if $(JSON),--json)
@@ -253,12 +253,12 @@ pooled: $(READY) ## run the core suite through PgBouncer in transaction mode, wi
 	@for how in $(POOLERS); do RELAY_TEST_POOLER=$$how $(BIN)/pytest -n $(WORKERS) -m 'not timed' \
 		$(if $(ARGS),$(ARGS),tests/system/runtime $$(test $$how = poll || echo $(STATEMENTS) --ignore=tests/integration/engine/loops)) || exit 1; done
 
-### Measurements (tests/bench)
+### Measurements (benchmarks)
 
 # Some systems put the host's name into the environment as NAME.
 measure: NAME =
 measure: $(READY) ## run the measurement NAME=lanes, or list them all; QUICK=1 JSON=1 ONLY= ARGS=
-	@exec $(BIN)/python -m tests.bench.catalog --name='$(NAME)' \
+	@exec $(BIN)/python -m benchmarks.catalog --name='$(NAME)' \
 		--quick='$(QUICK)' --json='$(JSON)' --only='$(ONLY)' -- $(ARGS)
 
 ### Releases
@@ -275,14 +275,14 @@ requirements: $(UV) ## renew every requirements*.txt; UPGRADE=1 takes the newest
 	$(COMPILE) pyproject.toml --extra demo --group build -c requirements-dev.txt -o requirements-demo.txt
 	$(COMPILE) pyproject.toml --extra ed25519 --extra endpoints --extra aws --extra google --extra azure -c requirements-dev.txt -o requirements.txt
 	$(COMPILE) --group pyproject.toml:site -c requirements-dev.txt -o requirements-site.txt
-	$(COMPILE) --group pyproject.toml:peers -c requirements-dev.txt -o tests/bench/peers/requirements.txt
-	$(COMPILE) --group pyproject.toml:pgrelay -o tests/bench/peers/requirements-pgrelay.txt
+	$(COMPILE) --group pyproject.toml:peers -c requirements-dev.txt -o benchmarks/peers/requirements.txt
+	$(COMPILE) --group pyproject.toml:pgrelay -o benchmarks/peers/requirements-pgrelay.txt
 
 surfaces: $(READY) ## add what programs can now depend on to tests/release/upgrade/surfaces.txt
-	@PYTHONPATH=producers/python:receivers/python $(BIN)/python -m tests.release.upgrade.surfaces
+	@PYTHONPATH=producers/python:receivers/python $(BIN)/python -m tools.surfaces
 
 screenshots: $(READY) ## write docs/images/*.png
 	@$(BIN)/pytest tests/release/browser/screenshots.py tests/release/browser/portal/screenshots.py
 
 recording: $(READY) ## write docs/images/demo.svg from a run of the demo
-	@$(BIN)/python -m tests.system.local.recording
+	@$(BIN)/python -m tools.generators.recording

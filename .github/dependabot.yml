@@ -16,7 +16,7 @@ updates:
   # One request for all, because every requirements*.txt must pin the same versions. `make requirements UPGRADE=1` does
   # the same by hand.
   - package-ecosystem: pip
-    directories: [/, /tests/bench/peers]
+    directories: [/, /benchmarks/peers]
     schedule: {interval: weekly}
     cooldown: {default-days: 7}
     groups: {python: {patterns: ["*"]}}

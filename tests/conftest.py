@@ -2,12 +2,9 @@
 
 import contextlib
 import gc
-import os
-import shutil
 import signal
 import socket
 import sys
-import tempfile
 from collections.abc import AsyncIterator, Callable, Iterator
 from itertools import count
 from pathlib import Path
@@ -16,7 +13,6 @@ import jinja2
 import psycopg
 import pytest
 from hypothesis import HealthCheck, settings
-from psycopg.rows import TupleRow
 
 from relay.database.schema.migrate import migrate
 from relay.local.sandbox import Sandbox
@@ -27,27 +23,13 @@ from tests.support.pgpool import pgpool
 from tests.support.pooler import pgbouncer
 from tests.support.postgres import Postgres
 from tests.support.receiver import Receiver
-
-MAJOR = os.environ.get("RELAY_TEST_POSTGRES", "embedded")
-OPTIONS = {
-    "fsync": "off",
-    "full_page_writes": "off",
-    "max_connections": "200",
-    "max_prepared_transactions": "10",
-}
-
-#: Whether the relay goes through PgBouncer in transaction mode, and how it hears of new jobs then: `listen` or `poll`;
-#: or through `pgpool`.
-POOLER = os.environ.get("RELAY_TEST_POOLER")
+from tests.support.surroundings import MAJOR, OPTIONS, POOLER, new_sandbox
+from tests.support.table import EMPTY, Connection
 
 #: Long tests run first, so that the workers end together. The tests of receivers come late, because their replica
 #: polls until the session ends.
-ORDER = {"system": 1, "integration": 2, "system/receivers": 3, "unit": 4}
+ORDER = {"promises": 1, "system": 1, "integration": 2, "system/receivers": 3, "unit": 4}
 
-MEMORY = Path("/dev/shm")
-EMPTY = (Path(__file__).parent / "support/empty.sql").read_bytes()
-
-Connection = psycopg.AsyncConnection[TupleRow]
 
 # Hypothesis tries the same examples in every run. By default it fails one that takes 200 ms, as any may under load.
 settings.register_profile("repeatable", derandomize=True, deadline=None, suppress_health_check=[HealthCheck.too_slow])
@@ -117,24 +99,6 @@ def sandbox() -> Iterator[Sandbox]:
     """A folder and child processes that end with the session, and with a killed pytest too."""
     with new_sandbox() as sandbox:
         yield sandbox
-
-
-def new_sandbox() -> Sandbox:
-    """Its folder is in memory if there is room, because a disk can take a minute to delete the files of databases."""
-    with pytest.MonkeyPatch.context() as patch:
-        if _has_room(MEMORY):
-            patch.setattr(tempfile, "tempdir", str(MEMORY))
-        return Sandbox()
-
-
-def _has_room(folder: Path) -> bool:
-    """Whether the folder can hold the databases of several workers, and a copy of PostgreSQL's programs."""
-    return (
-        sys.platform == "linux"
-        and os.access(folder, os.W_OK)
-        and not os.statvfs(folder).f_flag & os.ST_NOEXEC
-        and shutil.disk_usage(folder).free > 8 * 2**30
-    )
 
 
 @pytest.fixture(scope="session")

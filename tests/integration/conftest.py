@@ -1,125 +1,14 @@
 """Replicas as processes, and stores that connect as roles with the least privileges and various defaults."""
 
-from collections.abc import AsyncIterator, Awaitable, Callable
-from contextlib import AsyncExitStack
-from pathlib import Path
-from typing import Any
-
-import psycopg
-import pytest
-from psycopg import sql
-from psycopg.conninfo import make_conninfo
-
-from relay.database.connection.pool import Database
-from relay.local.sandbox import Sandbox
-from tests.conftest import POOLER, Connection
-from tests.integration.database.jobs import LEASE_S, Jobs
-from tests.support.replica import Installation
-from tests.support.store import Store
+from tests.support.engine.fixtures import (  # noqa: F401 - fixtures
+    _roles,
+    connections,
+    installation,
+    jobs,
+    open_database,
+    other,
+    replica,
+    role,
+    store,
+)
 from tests.support.wakes import wakes  # noqa: F401 - a fixture
-
-
-@pytest.fixture
-async def installation(sandbox: Sandbox, tmp_path: Path, database: str) -> AsyncIterator[Installation]:
-    """Replicas on the emptied database. The test fails if one of them logs a bug."""
-    installation = Installation(sandbox, tmp_path, database)
-    yield installation
-    await installation.close()
-
-
-# Defaults that an administrator may have set for a role.
-ROLES: dict[str, dict[str, str]] = {
-    "plain": {},
-    "repeatable_read": {"default_transaction_isolation": "repeatable read"},
-    "hostile": {
-        "default_transaction_isolation": "serializable",
-        "default_transaction_read_only": "on",
-        "default_transaction_deferrable": "on",
-        "search_path": "elsewhere",
-        "client_encoding": "LATIN1",
-        "datestyle": "SQL, DMY",
-        "intervalstyle": "sql_standard",
-        "timezone": "Asia/Kathmandu",
-        "bytea_output": "escape",
-        "extra_float_digits": "-15",
-        "lock_timeout": "3ms",
-        "statement_timeout": "7s",
-        "idle_in_transaction_session_timeout": "7s",
-        "jit": "on",
-        "jit_above_cost": "0",
-        "transform_null_equals": "on",
-        "array_nulls": "off",
-        "exit_on_error": "on",
-        "enable_indexscan": "off",
-        "enable_nestloop": "off",
-        "synchronous_commit": "off",
-    },
-}
-
-
-@pytest.fixture(scope="session")
-def _roles(migrated: str) -> None:
-    with psycopg.connect(migrated, autocommit=True) as connection:
-        for name, settings in ROLES.items():
-            role = sql.Identifier(f"relay_{name}")
-            connection.execute(sql.SQL("CREATE ROLE {} LOGIN IN ROLE outbox_relay").format(role))
-            for setting, value in settings.items():
-                connection.execute(
-                    sql.SQL("ALTER ROLE {} SET {} = {}").format(role, sql.Identifier(setting), sql.Literal(value))
-                )
-
-
-@pytest.fixture
-def role(request: pytest.FixtureRequest) -> str:
-    """The role that the stores connect as. A test can parametrize it."""
-    return getattr(request, "param", "plain")
-
-
-@pytest.fixture
-async def open_database(pooled: str, role: str, _roles: None) -> AsyncIterator[Callable[..., Awaitable[Database]]]:
-    """Opens a pool as this role, and closes it after the test."""
-    async with AsyncExitStack() as stack:
-
-        async def open_(name: str = "test", **options: Any) -> Database:
-            dsn = make_conninfo(pooled, user=f"relay_{role}")
-            return await stack.enter_async_context(
-                Database(dsn, name=name, **{"prepared_statements": not POOLER, **options})
-            )
-
-        yield open_
-
-
-@pytest.fixture
-async def replica(open_database: Callable[..., Awaitable[Database]]) -> Callable[..., Awaitable[Store]]:
-    """Creates a store with this `locked_by`."""
-
-    async def start(name: str, *, lease_s: float = LEASE_S) -> Store:
-        return Store(await open_database(name), locked_by=name, lease_s=lease_s)
-
-    return start
-
-
-@pytest.fixture
-async def store(replica: Callable[..., Awaitable[Store]]) -> Store:
-    """The store that most tests use."""
-    return await replica("first")
-
-
-@pytest.fixture
-async def other(replica: Callable[..., Awaitable[Store]]) -> Store:
-    """The store of a second replica."""
-    return await replica("second")
-
-
-@pytest.fixture
-def jobs(connection: Connection) -> Jobs:
-    """Inserts and reads jobs."""
-    return Jobs(connection)
-
-
-@pytest.fixture
-async def connections(database: str) -> AsyncIterator[Database]:
-    """A replica's connections to the emptied database."""
-    async with Database(database, name="relay stages") as connections:
-        await connections.wait(30)
-        yield connections

@@ -11,7 +11,7 @@ from collections.abc import Iterator
 from relay.local.sandbox import Sandbox, last_lines
 from tests.support.ports import free_port
 from tests.support.program import environment_with
-from tests.support.tcp_proxy import TcpProxy
+from tests.support.proxies.tcp import TcpProxy
 
 # So many reads can be under way in one direction. Then the sender has to wait, as with a full window of TCP.
 _WINDOW = 256

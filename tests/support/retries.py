@@ -1,6 +1,6 @@
 """Jobs as an outage leaves them."""
 
-from tests.conftest import Connection
+from tests.support.table import Connection
 
 _INSERT = """INSERT INTO outbox.job (topic, destination, tenant, entity_key, payload)
              SELECT %s, %s, %s, %s, '{}' FROM generate_series(1, %s) RETURNING id"""

@@ -17,7 +17,7 @@ from tests.support import outside
 
 NOT_CORE = {"long", "needs", "rest", "timed"}
 #: The other tiers exist to use further tools, which `.ci/with` installs.
-GUARDED = ("tests/unit", "tests/integration", "tests/system")
+GUARDED = ("tests/unit", "tests/integration", "tests/system", "tests/promises", "tests/stress/checks")
 #: Each of these puts an outside program behind the usual fixtures, so it turns the guard of programs off.
 VARIANTS = ("RELAY_TEST_POSTGRES", "RELAY_TEST_POOLER", "RELAY_TEST_CITUS")
 #: Tests of whole replicas often wait, so it takes four workers to fill two cores.

@@ -5,7 +5,7 @@ import contextlib
 from collections.abc import AsyncIterator
 from typing import Literal
 
-from tests.support.tcp_proxy import TcpProxy
+from tests.support.proxies.tcp import TcpProxy
 
 Pooler = Literal["pgbouncer", "pgcat", "supavisor", "unknown"]
 _NAMES = {"pgbouncer": b"PGBOUNCER_%d", "pgcat": b"PGCAT_%d", "supavisor": b"sv_%043d", "unknown": b"cached_%d"}

@@ -1,11 +1,17 @@
-"""Queries of the tests, and waiting for a result by polling: a change by another process raises no event here."""
+"""Queries of the tests."""
 
-import asyncio
+from pathlib import Path
 from typing import Any, LiteralString
 
-from tests.conftest import Connection
+import psycopg
+from psycopg.rows import TupleRow
 
-PATIENCE_S = 60.0
+from tests.support.waiting import eventually
+
+#: Empties a migrated database.
+EMPTY = Path(__file__).with_name("empty.sql").read_bytes()
+
+Connection = psycopg.AsyncConnection[TupleRow]
 
 
 async def rows(connection: Connection, query: LiteralString, *parameters: object) -> list[tuple[Any, ...]]:
@@ -21,10 +27,8 @@ async def value(connection: Connection, query: LiteralString, *parameters: objec
 
 
 async def until(connection: Connection, query: LiteralString, *parameters: object) -> None:
-    """Repeat the query until its one value is true, for 60 s at most."""
-    async with asyncio.timeout(PATIENCE_S):
-        while not await value(connection, query, *parameters):
-            await asyncio.sleep(0.02)
+    """Repeats the query until its one value is true."""
+    await eventually(lambda: value(connection, query, *parameters), query)
 
 
 async def counts(connection: Connection) -> dict[str, int]:

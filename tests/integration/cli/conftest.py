@@ -20,7 +20,7 @@ from relay.engine.fleet.store import Fleet
 from relay.model.destination import Destination
 from relay.model.served import ServedDestinations
 from tests.support.command import run_relay as run_command
-from tests.support.table import PATIENCE_S
+from tests.support.waiting import PATIENCE_S
 
 Connection = psycopg.AsyncConnection[TupleRow]
 

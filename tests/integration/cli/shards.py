@@ -9,12 +9,12 @@ import psycopg
 import pytest
 from psycopg.conninfo import conninfo_to_dict, make_conninfo
 
-from tests.conftest import EMPTY
 from tests.integration.cli.conftest import CONFIGURATION, SECRETS, Relay, Result
 from tests.support.configuration import referred, serving
 from tests.support.databases import copy_of
-from tests.support.endpoints import KEY, SECTION
+from tests.support.endpoints.installation import KEY, SECTION
 from tests.support.postgres import Postgres
+from tests.support.table import EMPTY
 
 #: No server listens in this folder.
 AWAY = "host=/nonexistent-folder dbname=away password=hunter2-away"

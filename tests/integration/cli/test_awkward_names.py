@@ -4,7 +4,7 @@ import pytest
 
 from tests.integration.cli.conftest import Relay
 from tests.integration.cli.shards import Shards, _second, add_job, dsns, query, shards
-from tests.integration.schema.captured import Shop, shop, shop_dsn
+from tests.support.schema.captured import Shop, shop, shop_dsn
 
 __all__ = ["_second", "dsns", "shards", "shop", "shop_dsn"]  # fixtures
 

@@ -11,9 +11,9 @@ from relay.config import load
 from relay.model.captures import CaptureProblem
 from tests.integration.cli.conftest import SECRETS, Relay
 from tests.integration.cli.shards import Shards, _second, dsns, query, shards
-from tests.integration.schema.captured import Shop, one, shop, shop_dsn
 from tests.integration.schema.test_capture_tools import SWAP
 from tests.support.pages import inline_code, snippet, table, text
+from tests.support.schema.captured import Shop, one, shop, shop_dsn
 
 __all__ = ["_second", "dsns", "shards", "shop", "shop_dsn"]  # fixtures
 

@@ -9,8 +9,8 @@ import pytest
 
 from tests.integration.cli.conftest import SECRETS, Relay, until
 from tests.integration.cli.test_capture import OWNER, run
-from tests.integration.schema.captured import Shop, one, shop, shop_dsn
 from tests.support.command import start_relay
+from tests.support.schema.captured import Shop, one, shop, shop_dsn
 
 __all__ = ["run", "shop", "shop_dsn"]  # fixtures
 

@@ -7,12 +7,12 @@ import psycopg
 from psycopg.conninfo import make_conninfo
 
 from relay.local.sandbox import Sandbox
-from tests.conftest import MAJOR, OPTIONS
 from tests.integration.cli.conftest import Result, until
 from tests.integration.cli.shards import Shards, query, shards
 from tests.support.majors import binaries
 from tests.support.postgres import Postgres
-from tests.support.tcp_proxy import TcpProxy
+from tests.support.proxies.tcp import TcpProxy
+from tests.support.surroundings import MAJOR, OPTIONS
 
 __all__ = ["shards"]  # a fixture
 

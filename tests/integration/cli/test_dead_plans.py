@@ -9,8 +9,8 @@ import psycopg
 import pytest
 
 from relay.database.statements import Parameters
-from tests.integration.database.plan import Mode, Planner, Statistics, buffers, indexes, nodes, scanned
 from tests.integration.database.test_plans import named_indexes
+from tests.support.engine.plan import Mode, Planner, Statistics, buffers, indexes, nodes, scanned
 from tests.support.postgres import Postgres
 
 NOTHING: Parameters = dict.fromkeys(

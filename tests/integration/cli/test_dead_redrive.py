@@ -33,7 +33,7 @@ from tests.integration.cli.races import (
     pause_discards,
     settle_without_commit,
 )
-from tests.support.table import PATIENCE_S
+from tests.support.waiting import PATIENCE_S
 
 SKIPPED = {**DEAD, "holds_lane": "false"}
 BLOCKING = {**DEAD, "holds_lane": "true"}

@@ -13,8 +13,8 @@ from relay.local.sandbox import Sandbox
 from relay.operator.bulk.dead_letters import DeadLetters
 from relay.operator.jobs.selection import Selection
 from tests.integration.cli.conftest import Connection, Insert, rows, until
+from tests.support.installation import Installation
 from tests.support.receiver import Arrival, Receiver
-from tests.support.replica import Installation
 
 
 @pytest_asyncio.fixture

@@ -3,7 +3,7 @@
 import pytest
 
 from tests.integration.cli.conftest import Connection, Relay, rows, until
-from tests.integration.database.fleets import disagree
+from tests.support.engine.fleets import disagree
 
 AGE = "UPDATE outbox.replica SET fingerprints = jsonb_set(fingerprints, '{shop,since}', '0')"
 

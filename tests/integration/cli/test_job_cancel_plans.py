@@ -8,8 +8,8 @@ import psycopg
 import pytest
 
 from relay.database.statements import Parameters
-from tests.integration.database.plan import Mode, Planner, Statistics, buffers, indexes, nodes, scanned
 from tests.integration.database.test_plans import named_indexes
+from tests.support.engine.plan import Mode, Planner, Statistics, buffers, indexes, nodes, scanned
 from tests.support.postgres import Postgres
 
 FILTERS: Parameters = dict.fromkeys(("destination", "tenant", "topic", "entity_key", "since", "until"))

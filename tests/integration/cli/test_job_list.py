@@ -20,8 +20,8 @@ from relay.operator.jobs.selection import IndexPosition, Selection
 from tests.integration.cli.conftest import DEAD, DONE, RUNNING, Connection, Insert, Relay, fail
 from tests.integration.cli.test_dead_plans import NOTHING
 from tests.integration.cli.test_job_cancel_many import SmallPages
-from tests.integration.database.plan import Mode, Planner, Statistics, buffers, indexes, nodes, scanned
 from tests.integration.database.test_plans import named_indexes
+from tests.support.engine.plan import Mode, Planner, Statistics, buffers, indexes, nodes, scanned
 from tests.support.postgres import Postgres
 
 BLOCKED = {"status": "'blocked'"}

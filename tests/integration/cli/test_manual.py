@@ -8,7 +8,7 @@ import pytest
 
 from relay.cli import main
 from tests.integration.cli.conftest import CONFIGURATION, Relay
-from tests.system.docs.manual import PAGE, manual
+from tools.generators.manual import PAGE, manual
 
 
 def commands(group: click.Group, above: str = "relay") -> dict[str, click.Command]:

@@ -6,8 +6,8 @@ import pytest
 from aiohttp import web
 
 from tests.integration.cli.conftest import Connection, Insert, Relay, rows, until
+from tests.support.installation import Installation
 from tests.support.receiver import Arrival, Receiver
-from tests.support.replica import Installation
 
 OPERATIONS = "SELECT actor, verb, destination, detail FROM outbox.operation ORDER BY id"
 

@@ -13,19 +13,20 @@ from relay.database.schema.migration import migrations
 from relay.database.statements import SQL
 from relay.local.sandbox import Sandbox
 from relay.web.portal.guard import COOKIE
-from tests.conftest import Connection
 from tests.integration.cli.conftest import rows, until
-from tests.integration.portal.customers import BASE, ORIGIN
-from tests.release.upgrade.surfaces import commands, declared, endpoints
-from tests.release.upgrade.surfaces.observed import RUNNING_REPLAYS, TABLES
-from tests.release.upgrade.surfaces.outbox import Outbox
 from tests.support.cases import long_except
 from tests.support.command import start_relay
-from tests.support.endpoints import enable
+from tests.support.endpoints.installation import enable
+from tests.support.installation import Installation
 from tests.support.pooler import TWO_SESSIONS, left_behind, pgbouncer
 from tests.support.ports import free_port
 from tests.support.receiver import Receiver
-from tests.support.replica import PATIENCE_S, Installation
+from tests.support.table import Connection
+from tests.support.waiting import PATIENCE_S
+from tests.support.web.portal import BASE, ORIGIN
+from tools.surfaces import commands, declared, endpoints
+from tools.surfaces.observed import RUNNING_REPLAYS, TABLES
+from tools.surfaces.outbox import Outbox
 
 pytestmark = pytest.mark.needs("pgbouncer")
 

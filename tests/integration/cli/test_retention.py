@@ -3,8 +3,8 @@
 from aiohttp import web
 
 from tests.integration.cli.conftest import Connection, rows, until
+from tests.support.installation import Installation
 from tests.support.receiver import Arrival, Receiver
-from tests.support.replica import Installation
 
 INSERT = "INSERT INTO outbox.job (topic, destination, entity_key, payload) VALUES ('t', 'shop', %s, %s)"
 

@@ -6,8 +6,8 @@ from collections import Counter
 from pathlib import Path
 
 from tests.integration.cli.conftest import CONFIGURATION, Connection, Relay, rows, until
+from tests.support.installation import Installation
 from tests.support.receiver import Receiver
-from tests.support.replica import Installation
 
 EVENT = "INSERT INTO outbox.job (topic, entity_key, payload) VALUES ('order.paid', %s, '{}')"
 LEFT = "SELECT destination, count(*) FROM outbox.job WHERE status <> 'done' GROUP BY 1 ORDER BY 1"

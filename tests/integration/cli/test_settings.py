@@ -12,12 +12,12 @@ from psycopg.rows import TupleRow
 
 from relay.database.connection.pool import Database
 from relay.local.sandbox import Sandbox
-from tests.conftest import MAJOR, OPTIONS
 from tests.integration.cli.conftest import SECRETS, Relay, Result
-from tests.integration.database.jobs import claim, dead, done, settled_ids
+from tests.support.engine.jobs import claim, dead, done, settled_ids
+from tests.support.engine.store import Store
 from tests.support.majors import binaries
 from tests.support.postgres import Postgres
-from tests.support.store import Store
+from tests.support.surroundings import MAJOR, OPTIONS
 
 # Settings whose values are names, lists or formats.
 TEXTS = {

@@ -5,7 +5,7 @@ import asyncio
 import pytest
 from psycopg.conninfo import conninfo_to_dict
 
-from tests.system.sleep.proxy import Counting
+from tests.support.proxies.counting import Counting
 
 COMMANDS = [("status",), ("check",), ("migrate",), ("migrate", "--check")]
 # Longer than the limit of a whole comparison of the schema with the default timeout.

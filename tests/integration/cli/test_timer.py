@@ -5,7 +5,7 @@ import pytest
 from relay.operator.timers import WIDTH
 from tests.integration.cli.conftest import rows, run_and_answer
 from tests.integration.cli.shards import _second, dsns, query, shards
-from tests.integration.schema.rows import column, connected
+from tests.support.schema.rows import column, connected
 
 __all__ = ["_second", "dsns", "shards"]  # fixtures
 

@@ -13,10 +13,10 @@ from tests.integration.cli.shards import Shards, _second, dsns, shards
 from tests.integration.cli.test_asleep import found
 from tests.integration.cli.test_capture import RESET
 from tests.integration.cli.test_capture_snapshot import DELIVER, SNAPSHOT, fill
-from tests.integration.schema.captured import Shop, shop, shop_dsn
 from tests.support.cases import long_except
 from tests.support.ports import free_port
 from tests.support.receiver import Receiver, status
+from tests.support.schema.captured import Shop, shop, shop_dsn
 
 __all__ = ["_second", "dsns", "shards", "shop", "shop_dsn"]  # fixtures
 

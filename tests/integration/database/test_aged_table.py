@@ -11,11 +11,11 @@ from relay.database.schema.migrate import migrate
 from relay.operator.findings.facts import Expected
 from relay.operator.findings.reading import examine, may_have_findings
 from relay.operator.status import vacuum
-from tests.conftest import MAJOR, OPTIONS, new_sandbox
 from tests.support.aged import AUTOVACUUM_OFF, DEAD_ROWS, WIDE_ROWS, execute
 from tests.support.databases import connected, copy_of, run
 from tests.support.majors import binaries
 from tests.support.postgres import Postgres
+from tests.support.surroundings import MAJOR, OPTIONS, new_sandbox
 from tests.support.table import until
 
 NOTHING = Expected({}, 0)

@@ -7,8 +7,8 @@ import pytest
 
 from relay.database.connection.faults import ERRORS
 from relay.database.connection.pool import Database
-from tests.conftest import POOLER
-from tests.support.table import PATIENCE_S
+from tests.support.surroundings import POOLER
+from tests.support.waiting import PATIENCE_S
 
 
 @pytest.fixture

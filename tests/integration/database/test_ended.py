@@ -5,7 +5,7 @@ import pytest
 from relay.database.connection.faults import UNAVAILABLE
 from relay.database.connection.pool import Database
 from relay.database.statements import SQL
-from tests.integration.database.jobs import Jobs
+from tests.support.engine.jobs import Jobs
 
 ENDED = "SELECT count(*) = 0 FROM pg_stat_activity WHERE application_name = 'silent'"
 # The short limit applies only to this transaction, so no other has to beat it.

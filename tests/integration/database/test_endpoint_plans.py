@@ -10,7 +10,7 @@ from relay.database.schema.migrate import migrate
 from relay.engine.claim.store import claim_parameters
 from relay.model.claim import Range
 from relay.operator.status.snapshot import what_to_count
-from tests.integration.database.plan import Planner, Statistics, buffers, scanned
+from tests.support.engine.plan import Planner, Statistics, buffers, scanned
 
 pytestmark = pytest.mark.rest
 

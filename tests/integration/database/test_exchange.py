@@ -9,7 +9,7 @@ from psycopg import errors
 
 from relay.database.connection.exchange import MOST_PREPARED, Exchange
 from relay.database.statements import Parameters
-from tests.conftest import Connection
+from tests.support.table import Connection
 
 DIVIDE = b"SELECT 6 / %(by)s"
 ECHO = b"SELECT %(value)s"

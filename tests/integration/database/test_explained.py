@@ -13,7 +13,7 @@ from relay.database.connection.raised import as_refusals
 from relay.database.connection.unstorable import traced_to
 from relay.database.schema.endpoints import translated
 from relay.errors import ConfigError, DatabaseUnavailableError, InvalidFieldError, RelayError
-from tests.conftest import Connection
+from tests.support.table import Connection
 
 
 async def explanation(connection: Connection, statements: bytes) -> RelayError:

@@ -12,7 +12,7 @@ from psycopg.conninfo import conninfo_to_dict, make_conninfo
 from relay.database.connection.faults import UNAVAILABLE
 from relay.database.connection.pool import Database
 from relay.tasks import cancel
-from tests.stress.faults.proxy import Proxy
+from tests.support.proxies.silencing import Proxy
 
 
 class Warnings(logging.Filter):

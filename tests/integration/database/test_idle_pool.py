@@ -5,8 +5,8 @@ import asyncio
 import pytest
 
 from relay.database.connection.pool import Database
-from tests.integration.database.jobs import Jobs
 from tests.integration.database.test_lender import SESSIONS, SIZE, all_sessions, one_session
+from tests.support.engine.jobs import Jobs
 
 LOOPS = 6
 

@@ -12,7 +12,7 @@ from relay.database.connection.lender import Lender
 from relay.database.connection.login import Connection, Login
 from relay.database.connection.pool import Database
 from relay.database.statements import SQL
-from tests.integration.database.jobs import Jobs
+from tests.support.engine.jobs import Jobs
 
 SIZE = 4
 SESSIONS = "SELECT ARRAY(SELECT pid FROM pg_stat_activity WHERE application_name = 'lent')"

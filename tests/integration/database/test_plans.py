@@ -26,9 +26,9 @@ from relay.model.discard import Discard
 from relay.operator.findings.facts import Expected
 from relay.operator.findings.reading import may_have_findings
 from relay.operator.jobs.selection import Selection
-from tests.integration.database.backlog import fill, fill_unseen, freeze
-from tests.integration.database.jobs import LEASE_S, dead, done, ranges, retry, statement, webhook
-from tests.integration.database.plan import Mode, Planner, Statistics, buffers, indexes, nodes, scanned
+from tests.support.engine.backlog import fill, fill_unseen, freeze
+from tests.support.engine.jobs import LEASE_S, dead, done, ranges, retry, statement, webhook
+from tests.support.engine.plan import Mode, Planner, Statistics, buffers, indexes, nodes, scanned
 from tests.support.postgres import Postgres
 
 pytestmark = pytest.mark.rest

@@ -7,7 +7,7 @@ import pytest
 from relay.operator.findings.facts import Expected
 from relay.operator.findings.reading import may_have_findings
 from relay.operator.timers import TimerSelection
-from tests.integration.database.plan import Planner, buffers
+from tests.support.engine.plan import Planner, buffers
 
 pytestmark = pytest.mark.rest
 

@@ -7,10 +7,10 @@ import pytest
 
 from relay.database.connection.faults import UNAVAILABLE
 from relay.model.delivery import Job
-from tests.conftest import Connection
-from tests.integration.conftest import ROLES
-from tests.integration.database.jobs import Jobs, claim, done
-from tests.support.store import Store
+from tests.support.engine.fixtures import ROLES
+from tests.support.engine.jobs import Jobs, claim, done
+from tests.support.engine.store import Store
+from tests.support.table import Connection
 
 pytestmark = pytest.mark.parametrize("role", list(ROLES), indirect=True)
 

@@ -17,9 +17,9 @@ from relay.database.connection.pool import Database
 from relay.database.connection.probe import probe
 from relay.databases.listing import read_list
 from relay.errors import DatabaseUnavailableError
-from tests.stress.faults.proxy import Proxy
 from tests.support import clock
 from tests.support import names as resolving
+from tests.support.proxies.silencing import Proxy
 
 names, skip_time = resolving.names, clock.skip_time
 

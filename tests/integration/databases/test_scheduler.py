@@ -17,7 +17,7 @@ from relay.model.delivery import AttemptResult, Settlement
 from relay.model.destination import Destination
 from relay.model.flow import FlowState, StoredWait
 from relay.model.served import ServedDestinations
-from tests.integration.engine.loops.stage import LEASE_S, job
+from tests.support.engine.stage import LEASE_S, job
 
 SHOP = Destination("shop", "http://127.0.0.1/", max_in_flight=2)
 

@@ -1,10 +1,8 @@
 """The oracle of the chaos run and the forced histories finds a job that was discarded although no rule applied."""
 
-from pathlib import Path
-
 import psycopg
 
-from tests.stress.chaos import rules
+from tests.support.history import RECORD, rules
 
 JOBS = b"""
 INSERT INTO outbox.job (destination, entity_key, topic, payload, expires_at)
@@ -30,7 +28,7 @@ RIGHT = [("superseded", 6, 5), ("filtered", None, 7), ("expired", None, 8)]
 async def test_exactly_the_wrong_discards_are_found(postgres, template):
     dsn = postgres.create_database("discard_oracle", template=template)
     async with await psycopg.AsyncConnection.connect(dsn, autocommit=True) as connection:
-        await connection.execute(Path(rules.__file__).with_name("history.sql").read_bytes())
+        await connection.execute(RECORD)
         await connection.execute(JOBS)
         for discard in WRONG + RIGHT:
             await connection.execute(DISCARD, discard)

@@ -27,8 +27,8 @@ from relay.operator.replay.replays import Replays
 from relay.replay.replayer import Replayer
 from relay.rules.matching.discard import expiry, may_be_superseded, rejection
 from relay.rules.matching.filter_syntax import parse_filter
-from tests.integration.database.jobs import Jobs, claim, claim_ids, dead, done, retry
-from tests.support.store import Store
+from tests.support.engine.jobs import Jobs, claim, claim_ids, dead, done, retry
+from tests.support.engine.store import Store
 
 PAST, LATER = sql.SQL("now() - interval '1 s'"), sql.SQL("now() + interval '1 d'")
 OLD = sql.SQL("now() - interval '2 h'")

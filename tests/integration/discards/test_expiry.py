@@ -13,8 +13,8 @@ from relay.discards.expiry import Discarder
 from relay.discards.store import Discards
 from relay.model.destination import Destination
 from relay.model.served import ServedDestinations
-from tests.conftest import Connection
-from tests.integration.database.jobs import Jobs
+from tests.support.engine.jobs import Jobs
+from tests.support.table import Connection
 
 AGED = Destination("a", "http://127.0.0.1/", max_age_s=3_600)
 OLD = sql.SQL("now() - interval '2 h'")

@@ -10,10 +10,10 @@ from relay.errors import InvalidFieldError, NotFoundError, UnreadableCredentials
 from relay.operator.endpoints import changes, oversight, rotation, viewing
 from relay.operator.endpoints.changes import Fields
 from relay.operator.endpoints.rekey import rekey
-from tests.conftest import Connection
-from tests.integration.endpoints.conftest import BLOCKING, URL, added, job, rows, stored, with_policy
-from tests.integration.endpoints.policy import FIRST, OTHER
-from tests.support.replica import SECRET
+from tests.support.endpoints.policy import FIRST, OTHER
+from tests.support.endpoints.rows import BLOCKING, URL, added, job, rows, stored, with_policy
+from tests.support.installation import SECRET
+from tests.support.table import Connection
 
 HEADERS = {"Authorization": "Bearer hunter2-header"}
 

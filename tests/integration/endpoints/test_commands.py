@@ -4,11 +4,11 @@ import json
 from typing import Any
 
 from relay.endpoints.scope import Scope
-from tests.conftest import Connection
-from tests.integration.endpoints.conftest import DEAD, URL, added, job, rows
-from tests.support.endpoints import SECTION
+from tests.support.endpoints.installation import SECTION
+from tests.support.endpoints.rows import DEAD, URL, added, job, rows
+from tests.support.installation import Installation
 from tests.support.receiver import Receiver
-from tests.support.replica import Installation
+from tests.support.table import Connection
 
 
 async def said(installation: Installation, line: str, *more: str, code: int = 0) -> str:

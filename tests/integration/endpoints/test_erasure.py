@@ -8,8 +8,8 @@ from relay.errors import NotFoundError
 from relay.operator.bulk.route import Routed, route
 from relay.operator.endpoints import history
 from relay.operator.endpoints.history import JobFilter
-from tests.integration.endpoints.conftest import DONE, added, job, rows
-from tests.integration.schema.rows import column, connected
+from tests.support.endpoints.rows import DONE, added, job, rows
+from tests.support.schema.rows import column, connected
 
 RUNNING = {"status": "'running'", "claims": "1", "attempts": "1", "locked_by": "'r1'", "locked_until": "now()"}
 IDS = "SELECT id FROM outbox.job ORDER BY id"

@@ -9,8 +9,8 @@ from relay.endpoints.input import LONGEST_URL, MOST_HEADER_BYTES, MOST_HEADERS
 from relay.errors import InvalidFieldError
 from relay.model.codes import faulty_field
 from relay.operator.endpoints import changes, viewing
-from tests.integration.endpoints.conftest import URL, with_policy
 from tests.integration.schema.tenants import add
+from tests.support.endpoints.rows import URL, with_policy
 
 # What the text of a JSON object has beside one name and its value: {"": ""}
 PUNCTUATION = 8

@@ -9,12 +9,12 @@ import pytest
 
 from relay.endpoints.scope import Scope
 from relay.operator.endpoints import changes
-from tests.conftest import Connection
-from tests.integration.endpoints.conftest import DEAD, added, job
-from tests.integration.endpoints.policy import POLICY
 from tests.integration.endpoints.test_commands import result
-from tests.integration.web.dashboard import TOKENS, log_in, site
-from tests.support.replica import Installation
+from tests.support.endpoints.policy import POLICY
+from tests.support.endpoints.rows import DEAD, added, job
+from tests.support.installation import Installation
+from tests.support.table import Connection
+from tests.support.web.dashboard import TOKENS, log_in, site
 
 
 @pytest.fixture

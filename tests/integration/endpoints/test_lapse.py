@@ -3,9 +3,9 @@
 import pytest
 
 from relay.endpoints.scope import Scope
-from tests.conftest import Connection
-from tests.integration.endpoints.conftest import added, job, rows
 from tests.integration.endpoints.test_retrying import keeper
+from tests.support.endpoints.rows import added, job, rows
+from tests.support.table import Connection
 
 
 async def test_old_jobs_are_discarded_batch_by_batch_and_young_ones_stay(

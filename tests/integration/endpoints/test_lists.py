@@ -19,15 +19,15 @@ from relay.operator.bulk.retries import Retries
 from relay.operator.endpoints import changes
 from relay.operator.jobs.listing import WIDTH, count_jobs, list_jobs, parse_cursor
 from relay.operator.jobs.selection import Selection
-from tests.conftest import Connection
 from tests.integration.cli.test_job_cancel_many import SmallPages
-from tests.integration.endpoints.conftest import DEAD, DONE, added, failed, job, rows
-from tests.integration.endpoints.policy import POLICY
 from tests.integration.endpoints.test_commands import said
-from tests.integration.web.dashboard import TOKENS, log_in, site
 from tests.integration.web.test_counts import listed, tabs
-from tests.support.endpoints import SECTION
-from tests.support.replica import Installation
+from tests.support.endpoints.installation import SECTION
+from tests.support.endpoints.policy import POLICY
+from tests.support.endpoints.rows import DEAD, DONE, added, failed, job, rows
+from tests.support.installation import Installation
+from tests.support.table import Connection
+from tests.support.web.dashboard import TOKENS, log_in, site
 
 BLOCKED = {"status": "'blocked'"}
 BACKOFF = {"attempts": "1", "claims": "1", "run_at": "now() + interval '1 h'"}

@@ -10,8 +10,8 @@ from relay.database.connection import yielding
 from relay.database.connection.pool import Database
 from relay.errors import RelayError
 from relay.operator.endpoints import changes
-from tests.integration.endpoints.conftest import URL, added
-from tests.integration.schema.rows import connected, value
+from tests.support.endpoints.rows import URL, added
+from tests.support.schema.rows import connected, value
 
 ADD = "SELECT outbox.add_endpoint('acme', 'http://127.0.0.1:9/', idempotency_key => 'first')"
 CHANGE = "SELECT outbox.change_endpoint(tenant, name, description => 'held') FROM outbox.endpoint"

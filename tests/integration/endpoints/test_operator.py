@@ -10,13 +10,13 @@ from relay.operator.destinations.registry import Destinations
 from relay.operator.endpoints import changes, oversight
 from relay.operator.jobs.selection import WIDTH, Selection
 from relay.operator.jobs.single import Jobs
-from tests.conftest import Connection
-from tests.integration.endpoints.conftest import DEAD, added, job, rows
-from tests.integration.endpoints.policy import POLICY
 from tests.integration.endpoints.test_commands import said
-from tests.integration.web.dashboard import TOKENS, form_token, log_in, site
-from tests.support.endpoints import SECTION
-from tests.support.replica import Installation
+from tests.support.endpoints.installation import SECTION
+from tests.support.endpoints.policy import POLICY
+from tests.support.endpoints.rows import DEAD, added, job, rows
+from tests.support.installation import Installation
+from tests.support.table import Connection
+from tests.support.web.dashboard import TOKENS, form_token, log_in, site
 
 
 async def findings(installation: Installation) -> list[tuple[str, str]]:

@@ -8,11 +8,11 @@ from relay.endpoints.scope import Scope
 from relay.operator.bulk.retries import Retries
 from relay.operator.endpoints import changes
 from relay.operator.jobs.selection import Selection
-from tests.conftest import Connection
-from tests.integration.endpoints.conftest import BACKING_OFF, added, job, rows
-from tests.integration.endpoints.policy import POLICY
 from tests.integration.endpoints.test_probes import PROBING, is_sent_to
-from tests.integration.web.dashboard import TOKENS, form_token, log_in, site
+from tests.support.endpoints.policy import POLICY
+from tests.support.endpoints.rows import BACKING_OFF, added, job, rows
+from tests.support.table import Connection
+from tests.support.web.dashboard import TOKENS, form_token, log_in, site
 
 PLANNED = "SELECT tenant FROM outbox.endpoint WHERE probe_at IS NOT NULL ORDER BY tenant"
 

@@ -15,14 +15,14 @@ from relay.operator.status.snapshot import status
 from relay.operator.status.traffic import traffic
 from relay.telemetry.tally import Tally
 from relay.web.admin import chart
-from tests.conftest import Connection
 from tests.integration.cli.conftest import cells
-from tests.integration.endpoints.conftest import DEAD, job
-from tests.integration.endpoints.outage import LINE, STATES, many_fail, outage
-from tests.integration.endpoints.policy import POLICY
 from tests.integration.endpoints.test_commands import result, said
-from tests.integration.web.dashboard import TOKENS, log_in, site
-from tests.support.replica import Installation
+from tests.support.endpoints.outage import LINE, STATES, many_fail, outage
+from tests.support.endpoints.policy import POLICY
+from tests.support.endpoints.rows import DEAD, job
+from tests.support.installation import Installation
+from tests.support.table import Connection
+from tests.support.web.dashboard import TOKENS, log_in, site
 
 
 @pytest.fixture

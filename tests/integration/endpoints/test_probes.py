@@ -8,8 +8,8 @@ from relay.endpoints.scope import Scope
 from relay.errors import AllowanceError
 from relay.operator.endpoints import changes, trial
 from relay.operator.endpoints.changes import Fields
-from tests.conftest import Connection
-from tests.integration.endpoints.conftest import URL, added, job, rows, with_policy
+from tests.support.endpoints.rows import URL, added, job, rows, with_policy
+from tests.support.table import Connection
 
 PROBING = "UPDATE outbox.endpoint SET failing_since = now(), probing = true, probe_at = '2200-01-01Z'"
 GONE = "UPDATE outbox.endpoint SET failing_since = now(), probing = false, state = 'disabled', state_by = 'relay'"

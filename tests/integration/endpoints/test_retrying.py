@@ -14,9 +14,9 @@ from relay.operator.endpoints import changes, retrying, viewing
 from relay.operator.endpoints.changes import Fields
 from relay.operator.endpoints.retrying import Retried
 from relay.operator.endpoints.saving import Saving
-from tests.conftest import Connection
-from tests.integration.endpoints.conftest import BACKING_OFF, BLOCKING, DONE, URL, added, job, rows, with_policy
 from tests.integration.endpoints.test_probes import PROBING, is_sent_to
+from tests.support.endpoints.rows import BACKING_OFF, BLOCKING, DONE, URL, added, job, rows, with_policy
+from tests.support.table import Connection
 
 NEW_URL = "http://127.0.0.1:9/repaired"
 BACK_OFF = "UPDATE outbox.job SET attempts = 3, claims = 3, run_at = now() + interval '6 h'"

@@ -10,7 +10,7 @@ from relay.model.endpoints import EndpointProxy
 from relay.operator.endpoints import changes, saving
 from relay.operator.endpoints.changes import Fields
 from relay.operator.endpoints.saving import Saving
-from tests.integration.endpoints.conftest import URL, added
+from tests.support.endpoints.rows import URL, added
 
 pytestmark = pytest.mark.usefixtures("names")
 

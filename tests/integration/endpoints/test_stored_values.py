@@ -6,7 +6,7 @@ from relay.errors import InvalidFieldError
 from relay.operator.endpoints import changes, rotation, viewing
 from relay.operator.endpoints.changes import Fields
 from relay.web.portal.endpoint_form import EndpointForm
-from tests.integration.endpoints.conftest import added, with_policy
+from tests.support.endpoints.rows import added, with_policy
 
 REPEATED = '{"path": "$.a", "exists": false, "exists": true}'
 IN_SQL = "SELECT outbox.change_endpoint('acme', %s, headers => %s, filter => %s)"

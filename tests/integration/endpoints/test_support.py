@@ -9,15 +9,15 @@ import psycopg
 import pytest
 
 from relay.endpoints.scope import Scope
-from tests.conftest import Connection
-from tests.integration.endpoints.conftest import rows
-from tests.integration.endpoints.outage import LINE, STATES, outage
-from tests.integration.endpoints.policy import POLICY
 from tests.integration.endpoints.test_commands import result, said
-from tests.integration.web.dashboard import TOKENS, form_token, log_in, site
-from tests.support.endpoints import KEY
+from tests.support.endpoints.installation import KEY
+from tests.support.endpoints.outage import LINE, STATES, outage
+from tests.support.endpoints.policy import POLICY
+from tests.support.endpoints.rows import rows
+from tests.support.installation import Installation
 from tests.support.pages import ROOT
-from tests.support.replica import Installation
+from tests.support.table import Connection
+from tests.support.web.dashboard import TOKENS, form_token, log_in, site
 
 
 @pytest.fixture

@@ -13,13 +13,13 @@ from relay.endpoints.scope import Scope
 from relay.web.admin.access import Access, SignOn
 from relay.web.admin.app import mount
 from relay.web.admin.service import AdminService
-from tests.conftest import Connection
-from tests.integration.endpoints.conftest import BLOCKING, URL, added, failed, job, rows, stored
-from tests.integration.endpoints.policy import POLICY, policy
-from tests.integration.web.dashboard import ENDPOINTS_TOKEN, TOKENS, Site, log_in, site
 from tests.integration.web.test_api import DOCUMENT, conforms
 from tests.integration.web.test_authorisation import all_routes, is_for_endpoints
+from tests.support.endpoints.policy import POLICY, policy
+from tests.support.endpoints.rows import BLOCKING, URL, added, failed, job, rows, stored
 from tests.support.receiver import Receiver
+from tests.support.table import Connection
+from tests.support.web.dashboard import ENDPOINTS_TOKEN, TOKENS, Site, log_in, site
 
 API = "/admin/api"
 

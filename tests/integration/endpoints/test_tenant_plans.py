@@ -10,8 +10,8 @@ import pytest
 
 from relay.database.schema.migrate import migrate
 from relay.database.statements import Parameters
-from tests.integration.database.plan import Mode, Planner, Statistics, buffers, indexes, scanned
 from tests.integration.database.test_plans import named_indexes
+from tests.support.engine.plan import Mode, Planner, Statistics, buffers, indexes, scanned
 from tests.support.postgres import Postgres
 
 NAME = "ep." + "0" * 20

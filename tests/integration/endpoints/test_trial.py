@@ -8,8 +8,8 @@ from relay.endpoints.scope import Scope
 from relay.errors import AllowanceError, InvalidFieldError, RelayError
 from relay.operator.endpoints import oversight, rotation
 from relay.operator.endpoints.trial import send_test
-from tests.integration.endpoints.conftest import added, with_policy
-from tests.integration.endpoints.policy import policy
+from tests.support.endpoints.policy import policy
+from tests.support.endpoints.rows import added, with_policy
 from tests.support.receiver import Arrival, Receiver
 
 

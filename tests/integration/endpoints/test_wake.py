@@ -5,9 +5,9 @@ from datetime import timedelta
 from relay.endpoints import backlog
 from relay.endpoints.scope import Scope
 from relay.operator.endpoints import changes, resending, retrying
-from tests.conftest import Connection
-from tests.integration.endpoints.conftest import BACKING_OFF, DEAD, added, job
 from tests.integration.endpoints.test_retrying import NEW_URL, do_chores, fill, keeper
+from tests.support.endpoints.rows import BACKING_OFF, DEAD, added, job
+from tests.support.table import Connection
 from tests.support.wakes import Wakes
 
 

@@ -11,8 +11,8 @@ from psycopg import sql
 from relay.database.connection.pool import Database
 from relay.model.claim import START, Range
 from relay.operator.destinations.registry import Destinations
-from tests.integration.database.jobs import BUDGET, LEASE_S, Jobs, claim, claim_ids, ranges
-from tests.support.store import Store
+from tests.support.engine.jobs import BUDGET, LEASE_S, Jobs, claim, claim_ids, ranges
+from tests.support.engine.store import Store
 
 ROW_LOCK = b"SELECT FROM outbox.job WHERE id = %s FOR UPDATE"
 

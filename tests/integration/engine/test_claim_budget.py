@@ -8,8 +8,8 @@ from hypothesis import HealthCheck, given, settings
 from hypothesis import strategies as st
 
 from relay.model.claim import Range
-from tests.integration.database.jobs import Jobs, claim_ids, ranges
-from tests.support.store import Store
+from tests.support.engine.jobs import Jobs, claim_ids, ranges
+from tests.support.engine.store import Store
 
 DESTINATIONS = ("a", "b", "c")
 

@@ -12,12 +12,12 @@ from relay.database.connection.pool import Database
 from relay.engine.claim.search import WIDEST
 from relay.engine.claim.store import claim_parameters
 from relay.model.claim import Range
-from tests.integration.database.backlog import freeze
-from tests.integration.database.claimer import SlotClaimer
-from tests.integration.database.jobs import LEASE_S, ranges
-from tests.integration.database.plan import Mode, Planner, Statistics, buffers
+from tests.support.engine.backlog import freeze
+from tests.support.engine.claimer import SlotClaimer
+from tests.support.engine.jobs import LEASE_S, ranges
+from tests.support.engine.plan import Mode, Planner, Statistics, buffers
+from tests.support.engine.store import Store
 from tests.support.postgres import Postgres
-from tests.support.store import Store
 
 pytestmark = pytest.mark.rest
 
@@ -35,7 +35,7 @@ SITUATIONS = {
 FROM_THE_FRONT = "churned, from the front"
 SMALL = {"hot": 200, "backoff": 20, "blocked": 5, "broken": 100, "refused": 50, "churned": 50}
 
-# With `claims` above zero the constraints on input do not apply; see tests/integration/database/backlog.py.
+# With `claims` above zero the constraints on input do not apply; see tests/support/engine/backlog.py.
 _FILL = """
 SET session_replication_role = replica;
 SET synchronous_commit = off;

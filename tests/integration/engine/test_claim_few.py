@@ -4,8 +4,8 @@ from dataclasses import replace
 
 import pytest
 
-from tests.integration.database.jobs import Jobs, claim, dead, release, retry
-from tests.support.store import Store
+from tests.support.engine.jobs import Jobs, claim, dead, release, retry
+from tests.support.engine.store import Store
 
 WIDTH = 4
 

@@ -3,8 +3,8 @@
 import pytest
 
 from relay.model.claim import Range
-from tests.integration.database.jobs import BUDGET, Jobs, claim, claim_ids, done, ranges, release, retry
-from tests.support.store import Store
+from tests.support.engine.jobs import BUDGET, Jobs, claim, claim_ids, done, ranges, release, retry
+from tests.support.engine.store import Store
 
 # Every eighth claim searches in this order.
 LEAST_URGENT_FIRST = (3, 2, 1, 0)

@@ -5,9 +5,9 @@ import pytest
 from psycopg import sql
 
 from relay.model.claim import Range
-from tests.integration.conftest import ROLES
-from tests.integration.database.jobs import BUDGET, Jobs, claim, claim_ids, done, ranges
-from tests.support.store import Store
+from tests.support.engine.fixtures import ROLES
+from tests.support.engine.jobs import BUDGET, Jobs, claim, claim_ids, done, ranges
+from tests.support.engine.store import Store
 
 pytestmark = pytest.mark.parametrize("role", list(ROLES), indirect=True)
 

@@ -8,8 +8,8 @@ import pytest
 from relay.engine.claim.search import PRIORITIES
 from relay.model.claim import Range
 from relay.model.delivery import Job, Settlement
-from tests.integration.database.jobs import BUDGET, Jobs
-from tests.support.store import Store
+from tests.support.engine.jobs import BUDGET, Jobs
+from tests.support.engine.store import Store
 
 JOBS = 40
 ROUNDS = 1_000

@@ -7,9 +7,9 @@ from psycopg.conninfo import make_conninfo
 
 from relay.database.connection.pool import Database
 from relay.model.claim import Claimed
-from tests.integration.database.jobs import BUDGET, Jobs, done, ranges
-from tests.integration.schema.rows import connected
-from tests.support.store import Store
+from tests.support.engine.jobs import BUDGET, Jobs, done, ranges
+from tests.support.engine.store import Store
+from tests.support.schema.rows import connected
 
 LOCK = "SELECT pg_advisory_xact_lock(hashtextextended('a', 7236828794))"
 

@@ -11,8 +11,8 @@ from relay.database.statements import Parameters
 from relay.engine.claim.store import claim_parameters
 from relay.engine.lanes.locking import lane_parameters
 from relay.model.claim import Cursor, Range
-from tests.integration.database.backlog import freeze
-from tests.integration.database.plan import Mode, Planner, buffers
+from tests.support.engine.backlog import freeze
+from tests.support.engine.plan import Mode, Planner, buffers
 from tests.support.postgres import Postgres
 
 _FILL = """

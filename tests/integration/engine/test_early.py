@@ -14,7 +14,7 @@ from relay.engine.early.store import EarlyStore, page_parameters
 from relay.engine.owner import LeaseOwner
 from relay.model.delivery import Answer, Settlement
 from relay.model.destination import Destination, RetryPolicy
-from tests.integration.database.plan import buffers
+from tests.support.engine.plan import buffers
 from tests.support.retries import insert_waiting
 from tests.support.table import rows, value
 

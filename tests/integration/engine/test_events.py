@@ -13,8 +13,8 @@ from relay.engine.lanes.repair import report_blocked
 from relay.model.delivery import Settlement
 from relay.model.served import ServedDestinations
 from relay.operator.destinations.registry import Destinations
-from tests.integration.database.jobs import FAILURE, Jobs, claim, dead, done, reclaim, settled_ids, webhook
-from tests.support.store import Store
+from tests.support.engine.jobs import FAILURE, Jobs, claim, dead, done, reclaim, settled_ids, webhook
+from tests.support.engine.store import Store
 
 REFUSE = {
     "check": "ALTER TABLE outbox.job ADD CONSTRAINT no_events CHECK (NOT starts_with(topic, 'relay.')) NOT VALID",

@@ -11,7 +11,7 @@ from relay.model.destination import Destination
 from relay.model.fleet import ALIVE_S
 from relay.model.served import ServedDestinations
 from relay.rules.diagnosis.fingerprints import ROLLOUT_S
-from tests.integration.database.fleets import compare
+from tests.support.engine.fleets import compare
 from tests.support.table import rows
 
 SHOP = Destination("shop", "https://shop.example/hunter2", secrets=(b"hunter2",))

@@ -12,8 +12,7 @@ from relay.model.destination import Destination
 from relay.model.fleet import ALIVE_S
 from relay.model.flow import StoredWait
 from relay.model.served import ServedDestinations
-from tests.conftest import Connection
-from tests.support.table import rows, until, value
+from tests.support.table import Connection, rows, until, value
 
 Join = Callable[[str], Awaitable[Fleet]]
 EXPIRE = f"UPDATE outbox.replica SET seen_at = now() - interval '{ALIVE_S + 1} s' WHERE name = %s"  # noqa: S608

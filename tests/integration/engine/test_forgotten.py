@@ -7,11 +7,12 @@ import pytest
 from relay.database.connection.pool import Database
 from relay.database.schema.migrate import migrate
 from relay.engine.vacuum.marks import read_sessions
-from tests.conftest import POOLER, Connection
-from tests.integration.database.crash import CrashingDatabase, crashable
-from tests.integration.database.jobs import LEASE_S, Jobs, claim, done
+from tests.support.engine.crash import CrashingDatabase, crashable
+from tests.support.engine.jobs import LEASE_S, Jobs, claim, done
+from tests.support.engine.store import Store
 from tests.support.postgres import Postgres
-from tests.support.store import Store
+from tests.support.surroundings import POOLER
+from tests.support.table import Connection
 
 pytestmark = [
     pytest.mark.linux,

@@ -16,11 +16,11 @@ from relay.engine.lanes.locking import lane_parameters
 from relay.engine.lanes.repair import repair_stranded, unblock_lanes
 from relay.engine.settle.store import failure_parameters, lanes_of, outcome_parameters
 from relay.model.delivery import Job, Settlement
-from tests.conftest import Connection
-from tests.integration.conftest import ROLES
-from tests.integration.database.gate import Gate
-from tests.integration.database.jobs import LEASE_S, Jobs, claim, claim_ids, dead, done, retry, statement, webhook
-from tests.support.store import Store
+from tests.support.engine.fixtures import ROLES
+from tests.support.engine.gate import Gate
+from tests.support.engine.jobs import LEASE_S, Jobs, claim, claim_ids, dead, done, retry, statement, webhook
+from tests.support.engine.store import Store
+from tests.support.table import Connection
 
 every_role = pytest.mark.parametrize("role", list(ROLES), indirect=True)
 

@@ -5,9 +5,9 @@ from collections.abc import Awaitable, Callable
 import psycopg
 import pytest
 
-from tests.integration.conftest import ROLES
-from tests.integration.database.jobs import LEASE_S, Jobs, claim, claim_ids, done, reclaim, retry, webhook
-from tests.support.store import Store
+from tests.support.engine.fixtures import ROLES
+from tests.support.engine.jobs import LEASE_S, Jobs, claim, claim_ids, done, reclaim, retry, webhook
+from tests.support.engine.store import Store
 
 ROW_LOCK = b"SELECT FROM outbox.job WHERE id = %s FOR UPDATE"
 EXPIRED = "locked_until = now() - interval '1 s'"

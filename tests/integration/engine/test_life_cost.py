@@ -11,17 +11,17 @@ from dataclasses import dataclass
 import psycopg
 import pytest
 
+from benchmarks.gate import BASELINE
+from benchmarks.ours import BY_TOPIC
+from benchmarks.rig import NAME, PAYLOAD
+from benchmarks.sides import ONE_A_LANE, RELAY, SLOTS, Side
+from benchmarks.stage import OPTIONS, Stage, watched
 from relay.database.connection.pool import Database
 from relay.local.sandbox import Sandbox
 from relay.maintenance.deletion import retain_jobs
 from relay.model.claim import Range
-from tests.bench.gate import BASELINE
-from tests.bench.ours import BY_TOPIC
-from tests.bench.rig import NAME, PAYLOAD
-from tests.bench.sides import ONE_A_LANE, RELAY, SLOTS, Side
-from tests.bench.stage import OPTIONS, Stage, watched
-from tests.integration.database.jobs import BUDGET, LEASE_S, done
-from tests.support.store import Store
+from tests.support.engine.jobs import BUDGET, LEASE_S, done
+from tests.support.engine.store import Store
 
 pytestmark = pytest.mark.rest
 

@@ -25,9 +25,9 @@ from relay.maintenance.marker import Marker
 from relay.model.marks import Mark
 from relay.operator.status.snapshot import Status, status
 from relay.telemetry.tally import Tally
-from tests.conftest import Connection
-from tests.integration.database.jobs import LEASE_S, Jobs, claim, dead, done, retry, webhook
-from tests.support.store import Store
+from tests.support.engine.jobs import LEASE_S, Jobs, claim, dead, done, retry, webhook
+from tests.support.engine.store import Store
+from tests.support.table import Connection
 
 AN_HOUR_AGO = sql.SQL("now() - interval '1 h'")
 OPERATION = "INSERT INTO outbox.operation (actor, verb) VALUES ('test', 'redrive')"

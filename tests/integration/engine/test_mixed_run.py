@@ -10,10 +10,10 @@ import pytest
 
 from relay.database.connection.faults import CONFLICTS
 from relay.model.delivery import Job, Settlement
-from tests.conftest import Connection
-from tests.integration.database.jobs import Jobs, claim, dead, done, reclaim, release, retry, settled_ids, webhook
 from tests.support.cases import long_except
-from tests.support.store import Store
+from tests.support.engine.jobs import Jobs, claim, dead, done, reclaim, release, retry, settled_ids, webhook
+from tests.support.engine.store import Store
+from tests.support.table import Connection
 
 LANES = 7
 COUNT = 500

@@ -3,8 +3,8 @@
 import pytest
 
 from relay.model.delivery import Settlement
-from tests.integration.database.jobs import Jobs, claim, claim_ids
-from tests.support.store import Store
+from tests.support.engine.jobs import Jobs, claim, claim_ids
+from tests.support.engine.store import Store
 
 NO_PAYLOAD = "payload = NULL, claims = 1"
 

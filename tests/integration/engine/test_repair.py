@@ -3,9 +3,9 @@
 import pytest
 
 from relay.engine.lanes.repair import repair_stranded, unblock_lanes
-from tests.integration.conftest import ROLES
-from tests.integration.database.jobs import Jobs, claim, claim_ids, dead, retry
-from tests.support.store import Store
+from tests.support.engine.fixtures import ROLES
+from tests.support.engine.jobs import Jobs, claim, claim_ids, dead, retry
+from tests.support.engine.store import Store
 
 START = ("", "")
 

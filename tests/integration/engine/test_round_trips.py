@@ -7,10 +7,10 @@ from psycopg.conninfo import conninfo_to_dict, make_conninfo
 
 from relay.database.connection.faults import CONFLICTS
 from relay.database.connection.pool import Database
-from tests.conftest import POOLER
-from tests.integration.database.jobs import LEASE_S, Jobs, claim, done
-from tests.stress.faults.proxy import Proxy
-from tests.support.store import Store
+from tests.support.engine.jobs import LEASE_S, Jobs, claim, done
+from tests.support.engine.store import Store
+from tests.support.proxies.silencing import Proxy
+from tests.support.surroundings import POOLER
 
 
 @pytest.fixture

@@ -8,8 +8,7 @@ import pytest
 
 from relay.database.connection.faults import CONFLICTS
 from relay.model.delivery import ErrorClass, Failure, Job, Settlement
-from tests.conftest import Connection
-from tests.integration.database.jobs import (
+from tests.support.engine.jobs import (
     FAILURE,
     TRACE,
     Jobs,
@@ -23,7 +22,8 @@ from tests.integration.database.jobs import (
     retry,
     settled_ids,
 )
-from tests.support.store import Store
+from tests.support.engine.store import Store
+from tests.support.table import Connection
 
 
 async def test_a_delivered_job_is_done_and_has_no_lease(store: Store, jobs: Jobs) -> None:

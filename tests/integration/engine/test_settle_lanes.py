@@ -8,9 +8,9 @@ from psycopg import sql
 from relay.database.connection.faults import CONFLICTS
 from relay.database.connection.pool import Database
 from relay.operator.destinations.registry import Destinations
-from tests.integration.conftest import ROLES
-from tests.integration.database.jobs import Jobs, claim, claim_ids, dead, done, release, retry, settled_ids
-from tests.support.store import Store
+from tests.support.engine.fixtures import ROLES
+from tests.support.engine.jobs import Jobs, claim, claim_ids, dead, done, release, retry, settled_ids
+from tests.support.engine.store import Store
 
 pytestmark = pytest.mark.parametrize("role", list(ROLES), indirect=True)
 

@@ -8,10 +8,10 @@ import pytest
 from relay.database.connection.pool import Database
 from relay.engine.lanes.locking import lane_parameters
 from relay.engine.settle.store import failure_parameters, lanes_of, outcome_parameters
-from tests.conftest import Connection
-from tests.integration.database.gate import Gate
-from tests.integration.database.jobs import Jobs, claim, claim_ids, dead, retry
-from tests.support.store import Store
+from tests.support.engine.gate import Gate
+from tests.support.engine.jobs import Jobs, claim, claim_ids, dead, retry
+from tests.support.engine.store import Store
+from tests.support.table import Connection
 
 # A claim first reads whether a destination is paused. This view pauses it at that point.
 CLOSE = """

@@ -14,8 +14,8 @@ from relay.database.statements import SQL
 from relay.maintenance.deletion import retain_attempts, retain_dead, retain_jobs
 from relay.operator.bulk.dead_letters import DeadLetters
 from relay.operator.jobs.selection import Selection
-from tests.integration.database.jobs import LEASE_S, TRACE, Jobs, claim, claim_ids, dead, done, retry, settled_ids
-from tests.support.store import Store
+from tests.support.engine.jobs import LEASE_S, TRACE, Jobs, claim, claim_ids, dead, done, retry, settled_ids
+from tests.support.engine.store import Store
 
 HOUR_S = 3600.0
 

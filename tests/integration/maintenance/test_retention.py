@@ -12,7 +12,7 @@ from relay.maintenance import retention as retention_module
 from relay.maintenance.retention import Retainer
 from relay.model.destination import Destination, Keep
 from relay.model.served import ServedDestinations
-from tests.conftest import Connection
+from tests.support.table import Connection
 
 OLD = """
 INSERT INTO outbox.job (destination, topic, payload, entity_key, status, holds_lane, finished_at)

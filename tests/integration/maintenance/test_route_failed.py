@@ -7,7 +7,7 @@ import pytest
 
 from relay.database.connection.pool import Database
 from relay.maintenance.routing import Router
-from tests.integration.schema.rows import column, connected, insert, rows, subscribe, value
+from tests.support.schema.rows import column, connected, insert, rows, subscribe, value
 
 STATUSES = "SELECT status FROM outbox.job ORDER BY id"
 

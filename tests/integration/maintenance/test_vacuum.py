@@ -18,9 +18,9 @@ from relay.operator.findings.reading import examine
 from relay.operator.status import vacuum
 from relay.operator.status.snapshot import Status
 from relay.telemetry.tally import Tally
-from tests.conftest import Connection
-from tests.integration.database.jobs import Jobs
-from tests.support.table import PATIENCE_S
+from tests.support.engine.jobs import Jobs
+from tests.support.table import Connection
+from tests.support.waiting import PATIENCE_S
 
 USUAL_DEAD_ROWS = of_table.DEAD_ROWS
 SNAPSHOT = b"SET TRANSACTION ISOLATION LEVEL REPEATABLE READ; SELECT 1"

@@ -7,10 +7,10 @@ import pytest
 
 from relay.database.connection.pool import Database
 from relay.endpoints.scope import Scope
-from tests.integration.endpoints.conftest import database, globex  # noqa: F401 - fixtures
-from tests.integration.endpoints.policy import POLICY
-from tests.integration.portal.customers import Customer, Site, site
+from tests.support.endpoints.fixtures import database, globex  # noqa: F401 - fixtures
+from tests.support.endpoints.policy import POLICY
 from tests.support.names import names  # noqa: F401 - a fixture
+from tests.support.web.portal import Customer, Site, site
 
 
 @pytest.fixture(scope="module")

@@ -2,8 +2,8 @@
 
 import pytest
 
-from tests.conftest import MAJOR
-from tests.integration.portal.buffers import MOST, meter
+from tests.support.surroundings import MAJOR
+from tests.support.web.portal_buffers import MOST, meter
 
 
 @pytest.mark.skipif(MAJOR == "14", reason="a session of PostgreSQL 14 cannot be told to report its counts")

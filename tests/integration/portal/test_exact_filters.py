@@ -10,12 +10,17 @@ import pytest
 from relay.endpoints.input import checked_filter
 from relay.errors import InvalidFieldError
 from relay.rules.matching.filters import evaluate
-from tests.conftest import Connection
-from tests.integration.endpoints.conftest import URL, added, installation, rows  # noqa: F401 - a fixture
-from tests.integration.endpoints.policy import POLICY
-from tests.integration.portal.customers import Customer, text
-from tests.integration.web.dashboard import TOKENS, log_in, site
-from tests.support.replica import Installation
+from tests.support.endpoints.fixtures import installation  # noqa: F401 - a fixture
+from tests.support.endpoints.policy import POLICY
+from tests.support.endpoints.rows import (
+    URL,
+    added,  # noqa: F401 - a fixture
+    rows,
+)
+from tests.support.installation import Installation
+from tests.support.table import Connection
+from tests.support.web.dashboard import TOKENS, log_in, site
+from tests.support.web.portal import Customer, text
 
 EXACT = '{"path": "$.a", "in": [1.000000000000000001, 1e-400, 19.90, 12345678901234567890123]}'
 TWICE = '{"path": "$.a", "eq": 1, "eq": 2}'

@@ -9,8 +9,8 @@ import pytest
 from aiohttp import web
 
 from relay.operator.endpoints import rotation, viewing
-from tests.integration.endpoints.conftest import BLOCKING, URL, added, job
-from tests.integration.portal.customers import event, text
+from tests.support.endpoints.rows import BLOCKING, URL, added, job
+from tests.support.web.portal import event, text
 
 pytestmark = pytest.mark.usefixtures("names")
 

@@ -5,8 +5,8 @@ import contextlib
 import dataclasses
 
 from relay.database.connection.pool import Database
-from tests.integration.portal.customers import BASE, KEYS, site, text
 from tests.support.ports import free_port
+from tests.support.web.portal import BASE, KEYS, site, text
 
 
 async def test_the_port_serves_nothing_else_and_every_response_has_the_policy(portal, customer):

@@ -5,9 +5,9 @@ import re
 import pytest
 
 from relay.operator.endpoints import changes
-from tests.integration.endpoints.conftest import BACKING_OFF, BLOCKING, DEAD, DONE, added, failed, job
 from tests.integration.endpoints.test_probes import PROBING
-from tests.integration.portal.customers import event, text
+from tests.support.endpoints.rows import BACKING_OFF, BLOCKING, DEAD, DONE, added, failed, job
+from tests.support.web.portal import event, text
 
 
 async def offers_retry(customer, *paths):

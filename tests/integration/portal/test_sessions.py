@@ -8,9 +8,9 @@ import pytest
 from relay.endpoints.erasure import erase_tenant
 from relay.errors import InvalidFieldError
 from relay.operator.endpoints.portal_links import forget_sessions
-from tests.integration.endpoints.conftest import added, rows, with_policy
-from tests.integration.endpoints.policy import FIRST, OTHER
-from tests.integration.portal.customers import BASE, KEYS, site, text
+from tests.support.endpoints.policy import FIRST, OTHER
+from tests.support.endpoints.rows import added, rows, with_policy
+from tests.support.web.portal import BASE, KEYS, site, text
 
 BACK = "https://app.example/settings?tab=webhooks"
 

@@ -22,9 +22,9 @@ from relay.operator.jobs.single import Jobs as SingleJobs
 from relay.operator.progress import LastProgress
 from relay.operator.replay.backfill import Backfiller
 from relay.operator.replay.replays import Plan, Replays
-from tests.conftest import Connection
-from tests.integration.database.jobs import Jobs, claim, dead, done
-from tests.support.store import Store
+from tests.support.engine.jobs import Jobs, claim, dead, done
+from tests.support.engine.store import Store
+from tests.support.table import Connection
 
 ENQUEUE = b"SELECT outbox.enqueue_ordered('t', %s, to_json(%s::text))"
 # What a destination has of each entity, in the order in which it is delivered.

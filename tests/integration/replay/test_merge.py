@@ -19,9 +19,9 @@ from relay.operator.jobs.selection import Selection
 from relay.operator.replay.backfill import Backfiller
 from relay.operator.replay.replays import Replays
 from relay.replay.backfills import Backfill, all_backfills
-from tests.integration.database.jobs import Jobs, claim, dead, done, retry
 from tests.integration.replay.test_backfill import CONTENT, ENQUEUE, Begin, DeadError, begin  # noqa: F401 - a fixture
-from tests.support.store import Store
+from tests.support.engine.jobs import Jobs, claim, dead, done, retry
+from tests.support.engine.store import Store
 
 ROWS = "SELECT jsonb_agg(j ORDER BY id) FROM outbox.job j"
 PAUSE = "SELECT paused_why FROM outbox.destination WHERE name = %s"

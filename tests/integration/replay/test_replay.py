@@ -17,10 +17,10 @@ from relay.operator.jobs.selection import Selection
 from relay.operator.replay.replays import Replay, Replays
 from relay.replay.replayer import Replayer
 from relay.text.times import instant
-from tests.conftest import Connection
-from tests.integration.database.gate import Gate
-from tests.integration.database.jobs import Jobs, claim, claim_ids, done, reclaim, retry, webhook
-from tests.support.store import Store
+from tests.support.engine.gate import Gate
+from tests.support.engine.jobs import Jobs, claim, claim_ids, done, reclaim, retry, webhook
+from tests.support.engine.store import Store
+from tests.support.table import Connection
 
 
 class Replaying:

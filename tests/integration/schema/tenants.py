@@ -8,8 +8,8 @@ from psycopg import sql
 from relay.config import load
 from relay.database.connection.pool import Database
 from relay.operator.endpoints.catalogue import sync_catalogue
-from tests.integration.schema.rows import Connection, insert, rows, value
-from tests.support.endpoints import KEY
+from tests.support.endpoints.installation import KEY
+from tests.support.schema.rows import Connection, insert, rows, value
 
 URL = "https://acme.example/hooks/path-token?query-token"
 SECTION = """

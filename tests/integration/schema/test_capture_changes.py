@@ -3,7 +3,7 @@
 
 import pytest
 
-from tests.integration.schema.captured import PARTITIONED, Shop, one
+from tests.support.schema.captured import PARTITIONED, Shop, one
 
 FAULT = "capture-fault"
 ORDERS = {"schema": "app", "table": "orders"}

@@ -6,8 +6,8 @@ from pathlib import Path
 
 import pytest
 
-from tests.integration.schema.captured import Shop, one
 from tests.integration.schema.test_capture_tools import problems, warnings
+from tests.support.schema.captured import Shop, one
 
 pytestmark = pytest.mark.rest
 

@@ -6,7 +6,7 @@ from concurrent.futures import ThreadPoolExecutor
 import pytest
 from psycopg import Error, errors
 
-from tests.integration.schema.captured import PARTITIONED, Shop, one
+from tests.support.schema.captured import PARTITIONED, Shop, one
 
 CAPTURE = "SELECT outbox.capture('orders');"
 SKIP = "SELECT outbox.skip_capture('orders');"

@@ -5,7 +5,7 @@ import hashlib
 
 import pytest
 
-from tests.integration.schema.captured import Shop, one
+from tests.support.schema.captured import Shop, one
 
 ORDERS = {"schema": "app", "table": "orders"}
 NEW = {"id": 1, "status": "new", "total": 5, "account": None}

@@ -14,9 +14,9 @@ from sqlalchemy import create_engine
 
 from relay.database.schema.migrate import migrate
 from relay.database.schema.migration import migrations
-from tests.integration.schema.captured import Shop, one
-from tests.integration.schema.rows import connected
 from tests.support.pages import ROOT, snippet, table
+from tests.support.schema.captured import Shop, one
+from tests.support.schema.rows import connected
 
 PAGE = "docs/produce/triggers.md"
 OWN_TRIGGERS = "docs/produce/own-triggers.md"

@@ -12,10 +12,10 @@ from relay.database.connection.pool import Database
 from relay.database.schema.diff import diff_schema
 from relay.database.schema.migrate import migrate
 from relay.operator.check.database import check_database
-from tests.integration.schema.captured import PARTITIONED, Shop, one
-from tests.integration.schema.restored import dump, program, restore
 from tests.support.pages import snippet
 from tests.support.postgres import Postgres
+from tests.support.schema.captured import PARTITIONED, Shop, one
+from tests.support.schema.restored import dump, program, restore
 
 CAPTURE = "SELECT outbox.capture('orders', columns => '{total}', changed => '{total}', tenant => 'account');"
 DEFINITIONS = "SELECT jsonb_agg(c) FROM outbox.captures() c"

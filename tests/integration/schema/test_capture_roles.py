@@ -4,7 +4,7 @@
 import pytest
 from psycopg import errors
 
-from tests.integration.schema.captured import Shop, one
+from tests.support.schema.captured import Shop, one
 
 CAPTURE = "SELECT outbox.capture('orders');"
 FAULT = "capture-fault"

@@ -4,8 +4,8 @@
 import pytest
 from psycopg import errors
 
-from tests.integration.schema.captured import PARTITIONED, Shop, one
 from tests.support.majors import ONLY_STANDARD_STRINGS
+from tests.support.schema.captured import PARTITIONED, Shop, one
 
 CAPTURE = "SELECT outbox.capture('orders')"
 

@@ -14,11 +14,11 @@ from relay.database.schema.migrate import migrate
 from relay.database.schema.migration import migrations
 from relay.operator.findings.facts import Expected
 from relay.operator.findings.reading import may_have_findings
-from tests.conftest import MAJOR, OPTIONS, new_sandbox
-from tests.integration.schema.captured import PARTITIONED, Shop, one
-from tests.integration.schema.restored import program, restore
 from tests.support.majors import binaries
 from tests.support.postgres import Postgres
+from tests.support.schema.captured import PARTITIONED, Shop, one
+from tests.support.schema.restored import program, restore
+from tests.support.surroundings import MAJOR, OPTIONS, new_sandbox
 
 CAPTURE = "SELECT outbox.capture('orders');"
 SWAP = """

@@ -5,8 +5,8 @@ import json
 
 from psycopg import errors, sql
 
-from tests.integration.schema.captured import Shop, one
 from tests.support.pages import snippet, table
+from tests.support.schema.captured import Shop, one
 
 PAGE = "docs/reference/captures.md"
 

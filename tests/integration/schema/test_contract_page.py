@@ -6,9 +6,9 @@ from pathlib import Path
 import psycopg
 import pytest
 
-from tests.integration.schema.rows import Connection, rows
 from tests.integration.schema.test_roles import WRITABLE
 from tests.support.pages import table
+from tests.support.schema.rows import Connection, rows
 
 ROOT = Path(__file__).parents[3]
 TEXT = (ROOT / "docs" / "produce" / "contract.md").read_text()

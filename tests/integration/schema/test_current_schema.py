@@ -10,9 +10,9 @@ from typing import NamedTuple
 
 import pytest
 
-from tests.integration.schema.restored import program
 from tests.support.pages import ROOT, inline_code, table, text
 from tests.support.postgres import Postgres
+from tests.support.schema.restored import program
 
 #: The definition of each object, by its type and name.
 Dump = dict[str, list[str]]

@@ -3,8 +3,8 @@
 import pytest
 from psycopg import errors
 
-from tests.integration.schema.rows import column, insert, subscribe, value
 from tests.integration.schema.test_roles import WRITABLE
+from tests.support.schema.rows import column, insert, subscribe, value
 
 COLUMNS = "SELECT attname FROM pg_attribute WHERE attrelid = 'outbox.job'::regclass AND attnum > 0"
 CHOSEN = {

@@ -10,8 +10,8 @@ import psycopg
 import pytest
 
 from relay.local.sandbox import Sandbox
+from tests.support.installation import Installation
 from tests.support.postgres import Postgres
-from tests.support.replica import Installation
 
 
 def message(kind: bytes, body: bytes) -> bytes:

@@ -11,8 +11,8 @@ from relay.database.schema.migrate import compare, migrate
 from relay.database.schema.migration import migrations
 from relay.database.schema.upgrade import script
 from relay.errors import SchemaError
-from tests.integration.schema.restored import dump, restore
 from tests.support.postgres import Postgres
+from tests.support.schema.restored import dump, restore
 
 ENDPOINT = """
 INSERT INTO outbox.endpoint_setting VALUES (true, true, 5, false, 0);

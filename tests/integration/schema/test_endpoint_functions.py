@@ -7,8 +7,8 @@ from pathlib import Path
 import pytest
 from psycopg import errors
 
-from tests.integration.schema.rows import Connection, column, connected, rows, value
 from tests.integration.schema.tenants import URL, add, call, until_blocked, write_catalogue
+from tests.support.schema.rows import Connection, column, connected, rows, value
 
 ALL = "SELECT to_jsonb(e) FROM outbox.endpoint e ORDER BY name"
 COUNT = "SELECT count(*) FROM outbox.endpoint"

@@ -11,14 +11,14 @@ from relay.database.schema.migrate import migrate
 from relay.database.schema.migration import migrations
 from relay.local.sandbox import Sandbox
 from relay.model.fleet import ALIVE_S
-from tests.integration.schema.restored import dump, restore
-from tests.integration.schema.rows import Connection, column, connected, insert, rows, subscribe, value
 from tests.integration.schema.tenants import add, call, publish, until_blocked, write_catalogue
 from tests.integration.schema.test_roles import accepted, refused
 from tests.support.beats import beating
-from tests.support.endpoints import KEY, SECTION, enable
+from tests.support.endpoints.installation import KEY, SECTION, enable
+from tests.support.installation import Installation
 from tests.support.postgres import Postgres
-from tests.support.replica import Installation
+from tests.support.schema.restored import dump, restore
+from tests.support.schema.rows import Connection, column, connected, insert, rows, subscribe, value
 
 INDEXES = """
 SELECT indexrelid::regclass::text, indisvalid FROM pg_index

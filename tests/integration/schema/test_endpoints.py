@@ -5,8 +5,8 @@ from pathlib import Path
 import pytest
 from psycopg import errors
 
-from tests.integration.schema.rows import Connection, column, connected, insert, rows, subscribe, value
 from tests.integration.schema.tenants import add, call, publish, routed, write_catalogue
+from tests.support.schema.rows import Connection, column, connected, insert, rows, subscribe, value
 
 STATES = "SELECT status, discard_reason FROM outbox.job ORDER BY id"
 ROUTE = "SELECT outbox.route_unrouted(ARRAY(SELECT id FROM outbox.job))"

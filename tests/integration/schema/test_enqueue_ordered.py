@@ -5,7 +5,7 @@ import asyncio
 import pytest
 from psycopg import AsyncConnection, errors
 
-from tests.support.table import PATIENCE_S
+from tests.support.waiting import PATIENCE_S
 
 ENQUEUE = b"SELECT outbox.enqueue_ordered('order.paid', %s, '{\"n\": 1}', destination => 'billing')"
 

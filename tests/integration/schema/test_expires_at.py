@@ -8,7 +8,7 @@ import outbox_producer
 from relay.database.schema.migrate import migrate
 from relay.database.schema.migration import migrations
 from relay.database.schema.upgrade import script
-from tests.integration.schema.rows import connected, value
+from tests.support.schema.rows import connected, value
 from tests.support.table import until
 
 [BEFORE] = [each.version - 1 for each in migrations() if each.name.endswith("_discard_rules")]

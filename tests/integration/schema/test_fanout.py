@@ -4,7 +4,7 @@ import psycopg
 import pytest
 from psycopg import sql
 
-from tests.integration.schema.rows import Connection, column, insert, rows, subscribe, value
+from tests.support.schema.rows import Connection, column, insert, rows, subscribe, value
 
 
 async def destinations(connection: Connection) -> list[str | None]:

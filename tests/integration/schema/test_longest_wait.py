@@ -5,7 +5,7 @@ from typing import Any
 import pytest
 from psycopg.types.json import Jsonb
 
-from tests.integration.schema.rows import Connection, insert, value
+from tests.support.schema.rows import Connection, insert, value
 
 WAIT = "SELECT outbox.longest_wait_s()"
 REPLICA = """

@@ -15,10 +15,10 @@ from relay.database.statements import SQL
 from relay.errors import DatabaseUnavailableError, SchemaError
 from tests.integration.cli.conftest import until
 from tests.integration.schema.catalog import catalog
-from tests.integration.schema.rows import connected, insert, rows, value
 from tests.integration.schema.steps import NAMES, following
 from tests.support.postgres import Postgres
-from tests.support.table import PATIENCE_S
+from tests.support.schema.rows import connected, insert, rows, value
+from tests.support.waiting import PATIENCE_S
 
 
 async def test_twenty_concurrent_runs_apply_each_migration_once(new_database: str) -> None:

@@ -8,9 +8,9 @@ import pytest
 from relay.database.schema.migrate import compare, migrate
 from relay.database.schema.migration import migrations
 from relay.database.schema.upgrade import script, tables_to_lock
-from tests.integration.schema.rows import column, connected, insert, rows, subscribe, value
 from tests.integration.schema.steps import NAMES, following
 from tests.integration.schema.test_migrate import until
+from tests.support.schema.rows import column, connected, insert, rows, subscribe, value
 
 TABLES = "SELECT relname FROM pg_class WHERE relnamespace = 'outbox'::regnamespace AND relkind = 'r'"
 CLOSED_TO_WRITERS = """

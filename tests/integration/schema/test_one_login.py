@@ -10,13 +10,13 @@ from relay.database.schema.migrate import migrate
 from relay.database.schema.migration import migrations
 from relay.database.schema.upgrade import script
 from tests.integration.schema.catalog import catalog
-from tests.integration.schema.restored import program, restore
-from tests.integration.schema.rows import column, connected, value
 from tests.integration.schema.test_packaging import relay
 from tests.integration.schema.test_sql_output import psql
-from tests.support.endpoints import enable
+from tests.support.endpoints.installation import enable
+from tests.support.installation import Installation
 from tests.support.postgres import Postgres
-from tests.support.replica import Installation
+from tests.support.schema.restored import program, restore
+from tests.support.schema.rows import column, connected, value
 
 ROLES = "CREATE ROLE outbox_producer; CREATE ROLE outbox_relay; CREATE ROLE outbox_reader"
 CAPTURE = "CREATE TABLE orders (id int PRIMARY KEY, account text); SELECT outbox.capture('orders')"

@@ -8,8 +8,8 @@ import zipfile
 from pathlib import Path
 
 from relay.database.schema.migration import migrations
-from tests.integration.schema.snapshot import CATALOG
 from tests.support.command import completed
+from tools.generators.catalog import CATALOG
 
 ROOT = Path(__file__).parents[3]
 LOOK = """

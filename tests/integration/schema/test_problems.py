@@ -14,9 +14,9 @@ from relay.database.statements import SQL
 from relay.operator.findings.facts import Expected
 from relay.operator.findings.reading import may_have_findings
 from relay.operator.restore.advance_ids import advance_ids
-from tests.integration.schema.rows import Connection, connected, insert
 from tests.integration.schema.test_packaging import relay
 from tests.support.postgres import Postgres
+from tests.support.schema.rows import Connection, connected, insert
 
 RLS = "ALTER TABLE outbox.job ENABLE ROW LEVEL SECURITY"
 FOREIGN = (

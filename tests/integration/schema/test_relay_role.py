@@ -17,9 +17,9 @@ from relay.model.destination import Destination, RetryPolicy
 from relay.model.served import ServedDestinations
 from relay.operator.check.database import missing_privileges
 from relay.operator.destinations.registry import Destinations
-from tests.integration.database.jobs import settled_ids
-from tests.integration.schema.rows import Connection, insert
-from tests.support.store import Store
+from tests.support.engine.jobs import settled_ids
+from tests.support.engine.store import Store
+from tests.support.schema.rows import Connection, insert
 
 # EXPLAIN cannot take these: LOCK, and the DO blocks and index builds that only an owner runs.
 UNEXPLAINED = {"registry_lock", "grants", "lock_tables", "endpoint_role", "index_job_tenant", "index_job_endpoint_due"}

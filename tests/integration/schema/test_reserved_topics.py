@@ -6,8 +6,8 @@ import pytest
 from psycopg import errors
 
 from relay.rules.matching.topics import is_event_topic
-from tests.integration.schema.rows import Connection, column, insert, subscribe
 from tests.support.pages import text
+from tests.support.schema.rows import Connection, column, insert, subscribe
 
 RESERVED = [*re.findall(r"^### (relay\..*)", text("docs/operate/events.md"), re.MULTILINE), "relay.endpoint.disabled"]
 FREE = ["relay", "relay.x", "relay.ping", "relay.job", "relay.jobs.dead", "relay.operational", "my.relay.job.dead"]

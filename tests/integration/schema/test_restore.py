@@ -9,11 +9,11 @@ from psycopg import sql
 from relay.database.schema.migrate import compare, migrate
 from relay.database.schema.migration import migrations
 from tests.integration.schema.catalog import catalog
-from tests.integration.schema.restored import dump, program, restore
-from tests.integration.schema.rows import column, connected, insert, rows, subscribe
 from tests.integration.schema.steps import NAMES
 from tests.integration.schema.test_packaging import relay
 from tests.support.postgres import Postgres
+from tests.support.schema.restored import dump, program, restore
+from tests.support.schema.rows import column, connected, insert, rows, subscribe
 
 # Rows in every state, by their idempotency key: the columns that differ from a new row.
 STATES = {

@@ -8,10 +8,10 @@ from psycopg import AsyncConnection
 from relay.database.connection.pool import Database
 from relay.database.schema.diff import diff_schema, differences
 from relay.database.statements import SQL
-from tests.integration.schema.rows import Connection, connected
-from tests.integration.schema.snapshot import CATALOG, snapshot
 from tests.integration.schema.test_packaging import relay
 from tests.support.postgres import Postgres
+from tests.support.schema.rows import Connection, connected
+from tools.generators.catalog import CATALOG, snapshot
 
 CHANGES = [
     ("DROP INDEX outbox.job_dead", "index job_dead is missing: CREATE INDEX job_dead ON outbox.job"),

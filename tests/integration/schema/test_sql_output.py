@@ -17,12 +17,12 @@ from relay.database.schema.migrate import compare, migrate
 from relay.database.schema.migration import migrations
 from relay.local.postgres import find_binaries
 from tests.integration.schema.catalog import catalog
-from tests.integration.schema.rows import connected, value
 from tests.integration.schema.steps import NAMES
 from tests.support.command import completed
 from tests.support.majors import ONLY_STANDARD_STRINGS
 from tests.support.pages import inline_code, snippet
 from tests.support.pages import text as page
+from tests.support.schema.rows import connected, value
 
 
 def script(*arguments: str) -> subprocess.CompletedProcess[str]:

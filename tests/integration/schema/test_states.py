@@ -3,7 +3,7 @@
 import pytest
 from psycopg import errors, sql
 
-from tests.integration.schema.rows import Connection, insert, value
+from tests.support.schema.rows import Connection, insert, value
 
 Columns = dict[str, object]
 

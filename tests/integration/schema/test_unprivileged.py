@@ -8,7 +8,7 @@ from relay.database.connection.sharing import is_shared
 from relay.database.schema.endpoints import set_up_endpoints
 from relay.database.schema.migrator import Migrator
 from relay.errors import DatabaseUnavailableError, SchemaError
-from tests.conftest import Connection
+from tests.support.table import Connection
 
 
 def migrator(connection: Connection) -> Migrator:

@@ -4,7 +4,7 @@ import pytest
 from psycopg import errors
 
 from relay.model.fleet import ALIVE_S
-from tests.integration.schema.rows import Connection, insert, rows, subscribe
+from tests.support.schema.rows import Connection, insert, rows, subscribe
 
 IDLE = "SELECT setval('outbox.idle', extract(epoch FROM clock_timestamp())::bigint)"
 EXPIRED = f"SELECT setval('outbox.idle', (date_part('epoch', clock_timestamp()) - {ALIVE_S + 1})::bigint)"

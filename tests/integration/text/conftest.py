@@ -13,13 +13,12 @@ from relay.database.schema.migrate import migrate
 from relay.endpoints.scope import Scope
 from relay.operator.endpoints.catalogue import sync_catalogue
 from relay.web.admin.guard import COOKIE
-from tests.conftest import Connection
-from tests.integration.endpoints.policy import policy
-from tests.integration.portal import customers as portal
-from tests.integration.web import dashboard
-from tests.integration.web.seed import seed
 from tests.support.beats import beating
+from tests.support.endpoints.policy import policy
 from tests.support.postgres import Postgres
+from tests.support.table import Connection
+from tests.support.web import dashboard, portal
+from tests.support.web.seed import seed
 
 POLICY = policy(max_per_tenant=100, tests_per_hour=1_000, resends_per_hour=1_000)
 

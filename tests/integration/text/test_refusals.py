@@ -11,12 +11,12 @@ import pytest
 from relay.database.statements import SQL
 from relay.local.sandbox import Sandbox
 from relay.web.admin.guard import FORM_TOKEN
-from tests.integration.endpoints.conftest import added, rows
-from tests.integration.portal.customers import text
 from tests.integration.text.conftest import World
-from tests.integration.web.dashboard import TOKENS, form_token, log_in
-from tests.support.endpoints import KEY, SECTION
-from tests.support.replica import Installation
+from tests.support.endpoints.installation import KEY, SECTION
+from tests.support.endpoints.rows import added, rows
+from tests.support.installation import Installation
+from tests.support.web.dashboard import TOKENS, form_token, log_in
+from tests.support.web.portal import text
 
 REFUSAL = "the character ’ (U+2019) is not in the database's encoding; replace or remove it"
 

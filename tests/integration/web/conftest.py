@@ -5,9 +5,9 @@ from collections.abc import AsyncIterator
 import httpx
 import pytest
 
-from tests.conftest import Connection
-from tests.integration.web.dashboard import TOKENS, Site, log_in, site
-from tests.integration.web.seed import Seeded, seed
+from tests.support.table import Connection
+from tests.support.web.dashboard import TOKENS, Site, log_in, site
+from tests.support.web.seed import Seeded, seed
 
 
 @pytest.fixture

@@ -10,11 +10,11 @@ from jsonschema import Draft202012Validator  # type: ignore[import-untyped]
 from openapi_spec_validator import OpenAPIV31SpecValidator
 
 from relay.web.admin.openapi import document
-from tests.conftest import Connection
-from tests.integration.web.dashboard import TOKENS, Site
 from tests.integration.web.documents import closed
-from tests.integration.web.seed import MARKUP, Seeded, one, record_traffic
 from tests.integration.web.test_authorisation import API, is_for_endpoints
+from tests.support.table import Connection
+from tests.support.web.dashboard import TOKENS, Site
+from tests.support.web.seed import MARKUP, Seeded, one, record_traffic
 
 DOCUMENT = document()
 _CLOSED = closed(DOCUMENT["components"])

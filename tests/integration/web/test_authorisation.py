@@ -13,9 +13,9 @@ from starlette.staticfiles import StaticFiles
 from relay.web.admin.access import SignOn
 from relay.web.admin.app import mount
 from relay.web.admin.service import AdminService
-from tests.conftest import Connection
-from tests.integration.web.dashboard import TOKENS, Site, form_token, site
-from tests.integration.web.seed import Seeded, one
+from tests.support.table import Connection
+from tests.support.web.dashboard import TOKENS, Site, form_token, site
+from tests.support.web.seed import Seeded, one
 
 
 @dataclass(frozen=True)

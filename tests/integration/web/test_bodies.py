@@ -7,7 +7,7 @@ import pytest
 from relay.model.body import BodySecret
 from relay.model.destination import RequestForm
 from relay.rules.requests.body_syntax import parse_body
-from tests.integration.web.dashboard import TOKENS, log_in, site
+from tests.support.web.dashboard import TOKENS, log_in, site
 
 FORM = RequestForm("*", body=parse_body({"text": "<i>{$.a}", "key": BodySecret("hunter2")}), content_type="a/b")
 

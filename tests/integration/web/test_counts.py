@@ -8,9 +8,8 @@ import httpx
 from relay.operator.jobs.listing import COUNTED
 from relay.text.counts import counted
 from relay.web.admin.service import OFFERED
-from tests.conftest import Connection
-from tests.integration.web.seed import Seeded
-from tests.support.table import rows
+from tests.support.table import Connection, rows
+from tests.support.web.seed import Seeded
 
 # The text of such a link begins with its count. A link to one job has its id instead, and a rate has a decimal point.
 _COUNT = re.compile(r'<a href="(/admin/(?:jobs|dead)\?[^"]+)">(\d+)(?: [^<]*)?</a>')

@@ -27,13 +27,13 @@ from relay.runtime.replica import Replica
 from relay.runtime.senders import Senders
 from relay.web import health
 from relay.web.server import serve
-from tests.conftest import Connection
-from tests.integration.telemetry.metrics.scrape import Web
 from tests.support.cases import long_except
+from tests.support.installation import Installation
 from tests.support.ports import free_port
 from tests.support.postgres import Postgres
 from tests.support.receiver import Arrival, Receiver, status
-from tests.support.replica import Installation
+from tests.support.table import Connection
+from tests.support.telemetry.scrape import Web
 
 LOOPS = (
     "claim",

@@ -4,7 +4,7 @@ import httpx
 import pytest
 
 from relay.web.admin.access import GUESSES
-from tests.integration.web.dashboard import TOKENS, Site, form_token, log_in
+from tests.support.web.dashboard import TOKENS, Site, form_token, log_in
 
 
 async def test_the_login_returns_to_the_requested_page(anybody: httpx.AsyncClient) -> None:

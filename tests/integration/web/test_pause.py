@@ -3,9 +3,9 @@
 import httpx
 
 from relay.web.admin.guard import FORM_TOKEN
-from tests.conftest import Connection
-from tests.integration.web.dashboard import TOKENS, Site, form_token
-from tests.integration.web.seed import one
+from tests.support.table import Connection
+from tests.support.web.dashboard import TOKENS, Site, form_token
+from tests.support.web.seed import one
 
 PAUSE = "SELECT paused_why, paused_until FROM outbox.destination"
 

@@ -3,9 +3,9 @@
 import httpx
 import pytest
 
-from tests.conftest import Connection
-from tests.integration.web.dashboard import TOKENS, Site
 from tests.integration.web.test_api import conforms
+from tests.support.table import Connection
+from tests.support.web.dashboard import TOKENS, Site
 
 DAY = {"destination": "billing", "since": "2026-01-02", "until": "2026-01-02"}
 RANGE = {"since": "2026-01-02T00:00:00+00:00", "until": "2026-01-02T23:59:59.999999+00:00"}

@@ -1,12 +1,11 @@
 """The dashboard of a running replica."""
 
-from tests.conftest import Connection
-from tests.integration.web.dashboard import TOKENS, log_in
-from tests.support import web
+from tests.support.installation import Installation
 from tests.support.ports import free_port
 from tests.support.receiver import Receiver
-from tests.support.replica import Installation
-from tests.support.table import until
+from tests.support.table import Connection, until
+from tests.support.web import server as web
+from tests.support.web.dashboard import TOKENS, log_in
 
 WAKE = "the-token-that-only-wakes"
 

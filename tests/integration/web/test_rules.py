@@ -8,9 +8,8 @@ import pytest
 from relay.model.destination import RequestForm
 from relay.rules.matching.filter_syntax import parse_filter
 from relay.web.admin.guard import FORM_TOKEN
-from tests.conftest import Connection
-from tests.integration.web.dashboard import TOKENS, Site, form_token
-from tests.support.table import value
+from tests.support.table import Connection, value
+from tests.support.web.dashboard import TOKENS, Site, form_token
 
 BY = 'superseded by <a href="/admin/jobs/7">job 7</a>'
 

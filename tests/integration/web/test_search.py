@@ -7,9 +7,9 @@ import pytest
 
 from relay.operator.jobs import listing
 from relay.web.admin import service
-from tests.conftest import Connection
-from tests.integration.web.dashboard import TOKENS
 from tests.integration.web.test_counts import listed
+from tests.support.table import Connection
+from tests.support.web.dashboard import TOKENS
 
 # The jobs 1 to 4 of order 42 are followed by 50 others, and by one more of it.
 HISTORY = """

@@ -7,7 +7,7 @@ from starlette.responses import PlainTextResponse
 from starlette.routing import Route
 
 from relay.web.server import serve
-from tests.integration.web.dashboard import Site
+from tests.support.web.dashboard import Site
 
 MIB = 1 << 20
 

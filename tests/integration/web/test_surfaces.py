@@ -1,6 +1,6 @@
 """Whatever changes the outbox can be done from the command line, the API and the dashboard."""
 
-from tests.integration.web.surfaces import PAGE, surfaces, written
+from tools.generators.changes_table import PAGE, surfaces, written
 
 
 def test_no_surface_lacks_a_change() -> None:

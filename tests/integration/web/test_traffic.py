@@ -9,8 +9,8 @@ import pytest
 from relay.database.connection.pool import Database
 from relay.operator.status.traffic import PERIODS, History, Step, history
 from relay.web.admin import chart
-from tests.conftest import Connection
-from tests.integration.database.plan import Mode, Planner, buffers
+from tests.support.engine.plan import Mode, Planner, buffers
+from tests.support.table import Connection
 
 AT = datetime(2026, 1, 1, tzinfo=UTC)
 

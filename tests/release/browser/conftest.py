@@ -9,11 +9,11 @@ from typing import Any
 import pytest
 from playwright.async_api import Browser, BrowserType, Page, async_playwright
 
-from tests.conftest import Connection
-from tests.integration.web.dashboard import TOKENS, Site, site
-from tests.integration.web.seed import Seeded, record_traffic, seed
 from tests.release.browser.axe import axe
 from tests.support import outside
+from tests.support.table import Connection
+from tests.support.web.dashboard import TOKENS, Site, site
+from tests.support.web.seed import Seeded, record_traffic, seed
 
 # In CI, Chromium runs as root and without a GPU. It must connect only to the dashboard.
 FLAGS = [

@@ -4,9 +4,9 @@ from pathlib import Path
 
 from playwright.async_api import Page
 
-from tests.conftest import Connection
-from tests.integration.web.seed import Seeded
 from tests.release.browser.conftest import Open
+from tests.support.table import Connection
+from tests.support.web.seed import Seeded
 
 IMAGES = Path(__file__).parents[3] / "docs" / "images"
 # The history that fits the seeded outbox: billing has failed for nine minutes, and shipping is paused.

@@ -6,10 +6,10 @@ import pytest
 from playwright.async_api import Page, expect
 from psycopg.conninfo import make_conninfo
 
-from tests.integration.web.dashboard import TOKENS, Site, site_of
-from tests.integration.web.seed import Seeded
 from tests.release.browser.axe import in_each_window, violations
 from tests.release.browser.conftest import Open
+from tests.support.web.dashboard import TOKENS, Site, site_of
+from tests.support.web.seed import Seeded
 
 
 @pytest.fixture

@@ -7,23 +7,13 @@ import pytest
 from playwright.async_api import Page, expect
 
 from relay.endpoints.scope import Scope
-from tests.conftest import Connection
-from tests.integration.endpoints.conftest import (
-    BACKING_OFF,
-    DEAD,
-    DONE,
-    acme,
-    added,
-    database,
-    failed,
-    globex,
-    job,
-    rows,
-)
-from tests.integration.endpoints.policy import POLICY
-from tests.integration.web.dashboard import Site, site
 from tests.release.browser.axe import violations
 from tests.release.browser.conftest import Open
+from tests.support.endpoints.fixtures import acme, database, globex
+from tests.support.endpoints.policy import POLICY
+from tests.support.endpoints.rows import BACKING_OFF, DEAD, DONE, added, failed, job, rows
+from tests.support.table import Connection
+from tests.support.web.dashboard import Site, site
 
 __all__ = ["acme", "database", "globex"]
 

@@ -5,8 +5,8 @@ from urllib.parse import urlsplit
 import pytest
 from playwright.async_api import expect
 
-from tests.integration.web.dashboard import TOKENS, site
 from tests.support.nginx import nginx
+from tests.support.web.dashboard import TOKENS, site
 
 _HOST = "proxy_set_header Host $http_host;"
 

@@ -5,11 +5,11 @@ from collections.abc import AsyncIterator
 import pytest
 from playwright.async_api import expect
 
-from tests.integration.web.dashboard import Site, site_of
-from tests.integration.web.databases.known import Known
 from tests.integration.web.databases.test_sleep import ASLEEP, AWAKE
-from tests.integration.web.seed import Seeded
 from tests.release.browser.conftest import Open
+from tests.support.web.dashboard import Site, site_of
+from tests.support.web.known import Known
+from tests.support.web.seed import Seeded
 
 
 @pytest.fixture

@@ -4,8 +4,8 @@ from collections.abc import Mapping
 from pathlib import Path
 
 from relay.config import Settings, load
-from tests.release.chart.helm import Manifest
 from tests.release.chart.pod import one, specs
+from tests.support.chart.helm import Manifest
 
 MOUNT = "/run/relay"
 

@@ -2,7 +2,7 @@ from collections.abc import Iterator
 
 import pytest
 
-from tests.release.chart.helm import ROOT, Engine, Helm3, Helm4
+from tests.support.chart.helm import ROOT, Engine, Helm3, Helm4
 
 CACHE = ROOT / ".cache/helm-mcp"
 

@@ -11,7 +11,7 @@ from pathlib import Path
 
 from pydantic import ValidationError
 
-from tests.release.chart.helm import Manifest
+from tests.support.chart.helm import Manifest
 
 CACHE = Path(__file__).parents[3] / ".cache/keda"
 PACKAGES = ("cloudcoil==0.6.0", "cloudcoil-models-keda==2.16.1.0")

@@ -2,7 +2,7 @@
 
 from typing import Any
 
-from tests.release.chart.helm import RELEASE, Manifest
+from tests.support.chart.helm import RELEASE, Manifest
 
 Spec = dict[str, Any]
 

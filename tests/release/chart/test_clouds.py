@@ -6,9 +6,9 @@ import pytest
 import yaml
 
 from tests.release.chart.configuration import settings_of
-from tests.release.chart.helm import Helm4, RefusedError
-from tests.release.chart.matrix import MATRIX
 from tests.release.chart.pod import one, specs
+from tests.support.chart.helm import Helm4, RefusedError
+from tests.support.chart.matrix import MATRIX
 from tests.support.pages import snippet
 
 VALUES = MATRIX["workload identity"]

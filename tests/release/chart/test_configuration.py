@@ -10,9 +10,9 @@ from relay.errors import ConfigError
 from relay.model.body import NO_BODY
 from relay.model.destination import RequestForm
 from tests.release.chart.configuration import MOUNT, settings_of
-from tests.release.chart.helm import Engine, Helm4, RefusedError
-from tests.release.chart.matrix import BILLING, DATABASE, MATRIX
 from tests.release.chart.pod import specs
+from tests.support.chart.helm import Engine, Helm4, RefusedError
+from tests.support.chart.matrix import BILLING, DATABASE, MATRIX
 
 # What the Secrets hold; every other key is a text of no meaning.
 CONTENT = {

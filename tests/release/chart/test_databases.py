@@ -11,11 +11,11 @@ import pytest
 
 from relay.config.databases import section as databases
 from tests.release.chart.configuration import settings_of
-from tests.release.chart.helm import CHART, Engine, Helm4
-from tests.release.chart.matrix import MATRIX
 from tests.release.chart.pod import specs
 from tests.release.chart.test_configuration import CONTENT
 from tests.release.chart.test_upgraded import RELEASED
+from tests.support.chart.helm import CHART, Engine, Helm4
+from tests.support.chart.matrix import MATRIX
 
 VALUES = MATRIX["several databases"]
 AS_OWNER = {"Job relay-setup", "Pod relay-deliver"}

@@ -9,8 +9,8 @@ import pytest
 import yaml
 
 from relay.telemetry import instruments
-from tests.release.chart.helm import CHART, Engine, Helm4
 from tests.release.chart.pod import containers, one, specs
+from tests.support.chart.helm import CHART, Engine, Helm4
 from tests.support.pages import snippet, text
 
 PAGE = "docs/deploy/kubernetes.md"

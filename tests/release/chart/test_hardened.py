@@ -4,9 +4,9 @@ from collections.abc import Iterator
 
 import pytest
 
-from tests.release.chart.helm import Helm4
-from tests.release.chart.matrix import MATRIX
 from tests.release.chart.pod import Spec, containers, one, specs
+from tests.support.chart.helm import Helm4
+from tests.support.chart.matrix import MATRIX
 
 PODS = {f"{row}: {name}": pod for row, values in MATRIX.items() for name, pod in specs(Helm4().render(values)).items()}
 CONTAINERS = {f"{name}: {each['name']}": each for name, pod in PODS.items() for each in containers(pod)}

@@ -2,9 +2,9 @@
 
 import pytest
 
-from tests.release.chart.helm import Helm4
-from tests.release.chart.matrix import MATRIX
 from tests.release.chart.pod import one
+from tests.support.chart.helm import Helm4
+from tests.support.chart.matrix import MATRIX
 
 EVERY_HOOK = MATRIX["other containers and objects"]
 POLICY = "helm.sh/hook-delete-policy"

@@ -7,8 +7,8 @@ import yaml
 from psycopg.conninfo import conninfo_to_dict
 
 from tests.release.chart.configuration import settings_of
-from tests.release.chart.helm import Engine, Helm4, RefusedError
 from tests.release.chart.pod import specs
+from tests.support.chart.helm import Engine, Helm4, RefusedError
 from tests.support.pages import snippet
 
 VALUES = yaml.safe_load(snippet("docs/deploy/chart-examples.md", "values token")) | {

@@ -6,12 +6,12 @@ from pathlib import Path
 import pytest
 
 from tests.release.chart.configuration import environment_of
-from tests.release.chart.helm import Helm4
-from tests.release.chart.matrix import DATABASE
 from tests.release.chart.pod import specs
 from tests.release.chart.test_configuration import CONTENT
 from tests.release.chart.test_sleep import TOKEN, WITH_PORTAL
-from tests.release.upgrade.checkout import installed
+from tests.support.chart.helm import Helm4
+from tests.support.chart.matrix import DATABASE
+from tests.support.releases import installed
 
 # The first use of a release installs it.
 pytestmark = pytest.mark.timeout(600)

@@ -9,11 +9,11 @@ from pathlib import Path
 import psycopg
 import pytest
 
-from tests.release.chart.helm import CHART, ROOT
 from tests.release.chart.test_served import prepare
-from tests.release.upgrade.checkout import installed
-from tests.release.upgrade.surfaces.declared import OF_CHARTS
+from tests.support.chart.helm import CHART, ROOT
 from tests.support.git import git
+from tests.support.releases import installed
+from tools.surfaces.declared import OF_CHARTS
 
 # The first use of a release installs it.
 pytestmark = pytest.mark.timeout(600)

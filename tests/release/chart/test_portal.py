@@ -5,10 +5,10 @@ from pathlib import Path
 import pytest
 
 from tests.release.chart.configuration import settings_of
-from tests.release.chart.helm import Engine, Helm4, RefusedError
-from tests.release.chart.matrix import DATABASE, MATRIX
 from tests.release.chart.pod import one, specs
 from tests.release.chart.test_configuration import CONTENT
+from tests.support.chart.helm import Engine, Helm4, RefusedError
+from tests.support.chart.matrix import DATABASE, MATRIX
 
 VALUES = MATRIX["portal"]
 NAME = "relay-portal"

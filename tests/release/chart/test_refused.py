@@ -5,8 +5,8 @@ from typing import Any
 import pytest
 import yaml
 
-from tests.release.chart.helm import CHART, Engine, RefusedError
-from tests.release.chart.matrix import BACKLOG, BILLING, DATABASE
+from tests.support.chart.helm import CHART, Engine, RefusedError
+from tests.support.chart.matrix import BACKLOG, BILLING, DATABASE
 
 Values = dict[str, Any]
 

@@ -2,9 +2,9 @@
 
 import pytest
 
-from tests.release.chart.helm import Engine
-from tests.release.chart.matrix import MATRIX
 from tests.release.chart.valid import VERSIONS, faults
+from tests.support.chart.helm import Engine
+from tests.support.chart.matrix import MATRIX
 
 pytestmark = pytest.mark.parametrize("row", MATRIX)
 OLDEST, *BETWEEN, NEWEST = VERSIONS

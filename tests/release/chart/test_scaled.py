@@ -5,9 +5,9 @@ import shutil
 
 import pytest
 
-from tests.release.chart.helm import CHART, RefusedError
-from tests.release.chart.matrix import DATABASE
 from tests.release.chart.pod import one
+from tests.support.chart.helm import CHART, RefusedError
+from tests.support.chart.matrix import DATABASE
 
 REPLICAS = {"f:spec": {"f:replicas": {}}}
 HELM_3 = {"manager": "helm", "operation": "Update", "fieldsV1": REPLICAS}

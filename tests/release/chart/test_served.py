@@ -7,7 +7,7 @@ import sys
 import psycopg
 import pytest
 
-from tests.release.chart.helm import CHART
+from tests.support.chart.helm import CHART
 from tests.support.ports import free_port
 
 REPLICA = """

@@ -11,10 +11,10 @@ import pytest
 import yaml
 
 from tests.release.chart.configuration import settings_of
-from tests.release.chart.helm import CHART, Engine, Helm4
-from tests.release.chart.matrix import MATRIX
 from tests.release.chart.pod import one, specs
 from tests.release.chart.test_configuration import CONTENT
+from tests.support.chart.helm import CHART, Engine, Helm4
+from tests.support.chart.matrix import MATRIX
 from tests.support.configuration import merged
 from tests.support.pages import snippet
 from tests.support.receiver import Receiver, status

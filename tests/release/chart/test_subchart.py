@@ -7,8 +7,8 @@ from typing import Any
 import pytest
 import yaml
 
-from tests.release.chart.helm import CHART, Engine, RefusedError
-from tests.release.chart.matrix import MATRIX
+from tests.support.chart.helm import CHART, Engine, RefusedError
+from tests.support.chart.matrix import MATRIX
 
 VERSION = yaml.safe_load((CHART / "Chart.yaml").read_text())["version"]
 

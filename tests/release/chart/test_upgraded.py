@@ -6,9 +6,9 @@ from pathlib import Path
 import pytest
 import yaml
 
-from tests.release.chart.helm import CHART, Engine
-from tests.release.chart.matrix import BACKLOG, DATABASE, MATRIX
 from tests.release.chart.pod import one
+from tests.support.chart.helm import CHART, Engine
+from tests.support.chart.matrix import BACKLOG, DATABASE, MATRIX
 
 RELEASED = Path(__file__).with_name("values-c051702.yaml")
 PERCENT = "targetCPUUtilizationPercentage"

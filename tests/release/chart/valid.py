@@ -10,7 +10,7 @@ from referencing import Registry, Resource
 
 from tests.release.chart import keda
 from tests.release.chart.crd import SCHEMAS
-from tests.release.chart.helm import Manifest
+from tests.support.chart.helm import Manifest
 
 VERSIONS = [f"1.{minor}" for minor in range(27, 38)]
 

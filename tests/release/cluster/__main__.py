@@ -29,9 +29,9 @@ from tests.release.cluster.images import with_buildah, with_docker
 from tests.release.cluster.installation import Installation
 from tests.release.cluster.terminal import Terminal
 from tests.release.cluster.traffic import answer_slowly
-from tests.release.upgrade.checkout import OLDER, installed
 from tests.support.pages import ROOT
 from tests.support.receiver import Receiver
+from tests.support.releases import OLDER, installed
 
 Scenario = Callable[[Installation], Awaitable[None]]
 FIGURES = ("jobs", "lost", "inversions", "duplicates")

@@ -19,10 +19,10 @@ import psycopg
 import trustme
 
 from relay.local.sandbox import NOBODY, Sandbox, is_root
-from tests.conftest import OPTIONS
 from tests.release.identity.stand_ins import AwsStandIn
 from tests.support.majors import binaries
 from tests.support.postgres import Postgres
+from tests.support.surroundings import OPTIONS
 
 #: A name that the relay must take for another machine's. The resolver reads it as 127.0.0.1.
 REMOTE = "127.1"

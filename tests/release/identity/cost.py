@@ -15,12 +15,12 @@ from pathlib import Path
 
 import uvloop
 
+from benchmarks.rig import receiver
 from relay.http.sender import Sender
 from relay.model.delivery import Answer
 from relay.model.destination import AwsIdentity, Destination, FixedAuth, GoogleIdentity
 from relay.operator.direct_delivery import unstored_job
 from relay.rules.requests.headers import headers
-from tests.bench.rig import receiver
 from tests.release.identity.conftest import _FOREIGN  # importing it refuses a machine with a network
 from tests.release.identity.stand_ins import AwsStandIn, GoogleStandIn
 

@@ -10,7 +10,7 @@ import re
 
 import pytest
 
-from tests.support.replica import Installation
+from tests.support.installation import Installation
 
 INSERT = "INSERT INTO outbox.job (topic, destination, entity_key, payload) VALUES ('t', %s, %s, '{\"a\": \"é\"}')"
 # The end of `url`, with its canonical path and query.

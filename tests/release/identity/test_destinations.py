@@ -12,18 +12,18 @@ from aiohttp import web
 
 from relay.local.postgres import find_binaries
 from relay.model.destination import AwsIdentity, AzureIdentity, GoogleIdentity
-from tests.integration.telemetry.traces.collector import Collector
 from tests.release.identity.stand_ins import POD_TOKEN, REGION
-from tests.support.endpoints import enable
+from tests.support.endpoints.installation import enable
+from tests.support.endpoints.tenants import add
+from tests.support.installation import Installation
+from tests.support.loading import loaded
 from tests.support.pages import snippet
 from tests.support.ports import free_port
 from tests.support.receiver import status
-from tests.support.replica import Installation
 from tests.support.table import rows, until
+from tests.support.telemetry.collector import Collector
 from tests.system.credentials.test_leaks import forms
-from tests.system.endpoints.tenants import add
 from tests.system.security import test_secrets as web_pages
-from tests.unit.config.conftest import loaded
 
 __all__ = ["loaded"]  # a fixture
 

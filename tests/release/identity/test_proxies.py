@@ -19,13 +19,13 @@ from relay.model.destination import Destination, Tls
 from relay.model.endpoints import EndpointProxy
 from tests.support import names as resolving
 from tests.support import outside
-from tests.support.endpoints import enable
+from tests.support.endpoints.installation import enable
+from tests.support.endpoints.tenants import add, ends, insert, numbers
+from tests.support.installation import Installation
 from tests.support.pages import snippet
 from tests.support.ports import free_port, listens
 from tests.support.receiver import HEADERS, Receiver, keep_answering, receiving
-from tests.support.replica import Installation
 from tests.support.table import rows
-from tests.system.endpoints.tenants import add, ends, insert, numbers
 
 names = resolving.names
 pytestmark = pytest.mark.usefixtures("names")

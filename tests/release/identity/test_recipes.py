@@ -12,8 +12,8 @@ from botocore.session import Session
 
 from tests.release.identity import services
 from tests.release.identity.listening import listening
+from tests.support.installation import Installation
 from tests.support.pages import snippet
-from tests.support.replica import Installation
 from tests.support.table import rows, until, value
 
 PAGE = "docs/produce/bodies.md"

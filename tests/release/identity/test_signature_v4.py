@@ -7,7 +7,7 @@ from botocore.exceptions import ClientError
 from botocore.session import Session
 
 from tests.release.identity.seaweed import READER, WRITER, seaweed
-from tests.support.replica import Installation
+from tests.support.installation import Installation
 from tests.support.table import rows, until
 
 REGION = "us-east-1"

@@ -16,9 +16,9 @@ from psycopg.conninfo import conninfo_to_dict
 
 from relay.database.schema.migrate import compare, migrate
 from relay.database.schema.upgrade import script
+from tests.support.manual.producers import TRACEPARENT, assert_created
 from tests.support.npm import modules
 from tests.support.pages import blocks, snippet
-from tests.system.producers.scenario import TRACEPARENT, assert_created
 
 DRIVERS = Path(__file__).parent / "producers"
 JDBC = "/usr/share/java/postgresql.jar"

@@ -14,11 +14,11 @@ from pathlib import Path
 import pytest
 
 from relay.local.sandbox import Sandbox
-from tests.conftest import Connection
 from tests.release.languages.test_producers import GO_CACHE
+from tests.support.installation import Installation
+from tests.support.manual.receivers import Program, check, page
 from tests.support.npm import modules
-from tests.support.replica import Installation
-from tests.system.docs.programs import Program, check, page
+from tests.support.table import Connection
 
 DRIVERS = Path(__file__).parent / "receivers"
 JARS = ":".join(

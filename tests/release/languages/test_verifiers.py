@@ -12,9 +12,9 @@ import pytest
 from relay.http.sender import Sender
 from relay.model.delivery import Answer
 from relay.rules.requests.headers import headers
+from tests.support.loading import Load
 from tests.support.npm import modules
 from tests.system.credentials.test_signatures import JOB, SECRET, configured
-from tests.unit.config.conftest import Load
 
 LIBRARIES = ("@octokit/webhooks@14", "@shopify/shopify-api@15")
 

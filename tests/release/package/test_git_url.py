@@ -7,8 +7,8 @@ from pathlib import Path
 
 import pytest
 
+from tests.support.build import Built, unpack
 from tests.support.pages import snippet
-from tests.system.package.build import Built, unpack
 
 COMMIT = """
 git init --quiet && git add . && git -c user.name=test -c user.email=test@example.com commit --quiet --message test

@@ -20,11 +20,11 @@ from psycopg.conninfo import make_conninfo
 
 from relay import __version__
 from relay.local.sandbox import Sandbox
+from tests.support.build import ROOT, Built, unpack
 from tests.support.databases import run
 from tests.support.pages import inline_code, table
 from tests.support.postgres import Postgres
 from tests.support.pythons import pythons
-from tests.system.package.build import ROOT, Built, unpack
 
 pytestmark = pytest.mark.timeout(400)
 

@@ -14,11 +14,11 @@ import pytest
 from psycopg.conninfo import conninfo_to_dict, make_conninfo
 
 from relay.database.schema.migrate import migrate
-from tests.integration.schema.rows import connected, value
-from tests.release.upgrade.checkout import RELEASES, installation_of
-from tests.release.upgrade.surfaces import commands, endpoints
-from tests.support.endpoints import enable
-from tests.support.replica import Installation
+from tests.support.endpoints.installation import enable
+from tests.support.installation import Installation
+from tests.support.releases import RELEASES, installation_of
+from tests.support.schema.rows import connected, value
+from tools.surfaces import commands, endpoints
 
 LOGINS = {"upgrade_relay": "outbox_relay", "upgrade_reader": "outbox_reader"}
 FILTERS = ("--tenant acme", "--topic stored.*", "--entity stored-1-1", "--since 1h", "--until 1h", "--error 503")

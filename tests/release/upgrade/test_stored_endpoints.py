@@ -9,11 +9,11 @@ import json
 import pytest
 from standardwebhooks import Webhook
 
-from tests.integration.schema.rows import connected
-from tests.release.upgrade.checkout import RELEASES, installation_of
-from tests.support.endpoints import enable
-from tests.support.replica import Installation
-from tests.system.endpoints.tenants import insert
+from tests.support.endpoints.installation import enable
+from tests.support.endpoints.tenants import insert
+from tests.support.installation import Installation
+from tests.support.releases import RELEASES, installation_of
+from tests.support.schema.rows import connected
 
 FIRST_WITH_ENDPOINTS = 43
 

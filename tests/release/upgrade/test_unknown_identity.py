@@ -2,7 +2,7 @@
 
 import signal
 
-from tests.release.upgrade.checkout import installation_of
+from tests.support.releases import installation_of
 
 
 async def test_an_older_replica_refuses_an_identity_and_says_so(sandbox, tmp_path, new_database, receiver):

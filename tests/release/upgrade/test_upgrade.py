@@ -17,11 +17,11 @@ from relay.database.connection.pool import Database
 from relay.database.schema.diff import diff_schema
 from relay.database.schema.migrate import compare, migrate
 from relay.database.schema.upgrade import script
-from tests.integration.schema.dependents import assert_dependents_work, create_dependents
-from tests.integration.schema.rows import column, connected, rows, value
-from tests.release.upgrade.checkout import OLDER, installation_of
 from tests.stress.rollout.load import out_of_order
 from tests.support.receiver import Receiver
+from tests.support.releases import OLDER, installation_of
+from tests.support.schema.dependents import assert_dependents_work, create_dependents
+from tests.support.schema.rows import column, connected, rows, value
 
 STORED = {
     "job": "starts_with(topic, 'stored.')",

@@ -7,8 +7,8 @@ from pathlib import Path
 
 from tests.support.configuration import write
 from tests.support.databases import run
-from tests.support.endpoints import KEY
-from tests.support.replica import Installation
+from tests.support.endpoints.installation import KEY
+from tests.support.installation import Installation
 
 _ENDPOINTS = {
     "keys": [{"env": "ENDPOINT_KEY"}],

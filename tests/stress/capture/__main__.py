@@ -14,9 +14,9 @@ import random
 import sys
 from typing import Any
 
-from tests.bench import capture as cost
-from tests.release.matrix import MAJORS
+from benchmarks import capture as cost
 from tests.stress.capture.mirror import FULL, QUICK, Plan, Result, mirror
+from tools.matrix import MAJORS
 
 _PARTS = ("mirror", "cost")
 _SHOWN = 5

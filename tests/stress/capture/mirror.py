@@ -17,9 +17,10 @@ from tests.stress.capture.migrations import KINDS, Migrations
 from tests.stress.capture.writers import Work, write
 from tests.stress.chaos.drain import drained
 from tests.support import majors
+from tests.support.installation import Installation, Replica
 from tests.support.postgres import Postgres
 from tests.support.receiver import Arrival, Receiver
-from tests.support.replica import PATIENCE_S, Installation, Replica
+from tests.support.waiting import PATIENCE_S
 
 WRITERS = 4
 # Random writers deadlock often.

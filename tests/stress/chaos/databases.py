@@ -18,6 +18,7 @@ from tests.stress.chaos.liveness import Journal
 from tests.stress.chaos.oracle import Blow
 from tests.stress.chaos.producers import LOCKED, LOOSE, Producer, RuledProducer
 from tests.stress.chaos.sampler import Sampler
+from tests.support.history import RECORD
 from tests.support.postgres import Postgres
 
 #: The logins of replicas and commands, and of LISTEN, for which a pooler keeps the session.
@@ -56,7 +57,8 @@ class Server:
             await _execute(dsn, f"GRANT outbox_relay TO {LOGIN}".encode())
         if installation.has("captures"):
             await _execute(owner, captures.SET_UP)
-        for file in ("history.sql", "changes.sql", "tenants.sql"):
+        await _execute(dsn, RECORD)
+        for file in ("changes.sql", "tenants.sql"):
             await _execute(dsn, (Path(__file__).parent / file).read_bytes())
         await _execute(dsn, timers.SET_UP)
         await _execute(dsn, b"INSERT INTO chaos.entity SELECT unnest(%s::text[])", LOCKED + LOOSE + timers.ENTITIES)

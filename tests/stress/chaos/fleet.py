@@ -10,7 +10,7 @@ from pathlib import Path
 from relay.local.sandbox import Sandbox
 from tests.support.command import Forked
 from tests.support.configuration import Groups, merged, write
-from tests.support.endpoints import KEY
+from tests.support.endpoints.installation import KEY
 from tests.support.program import Program, ended, environment_with
 
 DEADLINE_S = 0.5

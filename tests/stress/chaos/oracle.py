@@ -12,9 +12,9 @@ from typing import Any, NamedTuple
 from psycopg import AsyncConnection
 
 from relay.model.discard import DISCARD_REASONS
-from tests.stress.chaos import rules
 from tests.stress.chaos.fleet import Fleet
 from tests.stress.chaos.receiver import LATE, Arrival
+from tests.support.history import OVERTAKEN, rules
 
 Row = tuple[Any, ...]
 
@@ -164,7 +164,7 @@ async def judge(connection: AsyncConnection, arrivals: list[Arrival], verdict: V
     _same_bytes(jobs, arrivals, verdict)
     _order(arrivals, verdict, fleet)
     _one_open(arrivals, verdict, fleet)
-    overtaken = await (await connection.execute((Path(__file__).parent / "overtaken.sql").read_bytes())).fetchall()
+    overtaken = await (await connection.execute(OVERTAKEN)).fetchall()
     verdict.overtaken_claims = len(overtaken)
     _conclude(verdict, overtaken)
 

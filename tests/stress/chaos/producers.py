@@ -9,8 +9,8 @@ from collections.abc import Callable
 import psycopg
 from psycopg import AsyncConnection
 
-from tests.stress.chaos import rules
 from tests.stress.chaos.marks import mark
+from tests.support.history import rules
 
 LOCKED = [f"locked-{n}" for n in range(30)]
 LOOSE = [f"loose-{n}" for n in range(8)]

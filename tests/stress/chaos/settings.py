@@ -2,11 +2,12 @@
 
 from pathlib import Path
 
-from tests.stress.chaos import captures, rules, tenants
+from tests.stress.chaos import captures, tenants
 from tests.stress.chaos.incidents import INCIDENTS, STEADY
 from tests.stress.chaos.installation import DEADLINE_S, LEASE_S, Installation
 from tests.stress.chaos.receiver import REQUESTS
 from tests.support.configuration import Groups
+from tests.support.history import rules
 
 #: The destinations that fail at random.
 NOISY = ("block", "skip")

@@ -14,7 +14,6 @@ import trustme
 from psycopg.conninfo import make_conninfo
 
 from relay.local.sandbox import Sandbox
-from tests.conftest import new_sandbox
 from tests.stress.chaos import settings, stalls
 from tests.stress.chaos.balancer import Balancer
 from tests.stress.chaos.databases import LISTENER, LOGIN, Member, Server
@@ -30,6 +29,7 @@ from tests.support.distance import distant
 from tests.support.pooler import pgbouncer
 from tests.support.ports import free_port
 from tests.support.postgres import Postgres
+from tests.support.surroundings import new_sandbox
 
 #: After an error, a loop of a replica tries again within 5 s and a half of that.
 RECONNECT_S = 8.0

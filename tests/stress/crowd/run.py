@@ -14,11 +14,11 @@ from typing import Any
 
 import psycopg
 
+from benchmarks import cpu
+from benchmarks.arrivals import HANGING, Arrivals
+from benchmarks.rig import ENVIRONMENT
 from relay.database.schema.migrate import migrate
 from relay.local.sandbox import Sandbox
-from tests.bench import cpu
-from tests.bench.arrivals import HANGING, Arrivals
-from tests.bench.rig import ENVIRONMENT
 from tests.support.postgres import Postgres
 
 PATIENCE_S = 90.0

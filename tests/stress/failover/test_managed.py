@@ -14,9 +14,9 @@ from relay.local.sandbox import Sandbox
 from tests.stress.failover.patroni import TTL_S, Cluster, patroni
 from tests.stress.failover.test_takeover import SLOTS, delivered, lanes, produce
 from tests.stress.rollout.load import load, out_of_order
+from tests.support.installation import Installation, Replica
 from tests.support.receiver import Receiver
-from tests.support.replica import Installation, Replica
-from tests.system.runtime.rotation import rotating
+from tests.support.rotation import rotating
 
 JOBS = 1_500
 PERIOD_S, ROTATIONS = 20.0, 3

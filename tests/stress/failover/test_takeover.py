@@ -11,9 +11,9 @@ from aiohttp import web
 
 from relay.database.schema.migrate import migrate
 from relay.local.sandbox import Sandbox
-from tests.stress.failover.standby import Pair, fail_over, pair
+from tests.support.installation import Installation, Replica
 from tests.support.receiver import Arrival, Receiver, accept
-from tests.support.replica import Installation, Replica
+from tests.support.standby import Pair, fail_over, pair
 
 ENTITIES = 20
 SLOTS = 8

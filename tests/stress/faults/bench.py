@@ -12,13 +12,13 @@ from itertools import pairwise
 from pathlib import Path
 
 from relay.local.sandbox import Sandbox
-from tests.conftest import Connection
-from tests.integration.schema.rows import column, value
 from tests.stress.chaos.fleet import SECRET
 from tests.stress.chaos.oracle import Verdict
 from tests.support.configuration import write
 from tests.support.program import ROOT, environment_with
 from tests.support.receiver import Arrival, Receiver
+from tests.support.schema.rows import column, value
+from tests.support.table import Connection
 
 LEASE_S, DEADLINE_S, SWEEP_S = 8.0, 2.0, 0.5
 # What a replica has let go of is taken back after its lease: seen by the next sweep, and taken by one 2 s later. It may

@@ -7,7 +7,6 @@ import pytest
 
 from relay.database.schema.migrate import migrate
 from relay.local.sandbox import Sandbox
-from tests.conftest import MAJOR, OPTIONS
 from tests.stress.chaos.oracle import Verdict
 from tests.stress.faults import namespace
 from tests.stress.faults.bench import Bench
@@ -15,6 +14,7 @@ from tests.stress.faults.harness import Harness, harness
 from tests.support.majors import binaries
 from tests.support.postgres import Postgres
 from tests.support.receiver import Receiver
+from tests.support.surroundings import MAJOR, OPTIONS
 
 Report = Callable[..., None]
 _OBSERVED = pytest.StashKey[list[str]]()

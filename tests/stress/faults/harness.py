@@ -6,12 +6,10 @@ import time
 from collections.abc import AsyncIterator, Mapping
 from contextlib import asynccontextmanager
 from dataclasses import dataclass
-from pathlib import Path
 
 from psycopg import AsyncConnection
 from psycopg.conninfo import make_conninfo
 
-import tests.stress.chaos
 from relay.database.schema.migrate import migrate
 from relay.local.sandbox import Sandbox
 from tests.stress.chaos import oracle
@@ -19,8 +17,9 @@ from tests.stress.chaos.drain import drained
 from tests.stress.chaos.fleet import DEADLINE_S, SECRET, Fleet
 from tests.stress.chaos.producers import LOCKED, LOOSE, Producer
 from tests.stress.chaos.receiver import Receiver
-from tests.stress.faults.proxy import Proxy
+from tests.support.history import RECORD
 from tests.support.postgres import Postgres
+from tests.support.proxies.silencing import Proxy
 
 REPLICAS = ["replica-a", "replica-b"]
 PATIENCE_S = 120.0
@@ -28,7 +27,6 @@ STATEMENT_S = 4.0
 # A statement without an answer is given up 2 s after its limit, and once more after 10 s in which it was asked to stop.
 # Then loops look again every 5 s, with jitter upward of a half, and wait up to 2 s for a connection.
 DATABASE_BACK_S = STATEMENT_S + 2.0 + 10.0 + 7.5 + 2.0
-_HISTORY = Path(tests.stress.chaos.__path__[0]) / "history.sql"
 _PROBE = b"INSERT INTO outbox.job (topic, entity_key, idempotency_key, payload) VALUES ('event', %s, %s, '{}')"
 # What may have reached the receiver although the relay knows of no answer.
 _UNANSWERED = b"SELECT count(*) FROM outbox.attempt WHERE status IS NULL"
@@ -151,7 +149,7 @@ async def harness(
     """
     await migrate(dsn)
     async with await AsyncConnection.connect(dsn, autocommit=True) as connection:
-        await connection.execute(_HISTORY.read_bytes())
+        await connection.execute(RECORD)
         await connection.execute(b"CREATE ROLE relay_faults LOGIN IN ROLE outbox_relay")
         for name, value in (defaults or {}).items():
             await connection.execute(f"ALTER ROLE relay_faults SET {name} = '{value}'".encode())

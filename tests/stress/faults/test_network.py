@@ -7,15 +7,15 @@ from contextlib import AbstractContextManager
 import pytest
 
 from relay.local.sandbox import Sandbox
-from tests.conftest import MAJOR
 from tests.stress.chaos.fleet import LEASE_S
 from tests.stress.faults.conftest import Report
 from tests.stress.faults.harness import DATABASE_BACK_S, REPLICAS, Harness, harness
-from tests.stress.faults.proxy import Proxy
 from tests.stress.faults.wire import Wire
 from tests.support.postgres import Postgres
-from tests.system.order.proxy import Loss
-from tests.system.order.proxy import Proxy as Commits
+from tests.support.proxies.dropping import Loss
+from tests.support.proxies.dropping import Proxy as Commits
+from tests.support.proxies.silencing import Proxy
+from tests.support.surroundings import MAJOR
 
 pytestmark = pytest.mark.timeout(300)
 

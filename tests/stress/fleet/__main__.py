@@ -30,9 +30,9 @@ from relay.database.schema.migrate import migrate
 from relay.local.sandbox import Sandbox
 from relay.model.fleet import ALIVE_S, HEARTBEAT_S
 from tests.stress.fleet.figures import in_flight, inversions, overlaps, ratio, worst_window
+from tests.support.installation import Installation, Replica
 from tests.support.postgres import Postgres
 from tests.support.receiver import Arrival, Receiver, accept
-from tests.support.replica import Installation, Replica
 from tests.support.table import until
 
 MANY = 8

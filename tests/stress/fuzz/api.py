@@ -18,12 +18,12 @@ from relay.endpoints.scope import Scope
 from relay.local.sandbox import Sandbox
 from relay.operator.endpoints.catalogue import sync_catalogue
 from relay.web.admin.openapi import document
-from tests.integration.endpoints.conftest import URL, added
-from tests.integration.endpoints.policy import policy
-from tests.integration.web.dashboard import TOKENS, Site, form_token, log_in, site
-from tests.integration.web.seed import seed
 from tests.stress.fuzz.case import Check, came_to, texts
+from tests.support.endpoints.policy import policy
+from tests.support.endpoints.rows import URL, added
 from tests.support.postgres import Postgres
+from tests.support.web.dashboard import TOKENS, Site, form_token, log_in, site
+from tests.support.web.seed import seed
 
 _DOCUMENT = document()
 # No test event is allowed and no replica runs, so nothing is sent to a URL that was drawn.

@@ -21,19 +21,19 @@ from typing import Any
 
 from psycopg import AsyncConnection
 
+from benchmarks.rig import receiver
 from relay.database.schema.migrate import migrate
 from relay.local.sandbox import Sandbox
-from tests.bench.rig import receiver
 from tests.stress.harmless.activities import ACTIVITIES, PLANTED, Site
 from tests.stress.harmless.bounds import Observed, bound_of, broken
 from tests.stress.harmless.producers import PRODUCERS, Producers
 from tests.stress.harmless.watch import LOGGING, Watch
 from tests.support.configuration import write
-from tests.support.endpoints import KEY, SECTION
+from tests.support.endpoints.installation import KEY, SECTION
+from tests.support.installation import SECRET
 from tests.support.percentile import p99
 from tests.support.postgres import Postgres
 from tests.support.program import Program, ended, environment_with
-from tests.support.replica import SECRET
 
 # commit_delay has no effect without fsync.
 _SLOW_COMMITS = {"fsync": "on", "commit_delay": "5000", "commit_siblings": "0"}

@@ -8,10 +8,9 @@ from typing import Any, LiteralString, NamedTuple
 
 from psycopg import AsyncConnection
 
-from tests.conftest import Connection
 from tests.stress.harmless.producers import ORDERS
 from tests.support.program import Program
-from tests.support.table import value
+from tests.support.table import Connection, value
 
 _PATIENCE_S = 600
 _POLL_S = 0.25

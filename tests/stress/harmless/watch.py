@@ -7,10 +7,9 @@ from collections.abc import Iterable, Mapping
 from pathlib import Path
 from typing import Any
 
-from tests.conftest import Connection
 from tests.stress.harmless.bounds import Observed, Wait
 from tests.stress.harmless.producers import SHOP
-from tests.support.table import value
+from tests.support.table import Connection, value
 
 #: The server's settings that `Watch` needs. It also needs a tiny deadlock_timeout in the application's sessions.
 LOGGING = {

@@ -24,12 +24,12 @@ from relay.database.connection import pool
 from relay.database.schema.migrate import migrate
 from relay.local.sandbox import Sandbox
 from relay.model.discard import DISCARD_REASONS
-from tests.stress.chaos.rules import wrongly_unsent
 from tests.stress.histories import oracle
 from tests.stress.histories.harness import Harness
 from tests.stress.histories.history import History
 from tests.stress.histories.rules import MAX_AGE_S
 from tests.stress.histories.stop_points import STOP_POINTS, gated
+from tests.support.history.rules import wrongly_unsent
 from tests.support.majors import binaries
 from tests.support.postgres import Postgres
 

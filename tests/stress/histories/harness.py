@@ -5,7 +5,6 @@ from collections import Counter
 from collections.abc import Coroutine
 from contextlib import AsyncExitStack
 from dataclasses import dataclass, field
-from pathlib import Path
 from typing import Self
 
 from psycopg import AsyncConnection
@@ -13,10 +12,10 @@ from psycopg.conninfo import make_conninfo
 
 from relay.database.connection.pool import Database
 from tests.stress.histories.stop_points import GATE, STOP_POINTS
+from tests.support.history import RECORD
 
 REPLICAS = 2
 PATIENCE_S = 30.0
-_RECORD = Path(__file__).parents[1] / "chaos" / "history.sql"
 _WAITING = b"""
 SELECT pid, locktype = 'advisory', objid::integer FROM pg_catalog.pg_locks WHERE NOT granted AND pid = ANY (%s)
 """
@@ -51,7 +50,7 @@ class Harness:
     async def __aenter__(self) -> Self:
         async with await AsyncConnection.connect(self._dsn, autocommit=True) as connection:
             await connection.execute(GATE)
-            await connection.execute(_RECORD.read_bytes())
+            await connection.execute(RECORD)
         self.control = await self._stack.enter_async_context(
             await AsyncConnection.connect(self._dsn, autocommit=True, prepare_threshold=1)
         )

@@ -8,13 +8,13 @@ from psycopg import AsyncConnection
 
 from relay.model.delivery import Settlement
 from relay.model.destination import Destination, RetryPolicy
-from tests.integration.database.jobs import reclaim
 from tests.stress.histories import rules
 from tests.stress.histories.harness import REPLICAS, Actor, Harness
 from tests.stress.histories.operator import Operator
 from tests.stress.histories.replica import LOST_RACES, Record, Replica
 from tests.stress.histories.stop_points import STOP_POINTS, stop_points
-from tests.support.store import Store
+from tests.support.engine.jobs import reclaim
+from tests.support.engine.store import Store
 
 _INSERT = b"INSERT INTO outbox.job (destination, topic, entity_key, payload, priority) VALUES (%s, 't', %s, '{}', %s)"
 _EXPIRE = b"""

@@ -1,10 +1,9 @@
 """Checks the end of each history, from the table and from the log of every change in it."""
 
-from pathlib import Path
-
 from psycopg import AsyncConnection
 
-_OVERTAKEN = Path(__file__).parents[1] / "chaos" / "overtaken.sql"
+from tests.support.history import OVERTAKEN
+
 # Jobs that are neither final nor blocked by a dead job.
 _UNFINISHED = b"""
 SELECT j.id, j.entity_key, j.status
@@ -50,6 +49,6 @@ async def judge(connection: AsyncConnection, name: str) -> list[str]:
 async def overtaken(connection: AsyncConnection) -> dict[str, list[str]]:
     """Returns the claims that overtook a visible lower id, by the name of the history."""
     found: dict[str, list[str]] = {}
-    for id_, name, lane, lower, _ in await (await connection.execute(_OVERTAKEN.read_bytes())).fetchall():
+    for id_, name, lane, lower, _ in await (await connection.execute(OVERTAKEN)).fetchall():
         found.setdefault(name, []).append(f"job {id_} of {lane} was claimed before {lower}, which was unfinished")
     return found

@@ -10,9 +10,9 @@ from relay.database.connection.faults import CONFLICTS
 from relay.model.claim import Range
 from relay.model.delivery import Job, Settlement
 from relay.model.destination import Destination
-from tests.integration.database.jobs import settled_ids
 from tests.stress.histories.rules import Rules
-from tests.support.store import Store
+from tests.support.engine.jobs import settled_ids
+from tests.support.engine.store import Store
 
 # With one snapshot for both statements of a settle, a lock on a changed row fails with this error too.
 LOST_RACES = (*CONFLICTS, errors.SerializationFailure)

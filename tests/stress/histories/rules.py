@@ -16,7 +16,7 @@ from relay.model.destination import Destination
 from relay.model.discard import Discarded
 from relay.rules.matching.discard import expiry, may_be_superseded, rejection
 from relay.rules.matching.filter_syntax import parse_filter
-from tests.stress.chaos.rules import SETTINGS
+from tests.support.history.rules import SETTINGS
 
 MAX_AGE_S = 86_400
 # No job expires during a history, so that a seed repeats it: a job has expired at its insert, or has an hour.

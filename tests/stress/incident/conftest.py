@@ -1,3 +1,3 @@
 """Replicas as processes."""
 
-from tests.integration.conftest import installation  # noqa: F401 - a fixture
+from tests.support.engine.fixtures import installation  # noqa: F401 - a fixture

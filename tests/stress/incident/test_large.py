@@ -7,8 +7,8 @@ from datetime import datetime, timedelta
 import pytest
 
 from tests.support.incident import LARGE, fill
-from tests.support.replica import Installation
-from tests.system.incident.story import Incident, billing_in, incident
+from tests.support.incident_story import Incident, billing_in, incident
+from tests.support.installation import Installation
 
 _END = "SELECT max(finished_at) FROM outbox.job WHERE destination = 'billing'"
 

@@ -24,9 +24,9 @@ from aiohttp import web
 from relay.local.sandbox import Sandbox
 from tests.support.configuration import write
 from tests.support.databases import run
+from tests.support.installation import Installation
 from tests.support.postgres import Postgres
 from tests.support.receiver import Arrival, Receiver
-from tests.support.replica import Installation
 
 OUTAGE_S = 140
 _INSERT = """INSERT INTO outbox.job (topic, destination, entity_key, payload)

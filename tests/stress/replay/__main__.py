@@ -36,10 +36,10 @@ from relay.operator.jobs.selection import Selection
 from relay.operator.replay.replays import Replays
 from tests.stress.fleet.figures import inversions as first_inversions
 from tests.stress.replay.figures import doubled, inversions
+from tests.support.installation import Installation
 from tests.support.percentile import p99
 from tests.support.postgres import Postgres
 from tests.support.receiver import Arrival, Receiver, accept
-from tests.support.replica import Installation
 from tests.support.table import rows, until
 
 # The receiver takes this long, so that the latency of live jobs consists of more than scheduling on a busy machine.

@@ -7,8 +7,8 @@ from contextlib import asynccontextmanager
 
 import psycopg
 
+from tests.support.installation import Event, Replica
 from tests.support.receiver import Arrival, Receiver
-from tests.support.replica import Event, Replica
 
 PRODUCERS, ENTITIES = 3, 8
 INSERT = """

@@ -16,8 +16,8 @@ from relay.database.schema.migrate import migrate
 from relay.local.sandbox import Sandbox
 from tests.stress.rollout.build import NAME, VERSION, next_version
 from tests.stress.rollout.load import complaints, load, out_of_order
+from tests.support.installation import Installation, Replica
 from tests.support.receiver import Receiver
-from tests.support.replica import Installation, Replica
 from tests.support.table import counts
 
 MANY = 8

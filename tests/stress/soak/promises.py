@@ -4,8 +4,8 @@ from collections import defaultdict
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
 
-from tests.integration.telemetry.traces.collector import Span
 from tests.stress.soak.day import TENANTS, Period
+from tests.support.telemetry.collector import Span
 
 # The relay's default deadline is 15 s. After an answer that took half of it, the job may come again.
 SLOW_S = 7.5

@@ -16,7 +16,7 @@ from tests.stress.rollout.build import next_version
 from tests.stress.soak.day import BAD_TOPIC, BILLING, SEARCH
 from tests.stress.soak.receivers import SECRETS, Receivers
 from tests.support.configuration import write
-from tests.support.endpoints import KEY
+from tests.support.endpoints.installation import KEY
 from tests.support.ports import free_port
 from tests.support.program import Program, ended, environment_with
 

@@ -11,8 +11,6 @@ import aiohttp
 from psycopg.conninfo import make_conninfo
 
 from relay.local.sandbox import Sandbox
-from tests.integration.telemetry.traces.collector import Collector
-from tests.stress.failover.standby import Pair, pair
 from tests.stress.soak.application import Application
 from tests.stress.soak.day import TENANTS
 from tests.stress.soak.prometheus import Prometheus
@@ -21,6 +19,8 @@ from tests.stress.soak.replicas import REPLICAS, Replicas
 from tests.support.databases import run
 from tests.support.pooler import pgbouncer
 from tests.support.ports import free_port
+from tests.support.standby import Pair, pair
+from tests.support.telemetry.collector import Collector
 
 _DATABASE = "shop"
 _STANDBY_MS = 3

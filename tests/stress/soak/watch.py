@@ -7,7 +7,6 @@ import time
 import aiohttp
 import psycopg
 
-from tests.integration.telemetry.traces.collector import Span
 from tests.stress.soak import gauges
 from tests.stress.soak.day import COMMIT_FAILED, STATUS_UNREAD
 from tests.stress.soak.gauges import Gauges
@@ -15,6 +14,7 @@ from tests.stress.soak.signs import Look
 from tests.stress.soak.site import Site
 from tests.stress.soak.timeline import Timeline
 from tests.support.databases import connected
+from tests.support.telemetry.collector import Span
 
 _EVERY_S = 3.0
 

@@ -13,10 +13,10 @@ import psycopg
 import yaml
 from psycopg.conninfo import make_conninfo
 
+from tests.support.installation import Installation
 from tests.support.pages import snippet
 from tests.support.postgres import Postgres
 from tests.support.program import Done
-from tests.support.replica import Installation
 
 PAGE = "docs/deploy/citus.md"
 OPTIONS = {

@@ -4,7 +4,7 @@ import psycopg
 import pytest
 
 from relay.database.schema.upgrade import script
-from tests.support.endpoints import KEY, SECTION
+from tests.support.endpoints.installation import KEY, SECTION
 from tests.support.pages import snippet
 from tests.system.citus.cluster import PAGE, Cluster
 

@@ -9,7 +9,7 @@ from collections.abc import Sequence
 import psycopg
 
 from tests.support.receiver import Arrival, Receiver
-from tests.support.replica import PATIENCE_S
+from tests.support.waiting import PATIENCE_S
 from tests.system.citus.cluster import Cluster, change
 
 CUSTOMERS = range(1, 41)

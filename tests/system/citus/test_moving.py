@@ -10,9 +10,9 @@ from aiohttp import web
 from psycopg.conninfo import make_conninfo
 
 import outbox_receiver
+from tests.support.installation import SECRET
 from tests.support.pages import snippet
 from tests.support.receiver import Arrival, Receiver
-from tests.support.replica import SECRET
 from tests.system.citus.cluster import PAGE, Cluster, change
 
 STEPS = "docs/deploy/moving-tenants.md"

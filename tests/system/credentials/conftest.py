@@ -8,10 +8,10 @@ import pytest
 from relay.http.sender import Sender
 from relay.model.delivery import Result
 from relay.model.destination import Destination, OAuth2
+from tests.support.loading import loaded, refused
 from tests.support.receiver import Receiver
 from tests.system.credentials.provider import ID, SECRET, Provider
 from tests.system.security.conftest import installation
-from tests.unit.config.conftest import loaded, refused
 
 __all__ = ["installation", "loaded", "refused"]  # fixtures
 

@@ -13,8 +13,8 @@ from pydantic_core import to_json
 from relay.config import renewed, warnings
 from relay.config.changes import Configuration, difference
 from relay.model.destination import FixedAuth, OAuth2
+from tests.support.loading import Load, Refused
 from tests.support.pages import snippet
-from tests.unit.config.conftest import Load, Refused
 
 SHOP = "destinations: {shop: {url: 'https://shop.example', %s}}"
 SHOP_KEY = "destinations.shop"

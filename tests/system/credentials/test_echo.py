@@ -12,10 +12,10 @@ from relay.model.delivery import Answer, Failure, Result
 from relay.model.destination import Destination
 from relay.operator.trials.ping import ping
 from relay.rules.requests.headers import headers
+from tests.support.loading import SECRET as SIGNING_SECRET
+from tests.support.loading import Load
 from tests.support.receiver import Arrival, Connection, receiving
 from tests.system.credentials.conftest import Setting
-from tests.unit.config.conftest import SECRET as SIGNING_SECRET
-from tests.unit.config.conftest import Load
 from tests.unit.engine.test_settlement import JOB
 
 BEARER = "auth: {bearer: {env: K}}"

@@ -13,13 +13,12 @@ from aiohttp import web
 from relay.local.postgres import find_binaries
 from relay.model.destination import PrivateKey
 from relay.rules.requests.signing import public_key, signing_key
-from tests.conftest import Connection
-from tests.integration.schema.rows import column
-from tests.integration.telemetry.traces.collector import Collector
+from tests.support.installation import Installation
 from tests.support.ports import free_port
 from tests.support.receiver import Arrival, Receiver
-from tests.support.replica import Installation
-from tests.support.table import until
+from tests.support.schema.rows import column
+from tests.support.table import Connection, until
+from tests.support.telemetry.collector import Collector
 from tests.system.credentials.provider import Provider
 from tests.system.security import test_secrets as web_pages
 

@@ -2,10 +2,9 @@
 
 import re
 
-from tests.conftest import Connection
+from tests.support.installation import Installation
 from tests.support.receiver import Receiver, status
-from tests.support.replica import Installation
-from tests.support.table import rows, until
+from tests.support.table import Connection, rows, until
 from tests.system.credentials.provider import ID, Provider
 from tests.system.credentials.provider import SECRET as CLIENT_SECRET
 

@@ -9,11 +9,11 @@ from aiohttp import web
 
 from relay.http.sender import Sender
 from relay.rules.access import token_renewal
+from tests.support.loading import Load, Refused
 from tests.support.receiver import Arrival, Receiver, status
 from tests.system.credentials.conftest import HEADERS, Setting
 from tests.system.credentials.provider import ID, SECRET
 from tests.system.credentials.test_oauth2 import DELIVERED, outcome
-from tests.unit.config.conftest import Load, Refused
 
 CONFIGURATION = """
 destinations:

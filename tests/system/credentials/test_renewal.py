@@ -4,9 +4,9 @@ from pathlib import Path
 
 import pytest
 
-from tests.conftest import Connection
+from tests.support.installation import Installation
 from tests.support.receiver import Receiver
-from tests.support.replica import Installation
+from tests.support.table import Connection
 
 ONE = "INSERT INTO outbox.job (topic, destination, payload) VALUES ('t', 'shop', '{}')"
 

@@ -16,7 +16,7 @@ from relay.model.delivery import Job
 from relay.model.destination import Destination, PrivateKey, Signature
 from relay.rules.requests.headers import headers
 from relay.rules.requests.signing import public_key, signing_key
-from tests.unit.config.conftest import Load, Refused
+from tests.support.loading import Load, Refused
 
 SECRET = "8f742231b10e8888abcd99yyyzzz85a5"
 JOB = Job(

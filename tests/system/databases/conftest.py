@@ -3,11 +3,11 @@
 import pytest
 
 from relay.database.schema.migrate import migrate
-from tests.conftest import MAJOR, OPTIONS, new_sandbox
 from tests.support.listing import control  # noqa: F401 - a fixture
 from tests.support.majors import binaries
 from tests.support.postgres import Postgres
 from tests.support.receiver import accept
+from tests.support.surroundings import MAJOR, OPTIONS, new_sandbox
 from tests.system.sleep.conftest import proxy, site  # noqa: F401 - fixtures
 
 

@@ -4,13 +4,13 @@ import signal
 
 import pytest
 
-from tests.integration.telemetry.metrics.scrape import Web
 from tests.support.cases import long_except
 from tests.support.configuration import named
 from tests.support.databases import dbname, insert, origins, run
 from tests.support.ports import free_port
+from tests.support.proxies.counting import Counting
 from tests.support.receiver import accept
-from tests.system.sleep.proxy import Counting
+from tests.support.telemetry.scrape import Web
 from tests.system.sleep.sleepers import NEVER_S, TOKEN
 
 LOOKED = "relay_database_looked_age_seconds"

@@ -6,12 +6,12 @@ import psycopg
 import pytest
 
 import outbox_receiver as outbox
-from tests.conftest import EMPTY
+from tests.support.endpoints import tenants
+from tests.support.installation import SECRET
 from tests.support.postgres import Postgres
 from tests.support.receiver import Receiver
-from tests.support.replica import SECRET
+from tests.support.table import EMPTY
 from tests.system.docs.inbox import Inbox
-from tests.system.endpoints import tenants
 
 
 @pytest.fixture(scope="session")

@@ -4,8 +4,8 @@ from collections.abc import Mapping, Sequence
 
 from psycopg.types.json import Jsonb
 
-from tests.conftest import Connection
 from tests.support.pages import snippet
+from tests.support.table import Connection
 
 PAGE = "docs/produce/moving-endpoints.md"
 URL = "https://acme.example/hooks"

@@ -9,12 +9,11 @@ from pathlib import Path
 from aiohttp import web
 
 from relay.local.sandbox import Sandbox
-from tests.conftest import Connection
 from tests.support.configuration import write
+from tests.support.installation import Installation, Replica
 from tests.support.pages import snippet
 from tests.support.receiver import Answer, Arrival, Receiver
-from tests.support.replica import Installation, Replica
-from tests.support.table import until, value
+from tests.support.table import Connection, until, value
 
 #: The id that the pages name.
 FIRST = 4711

@@ -5,12 +5,12 @@ import shlex
 import psycopg
 import pytest
 
-from tests.integration.schema.restored import dump, program
-from tests.support.endpoints import KEY, SECTION, enable
+from tests.support.endpoints.installation import KEY, SECTION, enable
+from tests.support.endpoints.tenants import add, ends, insert, numbers, set_state
+from tests.support.installation import Installation
 from tests.support.pages import snippet
-from tests.support.replica import Installation
+from tests.support.schema.restored import dump, program
 from tests.support.table import rows
-from tests.system.endpoints.tenants import add, ends, insert, numbers, set_state
 
 PAGE = "docs/operate/backup.md"
 STATES = ("active", "paused", "disabled")

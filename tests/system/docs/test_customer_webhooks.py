@@ -6,8 +6,8 @@ from collections.abc import Iterator
 
 import pytest
 
+from tests.support.manual.shop import Shop, shop
 from tests.support.pages import blocks
-from tests.system.docs.shop import Shop, shop
 
 pytestmark = pytest.mark.timeout(300)
 

@@ -9,7 +9,7 @@ import psycopg
 import pytest
 
 from tests.support.pages import snippet
-from tests.support.table import PATIENCE_S
+from tests.support.waiting import PATIENCE_S
 
 PAGE = "docs/receive/deduplication.md"
 Receive = Callable[..., int]

@@ -11,10 +11,10 @@ from relay.engine.fleet.store import Fleet
 from relay.engine.lanes.repair import report_blocked
 from relay.model.served import ServedDestinations
 from relay.operator.destinations.registry import Destinations
-from tests.conftest import Connection
-from tests.integration.database.jobs import Jobs, claim, dead, webhook
+from tests.support.engine.jobs import Jobs, claim, dead, webhook
+from tests.support.engine.store import Store
 from tests.support.pages import blocks, text
-from tests.support.store import Store
+from tests.support.table import Connection
 
 PAGE = "docs/operate/events.md"
 ENDPOINT = "ep." + "0" * 20

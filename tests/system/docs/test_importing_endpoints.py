@@ -6,9 +6,9 @@ from pathlib import Path
 import pytest
 
 from relay.local.sandbox import Sandbox
-from tests.conftest import Connection
-from tests.support.endpoints import enable
-from tests.support.replica import Installation
+from tests.support.endpoints.installation import enable
+from tests.support.installation import Installation
+from tests.support.table import Connection
 from tests.system.docs.exports import SECRET, TIME, URL, Answer, convoy_filter, export, report, run, subscribed
 
 # By sender: a change to a plain endpoint, and what the report says of it.

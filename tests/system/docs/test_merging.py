@@ -16,14 +16,13 @@ from aiohttp import web
 
 from relay.database.statements import CONSTANTS, SQL
 from relay.engine.fleet.fingerprints import disagreements
-from tests.conftest import Connection
-from tests.support.endpoints import KEY, OTHER_KEY, SECTION
+from tests.support.endpoints.installation import KEY, OTHER_KEY, SECTION
+from tests.support.endpoints.tenants import add, ends, insert
+from tests.support.installation import SECRET, Installation
 from tests.support.pages import snippet
 from tests.support.receiver import Arrival, Receiver
-from tests.support.replica import SECRET, Installation
-from tests.support.table import until
+from tests.support.table import Connection, until
 from tests.system.docs.inbox import Inbox
-from tests.system.endpoints.tenants import add, ends, insert
 
 PAGE = "docs/deploy/merging-relays.md"
 SOUTH_SECRET = "whsec_" + "U09V" * 8

@@ -19,13 +19,13 @@ from relay.endpoints.destination import as_destination
 from relay.local.sandbox import Sandbox
 from relay.model.endpoints import Credentials, SigningSecret, StoredEndpoint
 from relay.rules.requests.headers import headers
-from tests.conftest import Connection
-from tests.support.endpoints import KEY, SECTION, enable
+from tests.support.endpoints.installation import KEY, SECTION, enable
+from tests.support.installation import Installation
+from tests.support.manual.wire import JOB
 from tests.support.pages import snippet
 from tests.support.receiver import Receiver
-from tests.support.replica import Installation
+from tests.support.table import Connection
 from tests.system.docs.exports import PAGE, export, report, run
-from tests.system.docs.wire import JOB
 
 NEW_SECRET = "whsec_" + "TkVX" * 8
 

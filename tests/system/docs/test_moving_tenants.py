@@ -13,14 +13,13 @@ import psycopg
 import pytest
 from aiohttp import web
 
-from tests.conftest import Connection
 from tests.support.configuration import named
-from tests.support.endpoints import enable
+from tests.support.endpoints.installation import enable
+from tests.support.endpoints.tenants import add, ends, insert, numbers, set_state
+from tests.support.installation import Installation
 from tests.support.pages import snippet
 from tests.support.receiver import Arrival, status
-from tests.support.replica import Installation
-from tests.support.table import rows, until, value
-from tests.system.endpoints.tenants import add, ends, insert, numbers, set_state
+from tests.support.table import Connection, rows, until, value
 
 PAGE = "docs/deploy/moving-tenants.md"
 DRAINED = "SELECT NOT EXISTS (SELECT FROM outbox.job WHERE status NOT IN ('done', 'discarded'))"

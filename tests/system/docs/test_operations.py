@@ -21,12 +21,13 @@ from relay.database.schema.problems import catalog_problems, refuse_problems
 from relay.database.statements import SQL
 from relay.errors import SchemaError
 from relay.local.sandbox import Sandbox
-from tests.conftest import MAJOR, OPTIONS, Connection
-from tests.integration.schema.restored import dump, restore
 from tests.support.command import run_relay
 from tests.support.majors import binaries
 from tests.support.pages import ROOT, blocks, inline_code, snippet, table, text
 from tests.support.postgres import Postgres
+from tests.support.schema.restored import dump, restore
+from tests.support.surroundings import MAJOR, OPTIONS
+from tests.support.table import Connection
 
 BACKUP = "docs/operate/backup.md"
 DATABASE = "docs/deploy/database.md"

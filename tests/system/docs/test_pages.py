@@ -9,7 +9,7 @@ import pytest
 
 from relay.cli.main import main
 from tests.support.pages import PAGES, ROOT, inline_code, prose, table, text, tracked
-from tests.system.docs.reference import reference
+from tools.generators.reference import reference
 
 PATHS = [page.relative_to(ROOT).as_posix() for page in PAGES]
 # The rules of schema/job.sql that no producer can break.

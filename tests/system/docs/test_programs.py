@@ -4,9 +4,9 @@ import sys
 from pathlib import Path
 
 from relay.local.sandbox import Sandbox
-from tests.conftest import Connection
-from tests.support.replica import Installation
-from tests.system.docs.programs import Program, check, page
+from tests.support.installation import Installation
+from tests.support.manual.receivers import Program, check, page
+from tests.support.table import Connection
 
 SETTINGS = """
 SECRET_KEY, ROOT_URLCONF, INSTALLED_APPS, ALLOWED_HOSTS = "k", "urls", ["hooks"], ["*"]

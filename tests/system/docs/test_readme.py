@@ -14,10 +14,10 @@ from relay.database.connection.pool import Database
 from relay.model.claim import Range
 from relay.model.destination import Destination
 from relay.operator.destinations.registry import Destinations
-from tests.conftest import Connection
+from tests.support.engine.store import Store
+from tests.support.manual.wire import deliver
 from tests.support.pages import ROOT, blocks, text
-from tests.support.store import Store
-from tests.system.docs.wire import deliver
+from tests.support.table import Connection
 
 INSTALLING = "docs/deploy/installing.md"
 SECRET = "whsec_" + "QUJD" * 8

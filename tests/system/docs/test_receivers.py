@@ -15,8 +15,8 @@ from relay.model.delivery import Job
 from relay.model.destination import Destination, PrivateKey
 from relay.rules.requests.headers import headers
 from relay.rules.requests.signing import public_key, secret_bytes, signing_key
+from tests.support.manual.wire import JOB, deliver
 from tests.support.pages import inline_code, snippet, table
-from tests.system.docs.wire import JOB, deliver
 
 SIGNATURES = "docs/receive/signatures.md"
 SECRET = "whsec_" + base64.b64encode(b"a secret of thirty-two bytes, yes").decode()

@@ -14,8 +14,8 @@ from relay.engine.deliver.attempt import Deliverer
 from relay.http.sender import Sender
 from relay.rules.matching.topics import EVENT_TOPICS, matches
 from relay.rules.outcomes.classify import DETAIL_CHARACTERS
+from tests.support.manual.wire import JOB
 from tests.support.pages import snippet
-from tests.system.docs.wire import JOB
 
 EVENTS = "docs/operate/events.md"
 ROUTING_KEY = "r" * 32

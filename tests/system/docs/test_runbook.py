@@ -12,7 +12,7 @@ import trustme
 
 from relay.local.postgres import Postgres, find_binaries
 from relay.local.sandbox import Sandbox
-from tests.support.endpoints import KEY, SECTION
+from tests.support.endpoints.installation import KEY, SECTION
 from tests.support.pages import inline_code, snippet, table
 from tests.support.receiver import Receiver, accept, status
 from tests.support.table import until

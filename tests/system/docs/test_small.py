@@ -18,11 +18,12 @@ import yaml
 
 from relay.local.sandbox import Sandbox
 from tests.support import databases
+from tests.support.installation import SECRET
 from tests.support.pages import ROOT, snippet, text
 from tests.support.ports import free_port
 from tests.support.program import ended, environment_with
 from tests.support.receiver import Receiver
-from tests.support.replica import PATIENCE_S, SECRET
+from tests.support.waiting import PATIENCE_S
 
 PAGE = "docs/deploy/small.md"
 BIN = Path(sys.executable).parent

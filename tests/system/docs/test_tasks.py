@@ -18,13 +18,13 @@ from aiohttp import web
 from standardwebhooks import Webhook
 
 from relay.local.sandbox import Sandbox
-from tests.conftest import Connection
 from tests.support.command import run_relay
+from tests.support.installation import SECRET, Installation, Replica
 from tests.support.pages import snippet
 from tests.support.postgres import Postgres
 from tests.support.receiver import Arrival, Receiver, accept, status
-from tests.support.replica import PATIENCE_S, SECRET, Installation, Replica
-from tests.support.table import rows, until, value
+from tests.support.table import Connection, rows, until, value
+from tests.support.waiting import PATIENCE_S
 
 PRODUCE = "docs/produce/README.md"
 RECEIVE = "docs/receive/README.md"

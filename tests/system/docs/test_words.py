@@ -1,10 +1,10 @@
-"""The check of the manual's length in tests/words.py can fail."""
+"""The check of the manual's length in tools/words.py can fail."""
 
 from pathlib import Path
 
 import pytest
 
-from tests import words
+from tools import words
 
 
 @pytest.mark.parametrize(

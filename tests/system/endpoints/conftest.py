@@ -2,7 +2,7 @@
 
 import pytest
 
-from tests.support.replica import Installation
+from tests.support.installation import Installation
 
 
 @pytest.fixture

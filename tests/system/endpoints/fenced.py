@@ -8,11 +8,10 @@ from pathlib import Path
 
 from psycopg import AsyncConnection
 
-from tests.conftest import Connection
-from tests.support.endpoints import KEY, SECTION
+from tests.support.endpoints.installation import KEY, SECTION
 from tests.support.guard import network_guard
-from tests.support.replica import Installation
-from tests.support.table import rows, until, value
+from tests.support.installation import Installation
+from tests.support.table import Connection, rows, until, value
 from tests.system.receivers.hosts import closed
 
 _INSERT = """

@@ -3,10 +3,10 @@
 import pytest
 from aiohttp import web
 
-from tests.support.endpoints import enable
+from tests.support.endpoints.installation import enable
+from tests.support.endpoints.tenants import add, ends, insert, numbers
 from tests.support.receiver import status
 from tests.support.table import until, value
-from tests.system.endpoints.tenants import add, ends, insert, numbers
 
 GOOD = 1_000
 #: After its first probes, an endpoint that has failed for long gets the next in an hour.

@@ -3,12 +3,12 @@
 import pytest
 from standardwebhooks import Webhook
 
-from tests.integration.schema.captured import Shop, new_shop, one  # noqa: F401
-from tests.support import replica
-from tests.support.endpoints import enable
+from tests.support import installation as replica
+from tests.support.endpoints.installation import enable
+from tests.support.endpoints.tenants import SECRET, add
 from tests.support.pages import snippet
 from tests.support.receiver import accept, status
-from tests.system.endpoints.tenants import SECRET, add
+from tests.support.schema.captured import Shop, new_shop, one  # noqa: F401
 
 INVOICES = """
 CREATE SCHEMA billing AUTHORIZATION capture_owner;

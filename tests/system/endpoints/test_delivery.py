@@ -9,10 +9,10 @@ import pytest
 from aiohttp import web
 from standardwebhooks import Webhook
 
-from tests.support.endpoints import enable
+from tests.support.endpoints.installation import enable
+from tests.support.endpoints.tenants import SECRET, add, ends, insert, numbers, set_state
 from tests.support.receiver import accept
 from tests.support.table import rows, until, value
-from tests.system.endpoints.tenants import SECRET, add, ends, insert, numbers, set_state
 
 TRACEPARENT = "00-0af7651916cd43dd8448eb211c80319c-b7ad6b7169203331-01"
 WITH_EVERYTHING = """

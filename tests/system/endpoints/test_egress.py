@@ -17,14 +17,14 @@ from aiohttp import web
 from relay.config.endpoints.keyring import Keyring
 from relay.local.sandbox import Sandbox
 from relay.model.endpoints import Credentials, SigningSecret
-from tests.support.endpoints import KEY
+from tests.support.authority import Authority
+from tests.support.endpoints.installation import KEY
+from tests.support.installation import SECRET, Installation
 from tests.support.postgres import Postgres
 from tests.support.receiver import Arrival, Connection, Receiver, accept, keep_answering, receiving, status
-from tests.support.replica import SECRET, Installation
 from tests.support.table import value
 from tests.system.endpoints.fenced import Fenced, fenced
 from tests.system.receivers.test_egress import LOOPBACK, NEVER, NOT_AN_ADDRESS
-from tests.unit.http.test_tls import Authority
 
 REFUSED = {"refused when saved", "egress", "dns"}
 PRIVATE = ["127.0.0.1", "::1", "::ffff:127.0.0.1", "10.0.0.1", "172.16.0.1", "192.168.0.1", "100.64.0.1", "fd12::1"]

@@ -5,10 +5,10 @@ import json
 import pytest
 
 from relay.model.codes import DisabledCode, disabled_code
-from tests.support.endpoints import enable
+from tests.support.endpoints.installation import enable
+from tests.support.endpoints.tenants import add, ends, insert, numbers, set_state
 from tests.support.receiver import accept, status
 from tests.support.table import counts, rows, until, value
-from tests.system.endpoints.tenants import add, ends, insert, numbers, set_state
 
 WHY = "SELECT state_why FROM outbox.endpoint"
 PROBING = "SELECT probing FROM outbox.endpoint"

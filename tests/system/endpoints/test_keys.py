@@ -12,14 +12,13 @@ from relay.config.endpoints.keyring import Keyring
 from relay.local.sandbox import Sandbox
 from relay.model.endpoints import Credentials, SigningSecret
 from relay.operator.endpoints.rekey import WIDTH
-from tests.conftest import Connection
 from tests.support.command import start_relay
-from tests.support.endpoints import KEY, SECTION, enable
+from tests.support.endpoints.installation import KEY, SECTION, enable
+from tests.support.endpoints.tenants import SECRET, add, ends, insert, numbers
+from tests.support.installation import Installation
 from tests.support.postgres import Postgres
 from tests.support.receiver import Receiver
-from tests.support.replica import Installation
-from tests.support.table import rows, until, value
-from tests.system.endpoints.tenants import SECRET, add, ends, insert, numbers
+from tests.support.table import Connection, rows, until, value
 from tests.system.endpoints.traffic import Traffic, flowing
 
 OLD, NEW = {"env": "ENDPOINT_KEY"}, {"env": "OTHER_KEY"}

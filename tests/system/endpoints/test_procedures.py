@@ -1,11 +1,11 @@
 """The procedures of docs/operate/endpoints.md, beside a replica that is never restarted."""
 
 from relay.config.endpoints.section import EndpointsSection
-from tests.support.endpoints import SECTION, enable
+from tests.support.endpoints.installation import SECTION, enable
+from tests.support.endpoints.tenants import add, ends, insert, numbers
 from tests.support.pages import inline_code, snippet, table
 from tests.support.receiver import status
 from tests.support.table import rows, until
-from tests.system.endpoints.tenants import add, ends, insert, numbers
 
 PAGE = "docs/operate/endpoints.md"
 

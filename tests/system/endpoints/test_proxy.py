@@ -6,12 +6,12 @@ import re
 import httpx
 import pytest
 
-from tests.support.connect_proxy import CREDENTIALS, PASSWORD, ConnectProxy
-from tests.support.endpoints import enable
+from tests.support.endpoints.installation import enable
+from tests.support.endpoints.tenants import add, ends, insert, numbers
 from tests.support.ports import free_port
+from tests.support.proxies.connect import CREDENTIALS, PASSWORD, ConnectProxy
 from tests.support.receiver import Receiver
 from tests.support.table import rows, until, value
-from tests.system.endpoints.tenants import add, ends, insert, numbers
 from tests.system.endpoints.test_health import EVENTS, SUBSCRIBE
 
 TOKEN = "the-token-of-the-application"

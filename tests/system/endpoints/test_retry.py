@@ -4,10 +4,10 @@ import asyncio
 
 import pytest
 
-from tests.support.endpoints import enable
+from tests.support.endpoints.installation import enable
+from tests.support.endpoints.tenants import add, ends, insert, numbers
 from tests.support.receiver import accept, status
 from tests.support.table import until, value
-from tests.system.endpoints.tenants import add, ends, insert, numbers
 
 SLOW = {"retry": {"base_s": 3_600, "cap_s": 3_600}, "probe_cap_s": 3_600}
 WAITS = "SELECT status = 'pending' AND run_at > now() + interval '50 min' FROM outbox.job WHERE id = %s"

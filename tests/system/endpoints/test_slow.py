@@ -6,9 +6,9 @@ import pytest
 from aiohttp import web
 
 from relay.engine.flow.fair_slots import SLOW_S
-from tests.support.endpoints import enable
+from tests.support.endpoints.installation import enable
+from tests.support.endpoints.tenants import add
 from tests.support.table import until
-from tests.system.endpoints.tenants import add
 
 SLOTS, SLOW = 16, 14
 INSERT = """

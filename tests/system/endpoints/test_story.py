@@ -7,11 +7,11 @@ from itertools import count
 import httpx
 from standardwebhooks import Webhook
 
-from tests.support.endpoints import enable
+from tests.support.endpoints.installation import enable
+from tests.support.endpoints.tenants import ends, insert
 from tests.support.ports import free_port
-from tests.support.replica import PATIENCE_S
 from tests.support.table import rows, until
-from tests.system.endpoints.tenants import ends, insert
+from tests.support.waiting import PATIENCE_S
 
 TOKEN = "the-token-of-the-application"
 NOTHING_WAITS = "SELECT NOT EXISTS (SELECT FROM outbox.job WHERE status IN ('pending', 'blocked', 'running'))"

@@ -3,10 +3,10 @@
 import psycopg
 
 from relay.model.codes import DisabledCode, disabled_code
-from tests.support.endpoints import enable
+from tests.support.endpoints.installation import enable
+from tests.support.endpoints.tenants import add, ends, insert, numbers, set_state
 from tests.support.receiver import accept, status
 from tests.support.table import counts, rows, until, value
-from tests.system.endpoints.tenants import add, ends, insert, numbers, set_state
 
 OFTEN = {"sweep_s": 0.02}
 NO_CHORE = "SELECT NOT EXISTS (SELECT FROM outbox.endpoint_chore)"

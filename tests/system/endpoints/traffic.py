@@ -11,9 +11,9 @@ from aiohttp import web
 from psycopg import AsyncConnection
 from standardwebhooks import Webhook, WebhookVerificationError
 
+from tests.support.endpoints.tenants import SECRET, insert, numbers
 from tests.support.receiver import Arrival, Receiver
-from tests.support.table import PATIENCE_S
-from tests.system.endpoints.tenants import SECRET, insert, numbers
+from tests.support.waiting import PATIENCE_S
 
 _IN_FLIGHT = 8
 

@@ -2,8 +2,8 @@
 
 import pytest
 
+from tests.support.installation import Installation
 from tests.support.listing import control  # noqa: F401 - a fixture
-from tests.support.replica import Installation
 from tests.system.findings.watched import Watched
 
 

@@ -12,9 +12,9 @@ from pathlib import Path
 from tests.support.configuration import SINGLE, merged, serving
 from tests.support.databases import connected, run
 from tests.support.ports import free_port
-from tests.support.replica import PATIENCE_S
 from tests.support.table import until
-from tests.support.web import client, origin_of
+from tests.support.waiting import PATIENCE_S
+from tests.support.web.server import client, origin_of
 
 #: With `sleeping`, there are several databases too, since only their list must do without a connection.
 MODES = ("single", "several", "sleeping")

@@ -11,14 +11,14 @@ from typing import NamedTuple
 
 from aiohttp import web
 
-from tests.integration.database.fleets import disagree
 from tests.support.aged import AUTOVACUUM_OFF, DEAD_ROWS, execute
 from tests.support.beats import beating
-from tests.support.connect_proxy import ConnectProxy
 from tests.support.databases import connected, dbname, run
-from tests.support.endpoints import KEY, OTHER_KEY, SECTION
+from tests.support.endpoints.installation import KEY, OTHER_KEY, SECTION
+from tests.support.engine.fleets import disagree
 from tests.support.listing import Control
 from tests.support.ports import free_port
+from tests.support.proxies.connect import ConnectProxy
 from tests.support.receiver import Receiver, accept, status
 from tests.system.findings.watched import HOURS, MODES
 

@@ -5,8 +5,8 @@ import asyncio
 import pytest
 
 from tests.support.incident import SMALL, fill
-from tests.support.replica import Installation
-from tests.system.incident.story import incident
+from tests.support.incident_story import incident
+from tests.support.installation import Installation
 
 
 @pytest.mark.long

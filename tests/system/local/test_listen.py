@@ -21,9 +21,9 @@ from relay.local.received import Received
 from relay.model.delivery import Answer, Fault, Job, Result
 from relay.model.destination import Destination, RequestForm
 from relay.rules.requests.headers import headers
+from tests.support.manual.wire import JOB
 from tests.support.ports import free_port
 from tests.support.receiver import Arrival, Receiver, status
-from tests.system.docs.wire import JOB
 
 SECRET, OTHER = b"s" * 32, b"o" * 32
 

@@ -5,8 +5,8 @@ from pathlib import Path
 import psycopg
 import pytest
 
-from tests.integration.conftest import jobs, open_database, other, replica, store
-from tests.support.replica import Installation
+from tests.support.engine.fixtures import jobs, open_database, other, replica, store
+from tests.support.installation import Installation
 from tests.system.runtime.conftest import installation
 
 __all__ = ["installation", "jobs", "open_database", "other", "replica", "store"]

@@ -6,12 +6,12 @@ from dataclasses import dataclass
 
 from psycopg import sql
 
-from tests.conftest import Connection
-from tests.integration.database.gate import Gate
+from tests.support.engine.gate import Gate
+from tests.support.table import Connection
 
 _CHANGES, _COMMITS = 4712, 4713
 
-# The function has its own lock timeout, as in tests/integration/database/gate.py.
+# The function has its own lock timeout, as in tests/support/engine/gate.py.
 _FUNCTION = """
 CREATE OR REPLACE FUNCTION public.late() RETURNS trigger LANGUAGE plpgsql SECURITY DEFINER SET lock_timeout = 0 AS $$
 BEGIN

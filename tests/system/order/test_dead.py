@@ -15,10 +15,10 @@ from relay.operator.destinations.registry import Destinations
 from relay.operator.jobs.selection import Selection
 from relay.operator.jobs.single import Jobs as Operator
 from relay.rules.requests.headers import headers
-from tests.integration.database.gate import Gate
-from tests.integration.database.jobs import Jobs, claim, dead, done, webhook
-from tests.support.store import Store
-from tests.system.order.lane import deliver, redrive
+from tests.support.engine.gate import Gate
+from tests.support.engine.jobs import Jobs, claim, dead, done, webhook
+from tests.support.engine.lane import deliver, redrive
+from tests.support.engine.store import Store
 
 Open = Callable[..., Awaitable[Database]]
 

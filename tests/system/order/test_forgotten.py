@@ -9,13 +9,13 @@ from aiohttp import web
 
 from relay.database.schema.migrate import migrate
 from relay.local.sandbox import Sandbox
-from tests.conftest import POOLER, Connection
-from tests.integration.database.crash import CrashingDatabase, crashable
-from tests.integration.database.jobs import Jobs
+from tests.support.engine.crash import CrashingDatabase, crashable
+from tests.support.engine.jobs import Jobs
+from tests.support.installation import Installation, Replica
 from tests.support.postgres import Postgres
 from tests.support.receiver import Arrival, Receiver
-from tests.support.replica import Installation, Replica
-from tests.support.table import rows, until, value
+from tests.support.surroundings import POOLER
+from tests.support.table import Connection, rows, until, value
 
 pytestmark = [
     pytest.mark.linux,

@@ -2,10 +2,9 @@
 
 from aiohttp import web
 
-from tests.conftest import Connection
+from tests.support.installation import Installation
 from tests.support.receiver import Arrival, Receiver
-from tests.support.replica import Installation
-from tests.support.table import rows, until
+from tests.support.table import Connection, rows, until
 
 JOBS = 30
 INSERT = (

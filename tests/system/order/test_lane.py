@@ -7,11 +7,11 @@ import pytest
 from psycopg import AsyncConnection, sql
 
 from relay.model.delivery import Job, Settlement
-from tests.conftest import Connection
-from tests.integration.database.gate import Gate
-from tests.integration.database.jobs import BUDGET, Jobs, claim, claim_ids, dead, done, ranges, release, retry
-from tests.support.store import Store
-from tests.system.order.lane import deliver
+from tests.support.engine.gate import Gate
+from tests.support.engine.jobs import BUDGET, Jobs, claim, claim_ids, dead, done, ranges, release, retry
+from tests.support.engine.lane import deliver
+from tests.support.engine.store import Store
+from tests.support.table import Connection
 
 
 @pytest.fixture

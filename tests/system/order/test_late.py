@@ -5,10 +5,10 @@ import asyncio
 import pytest
 from psycopg import AsyncConnection
 
-from tests.integration.database.gate import Gate
-from tests.integration.database.jobs import Jobs, claim, done
-from tests.support.store import Store
-from tests.system.order.lane import deliver
+from tests.support.engine.gate import Gate
+from tests.support.engine.jobs import Jobs, claim, done
+from tests.support.engine.lane import deliver
+from tests.support.engine.store import Store
 
 INSERT = "INSERT INTO outbox.job (destination, topic, entity_key, payload) VALUES ('a', 't', 'e', '{}') RETURNING id"
 ENQUEUE = "SELECT outbox.enqueue_ordered('t', 'e', '{}', 'a')"

@@ -20,9 +20,9 @@ from relay.operator.bulk.cancellation import WaitingJobs
 from relay.operator.bulk.dead_letters import DeadLetters
 from relay.operator.jobs.selection import Selection
 from relay.operator.jobs.single import Jobs as Operator
-from tests.integration.database.jobs import Jobs, claim, dead, done, retry
-from tests.support.store import Store
-from tests.system.order.lane import deliver
+from tests.support.engine.jobs import Jobs, claim, dead, done, retry
+from tests.support.engine.lane import deliver
+from tests.support.engine.store import Store
 from tests.system.order.pauses import stops
 
 Open = Callable[..., Awaitable[Database]]

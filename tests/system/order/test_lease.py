@@ -9,10 +9,10 @@ from relay.database.connection.pool import Database
 from relay.engine.deliver.attempt import Deliverer
 from relay.http.sender import Sender
 from relay.model.destination import Destination
-from tests.integration.database.jobs import Jobs, claim, dead, done, reclaim, retry, settled_ids
+from tests.support.engine.jobs import Jobs, claim, dead, done, reclaim, retry, settled_ids
+from tests.support.engine.lane import EXPIRED, deliver, redrive
+from tests.support.engine.store import Store
 from tests.support.receiver import Receiver
-from tests.support.store import Store
-from tests.system.order.lane import EXPIRED, deliver, redrive
 
 
 @pytest.mark.parametrize("itself", [False, True], ids=["another claims it", "the same claims it"])

@@ -11,10 +11,10 @@ from relay.database.connection.pool import Database
 from relay.engine.settle.settler import Settler
 from relay.model.claim import Settled
 from relay.model.delivery import Settlement
-from tests.integration.database.jobs import LEASE_S, Jobs, claim, dead, done, reclaim, retry, settled_ids, webhook
-from tests.support.store import Store
-from tests.system.order.lane import EXPIRED, deliver, redrive
-from tests.system.order.proxy import Loss, Proxy
+from tests.support.engine.jobs import LEASE_S, Jobs, claim, dead, done, reclaim, retry, settled_ids, webhook
+from tests.support.engine.lane import EXPIRED, deliver, redrive
+from tests.support.engine.store import Store
+from tests.support.proxies.dropping import Loss, Proxy
 
 either = pytest.mark.parametrize("lost", get_args(Loss))
 

@@ -8,10 +8,10 @@ import pytest
 from relay.database.statements import Parameters
 from relay.engine.claim.store import claim_parameters
 from relay.engine.lanes.locking import lane_parameters
-from tests.integration.database.jobs import LEASE_S, Jobs, claim, claim_ids, done, ranges, retry
-from tests.integration.database.plan import Planner, buffers
-from tests.support.store import Store
-from tests.system.order.lane import deliver
+from tests.support.engine.jobs import LEASE_S, Jobs, claim, claim_ids, done, ranges, retry
+from tests.support.engine.lane import deliver
+from tests.support.engine.plan import Planner, buffers
+from tests.support.engine.store import Store
 
 FEW, MANY = 100, 100_000
 LEASE: Parameters = {"locked_by": "first", "lease_s": LEASE_S}

@@ -7,12 +7,12 @@ import psycopg
 import pytest
 from aiohttp import web
 
-from tests.integration.database.jobs import Jobs
+from tests.support.engine.jobs import Jobs
+from tests.support.engine.lane import EXPIRED
+from tests.support.installation import Installation
 from tests.support.postgres import Postgres
 from tests.support.receiver import Arrival, Receiver, accept
-from tests.support.replica import Installation
 from tests.support.table import rows, until, value
-from tests.system.order.lane import EXPIRED
 
 INSERT = (
     "INSERT INTO outbox.job (topic, destination, entity_key, payload)"

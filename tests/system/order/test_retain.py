@@ -3,9 +3,9 @@
 import pytest
 
 from relay.maintenance.deletion import retain_jobs
-from tests.integration.database.jobs import Jobs, claim, dead, retry
-from tests.support.store import Store
-from tests.system.order.lane import deliver
+from tests.support.engine.jobs import Jobs, claim, dead, retry
+from tests.support.engine.lane import deliver
+from tests.support.engine.store import Store
 
 AGE = """
 UPDATE outbox.job

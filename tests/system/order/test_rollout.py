@@ -11,13 +11,13 @@ from relay.engine.lanes.repair import repair_stranded, unblock_lanes
 from relay.errors import RelayError
 from relay.maintenance.deletion import retain_jobs
 from relay.operator.destinations.registry import Destinations
-from tests.integration.database.jobs import BUDGET, Jobs, claim, ranges, reclaim, webhook
+from tests.support.engine.jobs import BUDGET, Jobs, claim, ranges, reclaim, webhook
+from tests.support.engine.lane import EXPIRED
+from tests.support.engine.store import Store
+from tests.support.installation import Installation
 from tests.support.postgres import Postgres
 from tests.support.receiver import Receiver
-from tests.support.replica import Installation
-from tests.support.store import Store
 from tests.support.table import until
-from tests.system.order.lane import EXPIRED
 
 Open = Callable[..., Awaitable[Database]]
 ROWS = "SELECT array_agg(xmin::text ORDER BY id) FROM outbox.job WHERE destination = 'new'"

@@ -1,6 +1,6 @@
 import pytest
 
-from tests.system.package.build import ROOT, Built, build
+from tests.support.build import ROOT, Built, build
 
 
 @pytest.fixture(scope="session")

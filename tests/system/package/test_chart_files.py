@@ -4,10 +4,11 @@ import pytest
 import yaml
 
 from relay import __version__
-from tests.release.chart import golden, table
-from tests.release.chart.helm import CHART, Helm4
-from tests.release.chart.matrix import MATRIX
-from tests.release.chart.settings import SCHEMA, schema
+from tests.support.chart.helm import CHART, Helm4
+from tests.support.chart.matrix import MATRIX
+from tools.generators import chart_golden as golden
+from tools.generators import chart_readme as table
+from tools.generators.chart_schema import SCHEMA, schema
 
 
 def test_the_schema_of_values_knows_exactly_the_relays_settings() -> None:

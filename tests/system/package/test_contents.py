@@ -13,8 +13,8 @@ import pytest
 from relay import __version__
 from relay.database.schema.migration import migrations
 from relay.database.statements import SQL
+from tests.support.build import ROOT, Built, build, unpack
 from tests.support.pages import prose
-from tests.system.package.build import ROOT, Built, build, unpack
 
 MIGRATIONS = {f"{migration.name}.sql" for migration in migrations()}
 STATEMENTS = [path.relative_to(ROOT) for path in ROOT.glob("relay/**/*.sql") if "testing" not in path.parts[-3:]]

@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 
 from relay import __version__
-from tests.system.package.build import ROOT, build
+from tests.support.build import ROOT, build
 
 
 @pytest.mark.parametrize("module", ["producers/python/outbox_producer", "receivers/python/outbox_receiver"])

@@ -8,8 +8,8 @@ from pathlib import Path
 
 import outbox_producer
 from relay import producer
-from tests.conftest import Connection
-from tests.system.package.build import ROOT, Built
+from tests.support.build import ROOT, Built
+from tests.support.table import Connection
 
 APPLICATION = """
 import json

@@ -11,8 +11,8 @@ from pathlib import Path
 import pytest
 import yaml
 
+from tests.support.build import Built, build, unpack
 from tests.support.pages import ROOT, prose, text
-from tests.system.package.build import Built, build, unpack
 
 WORKFLOWS = sorted((ROOT / ".github/workflows").glob("*.yml"))
 REPOSITORY = "https://git.example/team/relay"

@@ -6,11 +6,11 @@ import pytest
 
 from relay.cli.main import main
 from relay.local.sandbox import Sandbox
-from tests.release.upgrade.surfaces import lists, shapes
-from tests.release.upgrade.surfaces.__main__ import scenarios
-from tests.release.upgrade.surfaces.declared import declared
 from tests.support.git import git
 from tests.support.postgres import Postgres
+from tools.surfaces import lists, shapes
+from tools.surfaces.__main__ import scenarios
+from tools.surfaces.declared import declared
 
 RECORDED = lists.read()
 FIRST_RELEASE = "c051702"

@@ -15,10 +15,10 @@ from psycopg.conninfo import conninfo_to_dict
 from outbox_producer import Job
 from relay.database.schema.migrate import compare, migrate
 from relay.database.schema.upgrade import script
+from tests.support.manual.producers import CREATED, REFUSED, TRACEPARENT, assert_created, assert_paid, jobs, tenants
 from tests.support.pages import snippet
 from tests.support.postgres import Postgres
 from tests.support.receiver import Receiver, status
-from tests.system.producers.scenario import CREATED, REFUSED, TRACEPARENT, assert_created, assert_paid, jobs, tenants
 from tests.system.producers.test_pages import names
 
 

@@ -6,8 +6,8 @@ import httpx
 import psycopg
 import pytest
 
+from tests.support.manual.producers import jobs, tenants
 from tests.support.pages import blocks
-from tests.system.producers.scenario import jobs, tenants
 from tests.system.producers.test_pages import names, url
 
 SCOPE = ', scope="function"'

@@ -20,8 +20,8 @@ from sqlalchemy.orm import Session
 
 import outbox_producer as outbox
 from outbox_producer import Job, Schedule, Unschedule
+from tests.support.manual.producers import CREATED, TRACEPARENT, jobs
 from tests.support.pages import ROOT
-from tests.system.producers.scenario import CREATED, TRACEPARENT, jobs
 from tests.system.producers.test_pages import names, url
 
 # Unsorted and repeated keys, spaces, numbers that no float can represent, escapes.

@@ -11,8 +11,8 @@ from sqlalchemy import create_engine
 from sqlalchemy.orm import Session
 
 from relay.local.postgres import find_binaries
+from tests.support.manual.producers import CREATED, REFUSED, TRACEPARENT, assert_created, assert_paid, jobs, tenants
 from tests.support.pages import blocks, snippet
-from tests.system.producers.scenario import CREATED, REFUSED, TRACEPARENT, assert_created, assert_paid, jobs, tenants
 
 
 def names(page: str) -> dict[str, Any]:

@@ -21,10 +21,10 @@ from sqlalchemy.orm import Session, scoped_session, sessionmaker
 from sqlalchemy.pool import NullPool
 
 from outbox_producer import Job, Waker
+from tests.support.manual.producers import jobs
 from tests.support.pages import ROOT, snippet
 from tests.support.ports import free_port
 from tests.support.receiver import Arrival, Connection, Receiver, receiving, status
-from tests.system.producers.scenario import jobs
 from tests.system.producers.test_pages import names, url
 
 TOKEN = "the-token-that-only-wakes"

@@ -6,8 +6,8 @@ import ssl
 from cryptography import x509
 from cryptography.hazmat.primitives import hashes, serialization
 
+from tests.support.authority import Authority
 from tests.system.receivers.hostile import SHORT_CONNECT, HostileSettings
-from tests.unit.http.test_tls import Authority
 
 
 def revoked(authority: Authority) -> tuple[ssl.SSLContext, str]:

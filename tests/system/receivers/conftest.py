@@ -12,10 +12,11 @@ import psycopg
 import pytest
 
 from relay.local.sandbox import Sandbox
+from tests.support.authority import Authority
 from tests.support.guard import network_guard
+from tests.support.installation import Installation
 from tests.support.postgres import Postgres
 from tests.support.receiver import Receiver, receiving
-from tests.support.replica import Installation
 from tests.system.receivers import certificates
 from tests.system.receivers.hostile import (
     NEW_SECRET,
@@ -27,7 +28,6 @@ from tests.system.receivers.hostile import (
     Receivers,
 )
 from tests.system.receivers.hosts import NAMES, closed, filtering, has_ipv6, named, one_port, port_of
-from tests.unit.http.test_tls import Authority
 
 PLAIN: HostileSettings = {f"plain-{number}": {} for number in range(1, 201)}
 IMPATIENT: HostileSettings = {f"impatient-{number}": SHORT_DEADLINE for number in range(1, 11)}

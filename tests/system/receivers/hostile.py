@@ -8,9 +8,9 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import TypedDict, Unpack
 
-from tests.conftest import Connection as Database
+from tests.support.installation import Replica
 from tests.support.receiver import Connection, Handler, Receiver
-from tests.support.replica import Replica
+from tests.support.table import Connection as Database
 from tests.support.table import rows, until, value
 
 GROWTH_KIB = 30 * 1024  # most memory that all receivers together may add to the relay's peak

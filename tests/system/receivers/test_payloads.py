@@ -8,8 +8,8 @@ from typing import Unpack
 
 import pytest
 
+from tests.support.installation import SECRET
 from tests.support.receiver import OK, Connection
-from tests.support.replica import SECRET
 from tests.system.receivers.hostile import Receivers, Row
 
 pytestmark = pytest.mark.linux

@@ -7,8 +7,8 @@ import hmac
 import pytest
 
 from relay.rules.requests.signing import secret_bytes, signature
+from tests.support.installation import SECRET
 from tests.support.receiver import OK, Connection, Handler
-from tests.support.replica import SECRET
 from tests.system.receivers.hostile import NEW_SECRET, Receivers
 from tests.system.receivers.test_payloads import JSON
 from tests.system.receivers.verifiers import Delivery, Verified, javascript, python

@@ -6,9 +6,9 @@ from pathlib import Path
 
 import pytest
 
+from tests.support.authority import Authority
 from tests.support.receiver import Connection, Handler, keep_answering
 from tests.system.receivers.hostile import Hostile, Receivers
-from tests.unit.http.test_tls import Authority
 
 pytestmark = pytest.mark.linux
 

@@ -6,11 +6,12 @@ from pathlib import Path
 import pytest
 
 from relay.local.sandbox import Sandbox
-from tests.conftest import POOLER, Connection
 from tests.support.configuration import serving
+from tests.support.installation import Installation
 from tests.support.listing import control  # noqa: F401 - a fixture
-from tests.support.replica import Installation
-from tests.system.runtime.modes import MODES, NAME, SLEEPING, Mode
+from tests.support.modes import MODES, NAME, SLEEPING, Mode
+from tests.support.surroundings import POOLER
+from tests.support.table import Connection
 
 
 class Pooled(Installation):

@@ -7,10 +7,10 @@ from relay.engine.fleet.store import Fleet
 from relay.model.served import ServedDestinations
 from tests.support.configuration import named
 from tests.support.databases import insert, run
-from tests.support.endpoints import enable
+from tests.support.endpoints import tenants
+from tests.support.endpoints.installation import enable
 from tests.support.receiver import Receiver, status
 from tests.support.table import until
-from tests.system.endpoints import tenants
 
 # Each refused row uses an id up, so with only a few the tries of a replica would soon pass them.
 TURN_BACK = """

@@ -7,8 +7,8 @@ import yaml
 from aiohttp import web
 from standardwebhooks import Webhook
 
+from tests.support.installation import SECRET
 from tests.support.pages import snippet
-from tests.support.replica import SECRET
 from tests.support.table import rows, until, value
 
 INSERT = "INSERT INTO outbox.job (topic, destination, entity_key, payload) VALUES (%s, 'chat', %s, %s)"

@@ -9,11 +9,11 @@ from collections import Counter
 import pytest
 from aiohttp import web
 
-from tests.conftest import Connection
-from tests.support.endpoints import enable
+from tests.support.endpoints.installation import enable
+from tests.support.installation import Installation
 from tests.support.receiver import Arrival, Receiver, accept
-from tests.support.replica import PATIENCE_S, Installation
-from tests.support.table import rows, until, value
+from tests.support.table import Connection, rows, until, value
+from tests.support.waiting import PATIENCE_S
 
 INSERT = "INSERT INTO outbox.job (topic, destination, payload) SELECT 't', %s, '{}' FROM generate_series(1, %s)"
 ALL_DONE = "SELECT bool_and(status = 'done') FROM outbox.job WHERE destination LIKE %s"

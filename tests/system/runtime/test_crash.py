@@ -6,10 +6,9 @@ from collections import Counter
 
 from aiohttp import web
 
-from tests.conftest import Connection
+from tests.support.installation import Installation
 from tests.support.receiver import Arrival, Receiver, accept
-from tests.support.replica import Installation
-from tests.support.table import rows, until, value
+from tests.support.table import Connection, rows, until, value
 
 # The shortest lease that this deadline allows.
 DEADLINE_S = 3

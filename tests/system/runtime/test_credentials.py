@@ -12,12 +12,12 @@ from relay.database.connection.login import Connection as Login_Connection
 from relay.database.connection.login import Login
 from relay.database.connection.pool import Database
 from relay.errors import ConfigError
-from tests.conftest import POOLER, Connection
 from tests.support.clock import stopped_clock
+from tests.support.installation import Installation
 from tests.support.receiver import Receiver
-from tests.support.replica import Installation
-from tests.support.table import until
-from tests.system.runtime.rotation import Rotation, rotating
+from tests.support.rotation import Rotation, rotating
+from tests.support.surroundings import POOLER
+from tests.support.table import Connection, until
 
 INSERT = "INSERT INTO outbox.job (topic, destination, entity_key, payload) VALUES ('t', 'shop', 'order-1', '{}')"
 

@@ -18,11 +18,11 @@ from relay.local.sandbox import NOBODY, Sandbox, is_root
 from relay.operator.check.configuration import check_configuration
 from relay.operator.check.database import check_database
 from relay.operator.verdict import Verdict
-from tests.conftest import OPTIONS
+from tests.support.installation import Installation
 from tests.support.majors import binaries
 from tests.support.postgres import Postgres
 from tests.support.receiver import Receiver
-from tests.support.replica import Installation
+from tests.support.surroundings import OPTIONS
 
 pytestmark = pytest.mark.needs("postgresql-15")
 

@@ -12,9 +12,9 @@ import pytest
 from aiohttp import web
 
 from relay.local.sandbox import Sandbox
+from tests.support.installation import Installation
 from tests.support.postgres import Postgres
 from tests.support.receiver import Arrival, Receiver
-from tests.support.replica import Installation
 
 REGISTER = "INSERT INTO outbox.destination (name, topics) VALUES ('billing', '{order.*}')"
 INSERT = """

@@ -6,10 +6,9 @@ from aiohttp import web
 from standardwebhooks import Webhook
 
 from relay import __version__
-from tests.conftest import Connection
+from tests.support.installation import SECRET, Installation
 from tests.support.receiver import Arrival, Receiver, accept, status
-from tests.support.replica import SECRET, Installation
-from tests.support.table import counts, rows, until, value
+from tests.support.table import Connection, counts, rows, until, value
 
 OTHER_SECRET = "whsec_" + "REVG" * 8
 

@@ -7,11 +7,11 @@ import signal
 import pytest
 from aiohttp import web
 
-from tests.support.endpoints import enable
+from tests.support.endpoints.installation import enable
+from tests.support.endpoints.tenants import add
 from tests.support.receiver import accept, status
 from tests.support.retries import insert_waiting
 from tests.support.table import counts, rows, until, value
-from tests.system.endpoints.tenants import add
 
 INSERT = """INSERT INTO outbox.job (topic, destination, entity_key, payload)
             SELECT %s, 'shop', %s, '{}' FROM generate_series(1, %s)"""

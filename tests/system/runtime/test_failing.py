@@ -4,11 +4,10 @@ import json
 
 import pytest
 
-from tests.conftest import Connection
+from tests.support.installation import Installation
+from tests.support.modes import Mode
 from tests.support.receiver import Receiver, accept, status
-from tests.support.replica import Installation
-from tests.support.table import until
-from tests.system.runtime.modes import Mode
+from tests.support.table import Connection, until
 
 JOB = "INSERT INTO outbox.job (topic, destination, payload) VALUES ('t', 'shop', '{}')"
 #: A database can sleep between two attempts.

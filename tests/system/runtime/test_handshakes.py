@@ -13,14 +13,14 @@ from pathlib import Path
 import pytest
 
 from relay.http.tls_context import why_slow
-from tests.conftest import Connection
 from tests.support import receiver as raw
-from tests.support.endpoints import KEY, SECTION
+from tests.support.authority import Authority
+from tests.support.endpoints.installation import KEY, SECTION
+from tests.support.installation import Installation, Replica
 from tests.support.ports import free_port
-from tests.support.replica import PATIENCE_S, Installation, Replica
-from tests.support.table import value
+from tests.support.table import Connection, value
+from tests.support.waiting import PATIENCE_S
 from tests.unit.http.test_handshakes import answer_and_close
-from tests.unit.http.test_tls import Authority
 
 pytestmark = pytest.mark.rest
 

@@ -17,13 +17,13 @@ from dataclasses import dataclass
 import pytest
 from aiohttp import web
 
+from benchmarks.gate import BASELINE
+from benchmarks.sides import ONE_A_LANE, SLOTS
+from benchmarks.stage import OPTIONS, Stage, watched
 from relay.config.sections import DatabaseSection
 from relay.local.sandbox import Sandbox
-from tests.bench.gate import BASELINE
-from tests.bench.sides import ONE_A_LANE, SLOTS
-from tests.bench.stage import OPTIONS, Stage, watched
+from tests.support.installation import Installation
 from tests.support.receiver import Arrival, Receiver
-from tests.support.replica import Installation
 
 pytestmark = pytest.mark.rest
 

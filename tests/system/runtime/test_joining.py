@@ -12,10 +12,10 @@ from aiohttp import web
 from relay.database.schema.migrate import migrate
 from tests.support.configuration import named
 from tests.support.databases import dbname, insert, origins, run
-from tests.support.endpoints import KEY, SECTION
+from tests.support.endpoints.installation import KEY, SECTION
 from tests.support.ports import free_port
 from tests.support.receiver import Receiver
-from tests.support.replica import PATIENCE_S
+from tests.support.waiting import PATIENCE_S
 
 JOB = "INSERT INTO outbox.job (topic, payload) VALUES ('order.paid', '{}')"
 WAITS_FOR_TRANSACTIONS = """

@@ -11,11 +11,10 @@ from relay.runtime.process import Process
 from relay.runtime.replica import Replica
 from relay.runtime.senders import Senders
 from relay.tasks import running
-from tests.conftest import Connection
 from tests.support.clock import jump_an_hour
 from tests.support.configuration import write
 from tests.support.receiver import Arrival, Receiver, accept
-from tests.support.table import rows, until
+from tests.support.table import Connection, rows, until
 
 INSERT = "INSERT INTO outbox.job (topic, destination, payload) SELECT 't', %s, '{}' FROM generate_series(1, %s)"
 DELIVERED_ELSEWHERE = """

@@ -5,9 +5,9 @@ import signal
 
 import pytest
 
-from tests.conftest import POOLER
+from tests.support.proxies.counting import Counting
+from tests.support.surroundings import POOLER
 from tests.system.runtime.test_crash import DEADLINE_S, SHORT
-from tests.system.sleep.proxy import Counting
 
 
 @pytest.mark.skipif(bool(POOLER), reason="the test's proxy leads past the pooler")

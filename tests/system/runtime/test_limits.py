@@ -6,11 +6,10 @@ import time
 import pytest
 from aiohttp import web
 
-from tests.conftest import Connection
+from tests.support.installation import Installation
+from tests.support.modes import Mode
 from tests.support.receiver import Arrival, Receiver, accept, status
-from tests.support.replica import Installation
-from tests.support.table import until, value
-from tests.system.runtime.modes import Mode
+from tests.support.table import Connection, until, value
 
 INSERT = "INSERT INTO outbox.job (topic, destination, payload) SELECT 't', %s, '{}' FROM generate_series(1, %s)"
 RETRIES = 3_000

@@ -7,10 +7,9 @@ from itertools import pairwise
 
 from aiohttp import web
 
-from tests.conftest import Connection
+from tests.support.installation import Installation
 from tests.support.receiver import Arrival, Receiver
-from tests.support.replica import Installation
-from tests.support.table import counts, until
+from tests.support.table import Connection, counts, until
 
 INSERT = (
     "INSERT INTO outbox.job (topic, destination, entity_key, payload)"

@@ -9,11 +9,11 @@ import psycopg
 import pytest
 from aiohttp import web
 
-from tests.conftest import POOLER
 from tests.support.cases import long_except
+from tests.support.installation import Installation, Replica
 from tests.support.postgres import Postgres
 from tests.support.receiver import Arrival, Receiver
-from tests.support.replica import Installation, Replica
+from tests.support.surroundings import POOLER
 from tests.support.table import counts, rows, until
 
 ENTITIES, JOBS, SLOTS = 16, 400, 4

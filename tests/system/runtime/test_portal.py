@@ -4,7 +4,7 @@ import json
 
 import httpx
 
-from tests.support.endpoints import KEY, SECTION, enable
+from tests.support.endpoints.installation import KEY, SECTION, enable
 from tests.support.ports import free_port
 
 TOKEN = "endpoints-token-0123456789"

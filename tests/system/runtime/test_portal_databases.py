@@ -16,12 +16,13 @@ from relay.config.portal_keys import PortalKeys
 from relay.database.connection.pool import Database
 from relay.operator.endpoints.portal_links import PortalSessions
 from relay.web.portal.app import CONNECTIONS
-from tests.integration.endpoints.conftest import job, rows
-from tests.integration.portal.customers import BASE, ORIGIN, Customer, Site, customer_of, event, text
 from tests.support.configuration import named
-from tests.support.endpoints import SECTION, enable
+from tests.support.endpoints.installation import SECTION, enable
+from tests.support.endpoints.rows import job, rows
+from tests.support.installation import Installation, Replica
 from tests.support.ports import free_port
-from tests.support.replica import PATIENCE_S, Installation, Replica
+from tests.support.waiting import PATIENCE_S
+from tests.support.web.portal import BASE, ORIGIN, Customer, Site, customer_of, event, text
 
 TOKEN = "endpoints-token-0123456789"
 CONNECTED = "SELECT FROM pg_stat_activity WHERE application_name = 'relay portal' AND datname = current_database()"

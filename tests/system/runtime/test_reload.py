@@ -12,13 +12,13 @@ import pytest
 from aiohttp import web
 from standardwebhooks import Webhook, WebhookVerificationError
 
-from tests.conftest import Connection
+from tests.support.authority import Authority
+from tests.support.installation import SECRET, Installation, Replica
+from tests.support.modes import Mode
 from tests.support.ports import free_port
 from tests.support.receiver import Arrival, Receiver, accept, keep_answering, receiving, status
-from tests.support.replica import PATIENCE_S, SECRET, Installation, Replica
-from tests.support.table import counts, rows, until, value
-from tests.system.runtime.modes import Mode
-from tests.unit.http.test_tls import Authority
+from tests.support.table import Connection, counts, rows, until, value
+from tests.support.waiting import PATIENCE_S
 
 TAG = "the tag (!…) does not match the value; remove it, or quote text that begins with !"
 ROTATED = "whsec_" + "REVG" * 8

@@ -2,10 +2,9 @@
 
 import json
 
-from tests.conftest import Connection
+from tests.support.installation import Installation
 from tests.support.receiver import Receiver
-from tests.support.replica import Installation
-from tests.support.table import until
+from tests.support.table import Connection, until
 
 
 async def test_a_replay_sends_delivered_jobs_once_more(

@@ -5,13 +5,12 @@ from collections.abc import AsyncIterator
 
 import pytest
 
-from tests.conftest import Connection
-from tests.integration.telemetry.metrics.scrape import Web
-from tests.integration.telemetry.traces.collector import Collector
+from tests.support.installation import Installation
 from tests.support.ports import free_port
 from tests.support.receiver import Receiver, status
-from tests.support.replica import Installation
-from tests.support.table import rows, until, value
+from tests.support.table import Connection, rows, until, value
+from tests.support.telemetry.collector import Collector
+from tests.support.telemetry.scrape import Web
 
 FINISHED = "SELECT bool_and(status IN ('done', 'discarded')) FROM outbox.job"
 TRACE = "4bf92f3577b34da6a3ce929d0e0e4736"

@@ -8,14 +8,14 @@ import httpx
 import pytest
 import yaml
 
-from tests.integration.portal.customers import BASE, ORIGIN, customer_of
-from tests.integration.web.dashboard import log_in
 from tests.support.databases import dbname, insert, origins, run
-from tests.support.endpoints import KEY, SECTION
+from tests.support.endpoints.installation import KEY, SECTION
 from tests.support.pages import snippet
 from tests.support.ports import free_port
 from tests.support.receiver import Receiver
-from tests.support.replica import PATIENCE_S
+from tests.support.waiting import PATIENCE_S
+from tests.support.web.dashboard import log_in
+from tests.support.web.portal import BASE, ORIGIN, customer_of
 
 PAGE = "docs/deploy/several-databases.md"
 NAMES = ("north", "south", "west")

@@ -3,10 +3,9 @@
 import json
 import signal
 
-from tests.conftest import Connection
+from tests.support.installation import Installation
 from tests.support.receiver import Receiver
-from tests.support.replica import Installation
-from tests.support.table import rows, until
+from tests.support.table import Connection, rows, until
 
 INVALID = {"headers": {"Host": "other.example"}}
 REGISTERED = "SELECT name, topics, retired_at IS NULL FROM outbox.destination ORDER BY name"

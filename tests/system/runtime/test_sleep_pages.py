@@ -6,16 +6,16 @@ import dataclasses
 import pytest
 
 from relay.web.admin.templating import REFRESH
-from tests.integration.portal.customers import BASE, ORIGIN, customer_of
-from tests.integration.web.dashboard import TOKENS, log_in
 from tests.support.cases import long_except
 from tests.support.configuration import serving
 from tests.support.databases import insert, run
-from tests.support.endpoints import enable
+from tests.support.endpoints.installation import enable
 from tests.support.ports import free_port
-from tests.support.replica import PATIENCE_S
-from tests.support.web import client, origin_of
-from tests.system.sleep.proxy import Counting
+from tests.support.proxies.counting import Counting
+from tests.support.waiting import PATIENCE_S
+from tests.support.web.dashboard import TOKENS, log_in
+from tests.support.web.portal import BASE, ORIGIN, customer_of
+from tests.support.web.server import client, origin_of
 
 pytestmark = pytest.mark.rest
 

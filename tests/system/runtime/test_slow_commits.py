@@ -10,12 +10,12 @@ import itertools
 import pytest
 
 from relay.database.schema.migrate import migrate
-from tests.conftest import POOLER, new_sandbox
 from tests.support.configuration import named
 from tests.support.databases import connected, run
 from tests.support.pooler import pgbouncer
 from tests.support.ports import free_port
 from tests.support.postgres import Postgres
+from tests.support.surroundings import POOLER, new_sandbox
 from tests.support.table import until, value
 
 pytestmark = pytest.mark.skipif(bool(POOLER), reason="the pooler leads to another server")

@@ -12,14 +12,13 @@ import pytest
 from aiohttp import web
 from psycopg.conninfo import conninfo_to_dict, make_conninfo
 
-from tests.conftest import Connection
-from tests.stress.faults.proxy import Proxy
+from tests.support.installation import SECRET, Installation
 from tests.support.ports import free_port
 from tests.support.postgres import Postgres
 from tests.support.program import Done
+from tests.support.proxies.silencing import Proxy
 from tests.support.receiver import Arrival, Receiver
-from tests.support.replica import SECRET, Installation
-from tests.support.table import until
+from tests.support.table import Connection, until
 
 HOOK = {"shop": {"url": "http://127.0.0.1:1/"}}
 NUMBERS = count(1)

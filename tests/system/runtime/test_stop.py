@@ -12,15 +12,15 @@ from pathlib import Path
 import pytest
 from aiohttp import web
 
-from tests.conftest import Connection
-from tests.integration.telemetry.traces.collector import Collector
-from tests.stress.faults.proxy import Proxy
 from tests.support.cases import long_except
 from tests.support.guard import network_guard
+from tests.support.installation import Installation, Replica
 from tests.support.postgres import Postgres
+from tests.support.proxies.silencing import Proxy
 from tests.support.receiver import Arrival, Receiver
-from tests.support.replica import PATIENCE_S, Installation, Replica
-from tests.support.table import counts, rows, until
+from tests.support.table import Connection, counts, rows, until
+from tests.support.telemetry.collector import Collector
+from tests.support.waiting import PATIENCE_S
 
 SLOTS = 8
 # For a sitecustomize.py: sends a signal after all of the relay's own code has ended.

@@ -14,11 +14,10 @@ from relay.runtime.process import Process
 from relay.runtime.replica import Replica
 from relay.runtime.senders import Senders
 from relay.tasks import running
-from tests.conftest import Connection
 from tests.support.configuration import write
+from tests.support.installation import SECRET
 from tests.support.receiver import Arrival, Receiver, accept
-from tests.support.replica import SECRET
-from tests.support.table import rows, until
+from tests.support.table import Connection, rows, until
 
 INSERT = "INSERT INTO outbox.job (topic, destination, payload) VALUES ('t', 'shop', '{}')"
 INSERT_ORDERED = """

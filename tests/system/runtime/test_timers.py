@@ -4,7 +4,7 @@ import json
 
 from tests.support.configuration import serving
 from tests.support.databases import origins, run
-from tests.support.endpoints import enable
+from tests.support.endpoints.installation import enable
 from tests.support.table import until, value
 
 SCHEDULE = "SELECT outbox.schedule('order.reminder', %s, now() + %s::interval, '{}', entity_key => 'order-42')"

@@ -9,7 +9,7 @@ from contextlib import contextmanager
 import pytest
 
 from relay.telemetry.log_stream import BUFFER_BYTES
-from tests.support.replica import PATIENCE_S
+from tests.support.waiting import PATIENCE_S
 
 PROGRAM = """
 import os

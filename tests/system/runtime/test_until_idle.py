@@ -11,15 +11,14 @@ import pytest
 from aiohttp import web
 
 from relay.model.fleet import HEARTBEAT_S
-from tests.conftest import Connection
 from tests.support import databases
 from tests.support.configuration import serving
-from tests.support.endpoints import enable
+from tests.support.endpoints.installation import enable
+from tests.support.installation import Installation
 from tests.support.listing import Control
 from tests.support.ports import free_port
 from tests.support.receiver import Arrival, Receiver, accept, status
-from tests.support.replica import Installation
-from tests.support.table import counts, rows, until
+from tests.support.table import Connection, counts, rows, until
 
 Several = Callable[..., dict[str, str]]
 

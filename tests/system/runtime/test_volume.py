@@ -6,10 +6,9 @@ from pathlib import Path
 
 import pytest
 
-from tests.conftest import Connection
-from tests.support.replica import Installation, Replica
+from tests.support.installation import Installation, Replica
 from tests.support.sink import ANSWER, Sink, header, listening
-from tests.support.table import until
+from tests.support.table import Connection, until
 
 pytestmark = pytest.mark.rest
 

@@ -6,9 +6,9 @@ import pytest
 from outbox_producer import Waker
 from tests.support.configuration import named
 from tests.support.databases import insert
+from tests.support.installation import Installation
 from tests.support.ports import free_port
 from tests.support.receiver import Receiver
-from tests.support.replica import Installation
 
 TOKEN = "the-token-that-only-wakes"
 

@@ -6,7 +6,7 @@ import sys
 
 import pytest
 
-from tests.support.replica import PATIENCE_S
+from tests.support.waiting import PATIENCE_S
 
 # The grace period is shorter than any that the configuration allows.
 PROGRAM = """

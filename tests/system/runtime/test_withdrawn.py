@@ -6,10 +6,10 @@ from contextlib import asynccontextmanager
 import pytest
 from psycopg.conninfo import make_conninfo
 
-from tests.conftest import POOLER, Connection
+from tests.support.installation import Installation, Replica
 from tests.support.receiver import Receiver
-from tests.support.replica import Installation, Replica
-from tests.support.table import until
+from tests.support.surroundings import POOLER
+from tests.support.table import Connection, until
 
 
 @asynccontextmanager

@@ -9,10 +9,11 @@ import psycopg
 import pytest
 
 from relay.local.sandbox import Sandbox
-from tests.conftest import Connection
 from tests.stress.fuzz.rows import Request, recording, sequence
-from tests.support.replica import PATIENCE_S, Installation
+from tests.support.installation import Installation
 from tests.support.sink import listening
+from tests.support.table import Connection
+from tests.support.waiting import PATIENCE_S
 
 LOGIN = "security_producer"
 

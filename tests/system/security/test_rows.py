@@ -6,10 +6,10 @@ from urllib.parse import unquote
 import pytest
 from psycopg import errors
 
-from tests.conftest import Connection
-from tests.integration.schema.rows import column, insert, subscribe, value
 from tests.stress.fuzz.rows import differences
-from tests.support.replica import Installation, Replica
+from tests.support.installation import Installation, Replica
+from tests.support.schema.rows import column, insert, subscribe, value
+from tests.support.table import Connection
 from tests.system.security.conftest import Wire
 
 SQL_TEXT = "'); DROP TABLE outbox.job; --"

@@ -11,13 +11,13 @@ import httpx
 from aiohttp import web
 from psycopg.conninfo import make_conninfo
 
-from tests.conftest import Connection
-from tests.integration.schema.rows import column
-from tests.integration.web.dashboard import form_token, log_in
+from tests.support.installation import Installation
 from tests.support.ports import free_port
 from tests.support.receiver import Arrival, Receiver
-from tests.support.replica import PATIENCE_S, Installation
-from tests.support.table import until
+from tests.support.schema.rows import column
+from tests.support.table import Connection, until
+from tests.support.waiting import PATIENCE_S
+from tests.support.web.dashboard import form_token, log_in
 
 SECRETS = {
     "SIGNING": "whsec_" + "c2lnbmluZy1z" * 3,

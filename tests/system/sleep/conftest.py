@@ -4,8 +4,8 @@ import httpx
 import pytest
 
 from tests.support.configuration import SINGLE
-from tests.support.replica import Installation
-from tests.system.sleep.proxy import Counting
+from tests.support.installation import Installation
+from tests.support.proxies.counting import Counting
 from tests.system.sleep.sleepers import PATIENCE_S, Site
 
 

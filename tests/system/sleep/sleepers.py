@@ -11,15 +11,15 @@ from pathlib import Path
 import httpx
 from aiohttp import web
 
-from tests.integration.telemetry.metrics.scrape import Scrape
 from tests.support.configuration import SINGLE, merged, serving, write
 from tests.support.databases import connected, dbname, run
-from tests.support.endpoints import enable
+from tests.support.endpoints.installation import enable
+from tests.support.installation import Event, Installation, Replica
 from tests.support.ports import free_port, listens
+from tests.support.proxies.counting import Counting
 from tests.support.receiver import Arrival, Receiver
-from tests.support.replica import Event, Installation, Replica
 from tests.support.table import until
-from tests.system.sleep.proxy import Counting
+from tests.support.telemetry.scrape import Scrape
 
 TOKEN = "the-token-that-only-wakes"
 #: As `visit_s`, no regular visit falls into a test.

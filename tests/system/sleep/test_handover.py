@@ -9,7 +9,7 @@ from aiohttp import web
 from tests.support.configuration import SINGLE
 from tests.support.ports import free_port
 from tests.support.receiver import Receiver
-from tests.support.web import client
+from tests.support.web.server import client
 
 
 async def old_replica(site, wake_url):

@@ -4,10 +4,10 @@ import re
 
 import pytest
 
-from tests.integration.portal.customers import BASE, ORIGIN, customer_of
 from tests.support.configuration import SINGLE
 from tests.support.ports import free_port
-from tests.support.web import client, origin_of
+from tests.support.web.portal import BASE, ORIGIN, customer_of
+from tests.support.web.server import client, origin_of
 from tests.system.sleep.sleepers import eventually
 
 API_TOKEN = "endpoints-token-0123456789"

@@ -5,12 +5,12 @@ import asyncio
 import pytest
 
 from relay.local.sandbox import Sandbox
-from tests.conftest import MAJOR, OPTIONS
 from tests.support.configuration import SINGLE
 from tests.support.databases import run
 from tests.support.majors import binaries
 from tests.support.postgres import Postgres
-from tests.system.sleep.proxy import Serverless
+from tests.support.proxies.counting import Serverless
+from tests.support.surroundings import MAJOR, OPTIONS
 from tests.system.sleep.sleepers import NEVER_S, PATIENCE_S
 
 CONNECT_TIMEOUT_S = 2

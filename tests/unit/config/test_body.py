@@ -10,8 +10,8 @@ from relay.config.changes import Configuration, difference
 from relay.rules.diagnosis.fingerprints import target
 from relay.rules.requests.body import shaped
 from relay.slices import at_once
+from tests.support.manual.wire import JOB
 from tests.support.pages import inline_code, snippet, text
-from tests.system.docs.wire import JOB
 
 HEAD = "destinations:\n  chat:\n    url: https://chat.example/\n    signed: false\n    requests:\n      a.*:\n"
 

@@ -3,7 +3,7 @@
 import pytest
 
 from relay.config import warnings
-from tests.unit.config.conftest import Load
+from tests.support.loading import Load
 from tests.unit.config.test_body import entry
 
 

@@ -7,7 +7,7 @@ import pytest
 from relay.config import load
 from relay.config.changes import Configuration, difference, digest, is_current, live, needs_restart
 from relay.errors import ConfigError
-from tests.unit.config.conftest import SECRET, Load
+from tests.support.loading import SECRET, Load
 
 PLAIN = """
 replica: {lease_s: 60}

@@ -19,7 +19,7 @@ from relay.config.warnings import overlaps
 from relay.model import destination as model
 from tests.integration.telemetry.metrics.test_cost import cpu_us
 from tests.support.calls import calls
-from tests.unit.config.conftest import Load, Refused
+from tests.support.loading import Load, Refused
 
 
 def test_a_minimal_destination_has_the_defaults_of_the_model(loaded: Load) -> None:

@@ -9,7 +9,7 @@ from psycopg.conninfo import conninfo_to_dict
 
 from relay.config import load, warnings
 from relay.errors import ConfigError
-from tests.unit.config.conftest import Load, Refused
+from tests.support.loading import Load, Refused
 
 READABLE = [
     "postgresql:///app",

@@ -4,7 +4,7 @@ import pytest
 
 from relay.config import Settings
 from relay.text.times import parse_duration
-from tests.unit.config.conftest import Load, Refused
+from tests.support.loading import Load, Refused
 
 DURATIONS = {"30s": 30, "5m": 300, "1h": 3_600, "7d": 604_800, "2w": 1_209_600, "250ms": 0.25, "86400s": 86_400}
 DURATIONS |= {"1.5h": 5_400, "1h30m": 5_400, "1 h 20 min": 4_800, "5 minutes": 300, "1 day": 86_400, "1m0.5s": 60.5}

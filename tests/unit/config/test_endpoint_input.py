@@ -7,7 +7,7 @@ import pytest
 from relay.endpoints.input import checked_filter, checked_headers, checked_secret, checked_url
 from relay.errors import InvalidFieldError
 from relay.model.endpoints import EndpointPolicy
-from tests.unit.config.conftest import Load
+from tests.support.loading import Load
 from tests.unit.config.test_endpoints import policy_of
 
 

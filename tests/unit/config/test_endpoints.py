@@ -7,8 +7,8 @@ import pytest
 from relay.config import warnings
 from relay.errors import ConfigError
 from relay.model.endpoints import CatalogueTopic, EndpointPolicy
-from tests.support.endpoints import KEY
-from tests.unit.config.conftest import Load
+from tests.support.endpoints.installation import KEY
+from tests.support.loading import Load
 
 SMALLEST = {"keys": [{"env": "KEY"}], "topics": {"order.paid": {}}}
 

@@ -10,7 +10,7 @@ from relay import config
 from relay.cli.names import Names
 from relay.config import Settings, load
 from relay.errors import ConfigError
-from tests.unit.config.conftest import Load, Refused
+from tests.support.loading import Load, Refused
 
 
 def test_variables_override_the_file_and_the_file_the_defaults(loaded: Load) -> None:

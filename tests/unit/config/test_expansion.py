@@ -5,7 +5,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.unit.config.conftest import Load, Refused
+from tests.support.loading import Load, Refused
 from tests.unit.config.test_body import entry
 
 

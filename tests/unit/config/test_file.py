@@ -6,7 +6,7 @@ import pytest
 
 from relay.config import load
 from relay.errors import ConfigError
-from tests.unit.config.conftest import Load, Refused
+from tests.support.loading import Load, Refused
 
 DATABASE = {"RELAY_DATABASE_DSN": "postgresql:///app"}
 CONTROL = "control character; write it as an escape in double quotes"

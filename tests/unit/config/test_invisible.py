@@ -3,7 +3,7 @@
 import pytest
 
 from relay.config import warnings
-from tests.unit.config.conftest import Load, Refused
+from tests.support.loading import Load, Refused
 
 FILE = """\
 destinations:

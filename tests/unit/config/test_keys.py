@@ -2,7 +2,7 @@
 
 import pytest
 
-from tests.unit.config.conftest import Load, Refused
+from tests.support.loading import Load, Refused
 
 SUFFIX = "expected at most 64 of A-Z a-z 0-9 _ -, on each side of an optional {database}"
 TOPIC = "expected a topic (1 to 255 of A-Z a-z 0-9 _ . : / -, beginning with a letter, digit or _), prefix.* or *"

@@ -4,7 +4,7 @@ import pytest
 
 from relay.config import warnings
 from relay.config.filter_text import read_filter
-from tests.unit.config.conftest import Load
+from tests.support.loading import Load
 from tests.unit.config.test_body import HEAD, entry
 
 

@@ -6,7 +6,7 @@ import pytest
 
 from relay.config import load
 from relay.errors import ConfigError
-from tests.support.endpoints import KEY, SECTION
+from tests.support.endpoints.installation import KEY, SECTION
 
 URL = "https://app.example/webhooks"
 

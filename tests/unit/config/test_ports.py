@@ -2,7 +2,7 @@
 
 import pytest
 
-from tests.unit.config.conftest import Load, Refused
+from tests.support.loading import Load, Refused
 
 WEB = "web: {port: {env: PORT}}"
 

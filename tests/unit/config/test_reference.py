@@ -3,7 +3,7 @@
 from pathlib import Path
 
 from relay.config import load, warnings
-from tests.system.docs.reference import PAGE, everyday, reference
+from tools.generators.reference import PAGE, everyday, reference
 
 ROOT = Path(__file__).parents[3]
 

@@ -4,7 +4,7 @@ import pytest
 from psycopg.conninfo import conninfo_to_dict
 
 from relay.config import warnings
-from tests.unit.config.conftest import Load, Refused
+from tests.support.loading import Load, Refused
 
 OLD = "%YAML 1.1\n---\n"
 SHOP = "destinations:\n  a:\n    url: https://a.example\n    signed: false\n    "

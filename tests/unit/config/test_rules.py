@@ -7,8 +7,8 @@ from relay.config.filter_text import read_filter
 from relay.errors import ConfigError
 from relay.rules.matching.discard import rules_of
 from relay.rules.matching.filters import evaluate
+from tests.support.loading import Load, Refused
 from tests.support.pages import snippet
-from tests.unit.config.conftest import Load, Refused
 
 SHOP = "destinations:\n  shop:\n    url: https://shop.example/\n    signed: false\n"
 

@@ -11,7 +11,7 @@ from psycopg.conninfo import conninfo_to_dict
 from relay.config import database_file_faults, warnings
 from relay.errors import ConfigError
 from relay.http.sender import Sender
-from tests.unit.config.conftest import SECRET, Load
+from tests.support.loading import SECRET, Load
 
 WAYS = {
     "bom": lambda text: text.encode("utf-8-sig"),

@@ -10,8 +10,8 @@ from psycopg.conninfo import conninfo_to_dict
 
 from relay.config import load, warnings
 from relay.errors import ConfigError
-from tests.system.docs.reference import reference
-from tests.unit.config.conftest import Load, Refused
+from tests.support.loading import Load, Refused
+from tools.generators.reference import reference
 
 SECRET = "whsec_" + "QUJD" * 8
 NO_PASSWORD = "postgresql://relay@db/app"

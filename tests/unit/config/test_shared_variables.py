@@ -8,10 +8,10 @@ from relay.config import Settings, warnings
 from relay.config.environment import variables
 from relay.config.released_keys import ADDED
 from relay.config.shared_variables import only_referred
-from tests.support.endpoints import KEY
+from tests.support.endpoints.installation import KEY
 from tests.support.git import git
+from tests.support.loading import Load
 from tests.support.pages import ROOT
-from tests.unit.config.conftest import Load
 
 URL = "https://portal.example/hooks"
 ENDPOINTS = "endpoints: {keys: [{env: KEY}], topics: {order.paid: {}}}\n"

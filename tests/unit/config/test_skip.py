@@ -6,7 +6,7 @@ import pytest
 
 from relay.config import warnings
 from relay.errors import ConfigError
-from tests.unit.config.conftest import Load, Refused
+from tests.support.loading import Load, Refused
 
 DESTINATIONS = """
 destinations:

@@ -2,7 +2,7 @@
 
 import pytest
 
-from tests.unit.config.conftest import Load
+from tests.support.loading import Load
 
 SLOW = "destinations: {a: {url: 'https://a.example', signed: false, deadline_s: 50}}\n"
 

@@ -2,7 +2,7 @@
 
 import pytest
 
-from tests.unit.config.conftest import Refused
+from tests.support.loading import Refused
 
 
 @pytest.mark.parametrize("key", ["a\\r\\nb", "\\e[2J", "\\u2028", "\\x85"])

@@ -8,7 +8,7 @@ from hypothesis import strategies as st
 from relay.errors import ConfigError
 from relay.http.connections import dial
 from relay.rules.access.egress import host_fault
-from tests.unit.config.conftest import Load, Refused
+from tests.support.loading import Load, Refused
 
 NO_URL = "not a URL (invalid port or host, or contains a space, backslash or control character)"
 NO_PROXY = (

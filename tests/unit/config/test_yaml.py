@@ -2,7 +2,7 @@
 
 import pytest
 
-from tests.unit.config.conftest import Load, Refused
+from tests.support.loading import Load, Refused
 
 DIRECTIVE = "unsupported version, only %YAML 1.1 and 1.2 are allowed; remove this line"
 TAG = "the tag (!…) does not match the value; remove it, or quote text that begins with !"

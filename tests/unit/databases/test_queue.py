@@ -9,8 +9,8 @@ import pytest
 from relay.databases.queue import SharedQueue
 from relay.model.delivery import AttemptResult, Settlement
 from relay.model.destination import Destination
-from tests.integration.database.jobs import FAILURE
-from tests.integration.engine.loops.stage import job
+from tests.support.engine.jobs import FAILURE
+from tests.support.engine.stage import job
 from tests.support.logged import records
 
 SHOP = Destination("shop", "http://127.0.0.1/", max_in_flight=3)

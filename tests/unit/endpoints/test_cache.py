@@ -10,9 +10,9 @@ from relay.endpoints.cache import EndpointCache
 from relay.model.endpoints import FORBIDDEN, Credentials, SigningSecret, StoredEndpoint
 from relay.model.served import ServedDestinations
 from tests.support.configuration import write
-from tests.support.endpoints import KEY
-from tests.support.replica import SECRET
-from tests.system.docs.wire import JOB
+from tests.support.endpoints.installation import KEY
+from tests.support.installation import SECRET
+from tests.support.manual.wire import JOB
 
 KEYRING = Keyring([bytes(32)])
 OWN_JOB = replace(JOB, destination="ep.1", tenant="acme", endpoint_version=1)

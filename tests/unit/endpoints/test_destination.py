@@ -7,8 +7,8 @@ import pytest
 from relay.endpoints.destination import as_destination
 from relay.model.endpoints import Credentials, SigningSecret
 from relay.rules.requests.signing import hmac_headers
-from tests.integration.endpoints.policy import policy
-from tests.support.replica import SECRET
+from tests.support.endpoints.policy import policy
+from tests.support.installation import SECRET
 from tests.unit.endpoints.test_cache import stored
 
 NEW = "whsec_" + "REVG" * 8

@@ -12,7 +12,7 @@ from relay.model.claim import START, Claimed, Cursor, FirstDue, Scanned
 from relay.model.delivery import Job
 from relay.model.destination import Destination
 from tests.support.calls import calls
-from tests.unit.engine.policy import MAIL, MIB, SHOP, Surroundings
+from tests.support.engine.policy import MAIL, MIB, SHOP, Surroundings
 
 NOW = datetime(2026, 1, 1, tzinfo=UTC)
 LATE = Cursor(NOW - timedelta(minutes=1), 3)

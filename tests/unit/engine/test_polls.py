@@ -6,7 +6,7 @@ from collections.abc import Sequence
 import pytest
 
 from relay.model.claim import Cursor, FirstDue
-from tests.unit.engine.policy import Surroundings
+from tests.support.engine.policy import Surroundings
 
 
 def poll(

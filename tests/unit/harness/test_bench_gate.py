@@ -7,10 +7,10 @@ from typing import Any
 
 import pytest
 
-from tests.bench.deliveries import paired
-from tests.bench.gate import BASELINE, CEILINGS, FLATNESS_CEILING, FLOORS, PEERS_FLOOR, PEERS_FLOORS, faults
-from tests.bench.insert import Cost, by_turns
-from tests.bench.rig import ROOT
+from benchmarks.deliveries import paired
+from benchmarks.gate import BASELINE, CEILINGS, FLATNESS_CEILING, FLOORS, PEERS_FLOOR, PEERS_FLOORS, faults
+from benchmarks.insert import Cost, by_turns
+from benchmarks.rig import ROOT
 
 
 def changed(figures: dict[str, Any], name: str, value: float) -> dict[str, Any]:
@@ -80,7 +80,7 @@ def test_what_the_gate_reads_it_repeats() -> None:
 
 def judge(output: str) -> int:
     """The gate's exit code; it has to repeat what it reads."""
-    gate = [sys.executable, "-m", "tests.bench.gate"]
+    gate = [sys.executable, "-m", "benchmarks.gate"]
     ended = subprocess.run(gate, input=output, capture_output=True, text=True, cwd=ROOT, check=False)
     assert ended.stdout == output
     assert bool(ended.stderr) == bool(ended.returncode)

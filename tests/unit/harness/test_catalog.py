@@ -7,12 +7,12 @@ import sys
 
 import pytest
 
-from tests.bench.catalog import MEASUREMENTS, command
+from benchmarks.catalog import MEASUREMENTS, command
 from tests.support.pages import ROOT
 
 
 def measure(*arguments: str) -> subprocess.CompletedProcess[str]:
-    argv = [sys.executable, "-m", "tests.bench.catalog", *arguments]
+    argv = [sys.executable, "-m", "benchmarks.catalog", *arguments]
     return subprocess.run(argv, cwd=ROOT, capture_output=True, text=True, check=False)
 
 
@@ -37,8 +37,8 @@ def test_a_mistake_is_named(arguments: list[str], error: str) -> None:
 
 def test_variables_become_options() -> None:
     words = command("commits", quick=True, json=True, only="three replicas")
-    assert words == ["tests.bench.commits", "--quick", "--json", "--only", "three replicas"]
-    assert command("latest", quick=False, json=True, only="") == ["tests.bench.latest"]
+    assert words == ["benchmarks.commits", "--quick", "--json", "--only", "three replicas"]
+    assert command("latest", quick=False, json=True, only="") == ["benchmarks.latest"]
 
 
 def test_each_measurement_has_its_module() -> None:

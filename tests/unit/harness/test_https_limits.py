@@ -5,9 +5,9 @@ from dataclasses import replace
 
 import pytest
 
+from benchmarks.https.limits import faults
+from benchmarks.https.storms import Weather, typical
 from tests.stress.crowd import thousands
-from tests.stress.https.limits import faults
-from tests.stress.https.storms import Weather, typical
 from tests.support.tls import key_shares
 
 FINE = Weather(50, 5, 300, 2.5, 40, oldest_beat_s=5, shortest_lease_s=45, memory_mib=90, lost=0, failed=0)

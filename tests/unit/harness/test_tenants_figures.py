@@ -6,8 +6,8 @@ import json
 import pytest
 from standardwebhooks import Webhook
 
-from tests.stress.tenants.figures import Figure, of_turns
-from tests.stress.tenants.ledger import Ledger, secret_of
+from benchmarks.tenants.figures import Figure, of_turns
+from benchmarks.tenants.ledger import Ledger, secret_of
 
 
 def send(ledger: Ledger, path: str, owner: str, n: int, signer: str | None = None) -> tuple[int, int, int]:

@@ -13,9 +13,9 @@ import pytest
 from relay.http.sender import Sender
 from relay.model.delivery import Answer
 from relay.model.destination import Tls
+from tests.support.authority import Authority
 from tests.support.receiver import HEADERS, OK, UNSENDABLE, Connection, keep_answering, receiving
 from tests.unit.http.conftest import CLOSE_S
-from tests.unit.http.test_tls import Authority
 
 
 def sockets() -> int:

@@ -11,9 +11,9 @@ from relay.errors import ConfigError
 from relay.http.sender import Sender
 from relay.model.delivery import Answer, Fault
 from relay.model.destination import Destination, Tls
+from tests.support.authority import Authority
 from tests.support.receiver import HEADERS, OK, Connection, Receiver, keep_answering, receiving
 from tests.unit.http.conftest import CLOSE_S
-from tests.unit.http.test_tls import Authority
 
 
 def trusting(receiver: Receiver, file: str) -> Destination:

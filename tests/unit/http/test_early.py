@@ -9,8 +9,8 @@ import pytest
 from relay.http.sender import Sender
 from relay.model.delivery import Answer
 from relay.model.destination import Destination, Tls
+from tests.support.authority import Authority
 from tests.support.receiver import HEADERS, OK, blocking
-from tests.unit.http.test_tls import Authority
 
 TIMES = 50  # without the fix, half of the responses were lost, and nearly all of them with TLS
 LONG = bytes(2**20)

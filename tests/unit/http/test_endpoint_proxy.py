@@ -16,8 +16,8 @@ from relay.model.destination import Destination, Tls
 from relay.model.endpoints import EndpointProxy
 from relay.rules.connection_budget import extra_sockets
 from tests.support import names as resolving
-from tests.support.connect_proxy import OUTAGES, PASSWORD, ConnectProxy
 from tests.support.ports import free_port
+from tests.support.proxies.connect import OUTAGES, PASSWORD, ConnectProxy
 from tests.support.receiver import HEADERS, OK, Receiver, answering, keep_answering, receiving
 
 # No test asks a name server.

@@ -24,8 +24,8 @@ from relay.model.delivery import Answer, AttemptResult, ErrorClass, Fault, Resul
 from relay.model.destination import Destination, OAuth2, Tenancy, Tls
 from tests.integration.telemetry.traces.test_sampling import job
 from tests.support import clock
+from tests.support.authority import Authority
 from tests.support.receiver import HEADERS, Connection, Handler, keep_answering, receiving
-from tests.unit.http.test_tls import Authority
 
 T = TypeVar("T")
 

@@ -14,7 +14,7 @@ from relay.rules.requests.body import UnusableBodyError, shaped
 from relay.rules.requests.body_syntax import LARGEST_BODY, BodyError, parse_body
 from relay.slices import at_once
 from tests.support.calls import calls
-from tests.system.docs.wire import JOB
+from tests.support.manual.wire import JOB
 
 MIB = 1 << 20
 PAYLOAD = r'{"n": 19.90, "s": "a\"\u00e9{topic}", "no": null, "o": {"a b": [1, true, "x"]}, "n}|": 7}'

@@ -12,7 +12,7 @@ from relay.model.delivery import Answer, ErrorClass, Fault
 from relay.model.destination import Destination, RequestForm
 from relay.rules.requests.headers import headers
 from relay.rules.requests.method_and_path import PLAIN, PROBE, by_precedence, filled, form_of, with_path
-from tests.system.docs.wire import JOB
+from tests.support.manual.wire import JOB
 
 PUT = RequestForm("*", "PUT", "/{entity_id}")
 SEARCH = Destination("search", "https://search.example/docs", requests=(PUT,), permanent_statuses=frozenset({404}))

@@ -8,7 +8,7 @@ import pytest
 
 from relay.web import server
 from relay.web.databases import wake
-from tests.support import web
+from tests.support.web import server as web
 
 TOKEN = "the-token-that-only-wakes"
 BEARER = {"Authorization": f"Bearer {TOKEN}"}

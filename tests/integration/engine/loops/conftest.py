@@ -3,8 +3,8 @@
 import pytest
 
 from relay.database.connection.pool import Database
-from tests.integration.engine.loops.stage import LEASE_S
-from tests.support.store import Store
+from tests.support.engine.stage import LEASE_S
+from tests.support.engine.store import Store
 
 
 @pytest.fixture

@@ -10,10 +10,10 @@ import pytest
 from relay.engine.claim.loops import Claimer
 from relay.engine.claim.search import WIDEST
 from relay.model.delivery import Job, Settlement
-from tests.conftest import Connection
-from tests.integration.engine.loops.stage import MIB, insert, insert_retries, statuses
-from tests.support.store import Store
-from tests.unit.engine.policy import MAIL, SHOP, Surroundings
+from tests.support.engine.policy import MAIL, SHOP, Surroundings
+from tests.support.engine.stage import MIB, insert, insert_retries, statuses
+from tests.support.engine.store import Store
+from tests.support.table import Connection
 
 LIMITED = replace(SHOP, max_in_flight_total=2)
 

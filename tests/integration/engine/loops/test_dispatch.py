@@ -20,8 +20,8 @@ from relay.model.claim import Capacity
 from relay.model.delivery import AttemptResult, Job, Settlement
 from relay.model.destination import Destination
 from relay.model.served import ServedDestinations
-from tests.integration.engine.loops.stage import LEASE_S, job
 from tests.support.clock import stopped_clock
+from tests.support.engine.stage import LEASE_S, job
 
 SHOP = Destination("shop", "http://127.0.0.1/", max_in_flight=3)
 

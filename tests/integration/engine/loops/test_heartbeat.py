@@ -16,11 +16,10 @@ from relay.model.fleet import HEARTBEAT_S
 from relay.model.loop import LoopName
 from relay.model.served import ServedDestinations
 from relay.operator.destinations.registry import Destinations
-from tests.conftest import Connection
-from tests.integration.engine.loops.stage import job
 from tests.support.clock import stopped_clock
+from tests.support.engine.stage import job
 from tests.support.logged import records
-from tests.support.table import value
+from tests.support.table import Connection, value
 
 NAMES = ("shop", "mail")
 

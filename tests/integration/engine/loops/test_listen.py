@@ -14,8 +14,9 @@ import pytest
 
 from relay.database.connection import notifications
 from relay.engine.claim.notify import Listener
-from tests.conftest import POOLER, Connection
 from tests.support.postgres import Postgres
+from tests.support.surroundings import POOLER
+from tests.support.table import Connection
 
 pytestmark = pytest.mark.skipif(bool(POOLER), reason="a pooler in transaction mode swallows NOTIFY")
 

@@ -7,10 +7,10 @@ import psycopg
 
 from relay.database.connection.pool import Database
 from relay.engine.claim.loops import Claimer, MarkedPoll, Poller
-from tests.conftest import Connection
-from tests.integration.engine.loops.stage import insert, insert_retries
-from tests.support.store import Store
-from tests.unit.engine.policy import Surroundings
+from tests.support.engine.policy import Surroundings
+from tests.support.engine.stage import insert, insert_retries
+from tests.support.engine.store import Store
+from tests.support.table import Connection
 
 
 def scout_of(store: Store, connections: Database, replica: Surroundings, *, held_rows: int = 0) -> Poller:

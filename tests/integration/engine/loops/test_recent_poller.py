@@ -5,10 +5,10 @@ import math
 import pytest
 
 from relay.engine.claim.loops import Claimer, RecentPoller
-from tests.conftest import Connection
-from tests.integration.engine.loops.stage import insert
-from tests.support.store import Store
-from tests.unit.engine.policy import Surroundings
+from tests.support.engine.policy import Surroundings
+from tests.support.engine.stage import insert
+from tests.support.engine.store import Store
+from tests.support.table import Connection
 
 
 async def test_it_finds_only_new_due_jobs_of_destinations_that_are_not_paused(

@@ -9,12 +9,12 @@ import pytest
 
 from relay.database.clock import Clock
 from relay.engine.leases.keeper import LeaseKeeper
-from tests.conftest import Connection
-from tests.integration.database.jobs import Jobs
-from tests.integration.engine.loops.stage import LEASE_S, claim, insert
 from tests.support.clock import jump_an_hour
+from tests.support.engine.jobs import Jobs
+from tests.support.engine.stage import LEASE_S, claim, insert
+from tests.support.engine.store import Store
 from tests.support.logged import records
-from tests.support.store import Store
+from tests.support.table import Connection
 
 REMAINING = "SELECT extract(epoch FROM locked_until - now())::float8 FROM outbox.job ORDER BY id"
 

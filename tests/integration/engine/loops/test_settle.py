@@ -13,12 +13,12 @@ from relay.engine.loops import Loop
 from relay.engine.settle.settler import Settler
 from relay.model.claim import Settled
 from relay.model.delivery import Settlement
-from tests.conftest import Connection
-from tests.integration.database.gate import Gate
-from tests.integration.database.jobs import settled_ids
-from tests.integration.engine.loops.stage import claim, insert, job, statuses
+from tests.support.engine.gate import Gate
+from tests.support.engine.jobs import settled_ids
+from tests.support.engine.stage import claim, insert, job, statuses
+from tests.support.engine.store import Store
 from tests.support.postgres import Postgres
-from tests.support.store import Store
+from tests.support.table import Connection
 
 
 @dataclass

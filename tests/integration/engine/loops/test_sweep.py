@@ -19,11 +19,11 @@ from relay.engine.loops import Loop
 from relay.engine.settle.settler import Settler
 from relay.model.claim import Reclaimed, Settled
 from relay.model.delivery import Job
-from tests.conftest import Connection
-from tests.integration.database.jobs import Jobs, claim, dead, done, settled_ids, webhook
+from tests.support.engine.jobs import Jobs, claim, dead, done, settled_ids, webhook
+from tests.support.engine.lane import EXPIRED
+from tests.support.engine.store import Store
 from tests.support.logged import records
-from tests.support.store import Store
-from tests.system.order.lane import EXPIRED
+from tests.support.table import Connection
 
 ROW_LOCK = b"SELECT FROM outbox.job WHERE id = %s FOR UPDATE"
 SWEEP_S = 10.0

@@ -2,10 +2,10 @@
 
 import pytest
 
-from tests.integration.telemetry.metrics.scrape import Web
+from tests.support.installation import Installation
 from tests.support.listing import control  # noqa: F401 - a fixture
 from tests.support.ports import free_port
-from tests.support.replica import Installation
+from tests.support.telemetry.scrape import Web
 
 
 @pytest.fixture

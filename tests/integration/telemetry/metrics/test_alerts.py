@@ -21,12 +21,12 @@ from aiohttp import web as http
 from relay.endpoints.counts import outage
 from relay.telemetry.instruments import INSTRUMENTS
 from relay.telemetry.prometheus import name_of
-from tests.conftest import Connection
-from tests.integration.database.fleets import disagree
-from tests.integration.telemetry.metrics.scrape import Scrape, Web
+from tests.support.engine.fleets import disagree
+from tests.support.installation import Installation
 from tests.support.pages import ROOT, inline_code, table
 from tests.support.receiver import Arrival, Receiver, status
-from tests.support.replica import Installation
+from tests.support.table import Connection
+from tests.support.telemetry.scrape import Scrape, Web
 from tests.unit.endpoints.test_counts import NOTHING
 
 pytestmark = pytest.mark.needs("promtool")

@@ -10,13 +10,12 @@ from aiohttp import web as http
 from relay.telemetry import prometheus
 from relay.telemetry.instruments import DISTRIBUTIONS, INSTRUMENTS
 from relay.telemetry.series import Series
-from tests.conftest import Connection
 from tests.integration.cli.conftest import until as until_true
 from tests.integration.telemetry.metrics.replica import at_rest
-from tests.integration.telemetry.metrics.scrape import Scrape, Web
+from tests.support.installation import Installation
 from tests.support.receiver import Arrival, Receiver
-from tests.support.replica import Installation
-from tests.support.table import until
+from tests.support.table import Connection, until
+from tests.support.telemetry.scrape import Scrape, Web
 
 OF_ONE_DATABASE = [each for each in (*INSTRUMENTS, *DISTRIBUTIONS) if not each.name.startswith("relay.database")]
 

@@ -12,7 +12,7 @@ from relay.telemetry.series import Series
 from relay.telemetry.sources import OutboxSources, Slots
 from relay.telemetry.tally import Gauge
 from tests.integration.telemetry.metrics.replica import at_rest, outbox_at_rest, serving
-from tests.integration.telemetry.metrics.scrape import Scrape
+from tests.support.telemetry.scrape import Scrape
 
 Outboxes = dict[str, OutboxSources | None]
 

@@ -20,12 +20,12 @@ from relay.maintenance import gauges as sample
 from relay.maintenance.gauges import Sampler
 from relay.telemetry.instruments import REASONS
 from relay.telemetry.tally import Tally
-from tests.conftest import Connection
-from tests.integration.telemetry.metrics.scrape import Web
-from tests.stress.failover.standby import pair
+from tests.support.installation import Installation
 from tests.support.ports import free_port
 from tests.support.receiver import Receiver
-from tests.support.replica import Installation
+from tests.support.standby import pair
+from tests.support.table import Connection
+from tests.support.telemetry.scrape import Web
 
 Taken = Counter[tuple[str, str, str]]
 

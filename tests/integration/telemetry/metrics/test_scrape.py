@@ -5,7 +5,7 @@ import threading
 
 from relay.web import metrics
 from relay.web.server import serve
-from tests.integration.telemetry.metrics.scrape import Web
+from tests.support.telemetry.scrape import Web
 
 
 async def test_writing_the_page_does_not_block_the_event_loop() -> None:

@@ -12,14 +12,14 @@ from psycopg.conninfo import make_conninfo
 
 from relay.telemetry.instruments import INSTRUMENTS
 from relay.telemetry.prometheus import name_of
-from tests.integration.telemetry.metrics.scrape import Scrape, Web
 from tests.integration.telemetry.metrics.test_alerts import Course, alerting, all_panels, finds
 from tests.support.configuration import named
 from tests.support.databases import dbname, insert, run
+from tests.support.installation import Installation
 from tests.support.listing import Control
 from tests.support.ports import free_port
 from tests.support.receiver import Receiver, status
-from tests.support.replica import Installation
+from tests.support.telemetry.scrape import Scrape, Web
 
 Several = Callable[..., dict[str, str]]
 LOOKED = "relay_database_looked_age_seconds"

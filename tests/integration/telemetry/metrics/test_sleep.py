@@ -12,7 +12,6 @@ from relay.telemetry.series import Series
 from relay.telemetry.sources import OutboxSources
 from relay.telemetry.tally import Gauge
 from tests.integration.telemetry.metrics.replica import outbox_at_rest, serving
-from tests.integration.telemetry.metrics.scrape import Scrape
 from tests.integration.telemetry.metrics.test_alerts import (
     MINUTES,
     RELAY,
@@ -24,6 +23,7 @@ from tests.integration.telemetry.metrics.test_alerts import (
     firing,
 )
 from tests.integration.telemetry.metrics.test_database_label import scraped
+from tests.support.telemetry.scrape import Scrape
 
 ASLEEP, SEEN = "relay_database_asleep", "relay_database_seen_age_seconds"
 SAMPLED, LOOKED = "relay_sample_age_seconds", "relay_database_looked_age_seconds"

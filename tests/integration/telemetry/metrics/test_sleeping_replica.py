@@ -6,14 +6,14 @@ from pathlib import Path
 
 import pytest
 
-from tests.integration.telemetry.metrics.scrape import Scrape, Web
 from tests.integration.telemetry.metrics.test_alerts import course, firing
 from tests.integration.telemetry.metrics.test_sleep import ASLEEP, SAMPLED, SEEN, by_database, for_an_hour
 from tests.support.configuration import named
 from tests.support.databases import insert, run
+from tests.support.installation import Installation
 from tests.support.ports import free_port
 from tests.support.receiver import Receiver
-from tests.support.replica import Installation
+from tests.support.telemetry.scrape import Scrape, Web
 
 SLEEP = {"sleep_after_s": 1, "visit_s": 3600}
 

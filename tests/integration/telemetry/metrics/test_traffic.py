@@ -11,8 +11,8 @@ from relay.maintenance.gauges import Sampler
 from relay.operator.status.snapshot import status
 from relay.operator.status.traffic import percentile, traffic
 from relay.telemetry.tally import ATTEMPT_S, Tally
-from tests.conftest import Connection
-from tests.integration.database.plan import Planner, indexes, scanned
+from tests.support.engine.plan import Planner, indexes, scanned
+from tests.support.table import Connection
 
 
 def attempts(tally: Tally, delivered: int, failed: int, duration_s: float) -> None:

@@ -6,8 +6,8 @@ from pathlib import Path
 import pytest
 
 from relay.local.sandbox import Sandbox
-from tests.integration.telemetry.traces.collector import Collector
-from tests.support.replica import Installation
+from tests.support.installation import Installation
+from tests.support.telemetry.collector import Collector
 
 
 @pytest.fixture

@@ -1,9 +1,9 @@
 """A failing collector does not affect deliveries."""
 
-from tests.conftest import Connection
-from tests.integration.telemetry.traces.collector import Collector
+from tests.support.installation import Installation, Replica
 from tests.support.receiver import Receiver
-from tests.support.replica import Installation, Replica
+from tests.support.table import Connection
+from tests.support.telemetry.collector import Collector
 
 JOBS = 300
 # So small that the queue is full for most spans.

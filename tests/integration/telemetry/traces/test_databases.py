@@ -6,11 +6,11 @@ from collections.abc import Callable
 
 from aiohttp import web
 
-from tests.integration.telemetry.traces.collector import Collector
 from tests.support.configuration import named
 from tests.support.databases import insert, origins
+from tests.support.installation import Installation
 from tests.support.receiver import Arrival, Receiver
-from tests.support.replica import Installation
+from tests.support.telemetry.collector import Collector
 
 JOBS = {"north": 2, "south": 3}
 

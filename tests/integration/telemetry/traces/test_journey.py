@@ -15,11 +15,11 @@ from opentelemetry.trace import SpanKind
 from opentelemetry.trace.propagation.tracecontext import TraceContextTextMapPropagator
 
 from relay import __version__
-from tests.conftest import Connection
-from tests.integration.telemetry.traces.collector import Collector, Link, Span
+from tests.support.installation import Installation
 from tests.support.pages import snippet
 from tests.support.receiver import Arrival, Receiver
-from tests.support.replica import Installation
+from tests.support.table import Connection
+from tests.support.telemetry.collector import Collector, Link, Span
 
 
 def provider(collector: Collector, service: str) -> TracerProvider:

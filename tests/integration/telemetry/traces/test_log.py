@@ -17,10 +17,10 @@ from relay.model.destination import Destination
 from relay.telemetry import LogFormat, configure_logging, event, otlp
 from relay.telemetry.log import DATABASE
 from relay.telemetry.traces import Traces
-from tests.conftest import Connection
-from tests.integration.telemetry.traces.collector import Collector
+from tests.support.installation import Installation
 from tests.support.receiver import Receiver, status
-from tests.support.replica import Installation
+from tests.support.table import Connection
+from tests.support.telemetry.collector import Collector
 
 PAYLOAD = '{"card": 4111}'
 BUSY_AT = """

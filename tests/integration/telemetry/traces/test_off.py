@@ -16,7 +16,7 @@ from relay.model.delivery import Answer, Job
 from relay.model.destination import Destination
 from relay.telemetry import otlp
 from relay.telemetry.traces import Traces
-from tests.support.replica import Installation
+from tests.support.installation import Installation
 
 TRACEPARENT = "00-4bf92f3577b34da6a3ce929d0e0e4736-00f067aa0ba902b7-01"
 SHOP = Destination("shop", "https://shop.example/")

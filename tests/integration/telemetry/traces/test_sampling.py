@@ -17,12 +17,12 @@ from relay.model.delivery import Answer, Job, Settlement
 from relay.model.destination import Destination, OAuth2, RequestForm
 from relay.rules.requests.headers import valid_traceparent
 from relay.telemetry.traces import Traces
-from tests.conftest import Connection
-from tests.integration.telemetry.metrics.scrape import Web
-from tests.integration.telemetry.traces.collector import Collector
+from tests.support.installation import Installation
 from tests.support.ports import free_port
 from tests.support.receiver import Arrival, Receiver
-from tests.support.replica import Installation
+from tests.support.table import Connection
+from tests.support.telemetry.collector import Collector
+from tests.support.telemetry.scrape import Web
 
 TRACE_ID = "4bf92f3577b34da6a3ce929d0e0e4736"
 SPAN_ID = "00f067aa0ba902b7"

@@ -5,10 +5,10 @@ import json
 from aiohttp import web
 from psycopg.conninfo import make_conninfo
 
-from tests.conftest import Connection
+from tests.support.installation import SECRET, Installation
 from tests.support.receiver import Arrival, Receiver, receiving
 from tests.support.receiver import Connection as RawConnection
-from tests.support.replica import SECRET, Installation
+from tests.support.table import Connection
 
 # None of these may be logged. Receivers also have tokens in the path of a URL.
 SECRETS = {

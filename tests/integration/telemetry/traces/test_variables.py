@@ -10,7 +10,7 @@ from opentelemetry.sdk import environment_variables
 
 from relay.errors import ConfigError
 from relay.telemetry import otlp, variables
-from tests.integration.telemetry.traces.collector import Collector
+from tests.support.telemetry.collector import Collector
 
 Start = Callable[[Mapping[str, str]], Awaitable[list[tuple[str, str]]]]
 

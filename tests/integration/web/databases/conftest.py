@@ -8,13 +8,13 @@ import pytest
 from relay.database.connection.pool import Database
 from relay.database.schema.migrate import migrate
 from relay.operator.endpoints.catalogue import sync_catalogue
-from tests.conftest import EMPTY
-from tests.integration.endpoints.policy import POLICY
-from tests.integration.web.dashboard import Site, site_of
-from tests.integration.web.seed import seed
 from tests.support.beats import beating
 from tests.support.databases import connected
+from tests.support.endpoints.policy import POLICY
 from tests.support.postgres import Postgres
+from tests.support.table import EMPTY
+from tests.support.web.dashboard import Site, site_of
+from tests.support.web.seed import seed
 
 
 @pytest.fixture(scope="session")

@@ -12,12 +12,11 @@ from psycopg.conninfo import conninfo_to_dict, make_conninfo
 from relay.web.admin.databases.summary import DatabaseSummary
 from relay.web.admin.databases.survey import Survey
 from relay.web.admin.openapi import document
-from tests.conftest import Connection
-from tests.integration.web.dashboard import ENDPOINTS_TOKEN, TOKENS, Site, directory_of, form_token, log_in, site_of
 from tests.integration.web.documents import closed
 from tests.support.databases import PASSWORD, connected, silent_server
-from tests.support.replica import PATIENCE_S
-from tests.support.table import rows, until
+from tests.support.table import Connection, rows, until
+from tests.support.waiting import PATIENCE_S
+from tests.support.web.dashboard import ENDPOINTS_TOKEN, TOKENS, Site, directory_of, form_token, log_in, site_of
 
 _REGISTER = """
 WITH registered AS (INSERT INTO outbox.destination (name, topics) VALUES ('billing', '{a}'), ('search', '{a}'))

@@ -6,11 +6,11 @@ import re
 import httpx
 
 from relay.config.portal_keys import PortalKeys
-from tests.integration.endpoints.policy import POLICY
-from tests.integration.web.dashboard import TOKENS, Site, form_token, log_in, site_of
 from tests.integration.web.databases.test_api import HOOK, contents
 from tests.integration.web.test_authorisation import FORMS, LOOK
 from tests.integration.web.test_remedies import buttons, remedies
+from tests.support.endpoints.policy import POLICY
+from tests.support.web.dashboard import TOKENS, Site, form_token, log_in, site_of
 
 
 def targets(answer: httpx.Response) -> set[str]:

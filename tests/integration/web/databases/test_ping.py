@@ -2,8 +2,8 @@
 
 from dataclasses import replace
 
-from tests.integration.web.dashboard import TOKENS, Site
 from tests.support.receiver import Receiver
+from tests.support.web.dashboard import TOKENS, Site
 
 
 async def test_a_ping_and_its_dry_run_name_the_database(dashboard: Site, receiver: Receiver) -> None:

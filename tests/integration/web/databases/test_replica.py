@@ -4,14 +4,14 @@ import asyncio
 
 from psycopg.conninfo import conninfo_to_dict
 
-from tests.conftest import Connection
-from tests.integration.web.dashboard import TOKENS, Site
 from tests.support.databases import connected
+from tests.support.installation import Installation
 from tests.support.ports import free_port
 from tests.support.postgres import Postgres
 from tests.support.receiver import Receiver
-from tests.support.replica import PATIENCE_S, Installation
-from tests.support.table import until
+from tests.support.table import Connection, until
+from tests.support.waiting import PATIENCE_S
+from tests.support.web.dashboard import TOKENS, Site
 
 API = "/admin/api/v1/databases"
 

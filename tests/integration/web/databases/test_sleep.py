@@ -14,13 +14,12 @@ from relay.runtime.startup import open_pool
 from relay.telemetry.tally import Gauge
 from relay.web.admin.openapi import document
 from relay.web.admin.templating import REFRESH
-from tests.conftest import Connection
-from tests.integration.web.dashboard import TOKENS, directory_of, form_token, log_in, site_of
-from tests.integration.web.databases.known import Known
 from tests.integration.web.databases.test_overview import listed, well
 from tests.integration.web.documents import closed
 from tests.support.databases import silent_server
-from tests.support.table import until
+from tests.support.table import Connection, until
+from tests.support.web.dashboard import TOKENS, directory_of, form_token, log_in, site_of
+from tests.support.web.known import Known
 
 ASLEEP, AWAKE = Rest(asleep=True, seen_age_s=120, next_visit_s=180), Rest(asleep=False, seen_age_s=0, next_visit_s=9)
 QUIET = [Gauge("relay.jobs.unrouted", "", "", 0)]

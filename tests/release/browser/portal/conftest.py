@@ -12,18 +12,20 @@ from playwright.async_api import Browser, Page, expect
 from relay.endpoints.scope import Scope
 from relay.model.endpoints import CatalogueTopic
 from relay.operator.endpoints.catalogue import sync_catalogue
-from tests.conftest import Connection
-from tests.integration.endpoints.conftest import (  # noqa: F401 - fixtures
+from tests.support.endpoints.fixtures import (
+    acme,  # noqa: F401 - fixtures
+    database,  # noqa: F401 - fixtures
+    installation,  # noqa: F401 - fixtures
+)
+from tests.support.endpoints.rows import (
     BLOCKING,
     DONE,
-    acme,
     added,
-    database,
-    installation,
     job,
 )
-from tests.integration.portal.customers import Site, site
 from tests.support.ports import free_port
+from tests.support.table import Connection
+from tests.support.web.portal import Site, site
 
 BRAND = {"name": "Parcelry", "logo_file": str(Path(__file__).with_name("logo.svg")), "accent": "#0f766e"}
 TOPICS = (

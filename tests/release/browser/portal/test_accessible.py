@@ -3,10 +3,10 @@
 import pytest
 from playwright.async_api import expect
 
-from tests.integration.endpoints.conftest import URL
-from tests.integration.portal.customers import event
 from tests.release.browser.axe import violations
 from tests.release.browser.portal.conftest import enter, tab
+from tests.support.endpoints.rows import URL
+from tests.support.web.portal import event
 
 OVERFLOW = "document.documentElement.scrollWidth - document.documentElement.clientWidth"
 # The markup is the same in each scheme and width, so the second run needs only the rules that read styles.

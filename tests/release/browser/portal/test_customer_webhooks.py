@@ -9,9 +9,9 @@ import trustme
 from playwright.async_api import expect
 from standardwebhooks import Webhook
 
+from tests.support.manual.shop import shop
 from tests.support.nginx import nginx
 from tests.support.ports import listens
-from tests.system.docs.shop import shop
 
 # Creates two customers with an order each, and prints the cookie of a session of the second one's user.
 LOG_IN = """

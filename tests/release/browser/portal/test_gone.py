@@ -3,13 +3,13 @@
 from playwright.async_api import expect
 
 from relay.operator.endpoints.portal_links import PortalSessions
-from tests.integration.endpoints.conftest import added, rows
-from tests.integration.portal.customers import KEYS, policy
 from tests.release.browser.portal.conftest import enter, tab
 from tests.release.browser.portal.test_help_yourself import follow, insert, press, settled
-from tests.support.endpoints import enable
+from tests.support.endpoints.installation import enable
+from tests.support.endpoints.rows import added, rows
 from tests.support.ports import free_port
 from tests.support.receiver import accept, status
+from tests.support.web.portal import KEYS, policy
 
 
 async def test_the_next_order_is_kept_until_the_customer_enables_the_endpoint(

@@ -5,9 +5,9 @@ from urllib.parse import parse_qs, urlsplit
 import pytest
 from playwright.async_api import expect
 
-from tests.integration.endpoints.conftest import job
-from tests.integration.portal.customers import event
 from tests.release.browser.portal.conftest import enter, tab
+from tests.support.endpoints.rows import job
+from tests.support.web.portal import event
 
 GROUND = "getComputedStyle(document.body).backgroundColor"
 GROUNDS = {"light": "rgb(246, 247, 249)", "dark": "rgb(20, 23, 26)"}

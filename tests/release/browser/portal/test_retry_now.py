@@ -6,14 +6,14 @@ import pytest
 from playwright.async_api import expect
 
 from relay.operator.endpoints.portal_links import PortalSessions
-from tests.integration.endpoints.conftest import added
-from tests.integration.portal.customers import KEYS, policy
 from tests.release.browser.portal.conftest import enter, tab
 from tests.release.browser.portal.test_help_yourself import follow, insert, press, refuse, settled
-from tests.support.endpoints import SECTION
+from tests.support.endpoints.installation import SECTION
+from tests.support.endpoints.rows import added
 from tests.support.ports import free_port
 from tests.support.receiver import accept, status
 from tests.support.table import until
+from tests.support.web.portal import KEYS, policy
 
 WAITING = "SELECT count(*) = %s FROM outbox.job WHERE status = 'pending' AND run_at > now() + interval '5 h'"
 

@@ -10,11 +10,11 @@ from typing import Any
 import httpx
 
 from relay import __version__
-from tests.integration.telemetry.traces.collector import Collector
 from tests.release.cluster import page
 from tests.release.cluster.installation import Installation
 from tests.release.cluster.terminal import until
 from tests.release.image.archive import REPOSITORY
+from tests.support.telemetry.collector import Collector
 
 #: Stands in for the images of the examples' init containers, which cannot be pulled here.
 IMAGE = f"{REPOSITORY}:{__version__}"

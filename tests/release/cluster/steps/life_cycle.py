@@ -4,8 +4,8 @@ import re
 
 from tests.release.cluster.installation import UPGRADE, Installation
 from tests.release.cluster.terminal import until
-from tests.release.upgrade.checkout import RELEASES, installed
 from tests.support.pages import ROOT
+from tests.support.releases import RELEASES, installed
 
 SECRETS = ("relay-owner", "relay-database", "relay-billing")
 CHECK = "-- relay check"

@@ -1,0 +1,23 @@
+"""A proxy that makes a server silent for a while."""
+
+import asyncio
+import contextlib
+
+from tests.support.proxies.silencing import Proxy
+
+
+class Valve(Proxy):
+    """Forwards nothing while `open` is clear, on old and new connections. No byte is lost."""
+
+    def __init__(self, to: int) -> None:
+        super().__init__(to)
+        self.open = asyncio.Event()
+        self.open.set()
+
+    async def _carry(self, source: asyncio.StreamReader, sink: asyncio.StreamWriter, **_: bool) -> None:
+        with contextlib.suppress(ConnectionError):
+            while data := await source.read(1 << 16):
+                await self.open.wait()
+                sink.write(data)
+                await sink.drain()
+        sink.close()

@@ -1,0 +1,78 @@
+"""The replica's CPU time for a job, by the kind of its connection, beside that of a bare loop with undici."""
+
+import contextlib
+import statistics
+from collections.abc import Iterator, Sequence
+from dataclasses import dataclass
+
+from benchmarks.measure import Bench
+from benchmarks.rig import counted, receiver
+from benchmarks.sides import RELAY
+from benchmarks.tls import Chain
+from relay.local.sandbox import Sandbox
+from tests.support.postgres import Postgres
+
+
+@dataclass(frozen=True)
+class Kind:
+    """A kind of connection. A receiver that `closes` each makes every job open a new one."""
+
+    name: str
+    secure: bool = True
+    closes: bool = False
+    resumes: bool = False
+
+    @contextlib.contextmanager
+    def bench(self, sandbox: Sandbox, postgres: Postgres, chain: Chain) -> Iterator[Bench]:
+        """A bench with such a receiver."""
+        with receiver(0, chain if self.secure else None, resumes=self.resumes) as url:
+            yield Bench(sandbox, postgres, url + "close" * self.closes, chain)
+
+
+PLAIN = Kind("plain_warm", secure=False)
+WARM = Kind("https_warm", resumes=True)
+NEW = Kind("https_new", closes=True)
+RESUMED = Kind("https_resumed", closes=True, resumes=True)
+
+
+@dataclass(frozen=True)
+class Cost:
+    """The medians of the turns. `handshakes` and `resumed` are for each job of the relay, by the receiver's count."""
+
+    ms: float
+    handshakes: float
+    resumed: float
+    key_shares: Sequence[str]
+    undici_ms: float | None = None
+    undici_key_shares: Sequence[str] = ()
+
+    def __str__(self) -> str:
+        undici = f"{self.undici_ms:11.3f}{self.ms / self.undici_ms:7.2f}" if self.undici_ms else f"{'–':>11}{'–':>7}"
+        shares = " and ".join(self.key_shares)
+        if self.undici_key_shares:
+            shares += f"; undici: {' and '.join(self.undici_key_shares)}"
+        return f"{self.ms:10.3f}{undici}{self.handshakes:12.2f}{self.resumed:9.2f}  {shares}"
+
+
+HEADING = (
+    f"{'CPU time for a job':24}{'relay ms':>10}{'undici ms':>11}{'ratio':>7}{'handshakes':>12}{'resumed':>9}  keys"
+)
+
+
+def cost(bench: Bench, jobs: int, turns: int, *, undici: bool) -> Cost:
+    """The relay and undici deliver so many jobs by turns."""
+    ours, theirs, counts, their_shares = [], [], [], []
+    for _ in range(turns):
+        ours.append(bench.deliveries(RELAY, jobs, 500).client_ms)
+        counts.append(counted(bench.url))
+        if undici:
+            theirs.append(bench.bare("undici", jobs, 500).client_ms)
+            their_shares = counted(bench.url)["key_shares"]
+    return Cost(
+        ms=statistics.median(ours),
+        handshakes=statistics.median(each["handshakes"] for each in counts) / jobs,
+        resumed=statistics.median(each["resumed"] for each in counts) / jobs,
+        key_shares=counts[-1]["key_shares"],
+        undici_ms=statistics.median(theirs) if undici else None,
+        undici_key_shares=their_shares,
+    )

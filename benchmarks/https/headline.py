@@ -1,0 +1,76 @@
+"""The README's table: the relay beside the fastest peer over HTTPS."""
+
+import asyncio
+from collections.abc import Sequence
+from dataclasses import asdict, dataclass
+
+from benchmarks import idle, race
+from benchmarks.deliveries import SHARES
+from benchmarks.https.costs import NEW, WARM
+from benchmarks.measure import Bench
+from benchmarks.running import running
+from benchmarks.sides import PEERS, RELAY, Side
+from benchmarks.tls import Chain
+from relay.local.sandbox import Sandbox
+from tests.support.postgres import Postgres
+
+
+@dataclass(frozen=True)
+class _Sizes:
+    warm_jobs: int
+    warm_turns: int
+    new_jobs: int
+    new_turns: int
+    probes: int
+
+
+_FULL = _Sizes(race.JOBS, race.TURNS, new_jobs=1_000, new_turns=3, probes=500)
+_QUICK = _Sizes(500, 1, new_jobs=100, new_turns=1, probes=20)
+
+
+def headline(sandbox: Sandbox, postgres: Postgres, chain: Chain, *, quick: bool) -> dict[str, object]:
+    """Races the fastest peer on warm connections and on new ones, and compares the latency of the first when idle."""
+    sizes = _QUICK if quick else _FULL
+    with WARM.bench(sandbox, postgres, chain) as bench:
+        peer, _ = _fastest_first(bench, sizes.warm_jobs, "warm")[0]
+        warm = race.race(bench, peer, sizes.warm_jobs, sizes.warm_turns)
+    with NEW.bench(sandbox, postgres, chain) as bench:
+        ranked = _fastest_first(bench, sizes.new_jobs, "new")
+        new_peer, _ = ranked[0]
+        new = race.race(bench, new_peer, sizes.new_jobs, sizes.new_turns)
+        # The groups decide most of a handshake's cost. Those of Python come from the machine's configuration of
+        # OpenSSL, and Node.js has an OpenSSL of its own.
+        ours, _ = new.key_shares
+        equal_peer = next((each for each, groups in ranked if ours and groups == ours), None)
+        if equal_peer is None:
+            print(f"the comparison is unequal: no peer offers keys for {ours}, as the relay does", flush=True)
+            equal = None
+        else:
+            equal = new if equal_peer is new_peer else race.race(bench, equal_peer, sizes.new_jobs, sizes.new_turns)
+
+    async def latency(side: Side) -> idle.Latency:
+        async with running(sandbox, postgres, side, chain=chain) as started:
+            return await idle.latency(started, sizes.probes)
+
+    latencies = [asyncio.run(latency(side)) for side in (RELAY, peer)]
+    idle.table(latencies)
+    return {
+        "equal_groups": equal is not None,
+        "warm": {"peer": peer.system, **asdict(warm)},
+        "new": {"peer": new_peer.system, **asdict(new)},
+        "new_with_equal_groups": equal_peer and equal and {"peer": equal_peer.system, **asdict(equal)},
+        "idle_p50_ms": {each.side: round(each.median, 2) for each in latencies},
+    }
+
+
+def _fastest_first(bench: Bench, jobs: int, kind: str) -> list[tuple[Side, Sequence[str]]]:
+    """Runs each peer once, and returns it with the groups for which it offers a key."""
+    print(f"\n{f'HTTPS, {kind}':24}{'jobs/s':>8}{'client ms':>11}  keys")
+    found = []
+    for peer in PEERS:
+        figures = bench.deliveries(peer, int(jobs * SHARES.get(peer.name, 1)), 500)
+        per_s = figures.jobs / figures.wall_s
+        found.append((per_s, peer, figures.key_shares))
+        keys = " and ".join(figures.key_shares)
+        print(f"{peer.system:24}{per_s:8.0f}{figures.client_ms:11.3f}  {keys}", flush=True)
+    return [(peer, groups) for _, peer, groups in sorted(found, key=lambda each: -each[0])]

@@ -1,0 +1,159 @@
+"""The wait of a quiet destination beside a storm of handshakes. The storm's receiver is a process of its own."""
+
+import asyncio
+import contextlib
+import statistics
+import time
+from collections.abc import AsyncIterator, Callable, Sequence
+from dataclasses import dataclass
+
+import httpx
+
+from benchmarks import cpu
+from benchmarks.rig import arrived, receiver
+from benchmarks.tenants.load import EACH_HOST, waits_ms
+from benchmarks.tenants.receivers import receivers
+from benchmarks.tenants.seed import TOPIC, Population
+from benchmarks.tenants.side import PATIENCE_S, QUIET, Side, Template, template
+from benchmarks.tls import Chain
+from relay.local.sandbox import Sandbox
+from tests.support.percentile import p99
+from tests.support.postgres import Postgres
+
+HOSTS = 5_000
+IN_FLIGHT = 512
+_QUIET_PER_S = 50
+_CALM_S = 3.0
+_WATCHED_EVERY_S = 0.25
+_BACKLOG = "INSERT INTO outbox.job (topic, payload) SELECT 'storm.paid', '{}' FROM generate_series(1, %(jobs)s)"
+_AGES = """
+SELECT ARRAY[(SELECT extract(epoch FROM now() - min(seen_at)) FROM outbox.replica),
+             (SELECT extract(epoch FROM min(locked_until) - now()) FROM outbox.job WHERE status = 'running')]::float[]
+"""
+_FAILED = "SELECT (SELECT count(*) FROM outbox.attempt) + (SELECT count(*) FROM outbox.endpoint WHERE failures > 0)"
+
+
+@dataclass(frozen=True)
+class Weather:
+    """One storm. The p99s are those of the quiet destination, from commit to receiver.
+
+    `failed` counts the failed attempts and the endpoints with a failure. The CPU time includes the quiet jobs.
+    """
+
+    p99_ms: float
+    calm_p99_ms: float
+    per_s: float
+    ms_a_job: float
+    slowest_health_check_ms: float
+    oldest_beat_s: float
+    shortest_lease_s: float
+    memory_mib: float
+    lost: int
+    failed: int
+
+
+@dataclass(frozen=True)
+class Storms:
+    """A database with a destination whose receiver closes each connection, and with endpoints on hosts of their own."""
+
+    template: Template
+    closing_url: str
+    hosts_url: str
+
+    async def of_a_destination(self, jobs: int) -> Weather:
+        """One destination drains a backlog on new connections."""
+        return await self._storm(self.closing_url, _BACKLOG, jobs)
+
+    async def of_endpoints(self) -> Weather:
+        """Every endpoint gets one event."""
+        return await self._storm(self.hosts_url, EACH_HOST, HOSTS)
+
+    async def _storm(self, url: str, insert: str, jobs: int) -> Weather:
+        # Plain HTTP needs no authorities. The client's first request is slow, and stops this process's receivers.
+        client = httpx.AsyncClient(trust_env=False, verify=False, timeout=PATIENCE_S)  # noqa: S501
+        async with self.template.copy() as side, client:
+            await side.start()
+            await _check_health(client, side)
+            assert side.replica is not None
+            await waits_ms(side, [QUIET], _QUIET_PER_S, until=_after(0.2))  # opens its connection
+            [calm_ms] = await waits_ms(side, [QUIET], _QUIET_PER_S, until=_after(_CALM_S))
+            await asyncio.to_thread(arrived, url, forget=True)
+            began_s, before_s = time.monotonic(), cpu.process_s(side.replica.pid)
+            await side.connection.execute(insert.encode(), {"jobs": jobs, "first": 0, "topic": TOPIC})
+            watch = _Watch()
+            watching = asyncio.create_task(watch.until_arrived(client, side, url, jobs))
+            [storm_ms] = await waits_ms(side, [QUIET], _QUIET_PER_S, until=watching.done)
+            await watching
+            spent_s = cpu.process_s(side.replica.pid) - before_s
+            failed = await side.value(_FAILED)
+        return Weather(
+            p99_ms=round(p99(storm_ms), 1),
+            calm_p99_ms=round(p99(calm_ms), 1),
+            per_s=round(watch.arrived / (watch.last_s - began_s)),
+            ms_a_job=round(1000 * spent_s / jobs, 2),
+            slowest_health_check_ms=round(max(watch.health_checks_ms), 1),
+            oldest_beat_s=round(max(watch.beats_s), 1),
+            shortest_lease_s=round(min(watch.leases_s), 1),
+            memory_mib=round(side.peak_mib),
+            lost=jobs - watch.arrived + side.expected - side.ledger.arrived,
+            failed=failed,
+        )
+
+
+class _Watch:
+    """Samples what must stay on time, and the progress of the storm."""
+
+    def __init__(self) -> None:
+        self.arrived, self.last_s = 0, time.monotonic()
+        self.health_checks_ms: list[float] = []
+        self.beats_s: list[float] = []
+        self.leases_s: list[float] = []
+
+    async def until_arrived(self, client: httpx.AsyncClient, side: Side, url: str, jobs: int) -> None:
+        """Returns when all jobs have arrived, or none has for a long time."""
+        counting = asyncio.create_task(self._count(url, jobs))
+        while not counting.done():
+            self.health_checks_ms.append(await _check_health(client, side))
+            beat_s, lease_s = await side.value(_AGES)
+            self.beats_s.append(beat_s)
+            self.leases_s += [lease_s] * (lease_s is not None)
+            await asyncio.wait([counting], timeout=_WATCHED_EVERY_S)
+        await counting
+
+    async def _count(self, url: str, jobs: int) -> None:
+        while self.arrived < jobs and time.monotonic() < self.last_s + PATIENCE_S:
+            await asyncio.sleep(_WATCHED_EVERY_S)
+            _, keys = await asyncio.to_thread(arrived, url)
+            if keys > self.arrived:
+                self.arrived, self.last_s = keys, time.monotonic()
+
+
+@contextlib.asynccontextmanager
+async def storms(sandbox: Sandbox, postgres: Postgres, chain: Chain) -> AsyncIterator[Storms]:
+    """The hosts issue tickets and keep their connections, as usual servers do, but get no second request."""
+    with receiver(0, chain) as closing_url, receiver(0, chain, resumes=True) as hosts_url:
+        async with receivers(chain) as served:
+            served.hosts_port = httpx.URL(hosts_url).port or 0
+            served.destinations["storm"] = {"url": f"{closing_url}close", "max_in_flight": IN_FLIGHT}
+            population = Population(tenants=0, solos=1, broken=False, hosts=HOSTS)
+            yield Storms(await template(sandbox, postgres, "storms", population, served), closing_url, hosts_url)
+
+
+def typical(turns: Sequence[Weather]) -> Weather:
+    """The median of each figure, but the sum of each count."""
+    columns = {name: [getattr(each, name) for each in turns] for name in Weather.__dataclass_fields__}
+    return Weather(
+        **{name: (sum if name in {"lost", "failed"} else statistics.median)(c) for name, c in columns.items()}
+    )
+
+
+async def _check_health(client: httpx.AsyncClient, side: Side) -> float:
+    """Returns the milliseconds that a health check takes."""
+    asked_s = time.monotonic()
+    (await client.get(f"http://127.0.0.1:{side.port}/livez")).raise_for_status()
+    return 1000 * (time.monotonic() - asked_s)
+
+
+def _after(seconds: float) -> Callable[[], bool]:
+    until_s = time.monotonic() + seconds
+    return lambda: time.monotonic() > until_s

@@ -1,0 +1,74 @@
+"""What runs the peers, installed into .cache at first use: Python environments of their own, and Node.js."""
+
+import functools
+import platform
+import shutil
+import subprocess
+import sys
+from collections.abc import Callable
+from pathlib import Path
+
+from tests.support import outside
+from tests.support.pythons import pythons
+
+CACHE = Path(__file__).parents[2] / ".cache"
+REQUIREMENTS = Path(__file__).parent / "requirements.txt"
+PGRELAY_REQUIREMENTS = REQUIREMENTS.with_name("requirements-pgrelay.txt")
+# Debian's Node.js is too old for these packages, so npm brings another.
+NODE = f"node-linux-{({'x86_64': 'x64', 'aarch64': 'arm64'}).get(platform.machine(), platform.machine())}"
+PACKAGES = (f"{NODE}@22.24.0", "graphile-worker@0.18.0", "pg-boss@12.40.0", "undici@8.14.1")
+
+
+@functools.cache
+def python() -> str:
+    """The interpreter of the Python peers' environment. It is the relay's, or the two would differ in their OpenSSL."""
+    home = _installed("peers", f"{sys.version}\n{REQUIREMENTS.read_text()}", _install_python)
+    return str(home / "bin/python")
+
+
+@functools.cache
+def pgrelay_python() -> str | None:
+    """The interpreter of pgrelay's environment, or None if this machine has none of the Pythons that it supports."""
+    found = {version: path for version, path in pythons().items() if version.startswith(("3.12.", "3.13."))}
+    if not found:
+        return None
+    version = max(found)
+    install = functools.partial(_install_python, base=str(found[version]), requirements=PGRELAY_REQUIREMENTS)
+    return str(_installed("peers-pgrelay", f"{version}\n{PGRELAY_REQUIREMENTS.read_text()}", install) / "bin/python")
+
+
+def has_npm() -> bool:
+    """Whether the peers that need Node.js can be installed."""
+    return outside.find("npm") is not None
+
+
+@functools.cache
+def node() -> str:
+    """Node.js, which finds the peers' packages from where it is."""
+    home = _installed("peers-node", "\n".join(PACKAGES), _install_node)
+    return str(home / "node_modules" / NODE / "bin/node")
+
+
+def _installed(name: str, packages: str, install: Callable[[Path], None]) -> Path:
+    """The folder `name` of the cache, filled anew when `packages` are not what it was filled with."""
+    home = CACHE / name
+    ready = home / ".ready"
+    if not ready.exists() or ready.read_text() != packages:
+        shutil.rmtree(home, ignore_errors=True)
+        home.mkdir(parents=True)
+        install(home)
+        ready.write_text(packages)
+    return home
+
+
+def _install_python(home: Path, base: str = sys.executable, requirements: Path = REQUIREMENTS) -> None:
+    subprocess.run([base, "-m", "venv", str(home)], check=True)
+    pip = [str(home / "bin/python"), "-m", "pip", "install", "-qq", "--disable-pip-version-check"]
+    # The list is complete. pip's resolver would reject it when a newer release of a package wanted with extras exists.
+    subprocess.run([*pip, "--no-deps", "--require-hashes", "-r", str(requirements)], check=True)
+
+
+def _install_node(home: Path) -> None:
+    npm = ["npm", "install", "--loglevel=error", "--no-audit", "--no-fund", "--ignore-scripts"]
+    no_address = ["--no-package-lock", "--omit-lockfile-registry-resolved"]
+    subprocess.run([*npm, *no_address, "--prefix", str(home), *PACKAGES], stdout=subprocess.DEVNULL, check=True)

@@ -1,0 +1,61 @@
+"""Deliveries a second of the relay and of a peer, by turns, with enough jobs for Node.js to warm up."""
+
+import statistics
+from collections.abc import Sequence
+from dataclasses import dataclass
+
+from benchmarks.alone import chosen
+from benchmarks.deliveries import paired
+from benchmarks.measure import Bench
+from benchmarks.rig import receiver
+from benchmarks.sides import PEERS, RELAY, Side
+
+JOBS = 20_000
+TURNS = 9
+
+
+@dataclass(frozen=True)
+class Race:
+    """The medians of the relay and of the peer, and how many times faster the relay was in each turn, sorted.
+
+    `key_shares` are the groups for which each offers a key in a TLS handshake.
+    """
+
+    per_s: tuple[float, float]
+    client_ms: tuple[float, float]
+    ratios: Sequence[float]
+    key_shares: tuple[Sequence[str], Sequence[str]]
+
+    @property
+    def ratio(self) -> float:
+        """The median of the turns."""
+        return statistics.median(self.ratios)
+
+
+def race(bench: Bench, peer: Side, jobs: int = JOBS, turns: int = TURNS) -> Race:
+    """Prints and returns how many times faster the relay is than the peer just before and after it."""
+    theirs, ours = [bench.deliveries(peer, jobs, 500)], []
+    for _ in range(turns):
+        ours.append(bench.deliveries(RELAY, jobs, 500))
+        theirs.append(bench.deliveries(peer, jobs, 500))
+    our_s, their_s = (statistics.median(each.wall_s for each in side) for side in (ours, theirs))
+    our_ms, their_ms = (statistics.median(each.client_ms for each in side) for side in (ours, theirs))
+    ratios = sorted(paired([each.wall_s for each in theirs], [each.wall_s for each in ours]))
+    key_shares = ours[-1].key_shares, theirs[-1].key_shares
+    found = Race((jobs / our_s, jobs / their_s), (our_ms, their_ms), ratios, key_shares)
+    print(f"\n{f'{jobs:,} jobs by turns':24}{'jobs/s':>8}{'client ms':>11}")
+    for side, per_s, client_ms, keys in zip((RELAY, peer), found.per_s, found.client_ms, key_shares, strict=True):
+        print(f"{side.system:24}{per_s:8.0f}{client_ms:11.3f}  {' and '.join(keys)}".rstrip())
+    print(f"{'ratio':24}{found.ratio:8.2f}, the median of {', '.join(f'{each:.2f}' for each in ratios)}", flush=True)
+    return found
+
+
+def main() -> None:
+    """Races the peers that the command line names."""
+    with chosen(__doc__, PEERS, jobs=JOBS) as (sandbox, postgres, peers, jobs), receiver(0) as url:
+        for peer in peers:
+            race(Bench(sandbox, postgres, url), peer, int(jobs))
+
+
+if __name__ == "__main__":
+    main()

@@ -1,0 +1,108 @@
+"""The relay beside two outboxes that send HTTP themselves: pgrelay, and the extension ulak.
+
+RELAY_TEST_ULAK names the folder with the programs of a PostgreSQL that has ulak; all three then run on that build.
+The exit code is 1 if a job did not arrive in time, or if the relay or ulak sent one unsigned or out of order. pgrelay
+offers neither signatures nor order.
+"""
+
+import argparse
+import functools
+import json
+import os
+import sys
+from dataclasses import asdict, dataclass
+from pathlib import Path
+
+from benchmarks.backlog import Start, Turn, numbered, summary, turn
+from benchmarks.peers import runtimes
+from benchmarks.senders import sides
+from benchmarks.sides import SLOTS
+
+_TURNS = 3
+_LONGEST_TURN_S = 30
+_QUICK_SHARE = 10
+
+
+@dataclass(frozen=True)
+class Case:
+    """A backlog and its receiver. pgrelay gets fewer jobs, so that its turn is about as long as the others'.
+
+    More slots cost pgrelay more CPU time for a request, so its first turn tries each of `pgrelay_slots`.
+    """
+
+    jobs: int
+    pgrelay_jobs: int
+    entities: int = 0
+    answer_ms: float = 0
+    pgrelay_slots: tuple[int, ...] = (8, 24)
+
+
+CASES = {
+    "unordered": Case(24_000, 600),
+    "ordered": Case(12_000, 600, entities=1_000),
+    "slow": Case(2_560, 400, answer_ms=100, pgrelay_slots=(24, SLOTS)),
+}
+
+
+def compared(case: Case, ulak: Path | None, *, quick: bool) -> dict[str, Turn]:
+    """Lets the senders that this machine has take turns. One with several ways to start keeps its fastest."""
+    starts: dict[str, list[Start]] = {"relay": [functools.partial(sides.relay, ulak)]}
+    if ulak:
+        starts["ulak"] = [functools.partial(sides.ulak, ulak)]
+    if runtimes.pgrelay_python():
+        starts["pgrelay"] = [functools.partial(sides.pgrelay, ulak, slots=slots) for slots in case.pgrelay_slots]
+    turns: dict[str, list[Turn]] = {name: [] for name in starts}
+    for _ in range(1 if quick else _TURNS):
+        for name, found in turns.items():
+            count = case.pgrelay_jobs if name == "pgrelay" else case.jobs
+            jobs = numbered(count // _QUICK_SHARE if quick else count, case.entities)
+            tried = {each: turn(each, jobs, answer_ms=case.answer_ms, seconds=_LONGEST_TURN_S) for each in starts[name]}
+            best = max(tried, key=lambda each: tried[each].per_s)
+            starts[name] = [best]
+            found.append(tried[best])
+    return {name: summary(each) for name, each in turns.items()}
+
+
+def table(case: str, found: dict[str, Turn]) -> None:
+    """Prints a row for each sender."""
+    print(
+        f"\n{case:12}{'jobs/s':>8}{'client ms':>11}{'PG ms':>8}{'in all':>8}"
+        f"{'missing':>9}{'repeated':>10}{'unsigned':>10}{'out of order':>14}"
+    )
+    for name, each in found.items():
+        print(
+            f"{name:12}{each.per_s:8.0f}{each.client_ms:11.3f}{each.postgres_ms:8.3f}"
+            f"{each.client_ms + each.postgres_ms:8.3f}{each.missing:9}{each.repeated:10}{each.unsigned:10}"
+            f"{each.out_of_order:14}",
+            flush=True,
+        )
+
+
+def main() -> int:
+    """Measures each case, and returns the exit code."""
+    parser = argparse.ArgumentParser(description=__doc__)
+    parser.add_argument("--quick", action="store_true", help="one turn with a tenth of the jobs")
+    parser.add_argument("--json", action="store_true", help="end with a line of JSON")
+    parser.add_argument("--only", choices=CASES)
+    arguments = parser.parse_args()
+    ulak = Path(folder) if (folder := os.environ.get("RELAY_TEST_ULAK")) else None
+    if not ulak:
+        print("skipping ulak: set RELAY_TEST_ULAK to the folder with the programs of a PostgreSQL that has it")
+    elif not (ulak / "postgres").exists():
+        parser.error(f"RELAY_TEST_ULAK names {ulak}, which has no program `postgres`; name PostgreSQL's folder `bin`")
+    if not runtimes.pgrelay_python():
+        print("skipping pgrelay: it needs Python 3.12 or 3.13")
+    ok, report = True, {}
+    for name in [arguments.only] if arguments.only else CASES:
+        found = compared(CASES[name], ulak, quick=arguments.quick)
+        table(name, found)
+        report[name] = {side: asdict(each) for side, each in found.items()}
+        ok &= not any(each.missing for each in found.values())
+        ok &= not any(each.unsigned or each.out_of_order for side, each in found.items() if side != "pgrelay")
+    if arguments.json:
+        print(json.dumps({"ok": ok, **report}))
+    return int(not ok)
+
+
+if __name__ == "__main__":
+    sys.exit(main())

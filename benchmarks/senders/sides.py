@@ -1,0 +1,101 @@
+"""How each of the three senders is started and tuned. Each turn has a new server, of the same build for all."""
+
+import functools
+import time
+from collections.abc import Iterator, Mapping, Sequence
+from contextlib import contextmanager
+from dataclasses import replace
+from pathlib import Path
+
+import psycopg
+from psycopg.types.json import Jsonb
+
+from benchmarks.backlog import Sender, numbered, staged
+from benchmarks.peers import runtimes
+from benchmarks.peers.verbs import Job
+from benchmarks.rig import ENVIRONMENT
+from benchmarks.sides import RELAY, SLOTS, Side
+from benchmarks.stage import OPTIONS, WARM_UP, Stage, watched
+from relay.local.sandbox import Sandbox
+from tests.support.postgres import Postgres
+
+# No statements are counted, since that would cost the senders with many statements more than the others.
+_OPTIONS = {name: value for name, value in OPTIONS.items() if "pg_stat_statements" not in name + value}
+_PGRELAY = Side("pgrelay", "peers/pgrelay.py", "SELECT count(*) FROM pgrelay_job WHERE status <> 'succeeded'")
+_ULAK_WORKERS = 4
+#: A worker of ulak takes one batch after each pause. So the pause is its shortest, and the batch its largest.
+_ULAK = {
+    "shared_preload_libraries": "ulak",
+    "ulak.database": "postgres",
+    "ulak.workers": str(_ULAK_WORKERS),
+    "ulak.poll_interval": "100",
+    "ulak.batch_size": "1000",
+    "ulak.http_batch_capacity": "1000",
+    "ulak.http_max_connections_per_host": str(SLOTS // _ULAK_WORKERS),
+    "ulak.http_timeout": "60",  # it includes the wait for a connection, behind the rest of the batch
+    "ulak.http_allow_internal_urls": "on",
+    "ulak.log_level": "warning",
+}
+_ULAK_LEFT = "SELECT count(*) FROM ulak.queue WHERE status <> 'completed'"
+# Its function for batches takes no ordering key, and the one for single jobs reads the whole queue at each call.
+_ULAK_INSERT = """
+INSERT INTO ulak.queue (endpoint_id, payload, ordering_key, status, next_retry_at, created_at)
+SELECT e.id, j.payload::jsonb, j.entity, 'pending', now(), clock_timestamp()
+  FROM ulak.endpoints e, unnest(%s::text[], %s::text[]) AS j (payload, entity)
+"""
+
+
+@contextmanager
+def relay(binaries: Path | None, url: str) -> Iterator[Sender]:
+    """One replica with default settings."""
+    with _server(binaries) as (sandbox, postgres), staged(sandbox, postgres, RELAY, url) as sender:
+        yield sender
+
+
+@contextmanager
+def pgrelay(binaries: Path | None, url: str, *, slots: int) -> Iterator[Sender]:
+    """One worker. Its queue is paused for the INSERTs, which would wait for a lock of a stopped process."""
+    side = replace(_PGRELAY, python=runtimes.pgrelay_python(), environment={"BENCH_URL": url})
+    with _server(binaries) as (sandbox, postgres):
+        stage = Stage(sandbox, postgres, side)
+        with stage.running(url, slots, warm_up=2) as process, stage.connect() as connection:
+
+            def pause(*, paused: bool) -> None:
+                connection.execute("UPDATE pgrelay_queue SET paused = %s", (paused,))
+
+            def load(jobs: Sequence[Job]) -> None:
+                pause(paused=True)
+                with stage.producer() as put:
+                    put(jobs)
+
+            yield Sender(postgres, connection, side.left, [process], load, functools.partial(pause, paused=False))
+
+
+@contextmanager
+def ulak(binaries: Path | None, url: str) -> Iterator[Sender]:
+    """Four background workers of the server, with as many requests in flight together as the relay has."""
+    with _server(binaries, _ULAK) as (_, postgres), psycopg.connect(postgres.dsn(), autocommit=True) as connection:
+        connection.execute("CREATE EXTENSION ulak")
+        endpoint = {"url": url, "method": "POST", "signing_secret": ENVIRONMENT["BENCH_SECRET"]}
+        connection.execute("SELECT ulak.create_endpoint('bench', 'http', %s)", (Jsonb(endpoint),))
+
+        def load(jobs: Sequence[Job]) -> None:
+            connection.execute("UPDATE ulak.endpoints SET enabled = false")
+            connection.execute(_ULAK_INSERT, ([payload for payload, _ in jobs], [entity for _, entity in jobs]))
+
+        def release() -> None:
+            connection.execute("UPDATE ulak.endpoints SET enabled = true")
+
+        load(numbered(WARM_UP * SLOTS, 0))
+        release()
+        give_up_s = time.monotonic() + 60
+        while connection.execute(_ULAK_LEFT).fetchone() != (0,):
+            assert time.monotonic() < give_up_s, "ulak has not delivered its first jobs in a minute"
+            time.sleep(0.05)
+        yield Sender(postgres, connection, _ULAK_LEFT, [], load, release)
+
+
+@contextmanager
+def _server(binaries: Path | None, options: Mapping[str, str] | None = None) -> Iterator[tuple[Sandbox, Postgres]]:
+    with Sandbox() as sandbox, watched(sandbox, binaries=binaries, options={**_OPTIONS, **(options or {})}) as postgres:
+        yield sandbox, postgres

@@ -1,0 +1,130 @@
+"""What must not cost more among many endpoints: an INSERT, a start, `relay status`, a scrape, and an idle replica."""
+
+import asyncio
+import json
+import os
+import time
+from functools import partial
+from itertools import count, cycle
+
+import httpx
+import psycopg
+
+from benchmarks import cpu, insert
+from benchmarks.rig import PAYLOAD
+from benchmarks.tenants.figures import Figure, of_turns
+from benchmarks.tenants.plan import Plan, by_turns
+from benchmarks.tenants.side import QUIET, Side, addressed
+
+_INSERT = "INSERT INTO outbox.job (tenant, topic, entity_key, payload) VALUES (%s, %s, %s, %s)"
+_INSERT_BY_TOPIC = "INSERT INTO outbox.job (topic, entity_key, payload) VALUES (%s, %s, %s)"
+_ROWS_A_TURN, _INSERT_TURNS, _SCRAPES = 12, 60, 15
+_ROUTED = """
+SELECT json_object_agg(kind, jobs)
+  FROM (SELECT CASE WHEN destination ^@ 'ep.' THEN 'endpoint' ELSE coalesce(destination, status) END, count(*)
+          FROM outbox.job WHERE entity_key ^@ 'inserted-' GROUP BY 1) AS k (kind, jobs)
+"""
+_STATEMENTS = """
+SELECT coalesce(sum(calls), 0)::bigint
+  FROM pg_stat_statements
+ WHERE dbid = (SELECT oid FROM pg_database WHERE datname = current_catalog) AND query !~ 'pg_stat_statements'
+"""
+_SAMPLED = b"relay_table_dead_rows"
+# A replica polls quickly for a while after its last job.
+_SETTLING_S = 5.0
+
+
+async def inserts(_plan: Plan, case: Side, _baseline: Side) -> list[Figure]:
+    """The backend's CPU time for a row with a commit of its own, as in `benchmarks.insert`. No replica runs."""
+    cost = await asyncio.to_thread(_insert_cost, case)
+    rows = (1 + _INSERT_TURNS) * _ROWS_A_TURN
+    # A fault in routing does not fail the INSERT, and would be measured as a cheap route.
+    routed = await case.value(_ROUTED)
+    assert routed == {"endpoint": rows, QUIET: rows}, json.dumps(routed)
+    return [Figure("insert", cost.us, cost.other_us, cost.ratio)]
+
+
+def _insert_cost(side: Side) -> insert.Cost:
+    entities = (f"inserted-{number}" for number in count())
+    tenants = cycle([addressed(f"solo-{number}") for number in range(side.population.solos)])
+    with psycopg.connect(side.dsn, autocommit=True) as connection:
+        connection.execute(
+            "SET synchronous_commit = off; SET pg_stat_statements.track = none; SET ROLE outbox_producer"
+        )
+        backend = connection.info.backend_pid
+        # To wake another core costs more if that core is idle. 0 is this thread.
+        cores = os.sched_getaffinity(0)
+        for pid in (0, backend):
+            os.sched_setaffinity(pid, {max(cores)})
+
+        def turn(*, for_tenant: bool) -> float:
+            targets = [next(tenants) if for_tenant else addressed(QUIET) for _ in range(_ROWS_A_TURN)]
+            rows = [(each["tenant"], each["topic"], next(entities), PAYLOAD) for each in targets]
+            before_s = cpu.process_s(backend)
+            for row in rows:
+                connection.execute(*((_INSERT, row) if for_tenant else (_INSERT_BY_TOPIC, row[1:])), prepare=True)
+            return 1e6 * (cpu.process_s(backend) - before_s) / len(rows)
+
+        try:
+            pair = (partial(turn, for_tenant=True), partial(turn, for_tenant=False))
+            return insert.by_turns({"insert": pair}, _INSERT_TURNS)["insert"]
+        finally:
+            os.sched_setaffinity(0, cores)
+
+
+async def starts(plan: Plan, case: Side, baseline: Side) -> list[Figure]:
+    """The time from the start of the process to its first delivery to an endpoint."""
+
+    async def start_s(side: Side, _turn: int) -> float:
+        await side.stop()
+        began_s = time.monotonic()
+        await side.start()
+        return time.monotonic() - began_s
+
+    return [of_turns("start", await by_turns(case, baseline, plan.process_turns, start_s))]
+
+
+async def statuses(plan: Plan, case: Side, baseline: Side) -> list[Figure]:
+    """The time that `relay status` takes."""
+
+    async def status_s(side: Side, _turn: int) -> float:
+        began_s = time.monotonic()
+        await side.command("status")
+        return time.monotonic() - began_s
+
+    return [of_turns("status", await by_turns(case, baseline, plan.process_turns, status_s))]
+
+
+async def scrapes(_plan: Plan, case: Side, baseline: Side) -> list[Figure]:
+    """The time of a scrape, once the replica has sampled the gauges."""
+    async with httpx.AsyncClient(trust_env=False, timeout=60) as client:
+
+        async def scraped(side: Side) -> bytes:
+            return (await client.get(f"http://127.0.0.1:{side.port}/metrics")).raise_for_status().content
+
+        async def scrape_ms(side: Side, _turn: int) -> float:
+            began_s = time.monotonic()
+            await scraped(side)
+            return 1000 * (time.monotonic() - began_s)
+
+        for side in (case, baseline):
+            await side.start()
+            async with asyncio.timeout(60):
+                while _SAMPLED not in await scraped(side):
+                    await asyncio.sleep(0.1)
+        return [of_turns("scrape", await by_turns(case, baseline, _SCRAPES, scrape_ms))]
+
+
+async def idle(plan: Plan, case: Side, baseline: Side) -> list[Figure]:
+    """The statements of two running replicas that get no job. The broken endpoints get their probes meanwhile."""
+
+    async def per_minute(side: Side) -> float:
+        await asyncio.sleep(_SETTLING_S)
+        before, began_s = await side.value(_STATEMENTS), time.monotonic()
+        await asyncio.sleep(plan.idle_s)
+        return 60 * (await side.value(_STATEMENTS) - before) / (time.monotonic() - began_s)
+
+    for side in (case, baseline):
+        await side.connection.execute("CREATE EXTENSION IF NOT EXISTS pg_stat_statements")
+    ours, other = await asyncio.gather(per_minute(case), per_minute(baseline))
+    return [of_turns("idle_statements", [(ours, other)])]

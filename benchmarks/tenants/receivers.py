@@ -1,0 +1,61 @@
+"""The customers' servers, within this process: one clock tells when a job was committed and when it arrived."""
+
+import asyncio
+import contextlib
+import socket
+from collections.abc import AsyncIterator
+from dataclasses import dataclass, field
+
+from benchmarks.tenants.ledger import Ledger
+from benchmarks.tls import Chain
+from tests.support.sink import ANSWER, LAST_ANSWER, Sink, header, listening
+
+_ORIGINS = 16
+_SIGNING = (b"webhook-id", b"webhook-timestamp", b"webhook-signature")
+
+
+@dataclass
+class Receivers:
+    """Origins that answer, one that hangs and one that refuses connections. The first write to `ledger`.
+
+    With a `chain`, those that answer speak TLS. Hosts with names of their own are all served on `hosts_port`.
+    `destinations` has the settings of further configured destinations.
+    """
+
+    answering: list[str] = field(default_factory=list)
+    hanging: str = ""
+    refusing: str = ""
+    ledger: Ledger = field(default_factory=Ledger)
+    chain: Chain | None = None
+    hosts_port: int = 0
+    destinations: dict[str, dict[str, object]] = field(default_factory=dict)
+    closes: bool = False
+
+    def take(self, sink: Sink, head: bytes, request: bytes) -> None:
+        """Records and answers a request."""
+        sent, body = request[: len(head)], request[len(head) :]  # a signature does not survive lower case
+        headers = {name: header(sent, name) for name in _SIGNING}
+        self.ledger.record(sent.split(b" ", 2)[1].decode(), headers, body, sink.at_s)
+        sink.transport.write(LAST_ANSWER if self.closes else ANSWER)
+
+
+@contextlib.asynccontextmanager
+async def receivers(chain: Chain | None = None, *, closes: bool = False) -> AsyncIterator[Receivers]:
+    """Listens on 127.0.0.1. If it `closes` each connection, it also resumes no session."""
+    found, loop = Receivers(chain=chain, closes=closes), asyncio.get_running_loop()
+    context = chain.server(resumes=not closes) if chain else None
+    async with contextlib.AsyncExitStack() as stack:
+        for _ in range(_ORIGINS):
+            found.hosts_port = await stack.enter_async_context(listening(found.take, context))
+            found.answering.append(_origin(("127.0.0.1", found.hosts_port), "https" if chain else "http"))
+        silent = await loop.create_server(asyncio.Protocol, "127.0.0.1", 0, backlog=1024)
+        stack.callback(silent.close)
+        found.hanging = _origin(silent.sockets[0].getsockname())
+        bound = stack.enter_context(socket.socket())
+        bound.bind(("127.0.0.1", 0))
+        found.refusing = _origin(bound.getsockname())
+        yield found
+
+
+def _origin(address: tuple[str, int], scheme: str = "http") -> str:
+    return f"{scheme}://{address[0]}:{address[1]}"

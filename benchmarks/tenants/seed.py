@@ -1,0 +1,112 @@
+"""Fills a database with endpoints, as its owner and in bulk.
+
+Tenant N is `t-N`, and has five endpoints. In a population with broken ones, the first endpoint of each even tenant has
+been failing for a day, and has a backlog. Each tenant `solo-N` has one endpoint, and so has each
+tenant `host-N`, on a host of its own.
+"""
+
+import base64
+import hashlib
+from collections.abc import Iterator
+from dataclasses import dataclass
+
+from psycopg import AsyncConnection
+
+from benchmarks.tenants.ledger import secret_of
+from benchmarks.tenants.receivers import Receivers
+from benchmarks.tls import host
+from relay.config.endpoints.keyring import Keyring
+from relay.model.endpoints import Credentials, SigningSecret
+from tests.support.endpoints.installation import KEY
+
+EACH = 5
+#: The topic of the catalogue. No configured destination subscribes to it.
+TOPIC = "order.paid"
+PROBE_CAP_S = 3_600
+#: Replicas plan the probes of a long outage for the same instants, which are this far apart.
+PROBE_STEP_S = 30
+_BACKLOG = 20
+
+_COPY = "COPY outbox.endpoint (name, tenant, slot, topics, origin, key_id, sealed) FROM STDIN"
+_BREAK = """
+UPDATE outbox.endpoint
+   SET failures = 10, probing = true, failing = true, failing_why = 'connect', failed_for_s = 86400,
+       failing_since = now() - interval '1 day', failed_at = now(), probe_at = now()
+ WHERE origin = ANY (%s)
+"""
+_BACKLOGS = """
+INSERT INTO outbox.job (destination, tenant, topic, entity_key, created_at, run_at, payload)
+SELECT e.name, e.tenant, %(topic)s, 'old-' || n / 2, t.at, t.at,
+       json_build_object('owner', e.tenant, 'entity', 'old-' || n / 2, 'n', n)
+  FROM generate_series(0, %(jobs)s - 1) AS n
+ CROSS JOIN outbox.endpoint e
+ CROSS JOIN LATERAL (SELECT now() - interval '1 day' + (n + random()) * interval '1 h') AS t (at)
+ WHERE e.probing
+ ORDER BY t.at
+"""
+_PLAN_PROBES = """
+UPDATE outbox.endpoint e
+   SET probe_at = p.at, retry_at = p.at
+  FROM (SELECT name, now() + (row_number() OVER (ORDER BY name) %% %(steps)s) * %(step_s)s * interval '1 s'
+          FROM outbox.endpoint
+         WHERE probing) AS p (name, at)
+ WHERE e.name = p.name
+"""
+
+
+@dataclass(frozen=True)
+class Population:
+    """The tenants of a database."""
+
+    tenants: int
+    solos: int
+    broken: bool
+    hosts: int = 0
+
+    def answering(self, tenant: int) -> int:
+        """How many endpoints of a tenant answer."""
+        return EACH - (self.broken and tenant % 2 == 0)
+
+
+#: The ten endpoints that the crowd is compared with.
+TEN = Population(tenants=1, solos=5, broken=False)
+
+
+async def seed(connection: AsyncConnection, population: Population, receivers: Receivers) -> None:
+    """Adds the endpoints, and the backlogs of the broken ones."""
+    keyring = Keyring([base64.b64decode(KEY)])
+    async with connection.cursor().copy(_COPY) as copy:
+        for tenant, slot, origin in _endpoints(population, receivers):
+            path = f"/{tenant}/{slot}"
+            name = "ep." + hashlib.sha1(path.encode(), usedforsecurity=False).hexdigest()[:20]
+            sealed = keyring.seal(name, tenant, Credentials(origin + path, (), (SigningSecret(secret_of(path)),)))
+            await copy.write_row((name, tenant, slot, "{*}", origin, *sealed))
+    await connection.execute(_BREAK, ([receivers.hanging, receivers.refusing],))
+    await without_triggers(connection, _BACKLOGS, topic=TOPIC, jobs=_BACKLOG)
+
+
+async def plan_probes(connection: AsyncConnection) -> None:
+    """Spreads the probes of the broken endpoints over the time from now to `probe_cap_s`."""
+    await connection.execute(_PLAN_PROBES, {"steps": PROBE_CAP_S // PROBE_STEP_S, "step_s": PROBE_STEP_S})
+
+
+async def without_triggers(connection: AsyncConnection, insert: str, **parameters: object) -> None:
+    """Inserts jobs that are routed already, and leaves the tables as autovacuum would."""
+    async with connection.transaction():
+        await connection.execute("SET LOCAL session_replication_role = replica")
+        await connection.execute(insert.encode(), parameters)
+    await connection.execute("VACUUM ANALYZE outbox.job, outbox.endpoint")
+
+
+def _endpoints(population: Population, receivers: Receivers) -> Iterator[tuple[str, int, str]]:
+    origins = receivers.answering
+    for number in range(population.tenants):
+        for slot in range(1, EACH + 1):
+            origin = origins[(EACH * number + slot) % len(origins)]
+            if slot == 1 and population.answering(number) < EACH:
+                origin = receivers.hanging if number % 4 else receivers.refusing
+            yield f"t-{number}", slot, origin
+    for number in range(population.solos):
+        yield f"solo-{number}", 1, origins[number % len(origins)]
+    for number in range(population.hosts):
+        yield f"host-{number}", 1, f"https://{host(number)}:{receivers.hosts_port}"

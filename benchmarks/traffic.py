@@ -1,0 +1,170 @@
+"""Steady traffic beside graphile-worker: each job is committed alone, at a random time, and no backlog forms.
+
+pgbench inserts the jobs. The relay's have entity keys, and graphile-worker's have no order. Each side has a server of
+its own, and they take turns. CPU times and statements are for one job, and are the medians of the turns. The latency is
+from the start of the INSERT to the receiver, so it includes the producer's commit; its percentiles are of all turns.
+"""
+
+import argparse
+import asyncio
+import contextlib
+import json
+import re
+import statistics
+import sys
+import time
+from collections.abc import AsyncIterator, Mapping, Sequence
+from dataclasses import asdict, dataclass, replace
+from pathlib import Path
+
+from benchmarks.idle import Latency
+from benchmarks.running import Running, in_thread, running
+from benchmarks.sides import LEFT_OUT, PEERS, RELAY, Side
+from benchmarks.stage import OPTIONS, watched, without_autovacuum
+from tests.support.surroundings import new_sandbox
+
+RATES_PER_S, COMMITS_MS = (20, 100, 500), (0, 4)
+ANSWER_MS = 10
+_TURNS, _SECONDS, _FEWEST_JOBS = 3, 4.0, 200
+# The relay needs a second or two to notice a new rate, and to choose between NOTIFY and polling.
+_WARM_UP_S = 2.0
+_PRODUCERS = 8
+_PAYLOAD = "to_json(rpad('inserted at ' || date_part('epoch', statement_timestamp()) || ' ', 498, 'x'))"
+_INSERTED = re.compile(rb"inserted at ([\d.]+) ")
+_SCRIPTS = {
+    "ours.py": "INSERT INTO outbox.job (topic, entity_key, payload)"
+    " VALUES ('bench', 'entity-' || floor(1e6 * random()), :payload)",
+    "peers/graphile.mjs": "SELECT graphile_worker.add_job('deliver', json_build_object('payload', :payload::text))",
+}
+_HEAD = (
+    "| commit (ms) | jobs per second | side | reached | CPU: sender (ms) | its backends (ms) | the INSERT (ms)"
+    " | statements | latency: p50 (ms) | p99 (ms) |"
+)
+
+
+@dataclass(frozen=True)
+class Figures:
+    """What a job costs. `per_s` is the rate that arrived, which is too low if the producers or the sender lag."""
+
+    per_s: float
+    client_ms: float
+    postgres_ms: float
+    insert_ms: float
+    statements: float
+    latencies_ms: Sequence[float]
+
+
+@contextlib.asynccontextmanager
+async def started(side: Side, commit_ms: int) -> AsyncIterator[Running]:
+    """The server has its data in memory if there is room, so that no disk adds to a commit."""
+    options = OPTIONS | {"commit_delay": str(1000 * commit_ms), "commit_siblings": "0"}
+    with new_sandbox() as sandbox:
+        async with (
+            in_thread(watched(sandbox, options=options)) as postgres,
+            running(sandbox, postgres, side, answer_ms=ANSWER_MS) as each,
+        ):
+            with without_autovacuum(each.connection):
+                yield each
+
+
+@contextlib.asynccontextmanager
+async def producing(side: Running, rate_per_s: int) -> AsyncIterator[None]:
+    """Lets pgbench commit jobs, and at the end waits until they are delivered."""
+    options = ("--no-vacuum", "--protocol=prepared", f"--client={_PRODUCERS}", f"--rate={rate_per_s}", "--time=3600")
+    dsn = side.stage.dsn.replace("//postgres@", "//producer@")
+    pgbench = await asyncio.create_subprocess_exec(
+        side.postgres.binaries / "pgbench", *options, "--file=-", dsn,
+        stdin=asyncio.subprocess.PIPE, stdout=asyncio.subprocess.DEVNULL,
+    )  # fmt: skip
+    try:
+        assert pgbench.stdin is not None
+        pgbench.stdin.write(_SCRIPTS[side.stage.side.file].replace(":payload", _PAYLOAD).encode())
+        pgbench.stdin.close()
+        yield
+        assert pgbench.returncode is None, "pgbench ended early"
+    finally:
+        with contextlib.suppress(ProcessLookupError):
+            pgbench.terminate()
+        await pgbench.wait()
+    await asyncio.to_thread(side.stage.drained, side.connection, side.process)
+
+
+async def turn(side: Running, rate_per_s: int, seconds: float) -> Figures:
+    """Measures for `seconds`, after a warm-up."""
+    async with producing(side, rate_per_s):
+        await asyncio.sleep(_WARM_UP_S)
+        # In a thread, since the receiver must not wait for these queries.
+        spending = await asyncio.to_thread(side.spending)
+        side.arrived()
+        await asyncio.sleep(seconds)
+        arrivals, cost = side.arrived(), await asyncio.to_thread(spending)
+    assert arrivals, f"no job of {side.stage.side.name} arrived in {seconds:g} s"
+    epoch_s, jobs = time.time() - time.monotonic(), len(arrivals)
+    latencies_ms = [1000 * (epoch_s + at_s - float(_INSERTED.findall(body)[0])) for at_s, body in arrivals]
+    return Figures(
+        jobs / seconds, 1000 * cost.client_s / jobs, 1000 * cost.postgres_s / jobs, 1000 * cost.inserting_s / jobs,
+        cost.used.statements / jobs, latencies_ms,
+    )  # fmt: skip
+
+
+def summary(side: Side, turns: Sequence[Figures]) -> dict[str, float]:
+    """The medians of the turns, and the percentiles of all their latencies."""
+    figures = [asdict(each) for each in turns]
+    latency = Latency(side.name, sorted(ms for each in figures for ms in each.pop("latencies_ms")))
+    medians = {name: statistics.median(each[name] for each in figures) for name in figures[0]}
+    return {**medians, "p50_ms": latency.median, "p99_ms": latency.percentile(99)}
+
+
+def row(commit_ms: int, rate_per_s: int, side: Side, found: Mapping[str, float]) -> str:
+    """A row below `_HEAD`."""
+    cells = (
+        "{per_s:.0f} | {client_ms:.2f} | {postgres_ms:.2f} | {insert_ms:.2f} | {statements:.1f}"
+        " | {p50_ms:.1f} | {p99_ms:.1f}"
+    )
+    return f"| {commit_ms} | {rate_per_s} | {side.system} | {cells.format_map(found)} |"
+
+
+async def compared(
+    sides: Sequence[Side], commit_ms: int, rates_per_s: Sequence[int], *, quick: bool
+) -> list[dict[str, object]]:
+    """Prints a row for each rate and side, and returns their figures."""
+    report = list[dict[str, object]]()
+    async with contextlib.AsyncExitStack() as stack:
+        all_running = [await stack.enter_async_context(started(side, commit_ms)) for side in sides]
+        for rate_per_s in rates_per_s:
+            number, seconds = (1, 1.0) if quick else (_TURNS, max(_SECONDS, _FEWEST_JOBS / rate_per_s))
+            rounds = [[await turn(each, rate_per_s, seconds) for each in all_running] for _ in range(number)]
+            for side, turns in zip(sides, zip(*rounds, strict=True), strict=True):
+                found = summary(side, turns)
+                print(row(commit_ms, rate_per_s, side, found), flush=True)
+                report.append({"commit_ms": commit_ms, "rate_per_s": rate_per_s, "side": side.system, **found})
+    return report
+
+
+def main() -> None:
+    """Prints a table in Markdown."""
+    parser = argparse.ArgumentParser(description=__doc__)
+    parser.add_argument("--quick", action="store_true", help="one turn of a second")
+    parser.add_argument("--json", action="store_true", help="end with a line of JSON")
+    parser.add_argument("--only", type=int, metavar="RATE", help="only so many jobs per second")
+    parser.add_argument("--commit-ms", type=int, help="only commits that take so long")
+    parser.add_argument(
+        "--against", type=Path, metavar="CHECKOUT", help="compare with the relay of a checkout, and not with the peer"
+    )
+    arguments = parser.parse_args()
+    if arguments.against:
+        other = replace(RELAY, name="other relay", root=arguments.against.resolve())
+    elif LEFT_OUT:
+        sys.exit(f"nothing can be compared {LEFT_OUT}")
+    else:
+        [other] = (each for each in PEERS if each.name == "graphile-worker")
+    print(_HEAD, "|---" * (_HEAD.count("|") - 1) + "|", sep="\n")
+    rates_per_s, report = [arguments.only] if arguments.only else RATES_PER_S, []
+    for commit_ms in COMMITS_MS if arguments.commit_ms is None else [arguments.commit_ms]:
+        report += asyncio.run(compared([RELAY, other], commit_ms, rates_per_s, quick=arguments.quick))
+    if arguments.json:
+        print(json.dumps({"rows": report}))
+
+
+if __name__ == "__main__":
+    main()

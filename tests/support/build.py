@@ -1,0 +1,31 @@
+"""Builds the wheel and the sdist, as `make wheel` does, into another folder."""
+
+import subprocess
+import sys
+from dataclasses import dataclass
+from pathlib import Path
+
+ROOT = Path(__file__).parents[2]
+
+
+@dataclass(frozen=True)
+class Built:
+    """A wheel and an sdist built from the same sources."""
+
+    wheel: Path
+    sdist: Path
+
+
+def build(sources: Path, folder: Path) -> Built:
+    """Builds both from `sources` into `folder`, with the installed build backend and without network access."""
+    argv = [sys.executable, "-m", "hatchling", "build", "-d", str(folder)]
+    done = subprocess.run(argv, cwd=sources, capture_output=True, text=True, check=False)
+    assert done.returncode == 0, done.stdout + done.stderr
+    return Built(next(folder.glob("*.whl")), next(folder.glob("*.tar.gz")))
+
+
+def unpack(built: Built, folder: Path) -> Path:
+    """Unpacks the sdist into an empty folder, and returns the root of its sources."""
+    # Not tarfile: Python 3.11.2 lacks its `filter`, without which 3.12 warns.
+    subprocess.run(["tar", "-xf", str(built.sdist), "-C", str(folder)], check=True)
+    return next(folder.iterdir())

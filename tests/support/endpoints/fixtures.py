@@ -1,0 +1,52 @@
+"""A database with endpoints enabled and no replica, and the tenants acme and globex."""
+
+import dataclasses
+import re
+from collections.abc import AsyncIterator
+from pathlib import Path
+
+import psycopg
+import pytest
+
+from relay.database.connection.pool import Database
+from relay.endpoints.scope import Scope
+from relay.local.sandbox import Sandbox
+from relay.operator.endpoints.catalogue import sync_catalogue
+from tests.support.endpoints.installation import KEY, OTHER_KEY, SECTION
+from tests.support.endpoints.policy import POLICY
+from tests.support.installation import Installation
+from tests.support.table import EMPTY
+
+
+@pytest.fixture
+async def database(with_indexes: str) -> str:
+    """The database with the indexes for endpoints, emptied, with the catalogue."""
+    async with await psycopg.AsyncConnection.connect(with_indexes, autocommit=True) as connection:
+        await connection.execute(re.sub(rb"DROP INDEX.*", b"", EMPTY))
+    async with Database(with_indexes, name="test", pool_size=1) as connections:
+        await sync_catalogue(connections, POLICY, generation=0, actor="test")
+    return with_indexes
+
+
+@pytest.fixture
+async def acme(database: str) -> AsyncIterator[Scope]:
+    """A tenant for which Ada acts, with the privileges of the relay's role."""
+    dsn = psycopg.conninfo.make_conninfo(database, options="-c role=outbox_relay")
+    async with Database(dsn, name="test", pool_size=4) as connections:
+        yield Scope(connections, POLICY, "acme", "Ada")
+
+
+@pytest.fixture
+def globex(acme: Scope) -> Scope:
+    """Another tenant."""
+    return dataclasses.replace(acme, tenant="globex")
+
+
+@pytest.fixture
+async def installation(sandbox: Sandbox, tmp_path: Path, database: str) -> AsyncIterator[Installation]:
+    """Runs commands with a configuration that has only the section `endpoints`."""
+    installation = Installation(sandbox, tmp_path, database)
+    installation.environment |= {"ENDPOINT_KEY": KEY, "OTHER_KEY": OTHER_KEY}
+    installation.configure({}, endpoints=SECTION)
+    yield installation
+    await installation.close()

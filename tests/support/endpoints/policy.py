@@ -1,0 +1,20 @@
+"""The section `endpoints` of the tests as plain values."""
+
+import base64
+import dataclasses
+
+from relay.config.endpoints.section import EndpointsSection
+from relay.config.resolve import resolve_endpoints
+from relay.model.endpoints import EndpointPolicy
+from tests.support.endpoints.installation import KEY, OTHER_KEY, SECTION
+
+FIRST, OTHER = base64.b64decode(KEY), base64.b64decode(OTHER_KEY)
+
+
+def policy(**settings: object) -> EndpointPolicy:
+    """Returns the policy with these further keys of the section."""
+    section = EndpointsSection.model_validate({**SECTION, **settings, "keys": []})
+    return dataclasses.replace(resolve_endpoints(section, []), keys=(FIRST,))
+
+
+POLICY = policy()

@@ -1,0 +1,74 @@
+"""Endpoints and their jobs, as a test adds and reads them."""
+
+import dataclasses
+from collections.abc import Mapping
+from typing import Any
+
+from psycopg import sql
+
+from relay.endpoints.scope import Scope
+from relay.operator.endpoints import changes
+from tests.support.table import Connection
+
+# Nothing is sent to it: these tests start no replica, and test events go to a receiver of the test.
+URL = "http://127.0.0.1:9/hooks/hunter2-path?token=hunter2-query"
+DEAD = {"status": "'dead'", "claims": "3", "attempts": "3", "finished_at": "now()", "holds_lane": "false"}
+DONE = {**DEAD, "status": "'done'", "locked_by": "'204'"}
+BLOCKING = {**DEAD, "holds_lane": "true"}
+BACKING_OFF = {"claims": "3", "attempts": "3", "run_at": "now() + interval '6 h'"}
+
+
+def with_policy(scope: Scope, **settings: Any) -> Scope:
+    """Returns the same tenant under other settings."""
+    return dataclasses.replace(scope, policy=dataclasses.replace(scope.policy, **settings))
+
+
+async def added(scope: Scope, url: str = URL, **fields: Any) -> str:
+    """Adds an endpoint, and returns its name."""
+    return (await changes.add(scope, changes.Fields(url, **fields))).endpoint.name
+
+
+async def rows(connection: Connection, query: str, *parameters: object) -> list[tuple[Any, ...]]:
+    """Returns the rows of a query."""
+    return await (await connection.execute(query.encode(), parameters or None)).fetchall()
+
+
+async def job(
+    connection: Connection,
+    tenant: str,
+    state: Mapping[str, str] = {},
+    *,
+    entity_key: str | None = None,
+    topic: str = "order.paid",
+    destination: str | None = None,
+) -> int:
+    """Inserts a job that has at most one subscriber, and returns its id. `state` has SQL expressions by column."""
+    [(job_id,)] = await rows(
+        connection,
+        "INSERT INTO outbox.job (tenant, topic, entity_key, destination, payload)"
+        """ VALUES (%s, %s, %s, %s, '{"order_id": 7}') RETURNING id""",
+        tenant,
+        topic,
+        entity_key,
+        destination,
+    )
+    if state:
+        values = [sql.SQL("{} = {}").format(sql.Identifier(name), sql.SQL(text)) for name, text in state.items()]
+        update = sql.SQL("UPDATE outbox.job SET {} WHERE id = {}")
+        await connection.execute(update.format(sql.SQL(", ").join(values), job_id))
+    return int(job_id)
+
+
+async def failed(connection: Connection, job_id: int) -> None:
+    """Records a failed attempt of a job."""
+    await connection.execute(
+        "INSERT INTO outbox.attempt (job_id, claim, attempt, replica, error_class, detail, status, duration_s,"
+        " response) VALUES (%s, 1, 1, 'r1-0badcafe', 'status', 'HTTP 503', 503, 0.25, 'busy')",
+        (job_id,),
+    )
+
+
+async def stored(connection: Connection) -> str:
+    """Returns the endpoints and the audit log as text."""
+    query = "SELECT e::text FROM outbox.endpoint e UNION ALL SELECT o::text FROM outbox.operation o ORDER BY 1"
+    return repr(await rows(connection, query))

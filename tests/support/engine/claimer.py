@@ -1,0 +1,64 @@
+"""The pipeline's claimer for one destination with a given number of free slots. Nothing is delivered."""
+
+import random
+import time
+from collections.abc import Sequence
+
+from relay.config.sections import ReplicaSection
+from relay.engine.claim.idle_flag import IdleFlag, NotifyLocks
+from relay.engine.claim.loops import Claimer
+from relay.engine.claim.policy import ClaimPolicy
+from relay.model.claim import Capacity, Limit, Range
+from relay.model.delivery import Job
+from relay.model.destination import Destination
+from relay.model.served import ServedDestinations
+from tests.support.engine.store import Store
+
+
+class SlotClaimer:
+    """Claims into `jobs` while there are `free` slots."""
+
+    def __init__(self, store: Store, name: str, free: int = 0) -> None:
+        self.name = name
+        self.free = free
+        self.jobs: list[Job] = []
+        self._policy = ClaimPolicy(
+            ServedDestinations([Destination(name, "http://127.0.0.1/")]),
+            ReplicaSection(poll_s=600.0, notify=False),
+            dispatcher=self,
+            flag=IdleFlag(notify=False, hears=lambda: False, locks=NotifyLocks(), wake=lambda: None),
+            wake_claim=lambda: None,
+            clock=time.monotonic,
+            rng=random.Random(1),
+        )
+        self.claimer = Claimer(store, self._policy, on_claimed=self._take)
+
+    def _take(self, jobs: Sequence[Job], _since_s: float) -> None:
+        self.jobs += jobs
+        self.free -= len(jobs)
+
+    def capacity(self, _name: str) -> Capacity:
+        return Capacity(self.free, self.free)
+
+    def will_wake(self, _name: str) -> bool:
+        return False
+
+    def bytes_held(self, _name: str) -> int:
+        return 0
+
+    def bytes_left(self) -> int:
+        return 1 << 30
+
+    def report_backlog(self, name: str, *, more: bool, retries: bool, limit: Limit | None) -> None:
+        pass
+
+    async def fill(self, free: int) -> None:
+        """Claims until this many slots are filled."""
+        self.free = free
+        self._policy.wake(self.name)
+        while self.free:
+            await self.claimer.step()
+
+    def next_ranges(self, free: int) -> list[Range]:
+        """How it would ask next, once a claim was slow."""
+        return self._policy._schedules[self.name].search.ranges(self.name, Capacity(free, free), 1 << 40, slow=True)

@@ -1,0 +1,76 @@
+"""A separate PostgreSQL whose crash loses every commit that did not wait for the disk."""
+
+import asyncio
+import contextlib
+import os
+import signal
+from collections.abc import AsyncIterator, Iterator
+
+import psycopg
+import pytest
+
+from relay.local.sandbox import Sandbox
+from tests.support.majors import binaries
+from tests.support.postgres import Postgres
+from tests.support.surroundings import MAJOR, OPTIONS
+from tests.support.table import Connection, until, value
+from tests.support.waiting import PATIENCE_S
+from tests.support.wal_writer import stop_wal_writer
+
+# Only the tested statements write to the disk or wait for it.
+QUIET = {
+    "wal_writer_delay": "10s",
+    "autovacuum": "off",
+    "checkpoint_timeout": "1h",
+    "wal_level": "minimal",
+    "max_wal_senders": "0",
+}
+
+
+@contextlib.contextmanager
+def crashable() -> Iterator[Postgres]:
+    """Starts a server of the tested major version, and removes it at the end."""
+    with (
+        Sandbox() as sandbox,
+        Postgres(sandbox, binaries=binaries(MAJOR), options={**OPTIONS, **QUIET}, tcp=True) as postgres,
+    ):
+        yield postgres
+
+
+class CrashingDatabase:
+    """A database of that server."""
+
+    def __init__(self, dsn: str) -> None:
+        self.dsn = dsn
+        self._writer: int | None = None
+
+    @contextlib.asynccontextmanager
+    async def connect(self) -> AsyncIterator[Connection]:
+        """Connects in autocommit as soon as the server accepts connections."""
+        async with asyncio.timeout(PATIENCE_S):
+            while True:
+                with contextlib.suppress(psycopg.OperationalError):
+                    connection = await psycopg.AsyncConnection.connect(self.dsn, autocommit=True)
+                    break
+                await asyncio.sleep(0.02)
+        async with connection:
+            yield connection
+
+    async def hold_back(self) -> None:
+        """Stops the WAL writer, so that only commits which wait for the disk are written to it."""
+        async with self.connect() as connection:
+            self._writer = await stop_wal_writer(connection)
+
+    async def crash(self) -> None:
+        """Kills the WAL writer, whereupon the server restarts all processes and recovers from the WAL."""
+        assert self._writer is not None
+        async with self.connect() as connection:
+            os.kill(self._writer, signal.SIGKILL)
+            with pytest.raises(psycopg.OperationalError):
+                await until(connection, "SELECT false")
+        self._writer = None
+
+    async def unwritten(self) -> bool:
+        """Returns whether a crash would lose anything now."""
+        async with self.connect() as connection:
+            return bool(await value(connection, "SELECT pg_current_wal_insert_lsn() > pg_current_wal_flush_lsn()"))

@@ -1,0 +1,26 @@
+"""Helpers: deliver due jobs, expire a lease, redrive a job."""
+
+from relay.database.connection.pool import Database
+from relay.model.delivery import Job
+from relay.operator.bulk.dead_letters import DeadLetters
+from relay.operator.jobs.selection import Selection
+from relay.operator.operations.report import Report
+from tests.support.engine.jobs import claim, done
+from tests.support.engine.store import Store
+
+EXPIRED = "locked_until = now() - interval '1 s'"
+
+
+async def deliver(store: Store, destination: str = "a") -> list[int]:
+    """Delivers a destination's jobs until none is due. Returns their ids in the order in which they started."""
+    order: list[int] = []
+    running: list[Job] = []
+    while running := running or await claim(store, destination):
+        order += [job.id for job in running]
+        running = (await store.settle([done(job, chain=True) for job in running])).started
+    return order
+
+
+async def redrive(database: Database, *ids: int, force: bool = False) -> Report:
+    """Redrives these jobs like an operator."""
+    return await DeadLetters(database, actor="ada").redrive(Selection(ids=ids), force=force)

@@ -1,0 +1,190 @@
+"""An operator looks at every surface before and during the drain of an incident's backlog."""
+
+import asyncio
+import contextlib
+import json
+from collections.abc import AsyncIterator, Awaitable, Callable
+from dataclasses import dataclass
+from datetime import datetime
+from typing import Any
+
+import httpx
+import psycopg
+import pytest
+
+from tests.support import incident_surfaces as surfaces
+from tests.support.endpoints import installation as endpoints
+from tests.support.incident import DESTINATIONS
+from tests.support.incident_surfaces import Numbers
+from tests.support.installation import Installation
+from tests.support.ports import free_port
+from tests.support.sink import ANSWER, Sink, listening
+from tests.support.table import Connection
+from tests.support.telemetry.scrape import Web
+from tests.support.web.dashboard import TOKENS, log_in, site, site_of
+
+_ANSWER_S = 0.05
+_OF_ENDPOINT = """
+INSERT INTO outbox.job (tenant, destination, topic, payload, status, holds_lane, run_at, finished_at)
+SELECT 'acme', e.name, 'order.paid', '{}', s.status, s.status = 'pending', now() + interval '1 d', s.at
+  FROM outbox.endpoint e, generate_series(1, 5100), (VALUES ('pending', NULL), ('dead', now())) AS s (status, at)
+"""
+# The unfinished jobs of billing at an earlier time, and the lateness of the oldest.
+_THEN = """
+SELECT count(*), extract(epoch FROM %(at)s - min(created_at))::float8
+  FROM outbox.job
+ WHERE destination = 'billing' AND (finished_at IS NULL OR finished_at > %(at)s)
+"""
+
+
+@dataclass
+class Incident:
+    """One replica, and a dashboard, on the history of `tests.support.incident`. The destination billing is paused."""
+
+    installation: Installation
+    connection: Connection
+    web: Web
+    dashboard: httpx.AsyncClient
+    databases: httpx.AsyncClient
+    patience_s: float
+
+    async def relay(self, line: str) -> str:
+        done = await self.installation.command(*line.split())
+        assert done.code == 0, done.error
+        return done.output
+
+    async def api(self, path: str, client: httpx.AsyncClient | None = None) -> Any:
+        bearer = {"Authorization": f"Bearer {TOKENS['viewer']}"}
+        return (await (client or self.dashboard).get(f"/admin/api/v1{path}", headers=bearer)).raise_for_status().json()
+
+    async def until(self, enough: Callable[[dict[str, Any]], object]) -> None:
+        """Waits for an outlook of billing."""
+        await self._poll(lambda billing: enough(billing["outlook"] or {}))
+
+    async def until_drained(self) -> None:
+        await self._poll(lambda billing: not any(billing[each] for each in _UNFINISHED))
+
+    async def _poll(self, enough: Callable[[dict[str, Any]], object]) -> None:
+        """Polls the status of billing, since nothing signals a new count."""
+        async with asyncio.timeout(self.patience_s):
+            while not enough(billing_in(await self.api("/status"))):
+                await asyncio.sleep(self.patience_s / 200)
+
+    async def then(self, at: datetime) -> tuple[int, float]:
+        [(jobs, late_s)] = await (await self.connection.execute(_THEN, {"at": at})).fetchall()
+        return jobs, late_s
+
+    async def check_every_number(self) -> None:
+        """Compares all surfaces with the table, in which nothing changes."""
+        true = await surfaces.truth(self.connection)
+        shown: dict[str, Callable[[], Awaitable[Numbers]]] = {
+            "status": lambda: _read(surfaces.of_text, self.relay("status")),
+            "status --json": lambda: _read(lambda out: surfaces.of_json(json.loads(out)), self.relay("status --json")),
+            "API": lambda: _read(surfaces.of_json, self.api("/status")),
+            "overview": lambda: _read(surfaces.of_overview, self.dashboard.get("/admin/")),
+            "metrics": lambda: _read(surfaces.of_metrics, self.web.scrape()),
+            "API of databases": lambda: _read(surfaces.of_databases, self.api("/databases", self.databases)),
+            "list of databases": lambda: _read(
+                lambda page: surfaces.of_table(page, "Destinations in all databases"), self.databases.get("/admin/")
+            ),
+        }
+        for name, read in shown.items():
+            found = await read()
+            assert len(found) >= 2 * len(DESTINATIONS), name
+            assert found == {key: true[key] for key in found}, name
+        for name in ("billing", "archive", "ep.*"):
+            found = surfaces.of_chart(name, await self.api(f"/traffic?destination={name}"))
+            assert found == {key: true[key] for key in found}
+        groups = surfaces.lines_of(await self.relay("dead groups --json"))
+        assert sum(each["jobs"] for each in groups) == true["archive", "dead"]
+        cancelled = json.loads(await self.relay("job cancel --destination billing --dry-run --json"))
+        assert cancelled["changed"] == true["billing", "waiting"]
+        scrape = await self.web.scrape()
+        held = [scrape.value(f"relay_lanes_{each}", destination="archive", reason="dead") for each in _LANES]
+        assert held == [true["archive", "standing_lanes"], true["archive", "blocked"]]
+
+    async def check_searches(self) -> None:
+        """Looks for the entities that the indexes have last."""
+        [(entity, key)] = await (await self.connection.execute(_LAST_WAITING)).fetchall()
+        assert entity in await self.relay(f"job list --entity {entity} --status waiting")
+        assert len((await self.api(f"/jobs?entity={entity}&status=waiting"))["jobs"]) == 1
+        assert len((await self.api(f"/jobs?key={key}"))["jobs"]) == 1
+        assert len((await self.api("/dead?entity=lost-2500"))["letters"]) == 1
+        for sought in (entity, "lost-2500"):
+            page = await self.dashboard.get("/admin/jobs", params={"q": sought}, follow_redirects=True)
+            assert page.text.count("data-job") == 1, sought
+        blocked = await self.dashboard.get("/admin/jobs?destination=billing&status=blocked")
+        assert blocked.text.count("data-job") == 50
+
+    async def check_the_drain(self) -> None:
+        """Compares the size and the lateness of billing with what the table says about the time of their count."""
+        for status in (json.loads(await self.relay("status --json")), await self.api("/status")):
+            jobs, late_s = await self.then(datetime.fromisoformat(status["counted_at"]))
+            billing = billing_in(status)
+            outlook, parts = billing["outlook"], [billing[each] for each in _UNFINISHED]
+            assert (outlook["jobs"], outlook["late_s"]) == pytest.approx((jobs, late_s), rel=0.05)
+            assert (sum(parts), {*billing["capped"]} - {"done_per_s"}) == (outlook["jobs"], set())
+            assert outlook["ends_in_s"] >= outlook["jobs"] / -outlook["change_per_s"] > 0
+            assert ("jobs_overdue", "billing") in {(each["code"], each["subject"]) for each in status["findings"]}
+        assert "in about" in await self.relay("status")
+        assert "in about" in (await self.dashboard.get("/admin/")).text
+        scrape = await self.web.scraped(lambda s: s.value("relay_backlog_lateness_seconds", destination="billing") > 0)
+        age_s = scrape.value("relay_sample_age_seconds") + scrape.value("relay_count_age_seconds")
+        [(at,)] = await (await self.connection.execute("SELECT now() - %s * interval '1 s'", (age_s,))).fetchall()
+        waiting = sum(scrape.value(f"relay_backlog_{each}", destination="billing") for each in ("due", "blocked"))
+        late_s = scrape.value("relay_backlog_lateness_seconds", destination="billing")
+        assert (waiting, late_s) == pytest.approx(await self.then(at), rel=0.05)
+
+
+_UNFINISHED = ("due", "later", "running", "blocked")
+_LANES = ("blocked", "waiting")
+_LAST_WAITING = """
+SELECT entity_key, idempotency_key FROM outbox.job
+ WHERE destination = 'billing' AND status = 'pending' AND entity_key LIKE 'order-%' ORDER BY id DESC LIMIT 1
+"""
+
+
+async def _read(parse: Callable[[Any], Numbers], shown: Awaitable[Any]) -> Numbers:
+    return parse(await shown)
+
+
+def billing_in(status: dict[str, Any]) -> dict[str, Any]:
+    [found] = [each for view in status["destinations"] if (each := view.get("status", view))["name"] == "billing"]
+    return found
+
+
+def _answer_soon(sink: Sink, _head: bytes, _request: bytes) -> None:
+    def answer() -> None:
+        if not sink.transport.is_closing():
+            sink.transport.write(ANSWER)
+
+    asyncio.get_running_loop().call_later(_ANSWER_S, answer)
+
+
+@contextlib.asynccontextmanager
+async def incident(installation: Installation, *, max_in_flight: int, patience_s: float) -> AsyncIterator[Incident]:
+    """Starts everything on the filled database of `installation`, and waits for the first count."""
+    dsn, web = installation.dsn, Web(free_port())
+    installation.environment["RELAY_WEB_PORT"] = str(web.port)
+    async with (
+        listening(_answer_soon) as port,
+        await psycopg.AsyncConnection.connect(dsn, autocommit=True) as connection,
+        site(dsn) as one,
+        one.browser() as dashboard,
+        site_of({"main": dsn}) as several,
+        several.browser() as databases,
+    ):
+        each = {"url": f"http://127.0.0.1:{port}/", "max_in_flight": max_in_flight}
+        retention = {"done_s": 30 * 86_400}
+        await endpoints.enable(installation, destinations=dict.fromkeys(DESTINATIONS, each), retention=retention)
+        await connection.execute("SELECT outbox.add_endpoint('acme', 'https://acme.invalid/')")
+        async with connection.transaction():
+            await connection.execute("SET LOCAL session_replication_role = replica")
+            await connection.execute(_OF_ENDPOINT)
+        for browser in (dashboard, databases):
+            await log_in(browser, TOKENS["viewer"])
+        found = Incident(installation, connection, web, dashboard, databases, patience_s)
+        await found.relay("pause billing --why outage")
+        await installation.start()
+        await web.scraped(lambda s: "relay_backlog_due" in s.names and "relay_count_capped" not in s.names, patience_s)
+        yield found

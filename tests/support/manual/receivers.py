@@ -1,0 +1,122 @@
+"""Runs the receivers of docs/receive: a replica delivers to them, and then come copies and forged requests."""
+
+import asyncio
+import json
+import os
+import time
+from collections.abc import Mapping
+from dataclasses import dataclass, replace
+from pathlib import Path
+
+from psycopg.conninfo import conninfo_to_dict
+
+from relay.http.sender import Sender
+from relay.local.sandbox import Sandbox
+from relay.model.delivery import Answer, Job
+from relay.model.destination import Destination
+from relay.rules.requests.headers import headers
+from relay.rules.requests.signing import secret_bytes
+from tests.support.installation import SECRET, Installation
+from tests.support.pages import ROOT, snippet
+from tests.support.ports import free_port, listens
+from tests.support.table import Connection, rows, until
+
+INSERT = """
+INSERT INTO outbox.job (topic, destination, entity_key, payload) VALUES ('order.paid', %s, 'order-1', %s)
+"""
+
+
+@dataclass(frozen=True)
+class Program:
+    """How to run one page's code: a command in `folder`, in which `{port}` stands for the port."""
+
+    folder: Path
+    command: tuple[str, ...]
+    environment: Mapping[str, str]
+
+
+def page(name: str, folder: Path, files: Mapping[str, str | None]) -> None:
+    """Write the code of a page to files, each with the name of its block; locks are waited for only 0.3 s."""
+    text = Path(__file__).parents[3].joinpath(f"docs/receive/{name}.md").read_text()
+    for file, block in files.items():
+        code = snippet(f"docs/receive/{name}.md", block) if block else text.split("```")[1].partition("\n")[2]
+        target = folder / file
+        target.parent.mkdir(parents=True, exist_ok=True)
+        assert block or text.count("```") == 2
+        target.write_text(code.replace("'5s'", "'300ms'"))
+
+
+async def check(
+    programs: Mapping[str, Program], sandbox: Sandbox, installation: Installation, connection: Connection
+) -> None:
+    """Start the programs and a replica, and check what each receiver answers and does."""
+    await connection.execute("DROP TABLE IF EXISTS received, payment")
+    await connection.execute(snippet("docs/receive/README.md", "tables").encode())
+    parts = {key: str(value) for key, value in conninfo_to_dict(installation.dsn).items()}
+    database = {
+        "PGHOST": parts["host"],
+        "PGPORT": parts["port"],
+        "PGUSER": parts["user"],
+        "PGDATABASE": parts["dbname"],
+    }
+    ports = {name: free_port() for name in programs}
+    processes = {}
+    for name, each in programs.items():
+        environment = {"PATH": os.environ["PATH"], "HOME": str(each.folder), "WEBHOOK_SECRET": SECRET, **database}
+        environment["PYTHONPATH"] = str(ROOT / "receivers/python")
+        environment |= {"PORT": str(ports[name]), **each.environment}
+        command = [word.replace("{port}", str(ports[name])) for word in each.command]
+        argv = ["env", "--chdir", str(each.folder), *command]
+        processes[name] = sandbox.start(argv, log=each.folder / "log", env=environment)
+    try:
+        urls = {name: f"http://127.0.0.1:{port}/hooks" for name, port in ports.items()}
+        installation.configure({name: {"url": url} for name, url in urls.items()})
+        await asyncio.gather(*map(listens, ports.values()))
+        for number, name in enumerate(programs):
+            await connection.execute(INSERT, [name, _payload(10 * number)])
+        await installation.start()
+        await until(connection, "SELECT count(*) = 0 FROM outbox.job WHERE status <> 'done' AND attempts < 2")
+        assert await rows(connection, "SELECT detail, convert_from(response, 'UTF8') FROM outbox.attempt") == []
+        async with Sender() as sender:
+            for number, (name, url) in enumerate(urls.items()):
+                await _answers(
+                    sender, Destination(name, url, secrets=(secret_bytes(SECRET),)), 10 * number + 1, connection
+                )
+        expected = [(10 * number + offset, "19.99") for number in range(len(programs)) for offset in range(3)]
+        assert await rows(connection, "SELECT order_id, total::text FROM payment ORDER BY order_id") == expected
+    finally:
+        for process in processes.values():
+            process.kill()
+            process.wait()
+            sandbox.forget(process)
+
+
+async def _answers(sender: Sender, destination: Destination, order: int, connection: Connection) -> None:
+    async def answer(job: Job, *, age_s: int = 0, of: Destination = destination) -> int:
+        sent = headers(job, of, int(time.time()) - age_s)
+        result = await sender.send(of, sent, job.body)
+        assert isinstance(result, Answer), result
+        return result.status
+
+    job = Job(
+        id=order, destination=destination.name, topic="order.paid", entity_key=None, idempotency_key=f"key-{order}",
+        content_type="application/json", body=_payload(order).encode(), headers={}, attempts=1, claims=1,
+    )  # fmt: skip
+    forger = replace(destination, secrets=(b"f" * 24,))
+    assert [await answer(job, of=forger), await answer(job, age_s=600)] == [401, 401], destination
+    assert [await answer(job), await answer(job)] == [204, 204], destination
+    ping = replace(job, topic="relay.ping", idempotency_key=f"ping-{order}", body=b'{"type": "relay.ping"}')
+    assert await answer(ping) == 204, destination
+    # After an error, the key is free again.
+    second = replace(job, idempotency_key=f"key-{order + 1}", body=_payload(order + 1).encode())
+    assert await answer(replace(second, body=b'{"order_id": 1, "total": null}')) == 500, destination
+    async with connection.transaction():
+        await connection.execute("INSERT INTO received (key) VALUES (%s)", [second.idempotency_key])
+        assert await answer(second) == 409, destination
+        await connection.execute("DELETE FROM received WHERE key = %s", [second.idempotency_key])
+    assert await answer(second) == 204, destination
+
+
+def _payload(order: int) -> str:
+    # Bytes that no JSON library would write again.
+    return json.dumps({"order_id": order, "total": "19.99"}).replace(":", " :  ").replace("}", ', "name": "Grüße"}')

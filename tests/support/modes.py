@@ -1,0 +1,32 @@
+"""The ways in which a replica serves the tests' database. A destination must behave the same in each."""
+
+from dataclasses import dataclass
+
+from tests.support.cases import long_except
+from tests.support.surroundings import POOLER
+from tests.support.table import Connection, until
+
+#: The name of the tests' database among several.
+NAME = "shop"
+#: A visit finds the jobs that a test inserts. The database sleeps even between two probes of a circuit breaker.
+SLEEPING = {"sleep_after_s": 0.1, "visit_s": 0.3}
+#: A pooler leads to one database only, and is tested with the first mode.
+MODES = ["single"] if POOLER else long_except(["single", "several", "sleeping"], "single")
+
+
+@dataclass(frozen=True)
+class Mode:
+    """One of the `MODES`."""
+
+    name: str
+    connection: Connection
+
+    @property
+    def option(self) -> tuple[str, ...]:
+        """What a command that changes jobs needs to find the tests' database."""
+        return ("--database", NAME) if self.name == "several" else ()
+
+    async def rest(self) -> None:
+        """If the database can sleep, waits until every replica has let go of it."""
+        if self.name == "sleeping":
+            await until(self.connection, "SELECT NOT EXISTS (SELECT FROM outbox.replica WHERE destinations <> '{}')")

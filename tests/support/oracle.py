@@ -1,0 +1,127 @@
+"""The one oracle for loss, order and overlap. It imports nothing from the relay, so that it shares no mistake with it.
+
+The rules, for each lane:
+
+- A committed job is *lost* unless one of its requests was accepted.
+- A request is an *inversion* if one for a later job began before it. A duplicate is no exception: a lane moves on only
+  when its job is settled, and a settled job is not sent again.
+- A request *overlaps* if it began while one for another job was open.
+
+A redrive or a replay is sent out of turn, and says so; only the last rule applies to it. Any other excuse, such as a
+frozen replica, belongs to the scenario that causes it, which leaves those requests out.
+"""
+
+from collections import defaultdict
+from collections.abc import Hashable, Iterable, Iterator
+from dataclasses import dataclass, field
+from typing import Any, Protocol
+
+
+@dataclass(frozen=True, slots=True)
+class Request:
+    """What a receiver saw of one attempt. Requests without times count as begun in the order in which they are given.
+
+    `job` rises within its `lane`, which is None for a job without order. `ended_s` is None if it is not known, and
+    infinite for a request that is still open. `source` is the scenario's own record of the request.
+    """
+
+    job: int
+    lane: Hashable | None = None
+    began_s: float = 0.0
+    ended_s: float | None = None
+    is_accepted: bool = True
+    is_redrive: bool = False
+    source: Any = field(default=None, compare=False, repr=False)
+
+
+class Recorded(Protocol):
+    """An `Arrival` of the recording receiver."""
+
+    path: str
+    headers: Any
+    started: float
+    ended: float | None
+    status: int | None
+
+
+def seen(arrivals: Iterable[Recorded]) -> list[Request]:
+    """Reads the headers of what the recording receiver got. Each destination needs a path of its own."""
+    return [
+        Request(
+            int(each.headers["Relay-Sequence"]),
+            _lane(each),
+            each.started,
+            each.ended,
+            is_accepted=each.status is not None and 200 <= each.status < 300,
+            is_redrive="Relay-Redrive" in each.headers,
+            source=each,
+        )
+        for each in arrivals
+    ]
+
+
+def _lane(arrival: Recorded) -> Hashable | None:
+    entity_key = arrival.headers.get("Relay-Entity-Key")
+    return None if entity_key is None else (arrival.headers.get("Relay-Database"), arrival.path, entity_key)
+
+
+def lost(requests: Iterable[Request], committed: Iterable[int]) -> list[int]:
+    """The committed jobs of one database that the receiver never accepted."""
+    return sorted(set(committed) - {each.job for each in requests if each.is_accepted})
+
+
+def duplicates(requests: Iterable[Request]) -> list[Request]:
+    """The requests for a job that was accepted before, except redrives."""
+    accepted, again = set(), []
+    for each in _by_time(requests):
+        if (each.lane, each.job) in accepted and not each.is_redrive:
+            again.append(each)
+        if each.is_accepted:
+            accepted.add((each.lane, each.job))
+    return again
+
+
+def inversions(requests: Iterable[Request]) -> list[Request]:
+    """The requests that began after one for a later job of their lane."""
+    behind = []
+    for lane in _lanes(each for each in requests if not each.is_redrive):
+        highest = lane[0].job
+        for each in lane:
+            if each.job < highest:
+                behind.append(each)
+            highest = max(highest, each.job)
+    return behind
+
+
+def overlaps(requests: Iterable[Request]) -> list[tuple[Request, Request]]:
+    """Pairs of an open request, and one for another job of its lane that began meanwhile."""
+    pairs = []
+    for lane in _lanes(requests):
+        still_open: list[Request] = []
+        for later in lane:
+            still_open = [each for each in still_open if each.ended_s is not None and each.ended_s > later.began_s]
+            pairs += [(earlier, later) for earlier in still_open if earlier.job != later.job]
+            still_open.append(later)
+    return pairs
+
+
+def faults(requests: Iterable[Request], committed: Iterable[int] = ()) -> list[str]:
+    """A sentence for each breach of the three rules."""
+    requests = list(requests)
+    return [
+        *(f"job {job} was committed, and never accepted" for job in lost(requests, committed)),
+        *(f"job {each.job} of {each.lane} arrived after a later one" for each in inversions(requests)),
+        *(f"job {b.job} of {b.lane} began while job {a.job} was open" for a, b in overlaps(requests)),
+    ]
+
+
+def _by_time(requests: Iterable[Request]) -> list[Request]:
+    return sorted(requests, key=lambda each: each.began_s)
+
+
+def _lanes(requests: Iterable[Request]) -> Iterator[list[Request]]:
+    lanes = defaultdict(list)
+    for each in _by_time(requests):
+        if each.lane is not None:
+            lanes[each.lane].append(each)
+    return iter(lanes.values())

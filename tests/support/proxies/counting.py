@@ -1,0 +1,155 @@
+"""Proxies to PostgreSQL: one that records each connection, and one that starts its server as a serverless host does."""
+
+import asyncio
+import contextlib
+import time
+from collections.abc import Awaitable, Callable
+from dataclasses import dataclass, field
+
+from psycopg.conninfo import make_conninfo
+
+from relay.database.connection.adapters import numbered
+from relay.database.statements import SQL
+from tests.support.postgres import Postgres
+from tests.support.proxies.tcp import TcpProxy
+
+
+@dataclass
+class Link:
+    """One connection. `began` is the monotonic clock's time, and `sent` what the client has sent after its startup."""
+
+    dbname: str = ""
+    began: float = field(default_factory=time.monotonic)
+    open: bool = True
+    sent: bytearray = field(default_factory=bytearray, repr=False)
+    #: The client's latest data.
+    request: bytes = field(default=b"", repr=False)
+    round_trips: int = 0
+
+    def count(self, statement: str) -> int:
+        """How often it has carried the text of a statement, which a prepared one needs only once."""
+        return self.sent.count(numbered(SQL[statement])[0])
+
+    @property
+    def is_visit(self) -> bool:
+        """Whether it has recorded a visit, and has ended after at most two round trips."""
+        return not self.open and self.round_trips <= 2 and self.count("visit") == 1
+
+    @property
+    def is_short_visit(self) -> bool:
+        """Whether it only looked for a change."""
+        return self.is_visit and not self.count("visit_work")
+
+
+#: Is awaited before data is forwarded: with the connection, and whether the data is the server's reply.
+Hook = Callable[[Link, bool], Awaitable[None]]
+
+
+class Counting(TcpProxy):
+    """Forwards everything, and records it in `links`."""
+
+    def __init__(self, to: int) -> None:
+        super().__init__(to)
+        self.links: list[Link] = []
+        #: The highest number of connections that were open at once.
+        self.peak = 0
+        self.hook: Hook | None = None
+        self._tasks: set[asyncio.Task] = set()
+
+    def dsn(self, direct: str) -> str:
+        """The DSN that leads through this proxy. Without encryption, the first message names the database."""
+        return make_conninfo(direct, port=self.port, sslmode="disable", gssencmode="disable")
+
+    def of(self, *dbnames: str) -> list[Link]:
+        """The connections to these databases, or all."""
+        return [link for link in self.links if not dbnames or link.dbname in dbnames]
+
+    def open(self, *dbnames: str) -> int:
+        """How many connections to these databases, or to any, are open."""
+        return sum(link.open for link in self.of(*dbnames))
+
+    def count(self, statement: str) -> int:
+        """`Link.count` of all connections."""
+        return sum(link.count(statement) for link in self.links)
+
+    def traffic(self, *dbnames: str) -> tuple[int, int]:
+        """The connections that these databases, or all, have got so far, and the bytes."""
+        links = self.of(*dbnames)
+        return len(links), sum(len(link.sent) for link in links)
+
+    async def _reach(self) -> tuple[asyncio.StreamReader, asyncio.StreamWriter]:
+        return await asyncio.open_connection("127.0.0.1", self.to)
+
+    async def _connected(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+        link = Link()
+        self.links.append(link)
+        self._tasks.add(asyncio.current_task())
+        with (
+            contextlib.closing(writer),
+            contextlib.suppress(ConnectionError, asyncio.IncompleteReadError, asyncio.CancelledError),
+        ):
+            try:
+                length = await reader.readexactly(4)
+                startup = await reader.readexactly(int.from_bytes(length) - 4)
+                link.dbname = startup.partition(b"\0database\0")[2].partition(b"\0")[0].decode()
+                from_server, to_server = await self._reach()
+                # Counted only now, so that the end of a connection that this one replaces has been read.
+                self.peak = max(self.peak, self.open())
+                to_server.write(length + startup)
+                await asyncio.gather(
+                    self._carry(link, reader, to_server, reply=False),
+                    self._carry(link, from_server, writer, reply=True),
+                )
+            finally:
+                link.open = False
+
+    async def _carry(
+        self, link: Link, source: asyncio.StreamReader, sink: asyncio.StreamWriter, *, reply: bool
+    ) -> None:
+        with contextlib.closing(sink), contextlib.suppress(ConnectionError):
+            while data := await source.read(1 << 16):
+                if not reply:
+                    link.sent += data
+                    link.request += data
+                if self.hook:
+                    await self.hook(link, reply)
+                if reply and link.request:
+                    link.round_trips += 1
+                    link.request = b""
+                sink.write(data)
+                await sink.drain()
+        link.open = False
+
+    async def __aexit__(self, *error) -> None:
+        await super().__aexit__(*error)
+        for task in self._tasks:
+            task.cancel()
+        await asyncio.gather(*self._tasks, return_exceptions=True)
+
+
+class Serverless(Counting):
+    """Starts a suspended server at the first connection, which waits meanwhile."""
+
+    def __init__(self, postgres: Postgres) -> None:
+        super().__init__(postgres.port)
+        self.starts = 0
+        #: How much longer than PostgreSQL itself the host takes to start.
+        self.delay_s = 0.0
+        self._postgres = postgres
+        self._changing = asyncio.Lock()
+
+    async def suspend(self) -> bool:
+        """Stops the server, unless it has a connection through this proxy."""
+        async with self._changing:
+            if self.open():
+                return False
+            await asyncio.to_thread(self._postgres.stop)
+            return True
+
+    async def _reach(self) -> tuple[asyncio.StreamReader, asyncio.StreamWriter]:
+        async with self._changing:
+            if self._postgres.pid is None:
+                await asyncio.sleep(self.delay_s)
+                await asyncio.to_thread(self._postgres.start)
+                self.starts += 1
+        return await super()._reach()

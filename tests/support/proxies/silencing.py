@@ -1,0 +1,59 @@
+"""A proxy that counts round trips and can silence connections: both ends stay connected, but no byte is forwarded."""
+
+import asyncio
+import contextlib
+from types import TracebackType
+
+from tests.support.proxies.tcp import TcpProxy
+
+
+class Proxy(TcpProxy):
+    """Forwards everything until it is silenced.
+
+    A silenced connection still acknowledges what it receives. So neither keepalives nor `tcp_user_timeout` notice, as
+    behind a load balancer without its backend, or with a hung server.
+    """
+
+    def __init__(self, to: int, port: int = 0) -> None:
+        super().__init__(to, port)
+        self.silenced = 0
+        #: How many times data was sent to the server after a reply, on all connections together.
+        self.round_trips = 0
+        self._answered = True
+        self._carrying: set[asyncio.Task[None]] = set()
+        self._ends: list[asyncio.StreamWriter] = []
+
+    def silence(self) -> None:
+        """Silences the open connections. Later ones are not affected."""
+        self.silenced += len(self._carrying) // 2
+        for task in self._carrying:
+            task.cancel()
+
+    def cut(self) -> None:
+        """Closes every connection."""
+        for end in self._ends:
+            end.close()
+
+    async def _connected(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+        far_reader, far_writer = await asyncio.open_connection("127.0.0.1", self.to)
+        self._ends += [writer, far_writer]
+        for source, sink, there in ((reader, far_writer, True), (far_reader, writer, False)):
+            task = asyncio.create_task(self._carry(source, sink, there=there))
+            self._carrying.add(task)
+            task.add_done_callback(self._carrying.discard)
+
+    async def _carry(self, source: asyncio.StreamReader, sink: asyncio.StreamWriter, *, there: bool) -> None:
+        with contextlib.suppress(ConnectionError):
+            while data := await source.read(1 << 16):
+                self.round_trips += there and self._answered
+                self._answered = not there
+                sink.write(data)
+                await sink.drain()
+        sink.close()
+
+    async def __aexit__(
+        self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None
+    ) -> None:
+        self.silence()
+        self.cut()
+        await super().__aexit__(kind, error, trace)

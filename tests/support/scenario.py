@@ -1,0 +1,83 @@
+"""The pytest plugin with what all scenarios share: `--seed`, `--length`, and a place for their figures.
+
+A scenario is a test of the tier `stress` or `release`. There, only `--length long` runs those with the marker `long`.
+"""
+
+import random
+from collections.abc import Callable
+from dataclasses import dataclass
+from typing import Literal, TypeVar
+
+import pytest
+
+TIERS = ("tests/stress/", "tests/release/")
+#: These end a hang, unless a scenario has a limit of its own.
+TIMEOUTS_S = {"short": 1800, "long": 4 * 3600}
+
+Size = TypeVar("Size")
+
+
+@dataclass(frozen=True)
+class Length:
+    """How much a scenario or a benchmark does. `length(500, 2000)` is the first size if short, and else the second."""
+
+    name: Literal["short", "long"]
+
+    @property
+    def is_short(self) -> bool:
+        return self.name == "short"
+
+    def __call__(self, short: Size, long: Size) -> Size:
+        return short if self.is_short else long
+
+
+def pytest_addoption(parser: pytest.Parser) -> None:
+    group = parser.getgroup("scenarios")
+    group.addoption("--seed", type=int, help="what a scenario draws its choices from; by default, a new one")
+    group.addoption(
+        "--length",
+        choices=TIMEOUTS_S,
+        default="short",
+        help="short, as in `make nightly`, or long, as in `make extended`",
+    )
+
+
+def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item]) -> None:
+    """Applies the length to the scenarios."""
+    length = config.getoption("length")
+    scenarios = [item for item in items if item.nodeid.startswith(TIERS)]
+    for item in scenarios:
+        if item.get_closest_marker("stress") and not item.get_closest_marker("core"):
+            item.add_marker(pytest.mark.timeout(TIMEOUTS_S[length]))  # an earlier marker wins
+    if left_out := {item for item in scenarios if length == "short" and item.get_closest_marker("long")}:
+        config.hook.pytest_deselected(items=list(left_out))
+        items[:] = [item for item in items if item not in left_out]
+
+
+@pytest.fixture(scope="session")
+def length(pytestconfig: pytest.Config) -> Length:
+    """The value of `--length`."""
+    return Length(pytestconfig.getoption("length"))
+
+
+@pytest.fixture
+def report(record_property: Callable[[str, object], None]) -> Callable[[object], None]:
+    """Takes a line of figures, which the summary shows whether the test passes or not."""
+    return lambda figures: record_property("figures", str(figures))
+
+
+@pytest.fixture
+def seed(pytestconfig: pytest.Config, length: Length, report: Callable[[object], None]) -> int:
+    """The value of `--seed`, or a new seed. The summary says how to repeat it."""
+    given = pytestconfig.getoption("seed")
+    chosen = random.randrange(1_000_000) if given is None else given
+    report(f"repeat with --seed {chosen} --length {length.name}")
+    return chosen
+
+
+def pytest_terminal_summary(terminalreporter: pytest.TerminalReporter) -> None:
+    """Shows what the tests have reported."""
+    for each in (*terminalreporter.getreports("passed"), *terminalreporter.getreports("failed")):
+        if lines := [text for name, text in getattr(each, "user_properties", ()) if name == "figures"]:
+            terminalreporter.write_sep("-", each.nodeid)
+            terminalreporter.write_line("\n".join(lines))

@@ -1,0 +1,117 @@
+"""A streaming standby of a test's PostgreSQL, and the DSN that finds whichever of the two takes writes."""
+
+import asyncio
+import os
+import time
+from collections.abc import Iterator
+from contextlib import contextmanager
+from dataclasses import dataclass
+
+import psycopg
+
+from relay.local.sandbox import NOBODY, Sandbox, is_root
+from tests.support.distance import distant
+from tests.support.majors import binaries
+from tests.support.postgres import Postgres
+from tests.support.surroundings import MAJOR, OPTIONS
+
+_STREAMING = "SELECT count(*) FROM pg_stat_replication WHERE state = 'streaming' AND sync_state = %s"
+
+
+@dataclass
+class Pair:
+    """A primary, and the standby that follows it. `far_ports` has the port at which each is reached by the other."""
+
+    primary: Postgres
+    standby: Postgres
+    far_ports: dict[Postgres, int]
+
+    def dsn(self, database: str) -> str:
+        """The DSN of `database` on whichever of the two is the primary."""
+        hosts = f"127.0.0.1:{self.primary.port},127.0.0.1:{self.standby.port}"
+        return f"postgresql://postgres@{hosts}/{database}?target_session_attrs=read-write"
+
+    def fail_over(self) -> None:
+        """The primary crashes and does not come back; the standby takes over."""
+        self.primary.kill()
+        with psycopg.connect(self.standby.dsn(), autocommit=True) as connection:
+            connection.execute("SELECT pg_promote()")
+
+    def switch_over(self) -> None:
+        """The two change their roles, as planned maintenance does it. The new standby is synchronous."""
+        self.primary.stop()
+        with psycopg.connect(self.standby.dsn(), autocommit=True) as connection:
+            # Set first, so that no commit is acknowledged without a standby.
+            _make_synchronous(connection)
+            connection.execute("SELECT pg_promote()")
+        self.primary, self.standby = self.standby, self.primary
+        self.standby.options["primary_conninfo"] = _conninfo(self.far_ports[self.primary])
+        self.standby.start(standby=True)
+        _await_streaming(self.primary, "sync")
+
+    def cut(self) -> None:
+        """The standby hears nothing more of its primary."""
+        with psycopg.connect(self.standby.dsn(), autocommit=True) as connection:
+            connection.execute("ALTER SYSTEM SET primary_conninfo = ''")
+            connection.execute("SELECT pg_reload_conf()")
+        with psycopg.connect(self.primary.dsn(), autocommit=True) as connection:
+            while connection.execute("SELECT count(*) FROM pg_stat_replication").fetchone() != (0,):
+                pass
+
+
+@contextmanager
+def pair(*, synchronous: bool, round_trip_ms: float = 0) -> Iterator[Pair]:
+    """Both servers, streaming; with `synchronous` every commit that asks for it waits for the standby's disk."""
+    # A crash of the primary must not forget what the standby has: these two keep their promises.
+    options = {**OPTIONS, "fsync": "on", "full_page_writes": "on", "hot_standby": "on", "wal_keep_size": "64MB"}
+    with (
+        Sandbox() as one,
+        Sandbox() as two,
+        Postgres(one, binaries=binaries(MAJOR), options=options, tcp=True) as primary,
+    ):
+        standby = Postgres(two, binaries=primary.binaries, options=options, tcp=True)
+        with distant(one, primary.port, round_trip_ms) as there, distant(two, standby.port, round_trip_ms) as back:
+            _copy(there, standby, two)
+            standby.start(standby=True)
+            try:
+                if synchronous:
+                    with psycopg.connect(primary.dsn(), autocommit=True) as connection:
+                        _make_synchronous(connection)
+                _await_streaming(primary, "sync" if synchronous else "async")
+                yield Pair(primary, standby, {primary: there, standby: back})
+            finally:
+                standby.stop()
+
+
+def _conninfo(port: int) -> str:
+    return f"host=127.0.0.1 port={port} user=postgres"
+
+
+def _make_synchronous(connection: psycopg.Connection) -> None:
+    connection.execute("ALTER SYSTEM SET synchronous_standby_names = '*'")
+    connection.execute("SELECT pg_reload_conf()")
+
+
+def _await_streaming(primary: Postgres, state: str) -> None:
+    give_up_s = time.monotonic() + 60
+    with psycopg.connect(primary.dsn(), autocommit=True) as connection:
+        while connection.execute(_STREAMING, (state,)).fetchone() != (1,):
+            assert time.monotonic() < give_up_s, "the standby does not follow its primary"
+            time.sleep(0.01)
+
+
+def _copy(port: int, standby: Postgres, sandbox: Sandbox) -> None:
+    log = sandbox.path / "basebackup.log"
+    copy = ["--pgdata", str(standby.home), "--write-recovery-conf", "--checkpoint=fast", "--no-sync"]
+    argv = ["--dbname", _conninfo(port), *copy]
+    standby.home.mkdir(mode=0o700)
+    if is_root():
+        os.chown(standby.home, NOBODY, NOBODY)
+    child = sandbox.start([str(standby.binaries / "pg_basebackup"), *argv], log=log, nobody=True)
+    assert child.wait() == 0, log.read_text()
+    sandbox.forget(child)
+
+
+async def fail_over(pair: Pair) -> None:
+    """`Pair.fail_over`, without holding up the test's loop."""
+    await asyncio.to_thread(pair.fail_over)

@@ -1,0 +1,47 @@
+"""The one way to wait for what raises no event here, such as a change by another process."""
+
+import asyncio
+import inspect
+import time
+from collections.abc import Callable
+from typing import Any
+
+#: This ends a hang. It is far above what a wait takes on a busy machine.
+PATIENCE_S = 60.0
+_EVERY_S = 0.02
+
+
+async def eventually(
+    look: Callable[[], Any], what: str = "", *, within_s: float | None = PATIENCE_S, every_s: float = _EVERY_S
+) -> Any:
+    """Calls `look`, which may be async, until its result is true, and returns that result.
+
+    Raises TimeoutError after `within_s`, also if a call hangs. `what` names the awaited thing in that error.
+    """
+    try:
+        async with asyncio.timeout(within_s) as limit:
+            while True:
+                found = look()
+                if found := await found if inspect.isawaitable(found) else found:
+                    return found
+                await asyncio.sleep(every_s)
+    except TimeoutError as error:
+        if limit.expired():
+            raise _gave_up(look, what, within_s) from error
+        raise
+
+
+def eventually_sync(
+    look: Callable[[], Any], what: str = "", *, within_s: float | None = PATIENCE_S, every_s: float = _EVERY_S
+) -> Any:
+    """`eventually` for code that has no event loop."""
+    began_s = time.monotonic()
+    while not (found := look()):
+        if within_s is not None and time.monotonic() - began_s > within_s:
+            raise _gave_up(look, what, within_s)
+        time.sleep(every_s)
+    return found
+
+
+def _gave_up(look: Callable[[], Any], what: str, within_s: float | None) -> TimeoutError:
+    return TimeoutError(f"waited {within_s:g} s for {what or getattr(look, '__qualname__', look)}")

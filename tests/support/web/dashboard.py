@@ -1,0 +1,150 @@
+"""The dashboard and API on a real socket, in the tests' own loop, for one database or several."""
+
+import contextlib
+import tempfile
+from collections.abc import AsyncIterator, Mapping
+from dataclasses import dataclass, field
+from functools import partial
+from pathlib import Path
+
+import httpx
+
+from relay.config import load
+from relay.config.portal import PortalSection, resolve_portal
+from relay.database.connection.pool import Database
+from relay.databases.directory import Directory
+from relay.databases.sleep_view import SleepView
+from relay.model.destination import Destination, RetryPolicy, Role
+from relay.model.endpoints import EndpointPolicy
+from relay.runtime.startup import open_pool
+from relay.telemetry.tally import Tally
+from relay.web.admin.access import SignOn
+from relay.web.admin.app import routes
+from relay.web.admin.databases.services import Services
+from relay.web.admin.guard import FORM_TOKEN
+from relay.web.admin.local import LocalState
+from relay.web.admin.service import AdminService
+from relay.web.server import serve
+from tests.support.configuration import SINGLE, referred, serving, write
+from tests.support.endpoints.policy import POLICY
+from tests.support.web.server import client, served
+
+TOKENS: dict[Role, str] = {"admin": "admin-token-0123456789", "viewer": "viewer-token-0123456789"}
+ENDPOINTS_TOKEN = "endpoints-token-0123456789"
+ALL_TOKENS: dict[Role, str] = {**TOKENS, "endpoints": ENDPOINTS_TOKEN}
+_REPLICA = "relay-0-5e1f00d5"
+_PORTAL_URL = "https://app.example/webhooks"
+
+
+@dataclass
+class Site:
+    """The origin of the dashboard, and the destinations that its replica has configured."""
+
+    origin: str = ""
+    #: The pool of a site with one database.
+    connections: Database | None = None
+    tally: Tally = field(default_factory=lambda: Tally(["billing", "search"]))
+    destinations: dict[str, Destination] = field(
+        default_factory=lambda: {
+            name: Destination(name, "http://127.0.0.1:9/", retry=RetryPolicy(max_attempts=3))
+            for name in ("billing", "search")
+        }
+    )
+
+    def browser(self) -> httpx.AsyncClient:
+        """Returns a client with cookies that sends the Origin header of a browser."""
+        return client(self.origin, Origin=self.origin)
+
+    def program(self, token: str | None) -> httpx.AsyncClient:
+        """Returns a client with a bearer token."""
+        return client(self.origin) if token is None else client(self.origin, Authorization=f"Bearer {token}")
+
+    def service(self, portal_url: str = _PORTAL_URL, **options: object) -> partial[AdminService]:
+        """Returns what makes the service of a database from its connections."""
+        return partial(
+            AdminService,
+            replica=_REPLICA,
+            destinations=self.destinations,
+            local=LocalState(self.tally, list),
+            portal=resolve_portal(PortalSection(url=portal_url), []),
+            **options,
+        )
+
+
+@contextlib.asynccontextmanager
+async def site(
+    dsn: str,
+    *,
+    viewer_payloads: bool = True,
+    sign_on: SignOn | None = None,
+    base: str = "/admin",
+    endpoints: EndpointPolicy | None = None,
+    portal_url: str = _PORTAL_URL,
+) -> AsyncIterator[Site]:
+    """Serves the dashboard of one database while the context is open."""
+    found = Site()
+    async with Database(dsn, name="relay web", pool_size=2) as connections:
+        found.connections = connections
+        service = found.service(portal_url, viewer_payloads=viewer_payloads, endpoints=endpoints)(connections)
+        async with served(serve, routes(service, ALL_TOKENS, sign_on or SignOn(), base)) as found.origin:
+            yield found
+
+
+@contextlib.asynccontextmanager
+async def site_of(
+    dsns: Mapping[str, str],
+    *,
+    base: str = "/admin",
+    listed: Mapping[str, str] | None = None,
+    timeout_s: float = 60,
+    wait_s: float = 60,
+    sleeper: SleepView | None = None,
+) -> AsyncIterator[Site]:
+    """Serves these named databases, and the `listed` ones, while the context is open."""
+    found = Site()
+    services = Services(
+        await directory_of(dsns, listed, timeout_s, sleeps=sleeper is not None),
+        partial(open_pool, name="relay web", on_warning=print, pool_size=2, stays_connected=False),
+        found.service(endpoints=POLICY),
+        replica=_REPLICA,
+        has_endpoints=True,
+        wait_s=wait_s,
+        change_s=60,
+        several=SINGLE not in dsns,
+        sleeper=sleeper,
+    )
+    async with services.opened(), served(serve, routes(services, ALL_TOKENS, SignOn(), base)) as found.origin:
+        yield found
+
+
+async def directory_of(
+    dsns: Mapping[str, str], listed: Mapping[str, str] | None = None, timeout_s: float = 60, *, sleeps: bool = False
+) -> Directory:
+    """Returns a `SINGLE` database, or these named databases and the `listed` ones."""
+    variables: dict[str, str] = {}
+    content = serving(
+        {name: referred(variables, dsn) for name, dsn in dsns.items()},
+        listed and {**listed, "dsn": referred(variables, listed["dsn"])},
+        connect_timeout_s=timeout_s,
+        **({"sleep_after_s": 60} if sleeps else {}),
+    )
+    with tempfile.TemporaryDirectory() as folder:
+        write(file := Path(folder, "relay.yaml"), content)
+        settings = load(file, variables)
+    directory = Directory(lambda: settings)
+    await directory.refresh()
+    return directory
+
+
+def form_token(page: httpx.Response) -> str:
+    """Returns the CSRF token in the forms of a page."""
+    return page.text.split(f'name="{FORM_TOKEN}" value="')[1].split('"')[0]
+
+
+async def log_in(
+    browser: httpx.AsyncClient, token: str, *, name: str = "", wanted: str = "", base: str = "/admin"
+) -> httpx.Response:
+    """Sends the login form. Returns the response without following redirects."""
+    shown = await browser.get(f"{base}/login", params={"next": wanted})
+    fields = {FORM_TOKEN: form_token(shown), "token": token, "name": name, "next": wanted}
+    return await browser.post(f"{base}/login", data=fields)

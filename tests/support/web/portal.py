@@ -1,0 +1,136 @@
+"""The portal on a real socket in the tests' own loop, and customers who use it as a browser would."""
+
+import contextlib
+import html
+import re
+from collections.abc import AsyncIterator
+from dataclasses import dataclass, field
+from typing import Any
+
+import httpx
+
+from relay.config.portal import PortalSection, resolve_portal
+from relay.config.portal_keys import PortalKeys
+from relay.database.connection.pool import Database
+from relay.endpoints.scope import Scope
+from relay.model.portal import PortalPolicy
+from relay.operator.endpoints.portal_links import PortalSessions
+from relay.web.portal.app import Portal
+from relay.web.portal.guard import COOKIE, form_token_of
+from relay.web.portal.visit import FORM_TOKEN
+from relay.web.server import serve_portal
+from tests.support.endpoints.policy import POLICY
+from tests.support.web.server import client, served
+
+ORIGIN, BASE = "https://app.example", "/webhooks"
+KEYS = PortalKeys(POLICY.keys)
+_PROBE = "portal_probe=1"
+
+
+def policy(**settings: object) -> PortalPolicy:
+    """Returns the section `portal` with these keys."""
+    problems: list[Any] = []
+    section = {"url": ORIGIN + BASE, "name": "Shop", "requests_per_minute": 100_000, **settings}
+    found = resolve_portal(PortalSection.model_validate(section), problems)
+    assert found is not None
+    assert problems == []
+    return found
+
+
+@dataclass
+class Customer:
+    """A browser with a session. Paths are below the session's `home`."""
+
+    client: httpx.AsyncClient
+    home: str
+    token: str = field(repr=False)
+    form_token: str = ""
+
+    async def get(self, path: str, **headers: str) -> httpx.Response:
+        """Asks for a page."""
+        sent = {"Cookie": f"{COOKIE}={self.token}", **_named(headers)}
+        return await self.client.get(self.home + path.removeprefix(self.home), headers=sent)
+
+    async def post(self, path: str, fields: dict[str, Any] | None = None, **headers: str) -> httpx.Response:
+        """Sends a form."""
+        sent = {"Cookie": f"{COOKIE}={self.token}", "Origin": ORIGIN, **_named(headers)}
+        data = {FORM_TOKEN: self.form_token, **(fields or {})}
+        return await self.client.post(self.home + path, data=data, headers=sent)
+
+    async def submit(self, path: str, fields: dict[str, Any] | None = None) -> httpx.Response:
+        """Sends a form, and returns the page on which a browser ends."""
+        answer = await self.post(path, fields)
+        return await self.get(answer.headers["location"]) if answer.is_redirect else answer
+
+    async def read(self, path: str) -> str:
+        """Returns the text of a page, which must exist."""
+        answer = await self.get(path)
+        assert answer.status_code == 200, text(answer)
+        return text(answer)
+
+
+@dataclass
+class Site:
+    """One process's portal, and a client that stands for the reverse proxy before it."""
+
+    portal: Portal
+    sessions: PortalSessions
+    client: httpx.AsyncClient
+
+    async def link(self, tenant: str = "acme", **options: Any) -> str:
+        """Returns the token of a new link."""
+        return (await self.sessions.link(tenant, **options)).url.partition("#")[2]
+
+    async def use(self, token: str, cookie: str = _PROBE) -> httpx.Response:
+        """Sends a link's token, as the script of its page does."""
+        return await _use(self.client, token, cookie)
+
+    async def enter(self, tenant: str = "acme", **options: Any) -> Customer:
+        """Returns a customer with a new session."""
+        return await self.enter_with(await self.link(tenant, **options))
+
+    async def enter_with(self, link_token: str) -> Customer:
+        """Returns the customer who has used this link."""
+        return await customer_of(self.client, link_token)
+
+
+async def customer_of(proxy: httpx.AsyncClient, link: str) -> Customer:
+    """Returns the customer who has used a link, or only its token, at the portal behind `proxy`."""
+    answer = await _use(proxy, link.rpartition("#")[2], _PROBE)
+    token = answer.headers["set-cookie"].split(";")[0].partition("=")[2]
+    return Customer(proxy, answer.json()["home"].removesuffix("/"), token, form_token_of(token))
+
+
+async def _use(proxy: httpx.AsyncClient, token: str, cookie: str) -> httpx.Response:
+    return await proxy.post(f"{BASE}/open", data={"token": token}, headers={"Origin": ORIGIN, "Cookie": cookie})
+
+
+@contextlib.asynccontextmanager
+async def site(
+    scope: Scope, *, port: int = 0, connections: int = 100, request_s: float = 1_000.0, **settings: object
+) -> AsyncIterator[Site]:
+    """Serves a portal with the connections and the policy of `scope`, and these keys of the section."""
+
+    async def pool_of(_: str) -> Database:
+        return scope.database
+
+    portal = Portal(pool_of, policy(**settings), scope.policy)
+    async with (
+        served(serve_portal, portal.application, port=port, connections=connections, request_s=request_s) as origin,
+        client(origin) as proxy,
+    ):
+        yield Site(portal, PortalSessions(scope.database, policy(**settings), PortalKeys(scope.policy.keys)), proxy)
+
+
+def event(job_id: int, tenant: str = "acme") -> str:
+    """Returns the path of a job's page."""
+    return f"/events/{KEYS.hide(tenant, str(job_id))}"
+
+
+def text(answer: httpx.Response) -> str:
+    """Returns what a page shows, on one line."""
+    return " ".join(html.unescape(re.sub(r"<[^>]*>", "", answer.text)).split())
+
+
+def _named(headers: dict[str, str]) -> dict[str, str]:
+    return {name.replace("_", "-"): value for name, value in headers.items()}

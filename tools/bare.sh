@@ -1,0 +1,63 @@
+#!/usr/bin/env bash
+# `make bare`: the README's commands in a Debian 12 that has only python3-venv and make. It needs root and debootstrap,
+# and tests the last commit. Only the set-up has a network, and no test may be skipped.
+# Each argument is a case, WHO-FROM: `user` or `root`, from a `clone` or from an `archive` without .git.
+set -euo pipefail
+
+cases=${*:-user-clone root-archive}
+for case in $cases; do
+    [[ $case =~ ^(user|root)-(clone|archive)$ ]] ||
+        { echo "no case is named $case; choose from: $(echo {user,root}-{clone,archive})" >&2; exit 2; }
+done
+
+cd "$(dirname "$0")/.."
+root=$(mktemp -d)
+# Every mount is made in a namespace that has ended by then.
+trap 'rm -rf --one-file-system "$root"' EXIT
+authorities=/etc/ssl/certs/ca-certificates.crt
+
+create_root() {
+    chmod 755 "$root"
+    echo "installing Debian 12"
+    unshare --mount debootstrap --variant=minbase --include=python3-venv,make bookworm "$root" | tail -n 3
+    # An installer would write these. They let pip reach its index as it does on this machine.
+    cp /etc/hosts "$root/etc"
+    cp "$authorities" "$root$authorities"
+    [[ ! -e /etc/pip.conf ]] || cp /etc/pip.conf "$root/etc"
+    chroot "$root" useradd --create-home user
+}
+
+inside() { # COMMAND...; runs it as $who in the checkout. With offline=1, it has only the loopback device.
+    local enter='mount -t proc proc "$0/proc" && mount -t tmpfs tmpfs "$0/dev/shm" &&
+        mount -t devpts -o ptmxmode=666 devpts "$0/dev/pts" && exec chroot "$@"'
+    unshare --mount --pid --fork --kill-child ${offline:+--net} sh -c "${offline:+ip link set lo up && }$enter" \
+        "$root" --userspec="$who:$who" "$root" \
+        env -i -C "$home/$from" HOME="$home" PATH=/usr/bin:/bin SSL_CERT_FILE="$authorities" "$@"
+}
+
+check_out() {
+    local folder=$root$home/$from
+    if [[ $from == clone ]]; then
+        git clone --quiet --no-hardlinks . "$folder"
+    else
+        mkdir "$folder"
+        git archive HEAD | tar -x -C "$folder"
+    fi
+    chroot "$root" chown -R "$who:" "$home/$from"
+}
+
+create_root
+for case in $cases; do
+    who=${case%-*} from=${case#*-}
+    home=$(chroot "$root" getent passwd "$who" | cut -d : -f 6)
+    check_out
+    printf '\n%s: make demo\n' "$case"
+    inside make demo
+    printf '\n%s: make test\n' "$case"
+    inside make venv
+    offline=1 inside make test | tee "$root/report"
+    if tail -n 1 "$root/report" | grep -q skipped; then
+        echo "$case: make test may skip nothing" >&2
+        exit 1
+    fi
+done

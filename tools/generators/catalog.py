@@ -1,0 +1,82 @@
+"""Writes catalog.txt, history.txt and objects.txt in relay/database/schema, from a fresh database: `make generate`."""
+
+import asyncio
+from pathlib import Path
+
+import psycopg
+from psycopg import AsyncConnection
+
+from relay.database.connection.pool import Database
+from relay.database.schema.history import digests
+from relay.database.schema.migrate import migrate
+from relay.database.schema.migration import migrations
+from relay.database.schema.upgrade import CREATE_SCHEMA, CREATE_TABLE, with_correction
+from relay.database.statements import SQL
+from relay.local.sandbox import Sandbox
+from tests.support.postgres import Postgres
+
+CATALOG = Path(__file__).parents[2] / "relay/database/schema/catalog.txt"
+OBJECTS = CATALOG.with_name("objects.txt")
+HISTORY = CATALOG.with_name("history.txt")
+
+
+async def snapshot(dsn: str) -> str:
+    """Returns the text of catalog.txt for a database, to which it adds the schema outbox_capture."""
+    async with await AsyncConnection.connect(dsn) as connection:
+        await connection.execute("SELECT outbox.prepare_capture()")
+    async with Database(dsn, name="snapshot") as connections:
+        _, rows = await connections.transact(("print_settings", {}), ("catalog", {}))
+    return "".join("\t".join(map(str, row)) + "\n" for row in sorted(rows))
+
+
+def of_migrations() -> str:
+    """Returns that text for a new database that has all migrations."""
+    with Sandbox() as sandbox, Postgres(sandbox, tcp=True) as postgres:
+        dsn = postgres.create_database("snapshot")
+        asyncio.run(migrate(dsn))
+        return asyncio.run(snapshot(dsn))
+
+
+def objects_of_migrations() -> str:
+    """Returns the text of objects.txt: each object, the migration that creates it, and the one that drops it or 0."""
+    lives, alive = [], {}
+    with (
+        Sandbox() as sandbox,
+        Postgres(sandbox, options={"fsync": "off"}, tcp=True) as postgres,
+        psycopg.connect(postgres.dsn(), autocommit=True, options="-c search_path=pg_catalog") as connection,
+    ):
+        connection.execute(CREATE_SCHEMA + CREATE_TABLE)
+        before = {(kind, name) for kind, name, *_ in connection.execute(SQL["objects"])}
+        for migration in migrations():
+            text = b";\n".join(each.sql for each in with_correction(migration, migrations()))
+            for statement in [text] if migration.transactional else text.split(b";\n"):
+                connection.execute(statement)
+            now = {(kind, name): part_of for kind, name, part_of, _ in connection.execute(SQL["objects"])}
+            lives += [(*each, alive.pop(each), migration.version) for each in alive.keys() - now.keys()]
+            for each in now.keys() - before:
+                if now[each] is None or ("relation", now[each]) in before:
+                    alive[each] = migration.version
+            before = set(now)
+    lives += [(*each, since, 0) for each, since in alive.items()]
+    return "".join("\t".join(map(str, each)) + "\n" for each in sorted(lives))
+
+
+def history_of_migrations() -> str:
+    """Returns the text of history.txt: each definition's hashes, its first migration, and the one that ends it or 0."""
+    lives, alive = [], {}
+    with (
+        Sandbox() as sandbox,
+        Postgres(sandbox, options={"fsync": "off"}, tcp=True) as postgres,
+        psycopg.connect(postgres.dsn(), autocommit=True, options="-c search_path=pg_catalog") as connection,
+    ):
+        connection.execute(CREATE_SCHEMA + CREATE_TABLE)
+        for migration in migrations():
+            for statement in [migration.sql] if migration.transactional else migration.sql.split(b";\n"):
+                connection.execute(statement)
+            with connection.transaction():
+                connection.execute(SQL["print_settings"], {})
+                now = digests(connection.execute(SQL["catalog"], {}))
+            lives += [(alive.pop(each), migration.version, each) for each in alive.keys() - now]
+            alive |= dict.fromkeys(now - alive.keys(), migration.version)
+    lives += [(since, 0, each) for each, since in alive.items()]
+    return "".join(sorted(f"{name} {definition} {since} {until}\n" for since, until, (name, definition) in lives))

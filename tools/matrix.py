@@ -1,0 +1,75 @@
+"""`make matrix`: the database tests, once on each PostgreSQL from 14 to 18 and with each Python of this machine.
+
+Each Python gets an environment of its own below .cache/matrix, kept for the next run.
+"""
+
+import argparse
+import os
+import re
+import subprocess
+import time
+from collections.abc import Sequence
+from itertools import cycle, islice
+from pathlib import Path
+
+from tests.support.majors import binaries
+from tests.support.pythons import install, pythons
+
+ROOT = Path(__file__).parents[1]
+MAJORS = ("14", "15", "16", "17", "18")
+OPTIONS = ("-n", "3", "-q", "-m", "not long and not timed")
+SUITE = (
+    "tests/integration/schema",
+    "tests/integration/database",
+    "tests/integration/engine",
+    "tests/integration/discards",
+    "tests/integration/replay",
+    "tests/integration/databases",
+    "tests/integration/maintenance",
+    "tests/system/runtime/test_delivery.py",
+    "tests/unit/http/test_authorities.py",
+)
+
+
+def environment(name: str, python: Path) -> Path:
+    """The interpreter of an environment with everything that the tests need."""
+    home = ROOT / ".cache/matrix" / re.sub(r"[^0-9a-z.]+", "-", name.lower())
+    subprocess.run([python, "-m", "venv", "--without-pip", home], check=True)
+    interpreter = home / "bin/python"
+    install(interpreter, "--require-hashes", "-r", ROOT / "requirements-dev.txt")
+    install(interpreter, "--no-deps", "--no-build-isolation", "-e", ROOT)
+    return interpreter
+
+
+def pairs(names: Sequence[str], majors: Sequence[str]) -> list[tuple[str, str]]:
+    """Returns as few pairs as have each Python and each PostgreSQL."""
+    return list(islice(zip(cycle(names), cycle(majors)), max(len(names), len(majors))))
+
+
+def main() -> int:
+    """Runs every pair, one after the other, and prints a line for each; how many failed."""
+    parser = argparse.ArgumentParser(prog="python -m tools.matrix", description=__doc__)
+    parser.add_argument("--majors", nargs="+", default=MAJORS, metavar="MAJOR")
+    parser.add_argument("--tests", nargs="+", default=SUITE, metavar="TESTS")
+    arguments = parser.parse_args()
+    failed = 0
+    found = pythons()
+    for name, major in pairs(list(found), arguments.majors):
+        binaries(major)  # installed here, so that the time is that of the tests
+        started_s = time.monotonic()
+        done = subprocess.run(
+            [environment(name, found[name]), "-m", "pytest", *OPTIONS, *arguments.tests],
+            cwd=ROOT, env={**os.environ, "RELAY_TEST_POSTGRES": major},
+            capture_output=True, text=True, check=False,
+        )  # fmt: skip
+        summary = (done.stdout.strip().splitlines() or ["nothing was printed"])[-1].strip("= ")
+        print(f"Python {name:40} PostgreSQL {major:3} {summary} ({time.monotonic() - started_s:.0f} s)", flush=True)
+        if done.returncode != 0:
+            failed += 1
+            print(done.stdout + done.stderr, flush=True)
+    print(f"{failed} of the pairs failed" if failed else "every pair passed")
+    return min(failed, 1)
+
+
+if __name__ == "__main__":
+    raise SystemExit(main())

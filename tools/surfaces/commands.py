@@ -1,0 +1,225 @@
+"""The surfaces of commands that run: their exit codes, the keys of their JSON, and the configurations they accept."""
+
+import asyncio
+import contextlib
+import json
+import os
+import re
+import signal
+from collections.abc import Iterable, Iterator
+
+import httpx
+
+from tests.support.command import Forked
+from tests.support.waiting import PATIENCE_S
+from tools.surfaces import shapes
+from tools.surfaces.outbox import SHOWN, Outbox
+
+# `{name}` is the id of that job of the destination billing.
+BEFORE_SYNC = ("migrate", "migrate --check", "migrate --sql", "check --json", "sync --json")
+READS = (
+    "check --schema --json",
+    "dead list --json",
+    "dead groups --json",
+    "dead show {dead} --json",
+    "job list --json",
+    *(f"job show {{{job}}} --payload --json" for job in SHOWN),
+    "job show {held} --json",
+    "status --json",
+    "status search --json",
+    'try-filter billing --filter {{"path":"$.a","exists":true}} --json',
+    "try-request search --json",
+    "timer list --json",
+)
+CHANGES = (
+    "dead discard {to_discard} --yes --why test --json",
+    "dead redrive {to_redrive} --yes --why test --json",
+    "dead redrive {binary} --yes --why test --json",
+    "dead redrive {scheduled} --yes --json",
+    "job cancel {to_cancel} --why test --json",
+    "job cancel {running} --json",
+    "job cancel --destination gone --limit 1 --yes --json",
+    "job erase {to_erase} --yes --why test --json",
+    "job retry {retrying} --yes --json",
+    "job show {to_cancel} --payload --json",
+    "ping billing --dry-run --json",
+    "ping billing --json",
+    "ping search --json",
+    "route --json",
+    "timer cancel --name to_cancel --yes --why test --json",
+    "pause billing --why test",
+    "replay --destination billing --since 1h --dry-run --json",
+    "replay --destination billing --since 1h --yes --why test --json",
+    "replay stop 1 --json",
+    "resume billing",
+)
+# These run when the replays have ended, and `archive` has replaced `search` in the configuration.
+LAST = (
+    "replay list --json",
+    "replay show 1 --json",
+    "backfill archive --from billing --since 1h --json",
+    "sync --retire search --json",
+    "advance-ids --json",
+    "capture add public.sale --topic order --column id --changed id --tenant account --as-text id --json",
+    "capture example public.sale",
+    "capture snapshot public.sale --destination billing --json",
+    "capture snapshot public.sale --destination billing --abort --json",
+    "capture snapshot public.sale --destination unknown",
+    "capture list --json",
+    "capture --json",
+    "capture remove public.spare --json",
+    "operations --json",
+)
+
+# Configurations that a stricter parser could refuse. One that a release refuses makes no entry.
+_FILES = {
+    "%YAML 1.1": "%YAML 1.1\n---\nlog: {level: info}\n",
+    "%YAML 1.2": "%YAML 1.2\n---\nlog: {level: info}\n",
+    "a byte order mark and CRLF": "\ufefflog:\r\n  level: info\r\n",
+    "a merge key": "replica: {<<: {poll_s: 1}}\n",
+    "a reused anchor name": "replica: {poll_s: &a 1}\nretention: {sweep_s: &a 2, attempt_s: *a}\n",
+    "an empty file": "",
+    "the word no as text": "replica: {name: no}\n",
+}
+
+
+async def run(outbox: Outbox, lines: Iterable[str]) -> set[str]:
+    """Runs commands one after the other; returns their exit codes and the keys of their JSON."""
+    found = set()
+    for line in lines:
+        code, output, _ = await outbox.relay(*line.format_map(outbox.jobs.get("billing", {})).split())
+        found.add(f"exit relay {line}: {code}")
+        if "--json" in line:
+            found |= keys(re.sub(r"\{\w+\}", "ID", line), output)
+    return found
+
+
+def keys(line: str, output: str) -> set[str]:
+    """Returns the keys of the JSON that a command has printed."""
+    name = re.sub(r" --(json|yes|why test)", "", line)
+    return {
+        f"json relay {name}: {entry}" for each in output.splitlines() for entry in shapes.of_value(json.loads(each))
+    }
+
+
+async def configurations(outbox: Outbox) -> set[str]:
+    """Returns the forms of files and of connection strings that are accepted."""
+    dsn, file = outbox.installation.dsn, outbox.folder / "form.yaml"
+    forms = {name: (text, dsn) for name, text in _FILES.items()}
+    forms["a DSN with ?application_name=a@b"] = ("", f"{dsn}{'&' if '?' in dsn else '?'}application_name=a@b")
+    found = set()
+    for name, (text, value) in forms.items():
+        file.write_bytes(text.encode())
+        code, _, _ = await outbox.relay("migrate", "--check", RELAY_CONFIG=str(file), RELAY_DATABASE_DSN=value)
+        if code == 0:
+            found.add(f"configuration with {name}: accepted")
+    return found
+
+
+async def failures(outbox: Outbox, unmigrated: str) -> set[str]:
+    """Returns the exit codes of commands that cannot do their work. `unmigrated` is the DSN of an empty database."""
+    unreachable = f"host={outbox.folder}"
+    cases = {
+        "an invalid setting": ("status", {"RELAY_LOG_LEVEL": "loud"}),
+        "an unknown option": ("status --unknown", {}),
+        "an unknown destination": ("pause unknown", {}),
+        "an unknown job": ("job show 999999", {}),
+        "an unmigrated database": ("status", {"RELAY_DATABASE_DSN": unmigrated}),
+        "an unreachable database": ("status", {"RELAY_DATABASE_DSN": unreachable}),
+        "a difference": ("migrate --check", {"RELAY_DATABASE_DSN": unmigrated}),
+        "a fault": ("check", {"RELAY_DATABASE_DSN": unmigrated}),
+        "no terminal": ("dead discard --all", {}),
+    }
+    found = set()
+    for name, (line, variables) in cases.items():
+        code, _, _ = await outbox.relay(*line.split(), **variables)
+        found.add(f"exit relay {line}, with {name}: {code}")
+    return found | await _unwritable(outbox) | await _interrupted(outbox)
+
+
+async def disarm(outbox: Outbox, copy: str) -> set[str]:
+    """Returns the surfaces of `relay disarm-copy`. `copy` is the DSN of the empty database surfaces_copy."""
+    await outbox.relay("migrate", RELAY_DATABASE_DSN=copy)
+    found = set()
+    for line in ("disarm-copy other", "disarm-copy surfaces_copy --dry-run --json", "disarm-copy surfaces_copy --json"):
+        code, output, _ = await outbox.relay(*line.split(), RELAY_DATABASE_DSN=copy)
+        found |= {f"exit relay {line}: {code}", *keys(line, output)}
+    return found
+
+
+async def until_idle(outbox: Outbox, empty: str) -> set[str]:
+    """Returns the surfaces of `relay run --until-idle`. `empty` is the DSN of an empty database."""
+    await outbox.relay("migrate", RELAY_DATABASE_DSN=empty)
+    line = "run --until-idle --time-limit 1m --json"
+    code, output, _ = await outbox.relay(*line.split(), RELAY_DATABASE_DSN=empty)
+    return {f"exit relay {line}: {code}", *keys(line, output)}
+
+
+async def _unwritable(outbox: Outbox) -> set[str]:
+    reader, closed_pipe = os.pipe()
+    os.close(reader)
+    found = set()
+    for name, output in {"a closed pipe": closed_pipe, "unwritable output": os.open(os.devnull, os.O_RDONLY)}.items():
+        with _started(outbox, "migrate --sql", output) as process:
+            found.add(f"exit relay migrate --sql, with {name}: {await _ended(process)}")
+    return found
+
+
+async def _interrupted(outbox: Outbox) -> set[str]:
+    """Sends SIGINT to a command that waits for a database."""
+    connections = asyncio.Queue()
+    async with await asyncio.start_server(lambda _, writer: connections.put_nowait(writer), "127.0.0.1") as silent:
+        dsn = f"host=127.0.0.1 port={silent.sockets[0].getsockname()[1]}"
+        with (
+            _started(outbox, "status", os.open(os.devnull, os.O_WRONLY), RELAY_DATABASE_DSN=dsn) as process,
+            contextlib.closing(await connections.get()),
+        ):
+            os.kill(process.pid, signal.SIGINT)
+            return {f"exit relay status, with SIGINT: {await _ended(process)}"}
+
+
+async def tail(outbox: Outbox) -> set[str]:
+    """Returns the keys of `relay tail`, which needs a running replica."""
+    reader, writer = os.pipe()
+    with os.fdopen(reader) as output, _started(outbox, "tail --entity tailed --json", writer):
+        line = asyncio.create_task(_next_json(output))
+        # It prints only attempts that end after its start, and does not say when it has started.
+        while not line.done():
+            await outbox.insert("billing", {"entity_key": "tailed"})
+            await asyncio.wait([line], timeout=0.5)
+    return keys("tail", line.result())
+
+
+async def listen(outbox: Outbox) -> set[str]:
+    """Returns the keys of `relay listen`."""
+    headers = {"Idempotency-Key": "key-1", "Relay-Topic": "order.paid", "Relay-Entity-Key": "1"}
+    reader, writer = os.pipe()
+    with os.fdopen(reader) as output, _started(outbox, "listen --port 0 --json", writer):
+        [url] = re.findall(r"http://[\d.:]+", await asyncio.to_thread(output.readline))
+        async with httpx.AsyncClient(timeout=PATIENCE_S, trust_env=False) as client:
+            await client.post(url, json={}, headers=headers | {"Relay-Sequence": "1", "Relay-Attempt": "1"})
+        line = await _next_json(output)
+    # The keys of `headers` are those of the request above.
+    return {entry for entry in keys("listen", line) if "headers." not in entry}
+
+
+@contextlib.contextmanager
+def _started(outbox: Outbox, line: str, output: int, **variables: str) -> Iterator[Forked]:
+    """Starts a command that takes over the descriptor `output` for both streams; kills it at the end if it runs."""
+    environment = outbox.installation.environment | variables
+    process = Forked(line.split(), environment, outbox.folder, stdout=output, stderr=output)
+    os.close(output)
+    try:
+        yield process
+    finally:
+        process.kill()
+        process.wait()
+
+
+async def _next_json(output: Iterable[str]) -> str:
+    """Skips the lines of standard error; returns an empty text if the command ends without JSON."""
+    return await asyncio.to_thread(next, (line for line in output if line.startswith("{")), "")
+
+
+async def _ended(process: Forked) -> int:
+    return await asyncio.to_thread(process.wait)

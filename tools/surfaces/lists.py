@@ -1,0 +1,84 @@
+"""The recorded list, tests/release/upgrade/surfaces.txt: reads it, adds to it, and compares it with today's surfaces.
+
+An entry is one line. It names a thing, and may add facts about it, each after `: `. So `a: b: c` implies `a: b`.
+"""
+
+import re
+from collections.abc import Iterable
+from dataclasses import dataclass
+from pathlib import Path
+
+from tests.support.git import git
+
+FILE = Path(__file__).parents[2] / "tests/release/upgrade/surfaces.txt"
+
+_NOW, _WHY = "    now: ", "    why: "
+
+
+@dataclass(frozen=True)
+class Recorded:
+    """The surfaces of all releases. `replaced` has, for some entries, the entry that a later release has instead."""
+
+    entries: list[str]
+    replaced: dict[str, str]
+
+    def missing(self, today: Iterable[str]) -> list[str]:
+        """Returns the entries that `today` lacks."""
+        kept = implied(today)
+        return [wanted for entry in self.entries if (wanted := self.replaced.get(entry, entry)) not in kept]
+
+
+def read(file: Path = FILE) -> Recorded:
+    """Reads the list. Raises ValueError for a `now:` without a `why:`."""
+    entries, replaced = [], {}
+    lines = (line for line in file.read_text("utf-8").splitlines() if line and not line.startswith("#"))
+    for line in lines:
+        if not line.startswith(_NOW):
+            entries.append(line)
+        elif next(lines, "").startswith(_WHY):
+            replaced[entries[-1]] = line.removeprefix(_NOW)
+        else:
+            raise ValueError(f"{file.name}: the replacement of {entries[-1]!r} has no reason; add a line `why:`")
+    return Recorded(entries, replaced)
+
+
+def add(found: set[str], file: Path = FILE) -> int:
+    """Adds the entries that neither the list nor another one implies, in sorted order. Returns how many."""
+    new = found - implied(read(file).entries) - {beginning for entry in found for beginning in _beginnings(entry)}
+    text = file.read_text("utf-8")
+    header = re.findall(r"^#.*\n", text, re.MULTILINE)
+    # An entry keeps the indented lines below it.
+    entries = [*re.findall(r"^[^#\s].*(?:\n .*)*", text, re.MULTILINE), *new]
+    file.write_text("".join(header) + "".join(f"{each}\n" for each in sorted(entries)), "utf-8")
+    return len(new)
+
+
+def removed(file: Path, since: str) -> list[str]:
+    """Returns the lines that the list had in any commit after `since`, and lacks now. Comments may change."""
+    options = ("--full-history", "--diff-merges=separate", "--patch", "--no-renames", "--no-color", "--format=")
+    # A shallow checkout lacks `since`, so git fails there instead of showing a part of the history.
+    patches = git(file.parent, "log", *options, f"{since}..HEAD", "--", file.name).decode()
+    ever = re.findall(r"^\+([^+#\n].*)", patches, re.MULTILINE)
+    return sorted(set(ever) - set(file.read_text("utf-8").splitlines()))
+
+
+def unvisited(found: set[str]) -> list[str]:
+    """Returns the commands with `--json` and the routes of which `found` has no key: nothing has called them."""
+    visited = {entry.split(": ")[0].removeprefix("json ") for entry in found if entry.startswith("json ")}
+    text = "\n".join(found)
+    names = {
+        *re.findall(r"^command (.*) --json: ", text, re.MULTILINE),
+        *re.findall(r"^route (\w+ /v[^:\s]*)", text, re.MULTILINE),
+    }
+    patterns = {name: re.sub(r"\{\w+\}", r"\\w+", name) + r"($|[ ?])" for name in names}
+    return sorted(name for name, pattern in patterns.items() if not any(re.match(pattern, each) for each in visited))
+
+
+def implied(entries: Iterable[str]) -> set[str]:
+    """Returns the entries, and all that they contain."""
+    return {each for entry in entries for each in (entry, *_beginnings(entry))}
+
+
+def _beginnings(entry: str) -> list[str]:
+    parts = entry.split(": ")
+    return [": ".join(parts[:count]) for count in range(1, len(parts))]

@@ -1,0 +1,112 @@
+"""The surfaces that a running installation shows: one replica, one receiver, one collector, and every command."""
+
+import json
+from collections.abc import Iterator
+from pathlib import Path
+
+import httpx
+import psycopg
+
+from relay.local.sandbox import Sandbox
+from tests.support.installation import Installation, Replica
+from tests.support.postgres import Postgres
+from tests.support.receiver import Receiver
+from tests.support.telemetry.collector import Collector
+from tests.support.waiting import PATIENCE_S
+from tools.surfaces import commands, server, shapes, sql
+from tools.surfaces.outbox import Outbox
+
+# The scenario causes each of these on purpose. Other events of the log come and go with the timing.
+_LOGGED = ("replica_started", "job_dead", "replica_stopped")
+RUNNING_REPLAYS = "SELECT id FROM outbox.replay WHERE ended_at IS NULL"
+_SET_FAILING = "UPDATE outbox.destination SET failing = %s, failing_since = now(), failing_why = '' WHERE name = 'mail'"
+# Nobody subscribes to the events of `unwanted`, so its capture has a problem.
+TABLES = """
+    CREATE TABLE public.sale (id int PRIMARY KEY, account text);
+    CREATE TABLE public.spare (id int PRIMARY KEY);
+    CREATE TABLE public.unwanted (id int PRIMARY KEY);
+    SELECT outbox.capture('public.unwanted')
+"""
+_UNDELIVERED = """
+    SELECT topic, status FROM outbox.job WHERE status <> 'done' AND (destination = 'ops' OR redrive)
+    UNION ALL
+    SELECT 'relay.entity.blocked', NULL WHERE NOT EXISTS (SELECT FROM outbox.job WHERE topic = 'relay.entity.blocked')
+"""
+
+
+async def observed(sandbox: Sandbox, postgres: Postgres, folder: Path) -> set[str]:
+    """Runs the scenario in new databases, and returns the surfaces that it has met."""
+    installation = Installation(sandbox, folder, postgres.create_database("surfaces"))
+    async with (
+        await psycopg.AsyncConnection.connect(installation.dsn, autocommit=True) as connection,
+        Receiver() as receiver,
+        Collector() as collector,
+    ):
+        outbox = Outbox(installation, connection, receiver, folder)
+        outbox.configure()
+        installation.environment |= {"OTEL_EXPORTER_OTLP_ENDPOINT": collector.endpoint, "OTEL_METRICS_EXPORTER": "none"}
+        try:
+            code, _, error = await outbox.relay("migrate")
+            assert code == 0, error
+            found = await commands.run(outbox, commands.BEFORE_SYNC)
+            await outbox.fill()
+            replica = await installation.start()
+            await outbox.settled()
+            # The replica publishes its state every 5 s. These steps do not need it, and so fill the wait.
+            found |= await sql.of_schema(connection)
+            found |= await commands.configurations(outbox)
+            found |= await commands.failures(outbox, postgres.create_database("surfaces_unmigrated"))
+            found |= await commands.disarm(outbox, postgres.create_database("surfaces_copy"))
+            found |= await commands.until_idle(outbox, postgres.create_database("surfaces_run"))
+            found |= await commands.listen(outbox)
+            found |= await _operate(outbox)
+            await _deliver_events(outbox)
+            found.add(f"exit relay run, with SIGTERM: {await replica.stop()}")
+        finally:
+            await installation.close()
+    return {*found, *_requests(receiver), *_log(replica), *_spans(collector)}
+
+
+async def _operate(outbox: Outbox) -> set[str]:
+    """Reads everything while the jobs are at rest, then changes them."""
+    address = f"http://127.0.0.1:{outbox.port}"
+    async with httpx.AsyncClient(base_url=address, timeout=PATIENCE_S, trust_env=False) as client:
+        web = server.Server(outbox, client)
+        await web.published()
+        found = await web.routes() | await web.access() | await web.tolerated() | await web.metrics()
+        found |= await web.wake()
+        found |= await web.request(server.READS) | await commands.run(outbox, commands.READS)
+        found |= await commands.tail(outbox)
+        found |= await commands.run(outbox, commands.CHANGES) | await web.request(server.CHANGES)
+        outbox.release.set()
+        await outbox.wait_for(RUNNING_REPLAYS)
+        outbox.configure("archive")
+        await outbox.connection.execute(TABLES)
+        return found | await commands.run(outbox, commands.LAST) | await web.request(server.LAST)
+
+
+async def _deliver_events(outbox: Outbox) -> None:
+    """Causes the events about the relay that are still missing, and waits until the receiver has got everything."""
+    # A replica would need several beats for these two changes.
+    for failing in (True, False):
+        await outbox.connection.execute(_SET_FAILING, (failing,))
+    await outbox.wait_for(_UNDELIVERED)
+
+
+def _requests(receiver: Receiver) -> Iterator[str]:
+    for arrival in receiver.arrivals:
+        yield from (f"header {name}" for name in arrival.headers)
+        topic = arrival.headers.get("Relay-Topic", "")
+        if topic.startswith("relay."):
+            yield from (f"event {topic}: {entry}" for entry in shapes.of_value(json.loads(arrival.body)))
+
+
+def _log(replica: Replica) -> Iterator[str]:
+    for name in _LOGGED:
+        yield from (f"log {name}: field {field}" for line in replica.logged(name) for field in line)
+
+
+def _spans(collector: Collector) -> Iterator[str]:
+    for span in collector.spans:
+        yield from (f"span {span.name.split()[0]}: {span.kind}: attribute {name}" for name in span.attributes)
+        yield from (f"span resource: attribute {name}" for name in span.resource if name.startswith("service."))

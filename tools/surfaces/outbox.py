@@ -1,0 +1,132 @@
+"""An installation with jobs in every state, on which commands and requests have something to show in every key."""
+
+import asyncio
+import contextlib
+from collections.abc import Mapping
+from dataclasses import dataclass, field
+from pathlib import Path
+
+from aiohttp import web
+
+from tests.integration.cli.conftest import rows, until
+from tests.support.command import run_relay
+from tests.support.installation import Installation
+from tests.support.ports import free_port
+from tests.support.receiver import Arrival, Receiver
+from tests.support.table import Connection
+from tests.support.waiting import PATIENCE_S
+from tools.surfaces.sql import TRACE, insert
+
+TOKENS = {"admin": "the-token-of-an-administrator", "viewer": "the-token-of-a-mere-viewer"}
+WAKE_TOKEN = "the-token-that-only-wakes"
+
+_LATER = {"run_at": "2999-01-01"}
+# The jobs of one destination by name: the status that each reaches, and its columns. A payload that is a
+# number is the status of the response.
+_JOBS: dict[str, tuple[str, dict[str, object]]] = {
+    "done": ("done", {"entity_key": "1", "idempotency_key": "key-1", "headers": '{"X-Tenant": "7"}', **TRACE}),
+    "binary": ("done", {"payload": None, "body": b"\xff", "content_type": "application/octet-stream"}),
+    "to_erase": ("done", {}),
+    "dead": ("dead", {"entity_key": "2", "idempotency_key": "key-1", "payload": "422", "max_attempts": 3, **TRACE}),
+    "blocked": ("blocked", {"entity_key": "2"}),
+    "to_redrive": ("dead", {"payload": "422"}),
+    "to_discard": ("dead", {"payload": "422"}),
+    "retrying": ("pending", {"payload": "500"}),
+    "scheduled": ("pending", _LATER),
+    "to_cancel": ("pending", {"entity_key": "3", **_LATER}),
+    "running": ("running", {"entity_key": "4", "payload": '"hang"'}),
+    "unrouted": ("unrouted", {"destination": None, "topic": "unwanted"}),
+    "held": ("pending", {"destination": "search"}),
+    "orphaned": ("pending", {"destination": "gone", **_LATER}),
+}
+_TIMERS = """
+SELECT outbox.schedule('order.paid', name, now() + '1 d', '{}', entity_key => name, tenant => 'a',
+                       destination => 'mail')
+  FROM unnest(ARRAY['listed', 'to_cancel']) AS name
+"""
+_UNSETTLED = "SELECT id, status, attempts FROM outbox.job WHERE id = %s AND (status <> %s OR claims < %s)"
+#: The jobs that together have a value in every key of a job's details.
+SHOWN = ("done", "binary", "dead", "blocked", "retrying", "running", "scheduled")
+
+
+@dataclass
+class Outbox:
+    """A database, its configuration and its receiver.
+
+    Commands change the jobs of the destination `billing`, and the API those of `mail`. `search` asks for a long wait,
+    and `ops` gets the relay's events.
+    """
+
+    installation: Installation
+    connection: Connection
+    receiver: Receiver
+    folder: Path
+    port: int = field(default_factory=free_port)
+    #: The ids of the jobs, by destination and name.
+    jobs: dict[str, dict[str, int]] = field(default_factory=dict)
+    #: Ends the requests of the running jobs.
+    release: asyncio.Event = field(default_factory=asyncio.Event)
+
+    def configure(self, last: str = "search") -> None:
+        """Writes the configuration, with the destinations billing, mail, ops and `last`."""
+        topics = {"billing": ["order.*"], "mail": ["user.*"], "ops": ["relay.*"], last: ["order.paid"]}
+        destinations = {name: {"url": self.receiver.url(f"/{name}"), "topics": each} for name, each in topics.items()}
+        destinations[last]["requests"] = {"*": {"method": "PUT", "also_delivered": [404]}, "relay.ping": {}}
+        destinations[last]["requests"]["*"] |= {"body": {"topic": "{topic}"}, "content_type": "application/json"}
+        self.installation.configure(
+            destinations,
+            # The running jobs keep running, however slow the machine is.
+            defaults={
+                "deadline_s": 600,
+                "permanent_statuses": [422],
+                "retry": {"base_s": 3600},
+                "blocked_after_s": 0.1,
+            },
+            replica={"lease_s": 1000, "drain_s": 700, "termination_grace_s": 800},
+            # Only a child of the producer's span passes on its tracestate.
+            tracing={"attempts": "child"},
+            retention={"sweep_s": 0.2},
+            web={"port": self.port, "admin_token": {"env": "ADMIN"}, "viewer_token": {"env": "VIEWER"}},
+        )
+        self.installation.environment |= {role.upper(): token for role, token in TOKENS.items()}
+        self.installation.environment |= {"RELAY_WEB_WAKE_TOKEN": WAKE_TOKEN}
+
+    async def relay(self, *arguments: str, **variables: str) -> tuple[int, str, str]:
+        """Runs a command; returns its exit code, standard output and standard error."""
+        return await run_relay(arguments, self.installation.environment | variables, self.folder)
+
+    async def fill(self) -> None:
+        """Inserts the jobs and the timers."""
+        self.receiver.answer = self._answer
+        for destination in ("billing", "mail"):
+            self.jobs[destination] = {name: await self.insert(destination, row) for name, (_, row) in _JOBS.items()}
+        await self.connection.execute(_TIMERS)
+
+    async def insert(self, destination: str, columns: Mapping[str, object]) -> int:
+        """Inserts one job, and returns its id."""
+        row = {"destination": destination, "topic": "order.paid", "payload": "{}", **columns}
+        return await insert(self.connection, row)
+
+    async def settled(self) -> None:
+        """Waits until a replica has brought every job into its state, and has made every attempt that it can."""
+        for jobs in self.jobs.values():
+            for name, (status, _) in _JOBS.items():
+                await self.wait_for(_UNSETTLED, jobs[name], status, int(name in {"retrying", "held"}))
+
+    async def wait_for(self, query: str, *parameters: object) -> None:
+        """Waits until a query for what is outstanding returns no row; raises AssertionError with the rows if not."""
+
+        async def nothing_left() -> bool:
+            return not await rows(self.connection, query, *parameters)
+
+        with contextlib.suppress(TimeoutError):
+            await until(nothing_left, PATIENCE_S)
+            return
+        raise AssertionError(f"waited in vain for {await rows(self.connection, query, *parameters)}")
+
+    async def _answer(self, arrival: Arrival) -> web.Response:
+        if arrival.body == b'"hang"':
+            await self.release.wait()
+        if arrival.path == "/search":
+            return web.Response(status=429, headers={"Retry-After": "3600"})
+        return web.Response(status=int(arrival.body) if arrival.body.isdigit() else 200, text="thanks")

@@ -1,0 +1,146 @@
+"""The surfaces of a replica's HTTP server: probes, metrics, and the API with its routes, parameters and keys."""
+
+import json
+import re
+from collections.abc import Iterable, Iterator
+from typing import Any
+
+import httpx
+from prometheus_client.parser import text_string_to_metric_families
+
+from tests.integration.cli.conftest import until
+from tests.support.waiting import PATIENCE_S
+from tools.surfaces import shapes
+from tools.surfaces.outbox import SHOWN, TOKENS, WAKE_TOKEN, Outbox
+
+API = "/admin/api"
+# Method, path and body. `<name>` is the id of that job of the destination mail.
+READS = (
+    "GET /v1/status",
+    "GET /v1/traffic",
+    "GET /v1/dead?limit=1",
+    "GET /v1/dead/groups",
+    "GET /v1/jobs?key=key-1",
+    "GET /v1/jobs?limit=100",
+    *(f"GET /v1/jobs/<{job}>" for job in SHOWN),
+    "GET /v1/dead?limit=none",
+    "GET /v1/jobs/999999",
+)
+CHANGES = (
+    'POST /v1/dead/discard {"ids": [<to_discard>], "why": "test", "by": "ada"}',
+    'POST /v1/dead/redrive {"ids": [<to_redrive>, <scheduled>]}',
+    'POST /v1/jobs/<to_cancel>/cancel {"why": "test"}',
+    "POST /v1/jobs/<running>/cancel",
+    'POST /v1/jobs/cancel {"ids": [<orphaned>]}',
+    'POST /v1/jobs/erase {"ids": [<to_erase>], "why": "test"}',
+    'POST /v1/jobs/retry {"ids": [<retrying>]}',
+    "GET /v1/jobs/<to_cancel>",
+    'POST /v1/destinations/mail/ping {"dry_run": true}',
+    "POST /v1/destinations/mail/ping",
+    'POST /v1/route {"dry_run": true}',
+    'POST /v1/destinations/mail/pause {"dry_run": true}',
+    'POST /v1/destinations/mail/pause {"why": "test"}',
+    'POST /v1/replays {"destination": "mail", "since": "1h", "why": "test"}',
+    "POST /v1/replays/2/stop",
+    "POST /v1/destinations/mail/resume",
+)
+# These are sent when the replays have ended.
+LAST = ("GET /v1/replays", "GET /v1/replays/2", "GET /v1/operations", "GET /v1/captures")
+# The values of these labels are the scenario's own, or change with each release.
+_FREE_LABELS = frozenset({"destination", "version"})
+
+
+class Server:
+    """Sends requests to the replica of an outbox."""
+
+    def __init__(self, outbox: Outbox, client: httpx.AsyncClient) -> None:
+        self._jobs = outbox.jobs["mail"]
+        self._client = client
+
+    async def published(self) -> None:
+        """Waits until the replica has written its counts, its sample and the state of its destinations."""
+
+        async def complete() -> bool:
+            status = (await self._send("GET /v1/status")).json()
+            [search] = [each["status"] for each in status["destinations"] if each["status"]["name"] == "search"]
+            blocked = re.search(r'^relay_lanes_blocked\{.*"dead".*\} 1', await self._page(), re.MULTILINE)
+            return bool(blocked and search["last_5_min"] and search["condition"] and search["condition"]["error"])
+
+        await until(complete, PATIENCE_S)
+
+    async def request(self, lines: Iterable[str]) -> set[str]:
+        """Sends requests one after the other; returns their statuses and the keys of their responses."""
+        found = set()
+        for line in lines:
+            response = await self._send(line)
+            found.add(f"http {line}: {response.status_code}")
+            name = re.sub(r"<\w+>", "ID", " ".join(line.split()[:2]))
+            found |= {f"json {name}: {entry}" for entry in shapes.of_value(response.json())}
+        return found
+
+    async def access(self) -> set[str]:
+        """Returns the statuses of the pages that need no token, and of requests with too weak a token."""
+        paths = ("/startupz", "/readyz", "/livez", "/metrics", "/admin/login", f"{API}/v1/status")
+        found = {f"http GET {path} without a token: {(await self._client.get(path)).status_code}" for path in paths}
+        for line in ("GET /v1/status", "POST /v1/dead/discard"):
+            found.add(f"http {line} with the viewer token: {(await self._send(line, 'viewer')).status_code}")
+        return found
+
+    async def wake(self) -> set[str]:
+        """Returns the statuses of wake requests to a single database."""
+        found = set()
+        for path, name in (("/wake", "wake"), ("/wake/unknown", "wake"), ("/wake", "admin")):
+            headers = {"Authorization": f"Bearer {TOKENS.get(name, WAKE_TOKEN)}"}
+            response = await self._client.post(path, headers=headers)
+            found.add(f"http POST {path} with the {name} token: {response.status_code}")
+        return found
+
+    async def tolerated(self) -> set[str]:
+        """Returns the unusual requests that work. One that a release refuses makes no entry."""
+        found = set()
+        if (await self._send("GET /v1/status?_=1")).is_success:
+            found.add("http GET /v1/status?_=1: 200")
+        jobs = (await self._send("GET /v1/jobs?key=<dead>")).json().get("jobs", [])
+        if self._jobs["dead"] in [job["id"] for job in jobs]:
+            found.add("http GET /v1/jobs?key=<dead>: finds the job by its id")
+        return found
+
+    async def routes(self) -> set[str]:
+        """Returns the routes of the OpenAPI document, with their parameters and the fields of their bodies."""
+        document = (await self._send("GET /openapi.json")).json()
+        return {
+            f"route {method.upper()} {path}{fact}"
+            for path, item in document["paths"].items()
+            for method, operation in item.items()
+            for fact in ("", *_inputs(operation, document))
+        }
+
+    async def metrics(self) -> set[str]:
+        """Returns the series that Prometheus gets, with their types and labels."""
+        found = set()
+        for family in text_string_to_metric_families(await self._page()):
+            for sample in family.samples:
+                found.add(f"prometheus {sample.name}: {family.type}")
+                for label, value in sample.labels.items():
+                    value_of = "" if label in _FREE_LABELS else f": {float(value) if label == 'le' else value}"
+                    found.add(f"prometheus {sample.name}: label {label}{value_of}")
+        return found
+
+    async def _page(self) -> str:
+        return (await self._client.get("/metrics")).text
+
+    async def _send(self, line: str, role: str = "admin") -> httpx.Response:
+        method, path, *body = re.sub(r"<(\w+)>", lambda name: str(self._jobs[name[1]]), line).split(maxsplit=2)
+        headers = {"Authorization": f"Bearer {TOKENS[role]}"}
+        return await self._client.request(method, API + path, json=json.loads(*body) if body else None, headers=headers)
+
+
+def _inputs(operation: dict[str, Any], document: dict[str, Any]) -> Iterator[str]:
+    for place, each in enumerate((shapes.resolved(each, document) for each in operation.get("parameters", ())), 1):
+        # Generated clients take the parameters by position, so a new one must be the last.
+        yield f": parameter {place:02} {each['name']}"
+        yield from (f": {each['in']} {entry}" for entry in shapes.of_schema(each["schema"], document, each["name"]))
+    # They also name a method after its operation.
+    yield f": operation {operation['operationId']}"
+    for content in shapes.resolved(operation.get("requestBody", {}), document).get("content", {}).values():
+        yield from (f": body {entry}" for entry in shapes.of_schema(content["schema"], document))

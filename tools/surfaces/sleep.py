@@ -1,0 +1,39 @@
+"""The metrics that exist only if databases sleep."""
+
+from pathlib import Path
+
+from relay.local.sandbox import Sandbox
+from tests.support.configuration import named
+from tests.support.installation import Installation
+from tests.support.ports import free_port
+from tests.support.postgres import Postgres
+from tests.support.telemetry.scrape import Web
+from tests.support.waiting import PATIENCE_S
+
+_ASLEEP = ("relay_databases", frozenset({("state", "asleep")}))
+
+
+async def of_sleep(sandbox: Sandbox, postgres: Postgres, folder: Path) -> set[str]:
+    """Runs the scenario with one named database, until that sleeps."""
+    dsn, web = postgres.create_database("surfaces_sleep"), Web(free_port())
+    (folder / "sleep").mkdir()
+    installation = Installation(sandbox, folder / "sleep", dsn)
+    installation.configure(
+        {"shop": {"url": "http://127.0.0.1:1/"}},
+        databases=named({"north": dsn}),
+        database={"sleep_after_s": 1},
+        web={"port": web.port},
+    )
+    try:
+        assert (await installation.command("migrate")).code == 0
+        await installation.start()
+        scrape = await web.scraped(lambda each: each.series.get(_ASLEEP) == 1, PATIENCE_S)
+    finally:
+        await installation.close()
+    kinds = dict(line.split()[2:] for line in scrape.text.splitlines() if line.startswith("# TYPE relay_database"))
+    return {f"prometheus {name}: {kind}" for name, kind in kinds.items()} | {
+        f"prometheus {name}: label {label}{'' if label == 'database' else f': {value}'}"
+        for name, labels in scrape.series
+        if name in kinds
+        for label, value in labels
+    }

@@ -1,0 +1,111 @@
+"""`make versions`: runs tests with the lowest and with the newest versions of the dependencies that are allowed.
+
+The gate only tries those in requirements*.txt. Each run resolves the versions again, into .cache/versions.
+"""
+
+import argparse
+import re
+import subprocess
+import sys
+import tomllib
+from pathlib import Path
+
+from tests.support.pythons import pythons
+
+ROOT = Path(__file__).parents[1]
+# uv's names. With `lowest-direct`, what the dependencies need themselves is new, as it would be after `pip install`.
+RESOLUTIONS = {"lowest": "lowest-direct", "newest": "highest"}
+# What calls the dependencies. The other tests are mostly about SQL, pure rules, pages and packages.
+SUITE = (
+    "unit/config",
+    "unit/http",
+    "integration/cli",
+    "integration/database",
+    "integration/telemetry",
+    "integration/web",
+    "system/credentials",
+    "system/runtime",
+)
+# For --quick: enough to call each dependency. The rest of SUITE makes the same calls for further commands and features.
+QUICK = (
+    "unit/config",
+    "unit/http",
+    "integration/cli/test_faults.py",
+    "integration/cli/test_status.py",
+    "integration/database",
+    "integration/telemetry/traces",
+    "integration/web",
+    "system/credentials",
+    "system/runtime/test_delivery.py",
+    "system/runtime/test_outage.py",
+    "system/runtime/test_stop.py",
+)
+# These compare generated pages with the wording of the pinned versions.
+PINNED_ONLY = ("--ignore=tests/integration/cli/test_manual.py", "--ignore=tests/unit/config/test_reference.py")
+# These count PostgreSQL's pages, which no dependency changes.
+ONLY_SQL = ("--ignore-glob=*plans.py", "--ignore-glob=*/database/test_*_cost.py")
+
+
+def uv(*arguments: str | Path) -> None:
+    subprocess.run([Path(sys.executable).with_name("uv"), *arguments, "--quiet"], cwd=ROOT, check=True)
+
+
+def pins(file: Path) -> dict[str, str]:
+    """Returns NAME==VERSION for each name in a requirements file."""
+    return {found[1]: found[0] for found in re.finditer(r"^([\w.-]+)==\S+", file.read_text(), re.MULTILINE)}
+
+
+def declared() -> set[str]:
+    """Returns the names of the relay's dependencies, with those of its extras."""
+    project = tomllib.loads((ROOT / "pyproject.toml").read_text())["project"]
+    groups = [project["dependencies"], *project["optional-dependencies"].values()]
+    return {re.split(r"[^\w.-]", each, maxsplit=1)[0] for group in groups for each in group}
+
+
+def environment(which: str) -> Path:
+    """Returns the interpreter of a new environment with these versions, and prints them."""
+    home = ROOT / ".cache/versions" / which
+    # The lowest versions have no wheels for a new Python.
+    by_age = sorted(pythons().items(), key=lambda each: [int(part) for part in each[0].split()[0].split(".")])
+    name, python = by_age[0 if which == "lowest" else -1]
+    uv("venv", "--clear", "--python", python, home)
+    fixed, everything = home / "fixed.txt", home / "requirements.txt"
+    resolve = ("pip", "compile", "--python", home, "--all-extras", "pyproject.toml", "-o", everything)
+    uv(*resolve, "--resolution", RESOLUTIONS[which], "--refresh")
+    resolved = pins(everything)
+    direct = [resolved[each] for each in sorted(declared() & resolved.keys())]
+    # uv prefers the versions in its output file, so a test tool keeps its pin unless a dependency needs another.
+    everything.write_text("\n".join((pins(ROOT / "requirements-dev.txt") | resolved).values()))
+    if which == "lowest":
+        fixed.write_text("\n".join(direct))
+        uv(*resolve, "--group", "dev", "--constraint", fixed)
+    else:
+        # A test tool may not allow the newest version yet. An override drops extras, so the file is an input too.
+        fixed.write_text("\n".join(resolved.values()))
+        uv(*resolve, fixed, "--group", "dev", "--override", fixed)
+    uv("pip", "install", "--python", home, "--no-deps", "-r", everything)
+    uv("pip", "install", "--python", home, "--no-deps", "--no-build-isolation", "-e", ".")
+    print(f"{which}: Python {name.split()[0]},", *direct, flush=True)
+    return home / "bin/python"
+
+
+def main() -> int:
+    """Runs the tests in each environment; returns 1 if they fail in any."""
+    parser = argparse.ArgumentParser(prog="python -m tools.versions", description=__doc__)
+    parser.add_argument("--only", choices=RESOLUTIONS)
+    parser.add_argument("--workers", default="0")
+    parser.add_argument("--quick", action="store_true")
+    parser.add_argument("--tests", nargs="+")
+    arguments = parser.parse_args()
+    tests = arguments.tests or [f"tests/{each}" for each in (QUICK if arguments.quick else SUITE)]
+    failed = []
+    for which in [arguments.only] if arguments.only else RESOLUTIONS:
+        pytest = [environment(which), "-m", "pytest", "-q", "-n", arguments.workers, "-m", "not long and not timed"]
+        if subprocess.run([*pytest, *PINNED_ONLY, *ONLY_SQL, *tests], cwd=ROOT, check=False).returncode != 0:
+            failed.append(which)
+    print(f"failed with the {' and the '.join(failed)} versions" if failed else "passed")
+    return 1 if failed else 0
+
+
+if __name__ == "__main__":
+    raise SystemExit(main())
