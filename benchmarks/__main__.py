@@ -1,63 +1,85 @@
-"""`make bench`: the relay beside the textbook design, bare loops that only post, and its peers, in one run.
+"""`python -m benchmarks [NAME] [OPTIONS]`: runs a benchmark of `catalog.py`, or lists them all.
 
-CPU seconds come from the operating system, for the client and for PostgreSQL apart: on a machine that others
-use too, time by the clock says little. Read the ratios; the figures belong to the machine they were made on.
-`--quick` does less of each and leaves out what `benchmarks.long` has: large payloads, load, replicas, memory.
+A benchmark is a module with a function `measure`, which may be async. It prints its tables and returns its figures as
+a dict, which `--json` prints as the last line. Its keyword parameters are its options, and it has only those it needs:
+
+    def measure(
+        *,
+        length: Length,  # --length short|long; the default is long, the published method
+        seed: int,  # --seed N; the default is a new seed, which is printed
+        only: Sequence[str] = PARTS,  # --only PART...; the default is also the list of choices
+        jobs: Annotated[int, "of each turn"] = 5_000,  # any other is a size: an int, a float or a str
+        commit_ms: int | None = None,  # --commit-ms N
+    ) -> Figures:
+
+A benchmark fails only for a wrong result, such as a lost job. It then raises, or returns a sentence for each fault
+under the key `faults`. The runner prints those sentences, adds the key `ok`, and exits with 1. Limits are tests.
 """
 
 import argparse
+import asyncio
+import importlib
+import inspect
 import json
-import os
-import platform
-from dataclasses import replace
+import random
+import sys
+from collections.abc import Sequence
+from typing import Annotated, Any, get_args, get_origin
 
-from benchmarks import deliveries, flat, insert, long, many
-from benchmarks.compared import FULL, QUICK, compare
-from benchmarks.measure import Bench
-from benchmarks.rig import receiver
-from benchmarks.sides import LEFT_OUT
-from benchmarks.stage import watched
-from relay.local.sandbox import Sandbox
-from tests.support.postgres import Postgres
+from benchmarks.catalog import BENCHMARKS, TESTS, listing
+from tests.support.scenario import Length
 
 
-def flatness(postgres: Postgres, *, quick: bool) -> dict[str, object]:
-    """What a claim touches in a large table, beside a small one."""
-    sizes = flat.QUICK if quick else flat.FULL
-    found = flat.flatness(postgres, sizes)
-    print(f"\npages a claim of 64 touches, whatever the planner knows, with {sum(sizes.values()):,} jobs in trouble:")
-    flat.table(found)
-    return {"claim_buffers_flatness": {name: round(large / small, 2) for name, (small, large) in found.items()}}
+def _option(parameter: inspect.Parameter) -> dict[str, Any]:
+    """The keywords of `add_argument` for a parameter of `measure`."""
+    default, kind, about = parameter.default, parameter.annotation, ""
+    match parameter.name:
+        case "length":
+            return {"choices": ("short", "long"), "default": "long", "help": "long by default"}
+        case "seed":
+            return {"type": int, "default": random.randrange(1_000_000), "help": "a new one by default"}
+        case "only":
+            return {"nargs": "+", "choices": list(default), "default": default, "help": "all parts by default"}
+    if get_origin(kind) is Annotated:
+        kind, about = get_args(kind)
+    [kind] = set(get_args(kind) or [kind]) - {type(None)}
+    notes = [about, "" if default is None else f"{default} by default"]
+    return {"type": kind, "default": default, "help": "; ".join(filter(None, notes))}
 
 
-def main() -> None:
-    """Runs everything and prints the tables; the last line is JSON where asked."""
-    parser = argparse.ArgumentParser(description=__doc__)
-    parser.add_argument("--jobs", type=int, default=None, help="of the fastest side; 20,000, or 3,000")
-    parser.add_argument("--quick", action="store_true")
-    parser.add_argument("--json", action="store_true")
-    arguments = parser.parse_args()
-    quick, amounts = arguments.quick, QUICK if arguments.quick else FULL
-    if arguments.jobs:
-        amounts = replace(amounts, jobs=arguments.jobs)
-    print(f"{platform.machine()}, {os.cpu_count()} cores, Python {platform.python_version()}, fsync on")
-    if LEFT_OUT:
-        print(LEFT_OUT)
-    with Sandbox() as sandbox, watched(sandbox) as postgres, receiver(0) as url:
-        report = compare(sandbox, postgres, url, amounts)
-        report |= flatness(postgres, quick=quick)
-        report |= many.crowd(sandbox, postgres, 10 if quick else 30)
-        if not quick:
-            bench = Bench(sandbox, postgres, url)
-            deliveries.table(deliveries.deliveries(bench, amounts.jobs // 4, 4096, pairs=3, rounds=1), 4096)
-            report |= long.beside(sandbox, postgres, bench, amounts.jobs, long.SECONDS)
-    report |= insert.report()
-    if not quick:
-        long.alone(long.SECONDS)
-        report |= long.older()
-    if arguments.json:
-        print(json.dumps(report))
+def main(words: Sequence[str]) -> int:
+    """Returns the exit code: 1 for a wrong result, and 2 for a wrong command."""
+    if not words or words[0].startswith("-"):
+        print(listing())
+        return 0
+    name, *rest = words
+    parser = argparse.ArgumentParser(f"python -m benchmarks {name}", formatter_class=argparse.RawTextHelpFormatter)
+    if name in TESTS:
+        parser.exit(2, f"{name} is a test now: .venv/bin/pytest {TESTS[name]}\n")
+    if name not in BENCHMARKS:
+        parser.exit(2, f"no benchmark is named {name!r}; choose from: {', '.join(BENCHMARKS)}\n")
+    module = importlib.import_module(BENCHMARKS[name].module_of(name))
+    parser.description = module.__doc__
+    parser.add_argument("--json", action="store_true", help="end with a line of JSON")
+    for parameter in inspect.signature(module.measure, eval_str=True).parameters.values():
+        parser.add_argument(f"--{parameter.name.replace('_', '-')}", **_option(parameter))
+    options = vars(parser.parse_args(rest))
+    as_json = options.pop("json")
+    if "length" in options:
+        options["length"] = Length(options["length"])
+    if "seed" in options:
+        print(f"repeat with --seed {options['seed']}", flush=True)
+
+    figures = module.measure(**options)
+    if inspect.iscoroutine(figures):
+        figures = asyncio.run(figures)
+    faults = figures.get("faults", [])
+    for sentence in faults:
+        print(f"FAILED: {sentence}")
+    if as_json:
+        print(json.dumps({"ok": not faults, **figures}))
+    return 1 if faults else 0
 
 
 if __name__ == "__main__":
-    main()
+    sys.exit(main(sys.argv[1:]))
