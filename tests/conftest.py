@@ -18,6 +18,7 @@ from relay.database.schema.migrate import migrate
 from relay.local.sandbox import Sandbox
 from relay.local.stand import POSTGRES_PORT
 from tests.support.beats import beating
+from tests.support.fixtures import installation  # noqa: F401 - a fixture
 from tests.support.majors import binaries
 from tests.support.pgpool import pgpool
 from tests.support.pooler import pgbouncer

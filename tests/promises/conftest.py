@@ -1,3 +1,3 @@
 """The fixtures of the promises."""
 
-from tests.system.runtime.conftest import installation, mode  # noqa: F401 - fixtures
+from tests.support.modes import mode  # noqa: F401 - a fixture

@@ -1,8 +1,7 @@
-"""Replicas as processes, and stores that connect as roles with the least privileges and various defaults."""
+"""Stores that connect as roles with the least privileges and various defaults."""
 
 from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import AsyncExitStack
-from pathlib import Path
 from typing import Any
 
 import psycopg
@@ -11,21 +10,10 @@ from psycopg import sql
 from psycopg.conninfo import make_conninfo
 
 from relay.database.connection.pool import Database
-from relay.local.sandbox import Sandbox
 from tests.support.engine.jobs import LEASE_S, Jobs
 from tests.support.engine.store import Store
-from tests.support.installation import Installation
 from tests.support.surroundings import POOLER
 from tests.support.table import Connection
-
-
-@pytest.fixture
-async def installation(sandbox: Sandbox, tmp_path: Path, database: str) -> AsyncIterator[Installation]:
-    """Replicas on the emptied database. The test fails if one of them logs a bug."""
-    installation = Installation(sandbox, tmp_path, database)
-    yield installation
-    await installation.close()
-
 
 # Defaults that an administrator may have set for a role.
 ROLES: dict[str, dict[str, str]] = {

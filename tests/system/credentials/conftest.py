@@ -11,9 +11,8 @@ from relay.model.destination import Destination, OAuth2
 from tests.support.loading import loaded, refused
 from tests.support.receiver import Receiver
 from tests.system.credentials.provider import ID, SECRET, Provider
-from tests.system.security.conftest import installation
 
-__all__ = ["installation", "loaded", "refused"]  # fixtures
+__all__ = ["loaded", "refused"]  # fixtures
 
 HEADERS = [("Relay-Attempt", "1"), ("Authorization", "")]
 

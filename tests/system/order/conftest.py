@@ -7,9 +7,8 @@ import pytest
 
 from tests.support.engine.fixtures import jobs, open_database, other, replica, store
 from tests.support.installation import Installation
-from tests.system.runtime.conftest import installation
 
-__all__ = ["installation", "jobs", "open_database", "other", "replica", "store"]
+__all__ = ["jobs", "open_database", "other", "replica", "store"]
 
 
 @pytest.fixture(scope="session")

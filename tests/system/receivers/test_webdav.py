@@ -9,11 +9,9 @@ import yaml
 from tests.support.nginx import nginx
 from tests.support.pages import snippet
 from tests.support.table import rows, until
-from tests.system.runtime.conftest import installation
 
 pytestmark = pytest.mark.needs("nginx")
 
-__all__ = ["installation"]
 
 PAGE = "docs/produce/mirroring.md"
 KEYS = [

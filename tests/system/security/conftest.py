@@ -3,14 +3,11 @@
 import asyncio
 from collections.abc import AsyncIterator
 from dataclasses import dataclass, field
-from pathlib import Path
 
 import psycopg
 import pytest
 
-from relay.local.sandbox import Sandbox
 from tests.stress.fuzz.rows import Request, recording, sequence
-from tests.support.installation import Installation
 from tests.support.sink import listening
 from tests.support.table import Connection
 from tests.support.waiting import PATIENCE_S
@@ -54,11 +51,3 @@ async def producer(database: str, _login: None) -> AsyncIterator[Connection]:
     """An application's connection in autocommit mode, which may create schemas, as many applications may."""
     async with await psycopg.AsyncConnection.connect(database, user=LOGIN, autocommit=True) as connection:
         yield connection
-
-
-@pytest.fixture
-async def installation(sandbox: Sandbox, tmp_path: Path, database: str) -> AsyncIterator[Installation]:
-    """Processes on the emptied shared database. The test fails if one of them logs a bug."""
-    installation = Installation(sandbox, tmp_path, database)
-    yield installation
-    await installation.close()

@@ -1,0 +1,34 @@
+"""The fixture `installation`, which tests/conftest.py gives to every tier."""
+
+from collections.abc import AsyncIterator, Mapping
+from pathlib import Path
+
+import pytest
+
+from relay.local.sandbox import Sandbox
+from tests.support.installation import Installation
+from tests.support.surroundings import POOLER
+
+
+class _BehindPooler(Installation):
+    """The pooler leads to one database only."""
+
+    def configure(self, destinations: Mapping[str, Mapping[str, object]], **groups: Mapping[str, object]) -> None:
+        if "databases" in groups:
+            pytest.skip("several databases would bypass the pooler")
+        super().configure(destinations, **groups)
+
+
+@pytest.fixture
+async def installation(sandbox: Sandbox, tmp_path: Path, database: str, pooled: str) -> AsyncIterator[Installation]:
+    """Replicas on the emptied database. The test fails if one of them logs a bug."""
+    installation = (_BehindPooler if POOLER else Installation)(sandbox, tmp_path, pooled)
+    if POOLER:
+        installation.environment["RELAY_DATABASE_PREPARED_STATEMENTS"] = "false"
+    if POOLER == "listen":
+        installation.environment["RELAY_DATABASE_LISTEN_DSN"] = database
+    yield installation
+    # pytest shows this for a failed test, whose timeout alone would not say what the replicas did.
+    for replica in installation.replicas:
+        print(*replica.events[-30:], sep="\n")  # noqa: T201
+    await installation.close()
