@@ -74,6 +74,11 @@ class Replica:
         """Sends a signal to the process."""
         self.process.send_signal(number)
 
+    def peak_mib(self) -> float:
+        """The most resident memory that the process has had. It must still run."""
+        _, _, rest = Path(f"/proc/{self.process.pid}/status").read_text().partition("VmHWM:")
+        return int(rest.split()[0]) / 1024
+
     async def cut_off(self, number: int = SIGTERM) -> None:
         """Signals a stopping replica until it cuts off its requests, since it ignores a signal for a second."""
         async with asyncio.timeout(PATIENCE_S):
@@ -107,6 +112,8 @@ class Installation:
         self.dsn = dsn
         #: Whether every process starts as `python -m relay`, for a test of the start itself.
         self.fresh = fresh
+        #: What a replica runs as `python -m`. Another module can prepare the process before it calls the relay.
+        self.module = "relay"
         #: The pause between the heartbeats of a forked replica. Its row counts as alive for as long as usual.
         self.heartbeat_s = HEARTBEAT_S
         #: The settings that differ from the relay's defaults. A scenario or a benchmark empties this.
@@ -174,12 +181,13 @@ class Installation:
         os.mkfifo(log)
         end = os.open(log, os.O_RDONLY | os.O_NONBLOCK)
         environment = {**self.environment, "RELAY_REPLICA_NAME": name, HEARTBEAT: str(self.heartbeat_s)}
-        if self._forks():
+        if self._forks() and self.module == "relay":
             with log.open("ab") as output:
                 both = output.fileno()
                 process = Forked(arguments, environment, self._sandbox.path, stdout=both, stderr=both)
         else:
-            process = Program(self._sandbox, environment, python=self._python).start(*arguments, log=log)
+            program = Program(self._sandbox, environment, python=self._python, module=self.module)
+            process = program.start(*arguments, log=log)
         stream = await read_pipe(end)
         replica = Replica(process)
         self._readers.append(asyncio.create_task(replica.read(stream)))
