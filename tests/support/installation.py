@@ -38,14 +38,25 @@ class Replica:
     """One `relay run`. `events` are the events it has logged, `stray` all other lines."""
 
     process: subprocess.Popen[bytes] | Forked
+    name: str = ""
     events: list[Event] = field(default_factory=list)
     stray: list[str] = field(default_factory=list)
     _changed: asyncio.Condition = field(default_factory=asyncio.Condition, repr=False)
     _ended: bool = False
 
-    async def read(self, stream: asyncio.StreamReader) -> None:
+    @property
+    def is_alive(self) -> bool:
+        """Whether the process has not ended."""
+        return self.process.poll() is None
+
+    @property
+    def log(self) -> str:
+        """All that it has printed so far, with the stray lines last."""
+        return "".join([*(json.dumps(each, ensure_ascii=False) + "\n" for each in self.events), *self.stray])
+
+    async def read(self, pipe: int) -> None:
         """Reads the log until the process ends."""
-        async for line in stream:
+        async for line in await read_pipe(pipe):
             try:
                 self.events.append(json.loads(line))
             except ValueError:
@@ -99,6 +110,17 @@ class Replica:
         self.signal(signal.SIGTERM)
         return await self.ended()
 
+    async def kill(self) -> None:
+        """Sends SIGKILL and waits."""
+        self.process.kill()
+        await self.ended()
+
+    async def freeze(self, seconds: float) -> None:
+        """Stops the process in the middle of whatever it does, and lets it go on after so long."""
+        self.signal(signal.SIGSTOP)
+        await asyncio.sleep(seconds)
+        self.signal(signal.SIGCONT)
+
 
 class Installation:
     """A configuration file, an environment without other settings, and the processes started with both.
@@ -121,17 +143,32 @@ class Installation:
         #: Settings that `configure` adds to each configuration.
         self.groups: Groups = {}
         self.replicas: list[Replica] = []
+        #: The replica that was started last under each name.
+        self.latest: dict[str, Replica] = {}
         #: What the commands printed.
         self.said: list[str] = []
         self.environment = environment_with(RELAY_CONFIG=str(folder / "relay.yaml"), SECRET=SECRET)
         self._python = python
         self._sandbox = sandbox
         self._folder = folder
+        self._own_files: dict[str, Path] = {}
         self._readers: list[asyncio.Task[None]] = []
         self._numbers = count(1)
 
     def configure(self, destinations: Mapping[str, Mapping[str, object]], **groups: Mapping[str, object]) -> None:
         """Writes the configuration: `usual`, and over it the installation's `groups` and these."""
+        write(Path(self.environment["RELAY_CONFIG"]), self._content(destinations, groups))
+
+    def configure_one(
+        self, name: str, destinations: Mapping[str, Mapping[str, object]], **groups: Mapping[str, object]
+    ) -> None:
+        """Like `configure`, for a file of their own that replicas of this name start with from now on."""
+        self._own_files[name] = self._folder / f"relay-{name}.yaml"
+        write(self._own_files[name], self._content(destinations, groups))
+
+    def _content(
+        self, destinations: Mapping[str, Mapping[str, object]], groups: Mapping[str, Mapping[str, object]]
+    ) -> Groups:
         groups = merged(self.groups, groups)
         database = {} if "databases" in groups else {"dsn": self.dsn}
         content = merged({"database": database, **self.usual}, groups)
@@ -140,11 +177,24 @@ class Installation:
         content["destinations"] = {
             name: {"secrets": [{"env": "SECRET"}], **settings} for name, settings in destinations.items()
         }
-        write(Path(self.environment["RELAY_CONFIG"]), content)
+        return content
 
-    async def command(self, *arguments: str) -> Done:
+    def logged(self, name: str, **fields: object) -> list[Event]:
+        """The events with this name and these fields, of all replicas that there have been."""
+        return [each for replica in self.replicas for each in replica.logged(name, **fields)]
+
+    @property
+    def log(self) -> str:
+        """What all replicas have printed so far."""
+        return "".join(replica.log for replica in self.replicas)
+
+    def last_words(self) -> str:
+        """The end of the log of each latest replica, for the message of a failure."""
+        return "\n".join(f"{name}: {replica.log[-1500:]}" for name, replica in self.latest.items())
+
+    async def command(self, *arguments: str, within_s: float | None = PATIENCE_S) -> Done:
         """Runs a relay command until it ends."""
-        async with asyncio.timeout(PATIENCE_S):
+        async with asyncio.timeout(within_s):
             if self._forks():
                 done = Done(*await run_relay(arguments, self.environment, Path.cwd()))
             else:
@@ -174,23 +224,30 @@ class Installation:
         await two.event("replica_started")
         return one, two
 
-    async def spawn(self, name: str = "one", arguments: Sequence[str] = ("run",)) -> Replica:
-        """Starts a replica, or another command that logs like one, without waiting for it."""
+    async def spawn(self, name: str = "one", arguments: Sequence[str] = ("run",), *, shell: str = "") -> Replica:
+        """Starts a replica, or another command that logs like one, without waiting for it.
+
+        With `shell`, such as `ulimit -n 48; exec`, the process starts as the last words of that command.
+        """
         # The sandbox, which ends leftover processes, logs to a path. With a named pipe the test can wait for events.
         log = self._folder / f"{name}-{next(self._numbers)}.log"
         os.mkfifo(log)
         end = os.open(log, os.O_RDONLY | os.O_NONBLOCK)
         environment = {**self.environment, "RELAY_REPLICA_NAME": name, HEARTBEAT: str(self.heartbeat_s)}
-        if self._forks() and self.module == "relay":
+        if name in self._own_files:
+            environment["RELAY_CONFIG"] = str(self._own_files[name])
+        if shell:
+            argv = ["sh", "-c", f'{shell} "$0" "$@"', self._python, "-m", self.module, *arguments]
+            process = self._sandbox.start(argv, log=log, env=environment)
+        elif self._forks() and self.module == "relay":
             with log.open("ab") as output:
                 both = output.fileno()
                 process = Forked(arguments, environment, self._sandbox.path, stdout=both, stderr=both)
         else:
             program = Program(self._sandbox, environment, python=self._python, module=self.module)
             process = program.start(*arguments, log=log)
-        stream = await read_pipe(end)
-        replica = Replica(process)
-        self._readers.append(asyncio.create_task(replica.read(stream)))
+        self.latest[name] = replica = Replica(process, name)
+        self._readers.append(asyncio.create_task(replica.read(end)))
         self.replicas.append(replica)
         return replica
 
@@ -200,13 +257,16 @@ class Installation:
     async def __aexit__(self, *_error: object) -> None:
         await self.close()
 
-    async def close(self) -> None:
-        """Kills all replicas. Raises AssertionError if one has logged a bug, or if any output contains the secret."""
+    async def kill_all(self) -> None:
+        """Kills all replicas. It replaces `close` where the faults of a scenario excuse some of what that refuses."""
         for replica in self.replicas:
-            replica.process.kill()
-            await replica.ended()
+            await replica.kill()
             self._sandbox.forget(replica.process)
         await asyncio.gather(*self._readers)
+
+    async def close(self) -> None:
+        """Kills all replicas. Raises AssertionError if one has logged a bug, or if any output contains the secret."""
+        await self.kill_all()
         self.said += [json.dumps(replica.events, ensure_ascii=False) for replica in self.replicas]
         assert not any(SECRET.removeprefix("whsec_") in each for each in self.said)
         for replica in self.replicas:

@@ -2,6 +2,7 @@
 
 import asyncio
 import contextlib
+import select
 import socket
 import ssl
 import struct
@@ -36,6 +37,21 @@ class Arrival:
     status: int | None = None
     target: str = ""
     method: str = "POST"
+    transport: asyncio.Transport | None = field(default=None, compare=False, repr=False)
+
+    def is_abandoned(self) -> bool:
+        """Whether the sender has closed the connection by now. It asks the kernel, and only Linux tells.
+
+        The event loop takes more turns to report a closed connection than a new request, above all over TLS. So after a
+        stall of a few milliseconds, it reports the two in the wrong order.
+        """
+        if self.transport is None or self.transport.is_closing():
+            return True
+        if (descriptor := self.transport.get_extra_info("socket").fileno()) < 0:
+            return True
+        ends = select.poll()
+        ends.register(descriptor, select.POLLRDHUP)
+        return bool(ends.poll(0))
 
     @property
     def sequence(self) -> int:
@@ -129,7 +145,7 @@ class Receiver:
 
     With a `handler`, it reads no requests and records no `arrivals`: it runs the handler for each of its `connections`,
     and closes the connection when that returns. A `listener` takes the place of `host` and `port`, and is closed at
-    the end.
+    the end. With `cancels`, an answer is cancelled when its sender closes the connection.
     """
 
     answer: Answer = accept
@@ -140,6 +156,7 @@ class Receiver:
     handler: Handler | None = None
     tls: ssl.SSLContext | None = None
     listener: socket.socket | None = None
+    cancels: bool = False
     connections: list[Connection] = field(default_factory=list)
     _changed: asyncio.Condition = field(default_factory=asyncio.Condition, repr=False)
     _tasks: set[asyncio.Task[None]] = field(default_factory=set, repr=False)
@@ -179,7 +196,13 @@ class Receiver:
         started = time.monotonic()
         body = await request.read()
         arrival = Arrival(
-            request.path, request.headers.copy(), body, started, target=request.raw_path, method=request.method
+            request.path,
+            request.headers.copy(),
+            body,
+            started,
+            target=request.raw_path,
+            method=request.method,
+            transport=request.transport,
         )
         self.arrivals.append(arrival)
         await self._notify()
@@ -231,7 +254,7 @@ class Receiver:
             return lambda: asyncio.StreamReaderProtocol(asyncio.StreamReader(limit=4096), self._accepted)
         application = web.Application(client_max_size=16 * 1024 * 1024)
         application.router.add_route("*", "/{path:.*}", self._handle)
-        runner = web.AppRunner(application, access_log=None, shutdown_timeout=0.1)
+        runner = web.AppRunner(application, access_log=None, shutdown_timeout=0.1, handler_cancellation=self.cancels)
         await runner.setup()
         self._stack.push_async_callback(runner.cleanup)
         assert runner.server is not None
