@@ -1,12 +1,20 @@
-"""What every target shares: a count of what its cases came to, and texts that break things."""
+"""What all kinds of input share: a count of what its cases came to, and texts that break things."""
 
+import asyncio
 from collections import Counter
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
+from contextlib import AsyncExitStack, contextmanager
+from typing import Protocol
 
 from hypothesis import strategies as st
 
-# A test of hypothesis's, without its arguments.
-Check = Callable[[], None]
+
+class Fuzz(Protocol):
+    """The fixture `fuzz`."""
+
+    def __call__(self, check: Callable[[], None], *, share: float, each: int = 1) -> None:
+        """Gives a function with `@given` its `share` of all cases. One drawn value makes `each` cases."""
+
 
 SEEN: Counter[str] = Counter()
 # Stands for every secret; no error, no log and no page may show it.
@@ -15,8 +23,18 @@ SECRET = "hunter2-0123456789-0123456789"
 
 def came_to(what: str) -> None:
     """Counts a case."""
-    SEEN["cases"] += 1
     SEEN[what] += 1
+
+
+@contextmanager
+def own_loop() -> Iterator[tuple[asyncio.Runner, AsyncExitStack]]:
+    """A loop that a synchronous check can run, and a stack that is closed in it. The session's loop stays current."""
+    with asyncio.Runner(loop_factory=asyncio.new_event_loop) as runner:
+        stack = AsyncExitStack()
+        try:
+            yield runner, stack
+        finally:
+            runner.run(stack.aclose())
 
 
 # Each has broken some program: controls, text of other directions, half characters, what SQL, HTML, shells, YAML,

@@ -6,11 +6,10 @@ from urllib.parse import unquote
 import pytest
 from psycopg import errors
 
-from tests.stress.fuzz.rows import differences
 from tests.support.installation import Installation, Replica
+from tests.support.raw_requests import Wire, differences
 from tests.support.schema.rows import column, insert, subscribe, value
 from tests.support.table import Connection
-from tests.system.security.conftest import Wire
 
 SQL_TEXT = "'); DROP TABLE outbox.job; --"
 BREAKS = "a\r\nX-Injected: 1\r\n\r\nPOST /admin HTTP/1.1\r\n"

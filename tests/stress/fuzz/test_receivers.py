@@ -3,8 +3,6 @@
 import asyncio
 import itertools
 import socket
-from collections.abc import Iterator
-from contextlib import contextmanager
 from typing import Literal
 
 from hypothesis import given
@@ -13,15 +11,15 @@ from hypothesis import strategies as st
 from relay.http.sender import Sender
 from relay.model.delivery import Answer, ErrorClass, Fault
 from relay.model.destination import Destination
-from tests.stress.fuzz.answers import noise, pieces
-from tests.stress.fuzz.case import Check, came_to
+from tests.stress.fuzz.case import Fuzz, came_to, own_loop
+from tests.stress.fuzz.noise import noise, pieces
 from tests.support.receiver import Connection, receiving
 
 End = Literal["close", "reset", "stay"]
 _BODY = b'{"order": 42}'
 
 
-class Stage:
+class Player:
     """A server that plays `script` to a request for /noise, then does `end`; every other path gets its name back."""
 
     def __init__(self) -> None:
@@ -57,23 +55,23 @@ class Stage:
         return self.end == "stay"
 
 
-@contextmanager
-def opened() -> Iterator[Check]:
-    """A loop, a server and a sender with its kept connections for all cases."""
-    with asyncio.Runner() as runner:
-        stage, sender, names = Stage(), Sender(), itertools.count()
-        receiver = runner.run(receiving(stage.serve).__aenter__())
+def test_no_response_leaves_anything_in_the_next_one(fuzz: Fuzz) -> None:
+    # All cases share the sender, with its kept connections.
+    with own_loop() as (runner, stack):
+        player, names = Player(), itertools.count()
+        receiver = runner.run(stack.enter_async_context(receiving(player.serve)))
+        sender = runner.run(stack.enter_async_context(Sender()))
         origin = receiver.url("")
 
         async def case(script: list[bytes], end: End) -> None:
-            stage.script, stage.end = script, end
-            stage.played.clear()
+            player.script, player.end = script, end
+            player.played.clear()
             noisy = Destination("shop", f"{origin}/noise", deadline_s=0.05 if end == "stay" else 5.0)
             result = await sender.send(noisy, [], _BODY)
             assert isinstance(result, Answer | Fault)
             assert isinstance(result, Answer) or result.error_class is not ErrorClass.INTERNAL
             came_to("answers" if isinstance(result, Answer) else f"{result.error_class} faults")
-            await stage.played.wait()
+            await player.played.wait()
             # What is under way arrives: the loop looks at its sockets once a turn.
             for _ in range(3):
                 await asyncio.sleep(0)
@@ -81,7 +79,7 @@ def opened() -> Iterator[Check]:
             result = await sender.send(Destination("shop", origin + path, deadline_s=30.0), [], _BODY)
             assert isinstance(result, Answer), result
             assert (result.status, result.body) == (200, path.encode())
-            assert stage.open <= 2
+            assert player.open <= 2
             # A long run must not keep every connection.
             receiver.connections = [each for each in receiver.connections if not each.writer.is_closing()]
 
@@ -89,6 +87,4 @@ def opened() -> Iterator[Check]:
         def check(text: bytes, cuts: int, end: End) -> None:
             runner.run(case(pieces(text, cuts), end))
 
-        yield check
-        runner.run(sender.__aexit__(None, None, None))
-        runner.run(receiver.__aexit__(None, None, None))
+        fuzz(check, share=0.03)

@@ -14,7 +14,7 @@ from relay.rules.outcomes.classify import classify, requested_wait_s, retry_afte
 from relay.rules.requests.headers import header_fault, valid_traceparent, valid_tracestate
 from relay.rules.requests.signing import secret_bytes
 from relay.text.times import parse_time
-from tests.stress.fuzz.case import came_to, texts
+from tests.stress.fuzz.case import Fuzz, came_to, texts
 
 _DIGITS = st.from_regex(r"[0-9]{1,12}", fullmatch=True)
 _DATES = st.from_regex(
@@ -89,15 +89,14 @@ RULES = {
 }  # fmt: skip
 
 
-# A text as it is, twice, and its halves: what is nearly right breaks more than what is not.
-EACH = 4 * len(RULES)
+def test_each_rule_gives_a_value_or_its_own_error(fuzz: Fuzz) -> None:
+    @given(_text, _now)
+    def check(text: str, now_epoch_s: float) -> None:
+        # A text as it is, twice, and its halves: what is nearly right breaks more than what is not.
+        half = len(text) // 2
+        for each in (text, text + text, text[:half], text[half:]):
+            for name, rule in RULES.items():
+                came_to(name)
+                rule(each, now_epoch_s)
 
-
-@given(_text, _now)
-def check(text: str, now_epoch_s: float) -> None:
-    """One text for each of the rules."""
-    half = len(text) // 2
-    for each in (text, text + text, text[:half], text[half:]):
-        for name, rule in RULES.items():
-            came_to(name)
-            rule(each, now_epoch_s)
+    fuzz(check, share=0.44, each=4 * len(RULES))

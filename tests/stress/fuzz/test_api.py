@@ -1,28 +1,25 @@
 """Every route of the dashboard and of its API by the OpenAPI document and beyond it: an answer, and never a 5xx."""
 
-import asyncio
 import json
-from collections.abc import Iterator, Mapping
-from contextlib import contextmanager
+from collections.abc import Mapping
+from contextlib import AsyncExitStack
 from typing import Any
 from urllib.parse import quote, urlencode
 
 import httpx
-import psycopg
 from hypothesis import given
 from hypothesis import strategies as st
 
 from relay.database.connection.pool import Database
 from relay.database.schema.migrate import migrate
 from relay.endpoints.scope import Scope
-from relay.local.sandbox import Sandbox
 from relay.operator.endpoints.catalogue import sync_catalogue
 from relay.web.admin.openapi import document
-from tests.stress.fuzz.case import Check, came_to, texts
+from tests.stress.fuzz.case import Fuzz, came_to, own_loop, texts
+from tests.support.databases import connected
 from tests.support.endpoints.policy import policy
 from tests.support.endpoints.rows import URL, added
-from tests.support.postgres import Postgres
-from tests.support.web.dashboard import TOKENS, Site, form_token, log_in, site
+from tests.support.web.dashboard import TOKENS, form_token, log_in, site
 from tests.support.web.seed import seed
 
 _DOCUMENT = document()
@@ -89,20 +86,11 @@ _places = st.one_of(_numbers.map(str), st.sampled_from(["billing", "search", "no
 )
 
 
-@contextmanager
-def opened() -> Iterator[Check]:
-    """The site over a seeded outbox, and an administrator's browser and program."""
-    with (
-        Sandbox() as sandbox,
-        Postgres(sandbox, tcp=True, options={"fsync": "off"}) as postgres,
-        asyncio.Runner() as runner,
-    ):
-        dsn = postgres.create_database("fuzz")
-        runner.run(migrate(dsn, endpoints=True))
-        endpoint = runner.run(_endpoint_of_acme(dsn))
-        context = site(dsn, endpoints=_POLICY)
-        found = runner.run(context.__aenter__())
-        program, browser, token = runner.run(_clients(found, dsn))
+def test_no_request_gets_a_server_error(fuzz: Fuzz, new_database: str) -> None:
+    with own_loop() as (runner, stack):
+        runner.run(migrate(new_database, endpoints=True))
+        endpoint = runner.run(_endpoint_of_acme(new_database))
+        program, browser, token = runner.run(_clients(stack, new_database))
 
         @given(st.sampled_from(_ROUTES), _places, _asked, _content, _headers)
         def check(
@@ -125,9 +113,7 @@ def opened() -> Iterator[Check]:
             came_to(f"answered {answer.status_code // 100}xx")
             _well(answer)
 
-        yield check
-        runner.run(_end(program, browser))
-        runner.run(context.__aexit__(None, None, None))
+        fuzz(check, share=0.02)
 
 
 async def _endpoint_of_acme(dsn: str) -> str:
@@ -136,17 +122,15 @@ async def _endpoint_of_acme(dsn: str) -> str:
         return await added(Scope(database, _POLICY, "acme", "fuzz"))
 
 
-async def _clients(found: Site, dsn: str) -> tuple[httpx.AsyncClient, httpx.AsyncClient, str]:
-    async with await psycopg.AsyncConnection.connect(dsn, autocommit=True) as connection:
+async def _clients(stack: AsyncExitStack, dsn: str) -> tuple[httpx.AsyncClient, httpx.AsyncClient, str]:
+    """An administrator's program and browser at the dashboard of a seeded outbox, and the token for its forms."""
+    found = await stack.enter_async_context(site(dsn, endpoints=_POLICY))
+    async with connected(dsn) as connection:
         await seed(connection)
-    browser = found.browser()
+    program = await stack.enter_async_context(found.program(TOKENS["admin"]))
+    browser = await stack.enter_async_context(found.browser())
     await log_in(browser, TOKENS["admin"], name="Ada")
-    return found.program(TOKENS["admin"]), browser, form_token(await browser.get("/admin/"))
-
-
-async def _end(*clients: httpx.AsyncClient) -> None:
-    for client in clients:
-        await client.aclose()
+    return program, browser, form_token(await browser.get("/admin/"))
 
 
 def _quoted(place: str) -> str:

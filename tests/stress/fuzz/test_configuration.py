@@ -2,9 +2,8 @@
 
 import json
 import re
-import tempfile
-from collections.abc import Iterator, Mapping
-from contextlib import contextmanager, suppress
+from collections.abc import Mapping
+from contextlib import suppress
 from pathlib import Path
 from typing import Any
 from warnings import catch_warnings
@@ -20,7 +19,7 @@ from relay.http.connections import dial
 from relay.model.delivery import Job
 from relay.rules.access import egress
 from relay.rules.requests.headers import headers
-from tests.stress.fuzz.case import NASTY, SECRET, Check, came_to, texts
+from tests.stress.fuzz.case import NASTY, SECRET, Fuzz, came_to, texts
 
 _EXAMPLE = (Path(__file__).parents[3] / "relay.example.yaml").read_text().replace("{ file: /run", "{ env: H } # {")
 _SIGNING = "whsec_" + "QUJD" * 8
@@ -135,26 +134,23 @@ _variables = st.dictionaries(
 )
 
 
-@contextmanager
-def opened() -> Iterator[Check]:
-    """A folder for the file."""
-    with tempfile.TemporaryDirectory() as folder:
-        file = Path(folder) / "relay.yaml"
+def test_a_configuration_works_or_is_refused_with_its_place(fuzz: Fuzz, tmp_path: Path) -> None:
+    file = tmp_path / "relay.yaml"
 
-        @given(_file, st.just({}) | _variables)
-        def check(content: bytes, environment: Mapping[str, str]) -> None:
-            file.write_bytes(content)
-            with catch_warnings(record=True, action="always") as printed:
-                try:
-                    _use(load(file, {**_ENVIRONMENT, **environment}))
-                except ConfigError as error:
-                    came_to("refused")
-                    _explained(str(error))
-                else:
-                    came_to("loaded")
-            assert not printed, "a library printed a warning, which may quote a line"
+    @given(_file, st.just({}) | _variables)
+    def check(content: bytes, environment: Mapping[str, str]) -> None:
+        file.write_bytes(content)
+        with catch_warnings(record=True, action="always") as printed:
+            try:
+                _use(load(file, {**_ENVIRONMENT, **environment}))
+            except ConfigError as error:
+                came_to("refused")
+                _explained(str(error))
+            else:
+                came_to("loaded")
+        assert not printed, "a library printed a warning, which may quote a line"
 
-        yield check
+    fuzz(check, share=0.05)
 
 
 def _use(settings: Settings) -> None:

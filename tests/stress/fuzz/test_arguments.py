@@ -1,21 +1,21 @@
 """Command lines: usage, a sentence and an exit code of the table in relay.cli, and never a traceback."""
 
-import json
 import os
 import signal
 from collections.abc import Iterator, Mapping
-from contextlib import contextmanager
+from functools import partial
+from pathlib import Path
 
 import click
 import psycopg
+import pytest
 from click.testing import CliRunner
 from hypothesis import given
 from hypothesis import strategies as st
 
 from relay.cli.main import main
-from relay.local.sandbox import Sandbox
-from tests.stress.fuzz.case import SECRET, Check, came_to, texts
-from tests.support.postgres import Postgres
+from tests.stress.fuzz.case import SECRET, Fuzz, came_to, texts
+from tests.support.configuration import write
 
 # They do not end by themselves.
 _ENDLESS = {"run", "portal", "demo", "listen", "tail"}
@@ -58,29 +58,29 @@ def _line(draw: st.DrawFn) -> list[str]:
     return words + draw(st.sampled_from([[]] * 9 + [["--nonsense"]]) | st.lists(_argument, max_size=1))
 
 
-@contextmanager
-def opened() -> Iterator[Check]:
-    """A database with the schema, a configuration, and one that leads nowhere."""
-    with Sandbox() as sandbox, Postgres(sandbox, tcp=True, options={"fsync": "off"}) as postgres:
-        dsn = postgres.create_database("fuzz")
-        file = sandbox.path / "relay.yaml"
-        hook = {"url": "http://127.0.0.1:9/", "signed": False, "topics": ["*"], "headers": {"X-A": {"env": "TOKEN"}}}
-        file.write_text(json.dumps({"destinations": {"billing": hook}}))
-        runner = CliRunner()
-        usual = {"RELAY_CONFIG": str(file), "RELAY_DATABASE_DSN": f"{dsn}?password={SECRET}", "TOKEN": SECRET}
-        before = signal.getsignal(signal.SIGTERM)
-        assert runner.invoke(main, ["migrate"], env=usual).exit_code == 0
-        with psycopg.connect(dsn, autocommit=True) as owner:
-            owner.execute("INSERT INTO outbox.job (topic, destination, payload) VALUES ('t', 'billing', '{}')")
+def test_a_command_line_ends_in_a_sentence_and_a_documented_code(
+    fuzz: Fuzz, new_database: str, tmp_path: Path, request: pytest.FixtureRequest
+) -> None:
+    file = tmp_path / "relay.yaml"
+    hook = {"url": "http://127.0.0.1:9/", "signed": False, "topics": ["*"], "headers": {"X-A": {"env": "TOKEN"}}}
+    write(file, {"destinations": {"billing": hook}})
+    usual = {"RELAY_CONFIG": str(file), "RELAY_DATABASE_DSN": f"{new_database}?password={SECRET}", "TOKEN": SECRET}
+    # Otherwise a drawn connection string without a host would lead to this machine's own PostgreSQL.
+    usual["PGHOST"] = str(tmp_path)
+    # The commands run in this process, and some set a handler.
+    request.addfinalizer(partial(signal.signal, signal.SIGTERM, signal.getsignal(signal.SIGTERM)))
+    runner = CliRunner()
+    assert runner.invoke(main, ["migrate"], env=usual).exit_code == 0
+    with psycopg.connect(new_database, autocommit=True) as owner:
+        owner.execute("INSERT INTO outbox.job (topic, destination, payload) VALUES ('t', 'billing', '{}')")
 
-            @given(_line(), _environment)
-            def check(words: list[str], environment: Mapping[str, str]) -> None:
-                done = runner.invoke(main, words, env={**usual, **environment})
-                came_to(f"code {done.exit_code}")
-                assert done.exception is None or isinstance(done.exception, SystemExit), done.exc_info
-                assert 0 <= done.exit_code <= 5
-                assert SECRET not in done.output
-                assert done.exit_code in (0, 1) or done.output.strip(), "no sentence"
+    @given(_line(), _environment)
+    def check(words: list[str], environment: Mapping[str, str]) -> None:
+        done = runner.invoke(main, words, env={**usual, **environment})
+        came_to(f"code {done.exit_code}")
+        assert done.exception is None or isinstance(done.exception, SystemExit), done.exc_info
+        assert 0 <= done.exit_code <= 5
+        assert SECRET not in done.output
+        assert done.exit_code in (0, 1) or done.output.strip(), "no sentence"
 
-            yield check
-        signal.signal(signal.SIGTERM, before)
+    fuzz(check, share=0.01)

@@ -1,0 +1,32 @@
+"""Whatever comes in from outside, drawn by Hypothesis from the seed. Each file has one kind of input."""
+
+import math
+from collections.abc import Callable
+
+import hypothesis
+import pytest
+from hypothesis import HealthCheck, Phase
+
+from tests.stress.fuzz.case import SEEN, Fuzz
+from tests.support.scenario import Length
+
+
+@pytest.fixture
+def fuzz(length: Length, seed: int, report: Callable[[object], None]) -> Fuzz:
+    """Runs a check. The first case that fails is made as small as it gets, and is shown."""
+
+    def run(check: Callable[[], None], *, share: float, each: int = 1) -> None:
+        limits = hypothesis.settings(
+            max_examples=math.ceil(length(6_000, 200_000) * share / each),
+            database=None,
+            phases=(Phase.generate, Phase.shrink),
+            suppress_health_check=list(HealthCheck),
+            report_multiple_bugs=False,
+        )
+        SEEN.clear()
+        try:
+            limits(hypothesis.seed(seed)(check))()
+        finally:
+            report(f"{SEEN.total()} cases: {', '.join(f'{count} {what}' for what, count in sorted(SEEN.items()))}")
+
+    return run

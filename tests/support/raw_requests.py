@@ -1,0 +1,77 @@
+"""Requests as their bytes arrived, which `Receiver` would parse and so tidy up, compared with their jobs' rows."""
+
+from dataclasses import dataclass, field
+from typing import Any
+from urllib.parse import unquote
+
+from relay import __version__
+from relay.rules.requests.headers import valid_traceparent, valid_tracestate
+from tests.support.sink import ANSWER, Sink, parts
+from tests.support.waiting import eventually
+
+#: The first line, the headers in order, and the body.
+Request = tuple[bytes, list[tuple[str, str]], bytes]
+
+
+@dataclass
+class Wire:
+    """The URL of a sink that was given `take`, and the requests that arrived."""
+
+    url: str = ""
+    requests: list[Request] = field(default_factory=list)
+
+    def take(self, sink: Sink, _head: bytes, request: bytes) -> None:
+        """Records the request, and answers 204."""
+        self.requests.append(parts(request))
+        sink.transport.write(ANSWER)
+
+    def has(self, *jobs: int) -> bool:
+        """Whether each of these jobs has arrived."""
+        return {*jobs} <= {sequence(each) for each in self.requests}
+
+    async def wait_for(self, *jobs: int) -> list[Request]:
+        """Waits for the requests of these jobs, and returns them in this order."""
+        await eventually(lambda: self.has(*jobs), f"the jobs {jobs}")
+        return [next(each for each in self.requests if sequence(each) == job) for job in jobs]
+
+
+def sequence(request: Request) -> int:
+    """The id of its job."""
+    return int(dict(request[1])["Relay-Sequence"])
+
+
+def differences(request: Request, columns: dict[str, Any]) -> list[str]:
+    """What did not arrive as it was inserted, or arrived though it was not inserted."""
+    first, pairs, body = request
+    given = {name: value for name, value in columns.items() if value is not None}
+    headers = dict(pairs)
+    own = given["headers"].obj or {} if "headers" in given else {}
+    wanted = {
+        "Host": headers["Host"],
+        "Content-Length": str(len(body)),
+        "Content-Type": given.get("content_type", "application/json"),
+        "User-Agent": f"outbox-relay/{__version__}",
+        "Idempotency-Key": given.get("idempotency_key", headers["Idempotency-Key"]),
+        "Relay-Sequence": headers["Relay-Sequence"],
+        "Relay-Attempt": "1",
+        "Relay-Topic": given["topic"],
+        **({"Relay-Entity-Key": given["entity_key"]} if "entity_key" in given else {}),
+        **_trace(given),
+        **({} if "accept" in map(str.lower, own) else {"Accept": "*/*"}),
+        **own,
+    }
+    for name in ("Relay-Topic", "Relay-Entity-Key"):
+        if name in headers:
+            headers[name] = unquote(headers[name], errors="strict")
+    payload = given["payload"].encode() if "payload" in given else given["body"]
+    found = [name for name in {*wanted, *headers} if wanted.get(name) != headers.get(name)]
+    found += ["twice"] if len(pairs) != len(headers) else []
+    found += ["request line"] if first != b"POST / HTTP/1.1" else []
+    return [*found, *(["body"] if body != payload else [])]
+
+
+def _trace(given: dict[str, Any]) -> dict[str, str]:
+    if not valid_traceparent(given.get("traceparent", "")):
+        return {}
+    state = {"tracestate": given["tracestate"]} if valid_tracestate(given.get("tracestate", "")) else {}
+    return {"traceparent": given["traceparent"], **state}
