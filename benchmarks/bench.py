@@ -13,8 +13,8 @@ from dataclasses import replace
 
 from benchmarks import deliveries, flat, insert, long, many
 from benchmarks.compared import FULL, QUICK, compare
-from benchmarks.measure import Bench
-from benchmarks.rig import receiver
+from benchmarks.counter import receiver
+from benchmarks.drains import Drains
 from benchmarks.sides import LEFT_OUT
 from benchmarks.stage import watched
 from relay.local.sandbox import Sandbox
@@ -48,9 +48,9 @@ def main() -> None:
         report |= flatness(postgres, quick=quick)
         report |= many.crowd(sandbox, postgres, 10 if quick else 30)
         if not quick:
-            bench = Bench(sandbox, postgres, url)
-            deliveries.table(deliveries.deliveries(bench, amounts.jobs // 4, 4096, pairs=3, rounds=1), 4096)
-            report |= long.beside(sandbox, postgres, bench, amounts.jobs, long.SECONDS)
+            drains = Drains(sandbox, postgres, url)
+            deliveries.table(deliveries.deliveries(drains, amounts.jobs // 4, 4096, pairs=3, rounds=1), 4096)
+            report |= long.beside(sandbox, postgres, drains, amounts.jobs, long.SECONDS)
     report |= insert.report()
     if not quick:
         long.alone(long.SECONDS)

@@ -4,7 +4,8 @@ import math
 import time
 from dataclasses import dataclass
 
-from benchmarks.rig import NAME, Rig
+from benchmarks.jobs import NAME
+from benchmarks.rig import Rig
 from relay.database.connection.pool import Database
 from relay.engine.claim.search import WIDEST
 from relay.model.delivery import Settlement

@@ -17,7 +17,7 @@ from contextlib import AsyncExitStack, asynccontextmanager
 from dataclasses import dataclass
 from itertools import product
 
-from benchmarks.rig import receiver
+from benchmarks.counter import receiver
 from relay.database.schema.migrate import migrate
 from relay.local.sandbox import Sandbox
 from tests.support import configuration

@@ -6,7 +6,7 @@ from dataclasses import dataclass
 from typing import Any
 
 from benchmarks import deliveries, hot, idle, life, race, rest, trickle
-from benchmarks.measure import Bench
+from benchmarks.drains import Drains
 from benchmarks.running import running
 from benchmarks.sides import PEERS, RELAY, Side
 from relay.local.sandbox import Sandbox
@@ -36,8 +36,8 @@ FULL = Amounts(jobs=20_000, pairs=5, rounds=3, probes=1_000, trickle_s=20, rest_
 
 def compare(sandbox: Sandbox, postgres: Postgres, url: str, amounts: Amounts) -> dict[str, Any]:
     """Measures everything, prints the tables, and returns the figures for the last line."""
-    bench = Bench(sandbox, postgres, url)
-    found = deliveries.deliveries(bench, amounts.jobs, 500, pairs=amounts.pairs, rounds=amounts.rounds)
+    drains = Drains(sandbox, postgres, url)
+    found = deliveries.deliveries(drains, amounts.jobs, 500, pairs=amounts.pairs, rounds=amounts.rounds)
     deliveries.table(found, 500)
     lives = life.lives(sandbox, postgres, url, amounts.jobs, amounts.rounds)
     life.table(lives)
@@ -55,7 +55,7 @@ def compare(sandbox: Sandbox, postgres: Postgres, url: str, amounts: Amounts) ->
     }
     if amounts.race:
         fastest = max(PEERS, key=lambda peer: columns["jobs_per_s"][peer.system])
-        report["jobs_per_s_by_turns"] = {fastest.system: round(race.race(bench, fastest).ratio, 2)}
+        report["jobs_per_s_by_turns"] = {fastest.system: round(race.race(drains, fastest).ratio, 2)}
     return report
 
 

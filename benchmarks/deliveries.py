@@ -6,8 +6,8 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 
 from benchmarks.alone import chosen
-from benchmarks.measure import Bench, Figures
-from benchmarks.rig import receiver
+from benchmarks.counter import receiver
+from benchmarks.drains import Drained, Drains
 from benchmarks.sides import LEAN_TEXTBOOK, ONE_A_LANE, PEERS, RELAY, SLOTS, TEXTBOOK, TWENTY_LANES, Side
 
 OTHERS = (ONE_A_LANE, TWENTY_LANES, TEXTBOOK, LEAN_TEXTBOOK, *PEERS)
@@ -28,7 +28,7 @@ SHARES = {
 class Deliveries:
     """Of each side the turn with the median of the client's time, and the relay beside the bare loop in each pair."""
 
-    by_side: Mapping[str, Figures]
+    by_side: Mapping[str, Drained]
     vs_bare: Sequence[float]
 
     @property
@@ -47,21 +47,21 @@ def paired(bare_ms: Sequence[float], relay_ms: Sequence[float]) -> list[float]:
     return [(before + after) / 2 / between for (before, after), between in zip(around, relay_ms, strict=True)]
 
 
-def _median(turns: Sequence[Figures]) -> Figures:
+def _median(turns: Sequence[Drained]) -> Drained:
     return sorted(turns, key=lambda figures: figures.client_ms)[len(turns) // 2]
 
 
 def deliveries(
-    bench: Bench, jobs: int, payload_bytes: int, *, pairs: int, rounds: int, others: Sequence[Side] = OTHERS
+    drains: Drains, jobs: int, payload_bytes: int, *, pairs: int, rounds: int, others: Sequence[Side] = OTHERS
 ) -> Deliveries:
     """The relay and the bare loop by turns, so many pairs; then every other side, so many rounds."""
-    bare, relay = [bench.bare("aiohttp", jobs, payload_bytes)], []
+    bare, relay = [drains.bare("aiohttp", jobs, payload_bytes)], []
     for _ in range(pairs):
-        relay.append(bench.deliveries(RELAY, jobs, payload_bytes))
-        bare.append(bench.bare("aiohttp", jobs, payload_bytes))
-    turns: list[Sequence[Figures]] = [bare, [bench.bare("sender", jobs, payload_bytes)], relay]
+        relay.append(drains.deliveries(RELAY, jobs, payload_bytes))
+        bare.append(drains.bare("aiohttp", jobs, payload_bytes))
+    turns: list[Sequence[Drained]] = [bare, [drains.bare("sender", jobs, payload_bytes)], relay]
     by_round = [
-        [bench.deliveries(side, int(jobs * SHARES.get(side.name, 1)), payload_bytes) for side in others]
+        [drains.deliveries(side, int(jobs * SHARES.get(side.name, 1)), payload_bytes) for side in others]
         for _ in range(rounds)
     ]
     turns += zip(*by_round, strict=True)
@@ -135,8 +135,8 @@ def columns(found: Deliveries) -> dict[str, Mapping[str, float]]:
 def main() -> None:
     """Prints the table of the sides that the command line names, beside the bare loops."""
     with chosen(__doc__, OTHERS, jobs=3_000) as (sandbox, postgres, sides, jobs), receiver(0) as url:
-        bench = Bench(sandbox, postgres, url)
-        table(deliveries(bench, int(jobs), 500, pairs=3, rounds=1, others=sides), 500)
+        drains = Drains(sandbox, postgres, url)
+        table(deliveries(drains, int(jobs), 500, pairs=3, rounds=1, others=sides), 500)
 
 
 if __name__ == "__main__":

@@ -14,7 +14,7 @@ import psycopg
 
 from relay.database.schema.migrate import migrate
 from relay.local.sandbox import Sandbox
-from tests.integration.engine import test_claim_cost as claims
+from tests.support.engine import claim_cost as claims
 from tests.support.engine.jobs import ranges
 from tests.support.engine.plan import Planner
 from tests.support.postgres import Postgres

@@ -13,6 +13,8 @@ import sys
 from collections.abc import Mapping
 from typing import Any
 
+from tests.support.baseline import BASELINE
+
 # A dotted name is a nested figure. Tighten a bound when the relay improves.
 FLOORS = {
     "pg_cpu_vs_textbook": 4.0,
@@ -42,14 +44,6 @@ CEILINGS = {
     "idle_statements_per_min": 70,
     "trickle.statements.relay": 4,
     "trickle.claims.relay": 2.5,
-}
-# Measured, and how much more is let pass: what depends on how full batches are varies with the machine.
-BASELINE = {
-    "wal_bytes.unordered": (630, 1.3),
-    "wal_bytes.ordered": (830, 1.3),
-    "buffers_per_job": (20.2, 1.2),
-    "dead_tuples_per_job": (2.05, 1.1),
-    "statements_per_job": (0.03, 5.0),
 }
 
 

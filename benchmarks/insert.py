@@ -27,7 +27,7 @@ import psycopg
 from psycopg import pq
 
 from benchmarks import cpu, gate, textbook
-from benchmarks.rig import PAYLOAD
+from benchmarks.jobs import PAYLOAD
 from relay.database.schema.migrate import migrate
 from relay.database.schema.migration import migrations
 from relay.local.sandbox import Sandbox

@@ -8,7 +8,8 @@ from dataclasses import dataclass
 import psycopg
 
 from benchmarks.bare import with_sender
-from benchmarks.rig import NAME, Rig
+from benchmarks.jobs import NAME
+from benchmarks.rig import Rig
 from relay.database.connection.pool import Database
 from relay.engine.dispatch.dispatcher import CHAIN_LIMIT
 from relay.model.claim import Range

@@ -8,7 +8,9 @@ import json
 import sys
 import time
 
-from benchmarks.rig import NAME, PAYLOAD, Rig, arrived
+from benchmarks.counter import arrived
+from benchmarks.jobs import NAME, PAYLOAD
+from benchmarks.rig import Rig
 from relay.local.sandbox import Sandbox
 from tests.support.postgres import Postgres
 

@@ -14,10 +14,11 @@ import psycopg
 
 from benchmarks import cpu
 from benchmarks.alone import chosen
+from benchmarks.counter import receiver
 from benchmarks.deliveries import SHARES
-from benchmarks.measure import Bench, sessions_ended
+from benchmarks.drains import Drains, sessions_ended
+from benchmarks.jobs import PAYLOAD
 from benchmarks.peers.verbs import Job
-from benchmarks.rig import PAYLOAD, receiver
 from benchmarks.sides import ONE_A_LANE, PEERS, RELAY, SLOTS, Side
 from benchmarks.stage import WARM_UP, Stage, without_autovacuum
 from relay.local.sandbox import Sandbox
@@ -100,13 +101,13 @@ def lives(
     sandbox: Sandbox, postgres: Postgres, url: str, jobs: int, rounds: int, sides: Sequence[Side] = SIDES
 ) -> dict[str, Life]:
     """The median cost of each step, by side. In a round the sides deliver and delete one after the other."""
-    bench, found = Bench(sandbox, postgres, url), {side.name: ([], [], []) for side in sides}
+    drains, found = Drains(sandbox, postgres, url), {side.name: ([], [], []) for side in sides}
     with psycopg.connect(postgres.dsn(), autocommit=True) as watcher, without_autovacuum(watcher):
         for _ in range(rounds):
             stages = [Stage(sandbox, postgres, side) for side in sides]
             for stage in stages:
                 _, deliveries, deletions = found[stage.side.name]
-                delivered = bench.deliver(stage, int(jobs * SHARES.get(stage.side.name, 1)), len(PAYLOAD))
+                delivered = drains.deliver(stage, int(jobs * SHARES.get(stage.side.name, 1)), len(PAYLOAD))
                 deliveries.append(Cost(delivered.postgres_ms, delivered.wal_bytes / delivered.jobs))
                 deletions.append(_deletion(postgres, stage, WARM_UP * SLOTS + delivered.jobs))
             # After the deliveries, because the relay's destination subscribes when its replica starts.

@@ -5,8 +5,8 @@ from dataclasses import replace
 
 from benchmarks import load, many, producers, replicas, size, workers
 from benchmarks.compared import QUICK, compare
-from benchmarks.measure import Bench
-from benchmarks.rig import receiver
+from benchmarks.counter import receiver
+from benchmarks.drains import Drains
 from benchmarks.sides import RELAY
 from benchmarks.stage import watched
 from benchmarks.steady import steady
@@ -21,9 +21,9 @@ OLDER = "15"
 SECONDS = 4.0
 
 
-def old_backlog(bench: Bench, jobs: int) -> dict[str, object]:
+def old_backlog(drains: Drains, jobs: int) -> dict[str, object]:
     """The log of jobs that waited through a checkpoint."""
-    old = bench.deliveries(RELAY, jobs, 500, checkpoint=True)
+    old = drains.deliveries(RELAY, jobs, 500, checkpoint=True)
     print(f"\nof a backlog older than the last checkpoint: {old.wal_bytes / old.jobs:.0f} bytes of WAL a job, since "
           "the first change of each page logs it whole", flush=True)  # fmt: skip
     return {"wal_bytes_per_job_after_a_checkpoint": round(old.wal_bytes / old.jobs)}
@@ -46,7 +46,7 @@ def slow_receivers(sandbox: Sandbox, postgres: Postgres, seconds: float) -> dict
     for slots in IN_FLIGHT:
         ours = steady(sandbox, postgres, RELAY, slots, ANSWER_S, seconds)
         with receiver(1000 * ANSWER_S) as url:
-            bare = Bench(sandbox, postgres, url).bare("aiohttp", BARE_ROUNDS * slots, 500, slots)
+            bare = Drains(sandbox, postgres, url).bare("aiohttp", BARE_ROUNDS * slots, 500, slots)
         of_ideal[slots], of_bare[slots] = round(ours.of_ideal, 3), round(ours.per_s * bare.wall_s / bare.jobs, 3)
         print(f"{slots:10}{ours.per_s:8.0f}{ours.of_ideal:10.2f}{of_bare[slots]:9.2f}{ours.client_core:11.2f}",
               flush=True)  # fmt: skip
@@ -60,9 +60,9 @@ def memory(sandbox: Sandbox, postgres: Postgres) -> None:
         print(f"{sized.case:44}{sized.idle_mib:6.0f}{sized.peak_mib:6.0f}", flush=True)
 
 
-def beside(sandbox: Sandbox, postgres: Postgres, bench: Bench, jobs: int, seconds: float) -> dict[str, object]:
+def beside(sandbox: Sandbox, postgres: Postgres, drains: Drains, jobs: int, seconds: float) -> dict[str, object]:
     """What needs a server that is its own."""
-    report = old_backlog(bench, jobs)
+    report = old_backlog(drains, jobs)
     under_load(sandbox, postgres, seconds)
     report |= slow_receivers(sandbox, postgres, seconds)
     many.table(many.many(sandbox, postgres, seconds))

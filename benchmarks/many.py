@@ -17,7 +17,9 @@ from dataclasses import dataclass
 import psycopg
 
 from benchmarks import cpu
-from benchmarks.rig import NAME, Rig, receiver
+from benchmarks.counter import receiver
+from benchmarks.jobs import NAME
+from benchmarks.rig import Rig
 from benchmarks.stage import watched
 from relay.local.sandbox import Sandbox
 from tests.support.ports import free_port

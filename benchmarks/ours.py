@@ -16,8 +16,8 @@ from pathlib import Path
 
 import psycopg
 
+from benchmarks.jobs import NAME
 from benchmarks.peers.verbs import Job, Put, obey
-from benchmarks.rig import NAME
 from relay.config.sections import RetentionSection
 from relay.database.connection.pool import Database
 from relay.database.schema.migrate import migrate

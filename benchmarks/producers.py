@@ -18,8 +18,10 @@ from typing import NamedTuple
 import psycopg
 
 from benchmarks import cpu
+from benchmarks.counter import receiver
+from benchmarks.jobs import NAME, PAYLOAD
 from benchmarks.ours import BY_TOPIC
-from benchmarks.rig import NAME, PAYLOAD, Rig, receiver
+from benchmarks.rig import Rig
 from relay.local.sandbox import Sandbox
 from tests.support.postgres import Postgres
 

@@ -12,7 +12,7 @@ from collections import Counter
 from dataclasses import replace
 from pathlib import Path
 
-from benchmarks.rig import receiver
+from benchmarks.counter import receiver
 from benchmarks.sides import RELAY
 from benchmarks.stage import Stage, watched
 from relay.local.sandbox import Sandbox

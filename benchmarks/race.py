@@ -5,9 +5,9 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 
 from benchmarks.alone import chosen
+from benchmarks.counter import receiver
 from benchmarks.deliveries import paired
-from benchmarks.measure import Bench
-from benchmarks.rig import receiver
+from benchmarks.drains import Drains
 from benchmarks.sides import PEERS, RELAY, Side
 
 JOBS = 20_000
@@ -32,12 +32,12 @@ class Race:
         return statistics.median(self.ratios)
 
 
-def race(bench: Bench, peer: Side, jobs: int = JOBS, turns: int = TURNS) -> Race:
+def race(drains: Drains, peer: Side, jobs: int = JOBS, turns: int = TURNS) -> Race:
     """Prints and returns how many times faster the relay is than the peer just before and after it."""
-    theirs, ours = [bench.deliveries(peer, jobs, 500)], []
+    theirs, ours = [drains.deliveries(peer, jobs, 500)], []
     for _ in range(turns):
-        ours.append(bench.deliveries(RELAY, jobs, 500))
-        theirs.append(bench.deliveries(peer, jobs, 500))
+        ours.append(drains.deliveries(RELAY, jobs, 500))
+        theirs.append(drains.deliveries(peer, jobs, 500))
     our_s, their_s = (statistics.median(each.wall_s for each in side) for side in (ours, theirs))
     our_ms, their_ms = (statistics.median(each.client_ms for each in side) for side in (ours, theirs))
     ratios = sorted(paired([each.wall_s for each in theirs], [each.wall_s for each in ours]))
@@ -54,7 +54,7 @@ def main() -> None:
     """Races the peers that the command line names."""
     with chosen(__doc__, PEERS, jobs=JOBS) as (sandbox, postgres, peers, jobs), receiver(0) as url:
         for peer in peers:
-            race(Bench(sandbox, postgres, url), peer, int(jobs))
+            race(Drains(sandbox, postgres, url), peer, int(jobs))
 
 
 if __name__ == "__main__":

@@ -11,7 +11,8 @@ from dataclasses import dataclass
 
 import psycopg
 
-from benchmarks.rig import NAME, PAYLOAD, Rig
+from benchmarks.jobs import NAME, PAYLOAD
+from benchmarks.rig import Rig
 from benchmarks.stage import watched
 from relay.database.connection.pool import Database
 from relay.engine.dispatch.dispatcher import CHAIN_LIMIT

@@ -13,7 +13,7 @@ import time
 from dataclasses import asdict, dataclass
 
 from benchmarks import cpu
-from benchmarks.rig import arrived, receiver
+from benchmarks.counter import arrived, receiver
 from benchmarks.sides import ONE_A_LANE
 from benchmarks.stage import Stage, watched
 from relay.local.sandbox import Sandbox

@@ -2,66 +2,25 @@
 
 import asyncio
 import json
-import os
 import subprocess
 import sys
 import time
 from collections.abc import Iterator, Mapping
 from contextlib import AbstractContextManager, contextmanager
-from pathlib import Path
 from typing import Any
 
-import httpx
 import psycopg
 
-from benchmarks.tls import Chain
+from benchmarks.counter import receiver
+from benchmarks.jobs import NAME
+from benchmarks.stage import ENVIRONMENT
 from relay.database.schema.migrate import migrate
 from relay.local.sandbox import Sandbox
 from tests.support.postgres import Postgres
+from tests.support.program import ROOT
 
-ROOT = Path(__file__).parents[1]
-NAME = "bench"
-#: JSON of 500 bytes.
-PAYLOAD = json.dumps("x" * 498)
-ENVIRONMENT = {
-    # The relay refuses a variable with its prefix that names no setting.
-    **{name: value for name, value in os.environ.items() if not name.startswith("RELAY_TEST_")},
-    "BENCH_SECRET": "whsec_c2VjcmV0LWZvci10aGUtYmVuY2htYXJrLW9ubHk=",
-    "PYTHONPATH": str(ROOT),
-}
 _REPLICAS = b"SELECT count(*) FROM pg_stat_activity WHERE application_name LIKE 'relay %' AND datname = current_catalog"
 _LEFT = b"SELECT count(*) FROM outbox.job WHERE status <> 'done'"
-# A new client loads all root certificates. One for each poll would take a third of a core from the measured side.
-_CLIENT = httpx.Client(trust_env=False, timeout=60, limits=httpx.Limits(max_keepalive_connections=0))
-
-
-def counted(url: str, *, forget: bool = False) -> dict[str, Any]:
-    """What a `receiver` has counted. With `forget` it starts again at 0."""
-    counts: dict[str, Any] = _CLIENT.get(
-        httpx.URL(url).copy_with(scheme="http", path="/" if forget else "/count")
-    ).json()
-    return counts
-
-
-def arrived(url: str, *, forget: bool = False) -> tuple[int, int]:
-    """How many requests, and how many different jobs, a `receiver` has counted."""
-    counts = counted(url, forget=forget)
-    return counts["requests"], counts["keys"]
-
-
-@contextmanager
-def receiver(delay_ms: float, chain: Chain | None = None, *, resumes: bool = False) -> Iterator[str]:
-    """A receiver that answers after `delay_ms`; its URL. With a `chain` it speaks TLS, and may resume sessions."""
-    tls = ["--certificate", str(chain.certificate), *["--resumes"] * resumes] if chain else []
-    process = subprocess.Popen(
-        [sys.executable, "-m", "tests.support.sink", str(delay_ms), *tls],
-        stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True, cwd=ROOT,
-    )  # fmt: skip
-    try:
-        assert process.stdout is not None
-        yield f"{'https' if chain else 'http'}://127.0.0.1:{process.stdout.readline().strip()}/"
-    finally:
-        process.communicate()
 
 
 class Rig:

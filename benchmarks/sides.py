@@ -6,8 +6,8 @@ from dataclasses import dataclass, field, replace
 from pathlib import Path
 
 from benchmarks.peers import runtimes
-from benchmarks.rig import ROOT
 from benchmarks.tls import Chain
+from tests.support.program import ROOT
 
 SLOTS = 64
 _HERE = Path(__file__).parent

@@ -7,7 +7,7 @@ from collections.abc import Iterator
 from dataclasses import dataclass, replace
 from pathlib import Path
 
-from benchmarks.rig import receiver
+from benchmarks.counter import receiver
 from benchmarks.sides import RELAY, SLOTS
 from benchmarks.stage import Stage
 from relay.local.sandbox import Sandbox

@@ -16,7 +16,10 @@ from pathlib import Path
 
 import psycopg
 
-from benchmarks.rig import ENVIRONMENT, NAME, Rig, arrived
+from benchmarks.counter import arrived
+from benchmarks.jobs import NAME
+from benchmarks.rig import Rig
+from benchmarks.stage import ENVIRONMENT
 from relay.local.sandbox import Sandbox
 from relay.operator.captures.snapshot import BACKLOG
 from tests.support.postgres import Postgres

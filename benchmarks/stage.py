@@ -15,12 +15,18 @@ from pathlib import Path
 import psycopg
 
 from benchmarks.peers.verbs import Job
-from benchmarks.rig import ENVIRONMENT
 from benchmarks.sides import SLOTS, Side
 from relay.local.sandbox import Sandbox
 from tests.support import majors
 from tests.support.postgres import Postgres
+from tests.support.program import ROOT
 
+ENVIRONMENT = {
+    # The relay refuses a variable with its prefix that names no setting.
+    **{name: value for name, value in os.environ.items() if not name.startswith("RELAY_TEST_")},
+    "BENCH_SECRET": "whsec_c2VjcmV0LWZvci10aGUtYmVuY2htYXJrLW9ubHk=",
+    "PYTHONPATH": str(ROOT),
+}
 # A server that waits for the disk. Checkpoints come when the benchmark wants them, not when it happens to last longer.
 OPTIONS = {
     "shared_preload_libraries": "pg_stat_statements",

@@ -5,7 +5,7 @@ import time
 from dataclasses import dataclass
 
 from benchmarks import cpu
-from benchmarks.rig import arrived, receiver
+from benchmarks.counter import arrived, receiver
 from benchmarks.sides import Side
 from benchmarks.stage import Stage
 from relay.local.sandbox import Sandbox

@@ -14,7 +14,9 @@ from itertools import pairwise
 
 import psycopg
 
-from benchmarks.rig import ENVIRONMENT, NAME, PAYLOAD, Rig
+from benchmarks.jobs import NAME, PAYLOAD
+from benchmarks.rig import Rig
+from benchmarks.stage import ENVIRONMENT
 from relay.local.sandbox import Sandbox
 from tests.support.postgres import Postgres
 

@@ -18,7 +18,10 @@ from collections.abc import Mapping
 import psycopg
 
 from benchmarks import cpu
-from benchmarks.rig import ENVIRONMENT, NAME, Rig, arrived
+from benchmarks.counter import arrived
+from benchmarks.jobs import NAME
+from benchmarks.rig import Rig
+from benchmarks.stage import ENVIRONMENT
 from relay.local.sandbox import Sandbox
 from tests.support.postgres import Postgres
 

@@ -12,7 +12,8 @@ import time
 import psycopg
 
 from benchmarks import cpu
-from benchmarks.rig import NAME, Rig
+from benchmarks.jobs import NAME
+from benchmarks.rig import Rig
 from relay.local.sandbox import Sandbox
 from tests.support.postgres import Postgres
 

@@ -13,7 +13,7 @@ from benchmarks import cpu
 from benchmarks.databases.plan import COUNTS, SLOTS, Plan
 from benchmarks.databases.side import QUIET, Side, Site
 from benchmarks.databases.valve import Valve
-from benchmarks.rig import NAME
+from benchmarks.jobs import NAME
 from benchmarks.tenants.plan import by_turns
 from benchmarks.tenants.seed import without_triggers
 from tests.support.percentile import p99

@@ -17,7 +17,8 @@ from psycopg.conninfo import make_conninfo
 
 from benchmarks.databases.ledger import Ledger
 from benchmarks.databases.plan import BEFORE, SLOTS
-from benchmarks.rig import ENVIRONMENT, NAME
+from benchmarks.jobs import NAME
+from benchmarks.stage import ENVIRONMENT
 from benchmarks.tenants.side import PATIENCE_S, peak_mib
 from relay.local.sandbox import Sandbox
 from tests.support.configuration import SINGLE, serving, write

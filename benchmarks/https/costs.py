@@ -5,8 +5,8 @@ import statistics
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 
-from benchmarks.measure import Bench
-from benchmarks.rig import counted, receiver
+from benchmarks.counter import counted, receiver
+from benchmarks.drains import Drains
 from benchmarks.sides import RELAY
 from benchmarks.tls import Chain
 from relay.local.sandbox import Sandbox
@@ -23,10 +23,10 @@ class Kind:
     resumes: bool = False
 
     @contextlib.contextmanager
-    def bench(self, sandbox: Sandbox, postgres: Postgres, chain: Chain) -> Iterator[Bench]:
+    def bench(self, sandbox: Sandbox, postgres: Postgres, chain: Chain) -> Iterator[Drains]:
         """A bench with such a receiver."""
         with receiver(0, chain if self.secure else None, resumes=self.resumes) as url:
-            yield Bench(sandbox, postgres, url + "close" * self.closes, chain)
+            yield Drains(sandbox, postgres, url + "close" * self.closes, chain)
 
 
 PLAIN = Kind("plain_warm", secure=False)
@@ -59,7 +59,7 @@ HEADING = (
 )
 
 
-def cost(bench: Bench, jobs: int, turns: int, *, undici: bool) -> Cost:
+def cost(bench: Drains, jobs: int, turns: int, *, undici: bool) -> Cost:
     """The relay and undici deliver so many jobs by turns."""
     ours, theirs, counts, their_shares = [], [], [], []
     for _ in range(turns):

@@ -6,8 +6,8 @@ from dataclasses import asdict, dataclass
 
 from benchmarks import idle, race
 from benchmarks.deliveries import SHARES
+from benchmarks.drains import Drains
 from benchmarks.https.costs import NEW, WARM
-from benchmarks.measure import Bench
 from benchmarks.running import running
 from benchmarks.sides import PEERS, RELAY, Side
 from benchmarks.tls import Chain
@@ -63,7 +63,7 @@ def headline(sandbox: Sandbox, postgres: Postgres, chain: Chain, *, quick: bool)
     }
 
 
-def _fastest_first(bench: Bench, jobs: int, kind: str) -> list[tuple[Side, Sequence[str]]]:
+def _fastest_first(bench: Drains, jobs: int, kind: str) -> list[tuple[Side, Sequence[str]]]:
     """Runs each peer once, and returns it with the groups for which it offers a key."""
     print(f"\n{f'HTTPS, {kind}':24}{'jobs/s':>8}{'client ms':>11}  keys")
     found = []

@@ -10,7 +10,7 @@ from dataclasses import dataclass
 import httpx
 
 from benchmarks import cpu
-from benchmarks.rig import arrived, receiver
+from benchmarks.counter import arrived, receiver
 from benchmarks.tenants.load import EACH_HOST, waits_ms
 from benchmarks.tenants.receivers import receivers
 from benchmarks.tenants.seed import TOPIC, Population

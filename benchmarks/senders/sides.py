@@ -13,9 +13,8 @@ from psycopg.types.json import Jsonb
 from benchmarks.backlog import Sender, numbered, staged
 from benchmarks.peers import runtimes
 from benchmarks.peers.verbs import Job
-from benchmarks.rig import ENVIRONMENT
 from benchmarks.sides import RELAY, SLOTS, Side
-from benchmarks.stage import OPTIONS, WARM_UP, Stage, watched
+from benchmarks.stage import ENVIRONMENT, OPTIONS, WARM_UP, Stage, watched
 from relay.local.sandbox import Sandbox
 from tests.support.postgres import Postgres
 

@@ -18,9 +18,10 @@ from psycopg.conninfo import make_conninfo
 
 from benchmarks.databases.ledger import Ledger
 from benchmarks.databases.plan import SLOTS
-from benchmarks.rig import ENVIRONMENT, NAME
+from benchmarks.jobs import NAME
 from benchmarks.sleep.plan import POOL_SIZE, REPLICAS, SLEEP_AFTER_S, Plan
 from benchmarks.sleep.watch import Watch
+from benchmarks.stage import ENVIRONMENT
 from relay.local.sandbox import Sandbox
 from tests.support.configuration import SINGLE, serving, write
 from tests.support.ports import free_port, listens

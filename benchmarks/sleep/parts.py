@@ -13,7 +13,7 @@ import psycopg
 
 from benchmarks import cpu
 from benchmarks.databases.rows import JOBS
-from benchmarks.rig import NAME
+from benchmarks.jobs import NAME
 from benchmarks.sleep.fleet import Fleet
 from benchmarks.sleep.plan import BUSY_PER_S, HERD, SLEEP_AFTER_S
 from benchmarks.stage import without_autovacuum

@@ -11,7 +11,7 @@ import httpx
 import psycopg
 
 from benchmarks import cpu, insert
-from benchmarks.rig import PAYLOAD
+from benchmarks.jobs import PAYLOAD
 from benchmarks.tenants.figures import Figure, of_turns
 from benchmarks.tenants.plan import Plan, by_turns
 from benchmarks.tenants.side import QUIET, Side, addressed

@@ -12,7 +12,7 @@ from typing import Any
 
 from psycopg import AsyncConnection
 
-from benchmarks.rig import ENVIRONMENT
+from benchmarks.stage import ENVIRONMENT
 from benchmarks.tenants.ledger import Ledger, secret_of
 from benchmarks.tenants.receivers import Receivers
 from benchmarks.tenants.seed import PROBE_CAP_S, TOPIC, Population, plan_probes, seed

@@ -1,125 +1,13 @@
-"""The pages that a claim of 64 touches in situations that slow other queues down."""
+"""A claim touches about as many pages in a large table as in a small one, whatever troubles its jobs."""
 
-from collections.abc import Mapping, Sequence
-from contextlib import closing
-from itertools import product
-from typing import get_args
-
-import psycopg
 import pytest
 
-from relay.database.connection.pool import Database
-from relay.engine.claim.search import WIDEST
-from relay.engine.claim.store import claim_parameters
-from relay.model.claim import Range
-from tests.support.engine.backlog import freeze
-from tests.support.engine.claimer import SlotClaimer
-from tests.support.engine.jobs import LEASE_S, ranges
-from tests.support.engine.plan import Mode, Planner, Statistics, buffers
-from tests.support.engine.store import Store
+from tests.support.engine.claim_cost import FROM_THE_FRONT, MOST_RATIO, SMALL, Costs, costs
 from tests.support.postgres import Postgres
 
 pytestmark = pytest.mark.rest
 
-FREE = 64
-MOST_RATIO = 1.5
 LARGE = {"hot": 100_000, "backoff": 20_000, "blocked": 5_000, "broken": 50_000, "refused": 20_000, "churned": 20_000}
-SITUATIONS = {
-    "a blocked burst": ranges("burst"),
-    "lanes in backoff": ranges("backoff"),
-    "lanes behind dead jobs": ranges("blocked"),
-    "retries that are due before all first attempts": ranges("refused"),
-    "a healthy destination": ranges("healthy"),
-    "a healthy destination, and a probe of the broken one": ranges("healthy") + ranges("broken", free=1, width=1),
-}
-FROM_THE_FRONT = "churned, from the front"
-SMALL = {"hot": 200, "backoff": 20, "blocked": 5, "broken": 100, "refused": 50, "churned": 50}
-
-# With `claims` above zero the constraints on input do not apply; see tests/support/engine/backlog.py.
-_FILL = """
-SET session_replication_role = replica;
-SET synchronous_commit = off;
-INSERT INTO outbox.job (destination, topic, entity_key, idempotency_key, payload, claims, attempts, status, run_at,
-                        finished_at)
-SELECT r.destination, 't', r.entity_key, 'k', '{{}}', 1, (r.entity_key LIKE 'refused%')::integer, r.status,
-       now() + r.due,
-       CASE r.status WHEN 'dead' THEN now() END
-  FROM (
--- An entity with very many due jobs, before others.
-SELECT 'burst' AS destination, 'hot' AS entity_key, 'pending' AS status, interval '-2 h' AS due
-  FROM generate_series(1, {hot})
- UNION ALL
--- Lanes whose holder is in backoff, with one blocked job behind it.
-SELECT 'backoff', 'late' || n, status, interval '1 h'
-  FROM generate_series(1, {backoff}) n, unnest('{{pending,blocked}}'::text[]) status
- UNION ALL
--- Lanes that a dead job blocks.
-SELECT 'blocked', 'dead' || n, status, interval '-2 h'
-  FROM generate_series(1, {blocked}) n, unnest('{{dead,blocked}}'::text[]) status
- UNION ALL
--- A destination that does not respond.
-SELECT 'broken', 'e' || n, 'pending', interval '-2 h' FROM generate_series(1, {broken}) n
- UNION ALL
--- Due retries.
-SELECT 'refused', 'refused' || n, 'pending', interval '-2 h' FROM generate_series(1, {refused}) n
- UNION ALL
-SELECT 'churned', 'gone' || n, 'pending', interval '-2 h' FROM generate_series(1, {churned}) n
- UNION ALL
--- The jobs to claim, among all the others.
-SELECT destination, 'e' || n, 'pending', interval '-1 h'
-  FROM generate_series(1, 2000) n, unnest('{{burst,backoff,blocked,refused,healthy,churned}}'::text[]) destination
-       ) r;
-"""
-_CHURN = """
-UPDATE outbox.job SET status = 'done', holds_lane = false, finished_at = now(), locked_by = NULL, locked_until = NULL
- WHERE destination = 'churned' AND status = 'running'
-"""
-
-
-Costs = dict[tuple[str, Mode, Statistics], int]
-
-
-def measure(planner: Planner, situation: str, scanned: Sequence[Range]) -> Costs:
-    """Returns the pages that the second of two equal claims touches, for each kind of plan and statistics."""
-    parameters = {
-        **claim_parameters(scanned, narrow=False),
-        "locked_by": "first",
-        "lease_s": LEASE_S,
-        "payload_bytes": 1 << 28,
-    }
-    costs: Costs = {}
-    for mode, statistics in product(get_args(Mode), get_args(Statistics)):
-        for _ in range(2):
-            with planner.knowing(statistics):
-                plan = planner.explain("claim", parameters, mode, analyze=True)
-        costs[situation, mode, statistics] = buffers(plan)
-    return costs
-
-
-async def costs(dsn: str, sizes: Mapping[str, int]) -> Costs:
-    """Returns the cost of a claim in each situation, in one table with all of them."""
-    with psycopg.connect(dsn, autocommit=True) as connection, closing(Planner(dsn)) as planner:
-        freeze(connection)
-        connection.execute(_FILL.format(**sizes).encode())
-        connection.execute("VACUUM ANALYZE outbox.job")
-        async with Database(dsn, name="cost") as database:
-            store = Store(database, locked_by="first", lease_s=LEASE_S)
-            burst, churned = SlotClaimer(store, "burst"), SlotClaimer(store, "churned")
-            await burst.fill(FREE)
-            found = measure(planner, "a blocked burst, before vacuum", burst.next_ranges(FREE))
-            connection.execute("VACUUM outbox.job")
-            for situation, scanned in SITUATIONS.items():
-                found |= measure(planner, situation, scanned)
-            with psycopg.connect(dsn) as holder:
-                holder.isolation_level = psycopg.IsolationLevel.REPEATABLE_READ
-                holder.execute("SELECT FROM outbox.destination")
-                for left in range(sizes["churned"], 0, -WIDEST):
-                    await churned.fill(min(left, WIDEST))
-                    connection.execute(_CHURN)
-                await churned.fill(FREE)
-                found |= measure(planner, "churned, vacuum held back", churned.next_ranges(FREE))
-                found |= measure(planner, FROM_THE_FRONT, ranges("churned"))
-    return found
 
 
 @pytest.fixture(scope="module")

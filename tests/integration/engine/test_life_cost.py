@@ -11,15 +11,15 @@ from dataclasses import dataclass
 import psycopg
 import pytest
 
-from benchmarks.gate import BASELINE
+from benchmarks.jobs import NAME, PAYLOAD
 from benchmarks.ours import BY_TOPIC
-from benchmarks.rig import NAME, PAYLOAD
 from benchmarks.sides import ONE_A_LANE, RELAY, SLOTS, Side
 from benchmarks.stage import OPTIONS, Stage, watched
 from relay.database.connection.pool import Database
 from relay.local.sandbox import Sandbox
 from relay.maintenance.deletion import retain_jobs
 from relay.model.claim import Range
+from tests.support.baseline import BASELINE
 from tests.support.engine.jobs import BUDGET, LEASE_S, done
 from tests.support.engine.store import Store
 

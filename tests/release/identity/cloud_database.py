@@ -19,9 +19,9 @@ import psycopg
 import trustme
 
 from relay.local.sandbox import NOBODY, Sandbox, is_root
-from tests.release.identity.stand_ins import AwsStandIn
 from tests.support.majors import binaries
 from tests.support.postgres import Postgres
+from tests.support.stand_ins import AwsStandIn
 from tests.support.surroundings import OPTIONS
 
 #: A name that the relay must take for another machine's. The resolver reads it as 127.0.0.1.

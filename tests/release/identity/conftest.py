@@ -3,21 +3,16 @@
 The fixtures `aws`, `aws_container`, `google` and `azure` return a stand-in, and put its variables into the environment.
 """
 
-import json
-import os
-import subprocess
 from collections.abc import Iterator
 
 import pytest
 
-from tests.release.identity.stand_ins import AwsStandIn, AzureStandIn, GoogleStandIn, StandIn
+from tests.support.offline import foreign_variables, has_only_loopback
+from tests.support.stand_ins import AwsStandIn, AzureStandIn, GoogleStandIn, StandIn
 
-# A new namespace may have the kernel's tunnel devices too, which are down.
-_UP = subprocess.run(["ip", "-json", "link", "show", "up"], capture_output=True, check=True).stdout
-if [each["ifname"] for each in json.loads(_UP) if each] != ["lo"]:
+if not has_only_loopback():
     raise pytest.UsageError("tests/release/identity needs a network namespace with only loopback: run `make identity`")
 
-_FOREIGN = ("AWS_", "AZURE_", "GOOGLE_", "GCE_", "CLOUDSDK_", "BOTO_", "IDENTITY_", "IMDS_", "MSI_")
 _NOBODY = "127.0.0.1:1"
 
 
@@ -45,7 +40,7 @@ def _no_cloud(_servers: dict[type, StandIn], tmp_path_factory: pytest.TempPathFa
         "AZURE_TOKEN_CREDENTIALS": "prod",  # without the developer's tools, such as `az`
     }
     with pytest.MonkeyPatch.context() as patch:
-        for name in [name for name in os.environ if name.startswith(_FOREIGN) or name.lower().endswith("_proxy")]:
+        for name in foreign_variables():
             patch.delenv(name)
         for name, value in variables.items():
             patch.setenv(name, value)

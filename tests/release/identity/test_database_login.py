@@ -16,11 +16,11 @@ from relay.local.sandbox import Sandbox
 from relay.model.login import DatabaseIdentity
 from relay.rules.access import token_renewal
 from tests.release.identity.cloud_database import REMOTE, CloudDatabase, cloud_database, signed_for
-from tests.release.identity.stand_ins import POD_TOKEN, REGION, AwsStandIn, GoogleStandIn, StandIn
 from tests.support.endpoints.installation import KEY, SECTION
 from tests.support.installation import Installation
 from tests.support.ports import free_port
 from tests.support.receiver import Receiver
+from tests.support.stand_ins import POD_TOKEN, REGION, AwsStandIn, GoogleStandIn, StandIn
 from tests.support.waiting import PATIENCE_S
 
 ROLES = """

@@ -12,7 +12,6 @@ from aiohttp import web
 
 from relay.local.postgres import find_binaries
 from relay.model.destination import AwsIdentity, AzureIdentity, GoogleIdentity
-from tests.release.identity.stand_ins import POD_TOKEN, REGION
 from tests.support.endpoints.installation import enable
 from tests.support.endpoints.tenants import add
 from tests.support.installation import Installation
@@ -20,6 +19,7 @@ from tests.support.loading import loaded
 from tests.support.pages import snippet
 from tests.support.ports import free_port
 from tests.support.receiver import status
+from tests.support.stand_ins import POD_TOKEN, REGION
 from tests.support.table import rows, until
 from tests.support.telemetry.collector import Collector
 from tests.system.credentials.test_leaks import forms

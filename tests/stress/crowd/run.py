@@ -16,7 +16,7 @@ import psycopg
 
 from benchmarks import cpu
 from benchmarks.arrivals import HANGING, Arrivals
-from benchmarks.rig import ENVIRONMENT
+from benchmarks.stage import ENVIRONMENT
 from relay.database.schema.migrate import migrate
 from relay.local.sandbox import Sandbox
 from tests.support.postgres import Postgres

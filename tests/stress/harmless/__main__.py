@@ -21,7 +21,7 @@ from typing import Any
 
 from psycopg import AsyncConnection
 
-from benchmarks.rig import receiver
+from benchmarks.counter import receiver
 from relay.database.schema.migrate import migrate
 from relay.local.sandbox import Sandbox
 from tests.stress.harmless.activities import ACTIVITIES, PLANTED, Site

@@ -17,11 +17,11 @@ from dataclasses import dataclass
 import pytest
 from aiohttp import web
 
-from benchmarks.gate import BASELINE
 from benchmarks.sides import ONE_A_LANE, SLOTS
 from benchmarks.stage import OPTIONS, Stage, watched
 from relay.config.sections import DatabaseSection
 from relay.local.sandbox import Sandbox
+from tests.support.baseline import BASELINE
 from tests.support.installation import Installation
 from tests.support.receiver import Arrival, Receiver
 

@@ -8,9 +8,10 @@ from typing import Any
 import pytest
 
 from benchmarks.deliveries import paired
-from benchmarks.gate import BASELINE, CEILINGS, FLATNESS_CEILING, FLOORS, PEERS_FLOOR, PEERS_FLOORS, faults
+from benchmarks.gate import CEILINGS, FLATNESS_CEILING, FLOORS, PEERS_FLOOR, PEERS_FLOORS, faults
 from benchmarks.insert import Cost, by_turns
-from benchmarks.rig import ROOT
+from tests.support.baseline import BASELINE
+from tests.support.program import ROOT
 
 
 def changed(figures: dict[str, Any], name: str, value: float) -> dict[str, Any]:

@@ -15,13 +15,14 @@ from dataclasses import dataclass
 import psycopg
 
 from benchmarks import cpu
+from benchmarks.counter import arrived, counted
 from benchmarks.peers import runtimes
-from benchmarks.rig import ENVIRONMENT, ROOT, arrived, counted
 from benchmarks.sides import SLOTS, Side
-from benchmarks.stage import WARM_UP, Stage
+from benchmarks.stage import ENVIRONMENT, WARM_UP, Stage
 from benchmarks.tls import Chain
 from relay.local.sandbox import Sandbox
 from tests.support.postgres import Postgres
+from tests.support.program import ROOT
 
 # An update or a delete leaves a dead version behind.
 _DEAD = "SELECT coalesce(sum(n_tup_upd + n_tup_del), 0)::bigint FROM pg_stat_user_tables"
@@ -29,7 +30,7 @@ _CLIENTS = "SELECT count(*) FROM pg_stat_activity WHERE datname = current_databa
 
 
 @dataclass(frozen=True)
-class Figures:
+class Drained:
     """What one side used for `jobs` deliveries; nothing of a database where it has none."""
 
     side: str
@@ -55,8 +56,8 @@ class Figures:
         return 1000 * self.postgres_s / self.jobs
 
 
-class Bench:
-    """One PostgreSQL, one receiver, and the sides one after the other. They trust `chain`, if there is one."""
+class Drains:
+    """Lets one side after the other drain a backlog to `url`. They trust `chain`, if there is one."""
 
     def __init__(self, sandbox: Sandbox, postgres: Postgres, url: str, chain: Chain | None = None) -> None:
         self._sandbox = sandbox
@@ -64,7 +65,7 @@ class Bench:
         self.url = url
         self._chain = chain
 
-    def bare(self, client: str, jobs: int, payload_bytes: int, slots: int = SLOTS) -> Figures:
+    def bare(self, client: str, jobs: int, payload_bytes: int, slots: int = SLOTS) -> Drained:
         """A loop that posts and has no database."""
         arguments = map(str, (self.url, jobs, slots, payload_bytes))
         program = [sys.executable, "-m", "benchmarks.bare", client]
@@ -82,17 +83,17 @@ class Bench:
         process.stdin.write("go\n")
         process.stdin.flush()
         assert process.stdout.readline() == "done\n"
-        figures = Figures(f"bare {client}", jobs, time.monotonic() - started_s, cpu.process_s(process.pid) - before_s)
+        figures = Drained(f"bare {client}", jobs, time.monotonic() - started_s, cpu.process_s(process.pid) - before_s)
         process.communicate()
         assert arrived(self.url, forget=True) == (jobs, jobs)
         return figures
 
-    def deliveries(self, side: Side, jobs: int, payload_bytes: int, *, checkpoint: bool = False) -> Figures:
+    def deliveries(self, side: Side, jobs: int, payload_bytes: int, *, checkpoint: bool = False) -> Drained:
         """Delivers `jobs`, with a checkpoint between insert and delivery where asked: pages are logged whole then."""
         stage = Stage(self._sandbox, self._postgres, side.trusting(self._chain))
         return self.deliver(stage, jobs, payload_bytes, checkpoint=checkpoint)
 
-    def deliver(self, stage: Stage, jobs: int, payload_bytes: int, *, checkpoint: bool = False) -> Figures:
+    def deliver(self, stage: Stage, jobs: int, payload_bytes: int, *, checkpoint: bool = False) -> Drained:
         """Like `deliveries`, on a stage that the caller goes on using."""
         side = stage.side
         with stage.connect() as connection:
@@ -114,7 +115,7 @@ class Bench:
                 spent = meter.spent()
                 used = stage.used(connection).since(before)
             dead = _dead_rows(connection) - dead_before
-        return Figures(
+        return Drained(
             side.name, jobs, spent.wall_s, spent.client_s, spent.postgres_s, used.statements, used.buffers,
             used.wal_bytes, dead / (WARM_UP * SLOTS + jobs), requests - keys, counted(self.url)["key_shares"],
         )  # fmt: skip
