@@ -9,7 +9,7 @@ from psycopg import AsyncConnection
 from relay.model.delivery import Settlement
 from relay.model.destination import Destination, RetryPolicy
 from tests.stress.histories import rules
-from tests.stress.histories.harness import REPLICAS, Actor, Harness
+from tests.stress.histories.actors import REPLICAS, Actor, Actors
 from tests.stress.histories.operator import Operator
 from tests.stress.histories.replica import LOST_RACES, Record, Replica
 from tests.stress.histories.stop_points import STOP_POINTS, stop_points
@@ -35,17 +35,17 @@ class History:
     the histories without one are `ruled`: their destination has expiry, latest only and a filter.
     """
 
-    def __init__(self, harness: Harness, seed: int, number: int) -> None:
+    def __init__(self, actors: Actors, seed: int, number: int) -> None:
         self.rng = random.Random(f"{seed}-{number}")
         self.silent = number % 2 == 0
         self.scenario = number % 4 == 0
         self.ruled = number % 8 in (1, 2, 3)
         self.name = f"h{number}"
         self.record = Record()
-        self._harness = harness
+        self._actors = actors
         self._lanes = [f"e{n}" for n in range(self.rng.choice([1, 1, 1, 2, 3]))]
-        self._sweep = self._store(harness.sweeper, REPLICAS)
-        self._open: list[int] = [0 for _ in harness.producers]
+        self._sweep = self._store(actors.sweeper, REPLICAS)
+        self._open: list[int] = [0 for _ in actors.producers]
         self._policy = Destination(
             self.name,
             "http://127.0.0.1/",
@@ -56,15 +56,15 @@ class History:
             self._policy = rules.with_rules(self._policy)
         self._replicas = [
             Replica(n, self._store(claimer, n), self._store(settler, n), self._policy, self.record, self.rng)
-            for n, (claimer, settler) in enumerate(zip(harness.claimers, harness.settlers, strict=True))
+            for n, (claimer, settler) in enumerate(zip(actors.claimers, actors.settlers, strict=True))
         ]
-        for replica, settler in zip(self._replicas, harness.settlers, strict=True):
+        for replica, settler in zip(self._replicas, actors.settlers, strict=True):
             replica.rules = rules.Rules(settler.database, self._policy, self.record.tally) if self.ruled else None
 
         self._operator = Operator(
             self.name,
-            harness.operator.database,
-            harness.control,
+            actors.operator.database,
+            actors.control,
             self.record,
             self.rng,
         )
@@ -86,24 +86,24 @@ class History:
         await self._end()
 
     async def _move(self, *, producing: bool) -> None:
-        harness = self._harness
+        actors = self._actors
         moves: list[tuple[int, Callable[[], Awaitable[None]]]] = []
         # A settle during a claim is the case that matters most.
-        eager = 20 if any(actor.task for actor in harness.claimers) else 5
+        eager = 20 if any(actor.task for actor in actors.claimers) else 5
         for replica in self._replicas:
-            if harness.claimers[replica.number].task is None:
+            if actors.claimers[replica.number].task is None:
                 moves.append((5, partial(self._claim, replica)))
-            if harness.settlers[replica.number].task is None and replica.held:
+            if actors.settlers[replica.number].task is None and replica.held:
                 moves.append((eager, partial(self._settle, replica)))
-        if any(actor.closed is not None for actor in harness.actors):
+        if any(actor.closed is not None for actor in actors.all):
             moves.append((7, self._open_one))
         if any(replica.held or replica.unknown for replica in self._replicas):
             moves.append((3, self._expire))
-        if harness.sweeper.task is None and self.record.expired:
+        if actors.sweeper.task is None and self.record.expired:
             moves.append((5, self._reclaim))
-        if harness.sweeper.task is None and self.ruled:
+        if actors.sweeper.task is None and self.ruled:
             moves.append((4, self._apply_rules))
-        if harness.operator.task is None:
+        if actors.operator.task is None:
             moves.append((6, self._operate))
         if producing:
             moves.append((6, self._produce))
@@ -123,7 +123,7 @@ class History:
                 self.record.moves.append(f"{what}: {type(conflict).__name__}")
                 self.record.tally["conflicts"] += 1
 
-        await self._harness.start(actor, guarded(), stop)
+        await self._actors.start(actor, guarded(), stop)
 
     async def _claim(self, replica: Replica) -> None:
         free, width = self.rng.randint(1, 3), self.rng.randint(1, 6)
@@ -132,12 +132,12 @@ class History:
             await replica.claim(free, width)
 
         what = f"{replica.number} claims {free} of {width}"
-        await self._begin(self._harness.claimers[replica.number], work, what, "claim", "claim_few", stops=0.8)
+        await self._begin(self._actors.claimers[replica.number], work, what, "claim", "claim_few", stops=0.8)
 
     async def _settle(self, replica: Replica) -> None:
         outcomes = replica.outcomes()
         what = f"{replica.number} settles {[(s.job.id, s.status, s.holds_lane, s.chain) for s in outcomes]}"
-        settler = self._harness.settlers[replica.number]
+        settler = self._actors.settlers[replica.number]
         work = partial(replica.settle, outcomes)
         if self.ruled and self.rng.random() < 0.6:
             await self._begin(settler, work, what, "look_ahead", "discard_waiting", "settle_discarded", stops=1.0)
@@ -145,7 +145,7 @@ class History:
             await self._begin(settler, work, what, "settle", "settle_lanes")
 
     async def _apply_rules(self) -> None:
-        sweeper, width = self._harness.sweeper, self.rng.choice([2, 3, 100])
+        sweeper, width = self._actors.sweeper, self.rng.choice([2, 3, 100])
         work = partial(rules.Rules(sweeper.database, self._policy, self.record.tally).sweep, width)
         statements = ("scan_lanes", "lock_lanes", "discard_waiting", "settle_lanes")
         await self._begin(sweeper, work, f"applies the rules, {width} jobs at a time", *statements, stops=0.7)
@@ -153,7 +153,7 @@ class History:
     async def _expire(self) -> None:
         replica = self.rng.choice([replica for replica in self._replicas if replica.held or replica.unknown])
         job = self.rng.choice(replica.held + replica.unknown)
-        found = await (await self._harness.control.execute(_EXPIRE, (self.name, job.id, False))).fetchall()
+        found = await (await self._actors.control.execute(_EXPIRE, (self.name, job.id, False))).fetchall()
         self.record.expired |= {(row[0], row[1]) for row in found}
         self.record.moves.append(f"the lease of {[row[0] for row in found]} expires")
         if job in replica.unknown:
@@ -169,23 +169,23 @@ class History:
             self.record.moves.append(f"has reclaimed {[each.id for each in found]}")
             await self._judge_deaths([each.id for each in found if each.status == "dead"])
 
-        await self._begin(self._harness.sweeper, work, "reclaims", "reclaim", "settle_lanes")
+        await self._begin(self._actors.sweeper, work, "reclaims", "reclaim", "settle_lanes")
 
     async def _judge_deaths(self, ids: list[int]) -> None:
         """Checks that a job only dies of an expired lease after one attempt more than its budget."""
         for id_ in ids:
-            row = await (await self._harness.control.execute(_ATTEMPTS, (id_,))).fetchone()
+            row = await (await self._actors.control.execute(_ATTEMPTS, (id_,))).fetchone()
             if row and row[0] <= self._policy.retry.max_attempts:
                 self.record.faults.append(f"job {id_} died of an expired lease at attempt {row[0]}")
 
     async def _operate(self) -> None:
         if action := await self._operator.action():
             what, work, statements = action
-            await self._begin(self._harness.operator, work, what, *statements, stops=0.7)
+            await self._begin(self._actors.operator, work, what, *statements, stops=0.7)
 
     async def _produce(self) -> None:
         n = self.rng.randrange(len(self._open))
-        producer = self._harness.producers[n]
+        producer = self._actors.producers[n]
         if self._open[n] and self.rng.random() < 0.6:
             await self._finish_producer(n, commits=self.rng.random() < 0.85)
         else:
@@ -197,11 +197,11 @@ class History:
                 await self._finish_producer(n, commits=True)
 
     async def _finish_producer(self, n: int, *, commits: bool) -> None:
-        producer = self._harness.producers[n]
+        producer = self._actors.producers[n]
         await (producer.commit() if commits else producer.rollback())
         self._open[n] = 0
         self.record.moves.append(f"producer {n} {'commits' if commits else 'rolls back'}")
-        await self._harness.quiet()
+        await self._actors.quiet()
 
     async def _begin_scenario(self) -> None:
         """Ends the job that a lane waits for by an operation that is paused between two statements.
@@ -210,22 +210,22 @@ class History:
         """
         replica, lane = self._replicas[0], self._lanes[0]
         dies = self._policy.on_dead == "block"
-        await self._harness.producers[0].execute(_INSERT, (self.name, lane, 1))
+        await self._actors.producers[0].execute(_INSERT, (self.name, lane, 1))
         self._open[0] = 1
         self.record.moves.append(f"producer 0 inserts into {lane}")
         for _ in range(self.rng.choice([1, 2, 3])):
-            await self._harness.control.execute(_INSERT, (self.name, lane, 1))
+            await self._actors.control.execute(_INSERT, (self.name, lane, 1))
         await replica.claim(1, 6, certain=True)
         [first], replica.held = replica.held, []
         await replica.settle([Settlement(first, "dead", holds_lane=True) if dies else Settlement(first, "pending")])
         what, work, statements = self._operator.ends(first.id, dead=dies)
-        await self._begin(self._harness.operator, work, what, *statements, stops=0.9)
+        await self._begin(self._actors.operator, work, what, *statements, stops=0.9)
         await self._finish_producer(0, commits=True)
         await replica.claim(1, 6, certain=True)
         if replica.held:
             [late], replica.held = replica.held, []
             outcome = Settlement(late, "done", chain=self.rng.random() < 0.5)
-            settler = self._harness.settlers[replica.number]
+            settler = self._actors.settlers[replica.number]
             await self._begin(
                 settler,
                 lambda: replica.settle([outcome]),
@@ -236,28 +236,28 @@ class History:
             )
 
     async def _insert_now(self) -> None:
-        await self._insert(self._harness.control, self.rng.choice(self._lanes))
+        await self._insert(self._actors.control, self.rng.choice(self._lanes))
 
     async def _insert(self, connection: AsyncConnection, lane: str) -> None:
         place = self.name, lane, self.rng.choice([1, 1, 2])
         await (rules.insert(connection, place, self.rng) if self.ruled else connection.execute(_INSERT, place))
 
     async def _open_one(self) -> None:
-        actor = self.rng.choice([actor for actor in self._harness.actors if actor.closed is not None])
+        actor = self.rng.choice([actor for actor in self._actors.all if actor.closed is not None])
         self.record.moves.append(f"actor {actor.number} continues")
-        await self._harness.open(actor)
+        await self._actors.open(actor)
 
     async def _end(self) -> None:
         """Settles or reclaims all running jobs, and then claims until there are no more."""
         for n in range(len(self._open)):
             await self._finish_producer(n, commits=not self.silent)
-        await self._harness.join()
+        await self._actors.join()
         if not self.silent:
             await self._insert_now()
         self.record.moves.append("the end")
         for replica in self._replicas:
             await replica.finish()
-        await self._harness.control.execute(_EXPIRE, (self.name, 0, True))
+        await self._actors.control.execute(_EXPIRE, (self.name, 0, True))
         while await reclaim(self._sweep, self._policy):
             pass
         while any([await replica.claim(64, 64, certain=True) for replica in self._replicas]):

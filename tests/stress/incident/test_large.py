@@ -2,6 +2,7 @@
 
 import asyncio
 import json
+from collections.abc import Callable
 from datetime import datetime, timedelta
 
 import pytest
@@ -10,20 +11,22 @@ from tests.support.incident import LARGE, fill
 from tests.support.incident_story import Incident, billing_in, incident
 from tests.support.installation import Installation
 
+Report = Callable[[object], None]
+
 _END = "SELECT max(finished_at) FROM outbox.job WHERE destination = 'billing'"
 
 
-async def show(it: Incident) -> datetime:
-    """Prints what an operator sees, and the true values. Returns the expected end."""
+async def show(it: Incident, report: Report) -> datetime:
+    """Reports what an operator sees, and the true values. Returns the expected end."""
     text, status = await it.relay("status"), json.loads(await it.relay("status --json"))
     at, outlook = datetime.fromisoformat(status["counted_at"]), billing_in(status)["outlook"]
     jobs, late_s = await it.then(at)
     end = at + timedelta(seconds=outlook["ends_in_s"])
-    print(f"{text}\n\n{outlook}\nplain SQL at {at:%X}: {jobs} jobs, {late_s:.0f} s late; expected end {end:%X}\n")
+    report(f"{text}\n\n{outlook}\nplain SQL at {at:%X}: {jobs} jobs, {late_s:.0f} s late; expected end {end:%X}\n")
     return end
 
 
-async def drain(it: Incident) -> None:
+async def drain(it: Incident, report: Report) -> None:
     """Follows the drain to its end."""
     await it.check_every_number()
     await it.check_searches()
@@ -35,16 +38,17 @@ async def drain(it: Incident) -> None:
     ):
         await it.until(stage)
         await it.check_the_drain()
-        expected.append(await show(it))
+        expected.append(await show(it, report))
     assert "5 busy entities" in (text := await it.relay("status"))
     assert "add replicas" not in text
     await it.until_drained()
     [(end,)] = await (await it.connection.execute(_END)).fetchall()
-    print(f"ended {end:%X}; expected {', '.join(f'{each:%X}' for each in expected)}")
+    report(f"ended {end:%X}; expected {', '.join(f'{each:%X}' for each in expected)}")
 
 
+@pytest.mark.long
 @pytest.mark.timeout(3_600)
-async def test_every_number_is_true_before_and_during_a_drain(installation: Installation) -> None:
+async def test_every_number_is_true_before_and_during_a_drain(installation: Installation, report: Report) -> None:
     await asyncio.to_thread(fill, installation.dsn, LARGE)
     async with incident(installation, max_in_flight=64, patience_s=1_800) as it:
-        await drain(it)
+        await drain(it, report)

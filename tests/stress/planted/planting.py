@@ -1,22 +1,17 @@
-"""`make planted`: plants each fault of faults.toml in a copy of the repository, and runs the check that must catch it.
+"""Plants a fault in a copy of the repository, and runs the check that must catch it."""
 
-A fault is caught if its check fails and prints the entry's text. The exit code is 1 if one was not caught.
-"""
-
-import argparse
 import os
 import shutil
 import subprocess
 import sys
-import time
 from pathlib import Path
 
 from relay.local.sandbox import Sandbox
-from tests.stress.planted.faults import Fault, faults
+from tests.stress.planted.faults import Fault
 
 ROOT = Path(__file__).parents[3]
 CAUGHT = "caught"
-LAST_LINES = 15
+LAST_LINES = 40
 
 
 def copy_repository(copy: Path) -> None:
@@ -54,7 +49,7 @@ def run_check(fault: Fault) -> tuple[int, str]:
 
 
 def verdict(fault: Fault) -> str:
-    """Prints the last lines of the check. Returns CAUGHT, or why the fault was not."""
+    """Returns CAUGHT if the check fails with the entry's text, or else why not. Prints its last lines."""
     try:
         code, output = run_check(fault)
     except (FileNotFoundError, ValueError) as error:
@@ -65,27 +60,3 @@ def verdict(fault: Fault) -> str:
     if fault.prints not in output:
         return f"NOT CAUGHT: the check failed without printing {fault.prints!r}"
     return CAUGHT
-
-
-def main() -> int:
-    """Plants the chosen faults one after the other. Returns the exit code."""
-    parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
-    parser.add_argument("names", nargs="*", metavar="NAME", help="only these faults")
-    parser.add_argument("--quick", action="store_true", help="without names: leave out the entries with `long`")
-    arguments = parser.parse_args()
-    known = {fault.name: fault for fault in faults()}
-    if unknown := [name for name in arguments.names if name not in known]:
-        parser.error(f"no fault is named {unknown[0]}; choose from: {' '.join(known)}")
-    results = []
-    for name in arguments.names or [name for name, fault in known.items() if not (arguments.quick and fault.long)]:
-        print(f"--- {name}: {known[name].mistake}", flush=True)
-        started_s = time.monotonic()
-        results.append((name, verdict(known[name]), time.monotonic() - started_s))
-        print()
-    for name, result, took_s in results:
-        print(f"{name:28} {took_s:5.0f} s  {result}")
-    return 0 if all(result == CAUGHT for _, result, _ in results) else 1
-
-
-if __name__ == "__main__":
-    sys.exit(main())

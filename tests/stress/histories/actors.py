@@ -13,6 +13,7 @@ from psycopg.conninfo import make_conninfo
 from relay.database.connection.pool import Database
 from tests.stress.histories.stop_points import GATE, STOP_POINTS
 from tests.support.history import RECORD
+from tests.support.waiting import eventually
 
 REPLICAS = 2
 PATIENCE_S = 30.0
@@ -33,7 +34,7 @@ class Actor:
     met: set[str] = field(default_factory=set)
 
 
-class Harness:
+class Actors:
     """Starts work on the actors' connections, and waits until every running statement is blocked."""
 
     control: AsyncConnection
@@ -66,7 +67,7 @@ class Harness:
         await self._stack.aclose()
 
     @property
-    def actors(self) -> list[Actor]:
+    def all(self) -> list[Actor]:
         """All actors except the producers."""
         return [*self.claimers, *self.settlers, self.sweeper, self.operator]
 
@@ -97,21 +98,22 @@ class Harness:
 
     async def quiet(self) -> None:
         """Waits until every running statement waits for a lock. Raises the errors of finished work."""
-        async with asyncio.timeout(PATIENCE_S):
-            while True:
-                tasks = {actor.pid: actor.task for actor in self.actors if actor.task}
-                if tasks:
-                    await asyncio.wait(tasks.values(), timeout=0.001)
-                for actor in self.actors:
-                    if actor.task and actor.task.done():
-                        await self._end(actor)
-                busy = [actor.pid for actor in self.actors if actor.task]
-                if not busy:
-                    return
-                waiting = await (await self.control.execute(_WAITING, (busy,))).fetchall()
-                if {row[0] for row in waiting} == set(busy):
-                    self._note(waiting)
-                    return
+        await eventually(self._is_quiet, within_s=PATIENCE_S, every_s=0)
+
+    async def _is_quiet(self) -> bool:
+        if tasks := [actor.task for actor in self.all if actor.task]:
+            await asyncio.wait(tasks, timeout=0.001)
+        for actor in self.all:
+            if actor.task and actor.task.done():
+                await self._end(actor)
+        busy = [actor.pid for actor in self.all if actor.task]
+        if not busy:
+            return True
+        waiting = await (await self.control.execute(_WAITING, (busy,))).fetchall()
+        if {row[0] for row in waiting} != set(busy):
+            return False
+        self._note(waiting)
+        return True
 
     async def _end(self, actor: Actor) -> None:
         task, actor.task = actor.task, None
@@ -120,7 +122,7 @@ class Harness:
             await task
 
     def _note(self, waiting: list[tuple[int, bool, int]]) -> None:
-        by_pid = {actor.pid: actor for actor in self.actors}
+        by_pid = {actor.pid: actor for actor in self.all}
         for pid, at_gate, number in waiting:
             actor = by_pid[pid]
             what = (
@@ -136,14 +138,14 @@ class Harness:
 
     async def join(self) -> None:
         """Opens every gate and waits until all work is done."""
-        for actor in self.actors:
+        for actor in self.all:
             await self.open(actor)
-        for actor in self.actors:
+        for actor in self.all:
             await self._end(actor)
 
     async def abandon(self) -> None:
-        """Cancels all work, after an error in the harness."""
-        for actor in self.actors:
+        """Cancels all work, after an error of the test itself."""
+        for actor in self.all:
             if actor.task:
                 actor.task.cancel()
                 await asyncio.wait([actor.task])

@@ -2,7 +2,7 @@
 
 import pytest
 
-from tests.stress.planted import __main__ as runner
+from tests.stress.planted import planting
 from tests.stress.planted.faults import Fault, Replacement, faults
 from tests.support.git import git
 from tests.support.pages import ROOT, text
@@ -35,7 +35,7 @@ def test_the_test_of_a_fault_exists(fault: Fault) -> None:
 )
 @pytest.mark.needs("git")
 def test_a_fault_is_caught_only_by_a_failure_with_its_text(old: str, program: str, verdict: str) -> None:
-    git(ROOT, "rev-parse", "HEAD")  # the runner needs a checkout
+    git(ROOT, "rev-parse", "HEAD")  # the copy needs a checkout
     edit = Replacement("relay/__init__.py", old, "fault = __version__ = 'it is planted'; _ =")
-    assert runner.verdict(Fault("name", "mistake", [edit], ["-c", program], "it is planted")).startswith(verdict)
+    assert planting.verdict(Fault("name", "mistake", [edit], ["-c", program], "it is planted")).startswith(verdict)
     assert "it is planted" not in text(edit.file)
