@@ -4,7 +4,8 @@ A scenario is a test of the tier `stress` or `release`. There, only `--length lo
 """
 
 import random
-from collections.abc import Callable
+import signal
+from collections.abc import Callable, Iterator
 from dataclasses import dataclass
 from typing import Literal, TypeVar
 
@@ -73,6 +74,16 @@ def seed(pytestconfig: pytest.Config, length: Length, report: Callable[[object],
     chosen = random.randrange(1_000_000) if given is None else given
     report(f"repeat with --seed {chosen} --length {length.name}")
     return chosen
+
+
+@pytest.fixture
+def _signals_interrupt() -> Iterator[None]:
+    """Makes SIGTERM and SIGHUP act like Ctrl-C, for a scenario that has more to clean up than its sandboxes."""
+    numbers = (signal.SIGTERM, signal.SIGHUP)
+    before = {each: signal.signal(each, lambda *_: signal.raise_signal(signal.SIGINT)) for each in numbers}
+    yield
+    for number, handler in before.items():
+        signal.signal(number, handler)
 
 
 def pytest_terminal_summary(terminalreporter: pytest.TerminalReporter) -> None:
