@@ -44,7 +44,7 @@ class Cluster:
 def named(kubeconfig: Path, loader: str | None) -> Cluster:
     """The cluster of the current context of `kubeconfig`, with the kubectl and the Helm that are on PATH."""
     if not kubeconfig.is_file():
-        raise UnavailableError(f"KUBECONFIG must name one file, and {kubeconfig} is none")
+        raise UnavailableError(f"--kubeconfig must name one file, and {kubeconfig} is none")
     kubeconfig, kubectl, helm = kubeconfig.resolve(), _on_path("kubectl"), _on_path("helm")
     context = _ask(kubectl, kubeconfig, "config", "view", "--output=json").get("current-context", "")
     loading = shlex.split(loader) if loader else _loader(context)
@@ -65,7 +65,7 @@ def _loader(context: str) -> list[str]:
             return [*command.split(), context.removeprefix(prefix)]
     raise UnavailableError(
         f"the context {context!r} is neither kind's nor k3d's; "
-        "name the command that loads an image file into its nodes with LOAD='...'"
+        "name the command that loads an image file into its nodes with --load='...'"
     )
 
 
@@ -88,7 +88,7 @@ def _address_towards(node: str) -> str:
 def _on_path(program: str) -> Path:
     found = outside.find(program)
     if found is None:
-        raise UnavailableError(f"{program} is not on PATH; with KUBECONFIG named, the programs on PATH are used")
+        raise UnavailableError(f"{program} is not on PATH; with --kubeconfig, the programs on PATH are used")
     return Path(found).absolute()
 
 

@@ -24,5 +24,5 @@ def require() -> None:
     if not all(conda.is_available(*each) for each in wanted):
         raise UnavailableError(
             "micromamba is not on PATH; it installs Kubernetes and Helm from conda-forge. "
-            "Install it, or name a cluster of kind or k3d with KUBECONFIG=FILE"
+            "Install it, or name a cluster of kind or k3d with --kubeconfig=FILE"
         )

@@ -2,20 +2,24 @@
 
 import asyncio
 import contextlib
+import functools
 import json
 import os
 import re
 import shlex
 import signal
 import subprocess
-from collections.abc import AsyncIterator, Awaitable, Callable
+from collections.abc import AsyncIterator
 from pathlib import Path
 from typing import Any
 
 from tests.release.cluster.cluster import Cluster
+from tests.support.waiting import eventually
 
 #: For any one command or condition. It is reached only if something is broken, however busy the machine is.
 PATIENCE_S = 600
+#: `eventually` with a cluster's patience.
+until = functools.partial(eventually, within_s=PATIENCE_S, every_s=0.5)
 
 
 class Terminal:
@@ -83,11 +87,3 @@ class Terminal:
                 with contextlib.suppress(ProcessLookupError):
                     os.killpg(process.pid, signal.SIGKILL)
                 await process.communicate()
-
-
-async def until(what: str, condition: Callable[[], object | Awaitable[object]]) -> None:
-    """Waits until `condition`, which may be asynchronous, is true. `what` names it in the error."""
-    give_up = asyncio.get_running_loop().time() + PATIENCE_S
-    while not (await found if isinstance(found := condition(), Awaitable) else found):
-        assert asyncio.get_running_loop().time() < give_up, f"waited {PATIENCE_S} s in vain until {what}"
-        await asyncio.sleep(0.5)

@@ -9,15 +9,16 @@ import os
 import signal
 import subprocess
 import sys
-import time
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from pathlib import Path
+from typing import IO
 
 from relay.local.sandbox import Sandbox, is_root, last_lines
 from tests.release.cluster import images, programs
 from tests.release.cluster.cluster import UNAVAILABLE, Cluster, UnavailableError
 from tests.support.conda import from_conda_forge
+from tests.support.waiting import eventually_sync
 
 NODE = Path(__file__).resolve().with_name("node")
 ADDRESS = "10.244.0.1"
@@ -43,10 +44,13 @@ def require_machine() -> None:
 def started() -> Iterator[Cluster]:
     """A cluster that can run pods.
 
-    This process joins the cluster's network for good, and so does every child or thread that it starts later.
+    This thread is in the cluster's network meanwhile. A child or a thread that it starts stays there for good.
     """
-    with Sandbox() as sandbox:
-        yield _start(sandbox)
+    with Path("/proc/thread-self/ns/net").open() as own, Sandbox() as sandbox:
+        try:
+            yield _start(sandbox)
+        finally:
+            _enter(own)
     left = [str(cgroup) for cgroup in _own_cgroups() if (cgroup / sandbox.path.name).exists()]
     assert not left, f"the cluster has left the cgroup {sandbox.path.name} in {left}"
 
@@ -82,20 +86,27 @@ def _isolation(sandbox: Sandbox, folder: Path) -> list[str]:
 
 
 def _wait(node: subprocess.Popen[bytes], folder: Path, condition: Callable[[], bool]) -> None:
-    give_up = time.monotonic() + START_TIMEOUT_S
-    while not condition():
-        if node.poll() is not None or time.monotonic() > give_up:
-            logs = "\n".join(f"{log.name}: {last_lines(log)}" for log in sorted(folder.glob("*.log")))
-            raise AssertionError(f"the cluster did not start:\n{logs}")
-        time.sleep(0.5)
+    def holds() -> bool:
+        assert node.poll() is None, "the node has ended"
+        return condition()
+
+    try:
+        eventually_sync(holds, within_s=START_TIMEOUT_S, every_s=0.5)
+    except (AssertionError, TimeoutError) as error:
+        logs = "\n".join(f"{log.name}: {last_lines(log)}" for log in sorted(folder.glob("*.log")))
+        raise AssertionError(f"the cluster did not start:\n{logs}") from error
 
 
 def _join_network(node: subprocess.Popen[bytes]) -> None:
     """Does what `nsenter --net` does. The only child of cgroups.sh is unshare, which is in the new network."""
     [unshare] = subprocess.run(["pgrep", "--parent", str(node.pid)], capture_output=True, check=True).stdout.split()
     with Path(f"/proc/{int(unshare)}/ns/net").open() as network:
-        if ctypes.CDLL(None, use_errno=True).setns(network.fileno(), _NETWORK) != 0:
-            raise OSError(ctypes.get_errno(), "cannot join the network of the cluster")
+        _enter(network)
+
+
+def _enter(network: IO[str]) -> None:
+    if ctypes.CDLL(None, use_errno=True).setns(network.fileno(), _NETWORK) != 0:
+        raise OSError(ctypes.get_errno(), f"cannot join the network {network.name}")
 
 
 if __name__ == "__main__":

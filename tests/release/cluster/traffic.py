@@ -4,12 +4,13 @@ import asyncio
 import contextlib
 from collections import Counter
 from collections.abc import AsyncIterator
+from dataclasses import replace
 
 import psycopg
 from aiohttp import web
 
 from tests.release.cluster.terminal import until
-from tests.stress.fleet.figures import inversions
+from tests.support import oracle
 from tests.support.receiver import Arrival, Receiver
 
 ENTITIES = 20
@@ -57,7 +58,7 @@ class Traffic:
         """Waits until so many more jobs are committed."""
         assert self._producer is not None
         producer, wanted = self._producer, len(self.committed) + jobs
-        await until("the producer commits more jobs", lambda: producer.done() or len(self.committed) >= wanted)
+        await until(lambda: producer.done() or len(self.committed) >= wanted, "more commits of the producer")
         if producer.done():
             producer.result()
 
@@ -68,23 +69,29 @@ class Traffic:
 
     def duplicates(self) -> int:
         """How many requests repeated a job."""
-        return sum(times - 1 for times in Counter((each.path, each.key) for each in self.arrivals()).values())
+        # The receiver refuses nothing, so a request counts before it is answered.
+        return len(oracle.duplicates(replace(each, is_accepted=True) for each in self._requests()))
 
     def figures(self) -> Counter[str]:
         """The counts so far. A job counts as lost until `billing` has answered it."""
         return Counter(
             jobs=len(self.committed),
-            lost=len(set(self.committed) - self.answered("billing")),
-            inversions=inversions(self.arrivals()),
+            lost=len(oracle.lost(self._requests("billing"), range(len(self.committed)))),
+            inversions=len(oracle.inversions(self._requests())),
             duplicates=self.duplicates(),
         )
+
+    def _requests(self, destination: str | None = None) -> list[oracle.Request]:
+        """A job is known by the number in its key, since the producer does not learn the ids of its copies."""
+        seen = oracle.seen(self.arrivals(destination))
+        return [replace(each, job=int(each.source.key.rpartition("-")[2])) for each in seen]
 
     def answered(self, destination: str) -> set[str]:
         """The keys of the jobs that a destination has answered."""
         return {each.key for each in self.arrivals(destination) if each.ended is not None}
 
     async def _delivered(self, keys: set[str]) -> None:
-        await until(f"the jobs of {self.name} are delivered", lambda: keys <= self.answered("billing"))
+        await until(lambda: keys <= self.answered("billing"), f"the delivery of the jobs of {self.name}")
 
     async def _produce(self) -> None:
         async with await psycopg.AsyncConnection.connect(self._dsn, autocommit=True) as connection:

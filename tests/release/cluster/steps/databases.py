@@ -4,7 +4,7 @@ import copy
 from typing import Any
 
 from tests.release.cluster import page
-from tests.release.cluster.installation import Installation
+from tests.release.cluster.helm_release import HelmRelease
 from tests.release.cluster.traffic import Traffic
 from tests.support.pages import snippet
 from tests.support.ports import free_port
@@ -12,7 +12,7 @@ from tests.support.ports import free_port
 NAMES = ("north", "south")
 
 
-async def prepare(it: Installation) -> tuple[dict[str, Any], list[Traffic]]:
+async def prepare(it: HelmRelease) -> tuple[dict[str, Any], list[Traffic]]:
     """Creates the page's databases and their Secrets. Returns the values for them, and a producer in each."""
     for name in NAMES:
         await it.query(f"CREATE DATABASE {name}")
@@ -29,7 +29,7 @@ def assert_kept_apart(traffic: list[Traffic]) -> None:
         assert each.duplicates() == 0
 
 
-async def upgrade_with_an_unreachable_database(it: Installation) -> None:
+async def upgrade_with_an_unreachable_database(it: HelmRelease) -> None:
     """A second release shares the namespace. It is upgraded only when it is told to skip what it cannot reach."""
     values, traffic = await prepare(it)
     upgrade = "helm upgrade --install shards charts/relay --namespace outbox --values shards.yaml --wait"

@@ -11,7 +11,7 @@ import httpx
 
 from relay import __version__
 from tests.release.cluster import page
-from tests.release.cluster.installation import Installation
+from tests.release.cluster.helm_release import HelmRelease
 from tests.release.cluster.terminal import until
 from tests.release.image.archive import REPOSITORY
 from tests.support.telemetry.collector import Collector
@@ -37,7 +37,7 @@ TRACED = (
 )
 
 
-async def dashboard_metrics_and_trace(it: Installation) -> None:
+async def dashboard_metrics_and_trace(it: HelmRelease) -> None:
     token, trace = secrets.token_hex(24), secrets.token_hex(16)
     await it.kubectl(f"create secret generic relay-admin --from-literal=token={token}")
     async with Collector(host=it.receiver.host) as collector:
@@ -47,7 +47,7 @@ async def dashboard_metrics_and_trace(it: Installation) -> None:
         variables = [endpoint | {"value": collector.endpoint}, sampler]
         async with upgraded(it, {"config": page.values("values admin")["config"], "extraEnv": variables}):
             await it.query(TRACED.format(trace))
-            await until("the collector has a span of the job", lambda: collector.named("deliver billing"))
+            await until(lambda: collector.named("deliver billing"), "a span of the job")
             assert [link.trace_id for span in collector.named("deliver billing") for link in span.links] == [trace]
 
     # The API server finds a pod among the Service's endpoints.
@@ -69,7 +69,7 @@ async def dashboard_metrics_and_trace(it: Installation) -> None:
     assert "billing" in overview.text
 
 
-async def sidecar(it: Installation) -> None:
+async def sidecar(it: HelmRelease) -> None:
     """The replicas and the Jobs reach the database through the proxy in their pod."""
     [proxy] = page.values("values sidecar")["initContainers"]
     proxy |= {"image": IMAGE, "command": ["python", "-c", PROXY], "args": [it.database.host, str(it.database.port)]}
@@ -86,7 +86,7 @@ async def sidecar(it: Installation) -> None:
 
 
 @contextlib.asynccontextmanager
-async def upgraded(it: Installation, values: dict[str, Any]) -> AsyncIterator[None]:
+async def upgraded(it: HelmRelease, values: dict[str, Any]) -> AsyncIterator[None]:
     """Upgrades with these values on top. The next upgrade after the context is without them."""
     before = copy.deepcopy(it.values)
     it.values |= values

@@ -1,6 +1,6 @@
 """Installs and upgrades that fail. Afterwards every registered destination is served, or Helm has said otherwise."""
 
-from tests.release.cluster.installation import UPGRADE, Installation
+from tests.release.cluster.helm_release import UPGRADE, HelmRelease
 from tests.release.cluster.terminal import until
 
 #: For a command that waits for a pod which cannot start.
@@ -8,7 +8,7 @@ IMPATIENT = " --timeout 10s"
 KINDS = "all,configmaps,serviceaccounts,poddisruptionbudgets"
 
 
-async def upgrade_without_a_secret(it: Installation) -> None:
+async def upgrade_without_a_secret(it: HelmRelease) -> None:
     """The upgrade times out, and registers nothing when the Secret appears later."""
     before = await it.pod_names()
     secrets = [{"secretKeyRef": {"name": "relay-search", "key": "secret"}}]
@@ -21,7 +21,7 @@ async def upgrade_without_a_secret(it: Installation) -> None:
     assert await it.pod_names() == before
 
 
-async def upgrade_whose_pods_do_not_start(it: Installation) -> None:
+async def upgrade_whose_pods_do_not_start(it: HelmRelease) -> None:
     """Helm warns that the destination waits. The next upgrade delivers its jobs, and those that a rollback left."""
     # The old pods reload the new configuration too, and would serve the destination if they had its Secret.
     await it.kubectl(f"create secret generic relay-audit --from-literal=secret={await it.signing_secret()}")
@@ -37,7 +37,7 @@ async def upgrade_whose_pods_do_not_start(it: Installation) -> None:
     it.values["destinations"]["audit"]["topics"] = []
     await it.upgrade()
     routed = set(await it.query("SELECT idempotency_key FROM outbox.job WHERE destination = 'audit'"))
-    await until("the waiting jobs are delivered", lambda: routed <= it.traffic.answered("audit"))
+    await until(lambda: routed <= it.traffic.answered("audit"), "the delivery of the waiting jobs")
 
     # The second of the two upgrades that remove a destination.
     del it.values["destinations"]["audit"]
@@ -47,7 +47,7 @@ async def upgrade_whose_pods_do_not_start(it: Installation) -> None:
     assert await it.registered() == {"billing"}
 
 
-async def uninstall_and_install_again(it: Installation) -> None:
+async def uninstall_and_install_again(it: HelmRelease) -> None:
     """Neither an uninstall nor a failed install leaves anything. The jobs wait for the install that succeeds."""
     for words in ("helm uninstall", "delete job,pod", "delete configmap,serviceaccount"):
         await it.type(words)
@@ -68,8 +68,8 @@ async def uninstall_and_install_again(it: Installation) -> None:
     await it.rolled_out()
 
 
-async def _gone(it: Installation, kinds: str, selector: str) -> None:
+async def _gone(it: HelmRelease, kinds: str, selector: str) -> None:
     async def none() -> bool:
         return not (await it.terminal.get(f"{kinds} --selector '{selector}'"))["items"]
 
-    await until(f"{kinds} with {selector} are gone", none)
+    await until(none, f"{kinds} with {selector} to be gone")

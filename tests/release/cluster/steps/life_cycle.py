@@ -2,7 +2,7 @@
 
 import re
 
-from tests.release.cluster.installation import UPGRADE, Installation
+from tests.release.cluster.helm_release import UPGRADE, HelmRelease
 from tests.release.cluster.terminal import until
 from tests.support.pages import ROOT
 from tests.support.releases import RELEASES, installed
@@ -13,7 +13,7 @@ SCHEMA = "SELECT max(version) FROM outbox.migration"
 WAITING = "SELECT idempotency_key FROM outbox.job WHERE destination = 'audit' AND status IN ('pending', 'blocked')"
 
 
-async def install(it: Installation) -> None:
+async def install(it: HelmRelease) -> None:
     """The namespace enforces Pod Security "restricted", as it does in every later step."""
     privileged = await it.terminal.refused("kubectl --namespace outbox run root --image=none --dry-run=server")
     assert 'violates PodSecurity "restricted' in privileged, privileged
@@ -25,14 +25,14 @@ async def install(it: Installation) -> None:
     it.say("installed")
 
 
-async def install_released(it: Installation, commit: str) -> None:
+async def install_released(it: HelmRelease, commit: str) -> None:
     it.use_chart_of(installed(commit))
     it.values["image"]["tag"] = commit
     await install(it)
     assert await it.query(SCHEMA) == [RELEASES[commit]]
 
 
-async def upgrade_from_release(it: Installation) -> None:
+async def upgrade_from_release(it: HelmRelease) -> None:
     """The schema is migrated under the release's replicas, and they can return to it afterwards."""
     newest = max(int(file.name[:4]) for file in (ROOT / "schema/migrations").glob("*.sql"))
     commit = it.values["image"].pop("tag")
@@ -54,7 +54,7 @@ async def upgrade_from_release(it: Installation) -> None:
     await it.upgrade()
 
 
-async def helm_test(it: Installation) -> None:
+async def helm_test(it: HelmRelease) -> None:
     """Both tests pass and print their logs."""
     before = _pings(it)
     output = await it.type("helm test")
@@ -63,14 +63,14 @@ async def helm_test(it: Installation) -> None:
     assert _pings(it) == before + 1
 
 
-async def change_destination(it: Installation) -> None:
+async def change_destination(it: HelmRelease) -> None:
     it.values["destinations"]["billing"]["url"] += "?version=2"
     await it.upgrade()
     await it.traffic.caught_up()
     assert it.traffic.arrivals("billing")[-1].target == "/billing?version=2"
 
 
-async def add_destination(it: Installation) -> None:
+async def add_destination(it: HelmRelease) -> None:
     before = await it.pod_names()
     it.values["destinations"]["audit"] = it.destination("audit")
     output = await it.upgrade()
@@ -78,10 +78,10 @@ async def add_destination(it: Installation) -> None:
     assert "`relay sync --retire audit`" in output, output
     assert "every registered destination is served" in output, output
     assert not before & await it.pod_names()
-    await until("the new destination gets jobs", lambda: it.traffic.answered("audit"))
+    await until(lambda: it.traffic.answered("audit"), "jobs at the new destination")
 
 
-async def roll_back(it: Installation) -> None:
+async def roll_back(it: HelmRelease) -> None:
     """The destination of the last upgrade stays registered. Helm says so with the command, and its jobs are kept."""
     del it.values["destinations"]["audit"]
     output = await it.type("helm rollback")
@@ -101,5 +101,5 @@ async def roll_back(it: Installation) -> None:
     assert numbers == set(range(min(numbers), max(numbers) + 1))
 
 
-def _pings(it: Installation) -> int:
+def _pings(it: HelmRelease) -> int:
     return sum(each.headers["Relay-Topic"] == "relay.ping" for each in it.receiver.arrivals)

@@ -10,7 +10,7 @@ import shlex
 from aiohttp import web
 
 import outbox_receiver
-from tests.release.cluster.installation import REPLICAS, UPGRADE, Installation
+from tests.release.cluster.helm_release import REPLICAS, UPGRADE, HelmRelease
 from tests.release.cluster.terminal import until
 from tests.release.cluster.traffic import ENTITIES, answer_slowly
 from tests.support.receiver import Arrival
@@ -18,14 +18,14 @@ from tests.support.receiver import Arrival
 IMPORTED = "python -v -c 'import relay.cli.main, relay.runtime.run' 2>&1 | grep '^# code object from'"
 
 
-async def find_bytecode(it: Installation) -> None:
+async def find_bytecode(it: HelmRelease) -> None:
     """The bytecode is still valid after the image has been written to a file and unpacked on a node."""
     files = (await it.kubectl(f"exec deploy/relay -- {IMPORTED}")).splitlines()
     compiled = [file for file in files if not file.endswith(".pyc'")]
     assert not compiled, f"a pod compiles {len(compiled)} modules at every start: {compiled[:3]}"
 
 
-async def rotate_secret(it: Installation) -> None:
+async def rotate_secret(it: HelmRelease) -> None:
     """The same pods sign with the old secret, and then with the new one."""
     before, first = await it.pod_names(), len(it.traffic.arrivals("billing"))
     old, new = await it.signing_secret(), f"whsec_{base64.b64encode(secrets.token_bytes(32)).decode()}"
@@ -40,18 +40,18 @@ async def rotate_secret(it: Installation) -> None:
         checked = len(arrivals)
         return all(_signed(each, new) for each in arrivals[-10 * ENTITIES :])
 
-    await until("jobs are signed with the new secret", only_the_new_secret_signs)
+    await until(only_the_new_secret_signs, "jobs signed with the new secret")
     assert await it.pod_names() == before
 
 
-async def restart(it: Installation) -> None:
+async def restart(it: HelmRelease) -> None:
     before = await it.pod_names()
     await it.type("rollout restart deploy/relay")
     await it.rolled_out()
     assert not before & await it.pod_names()
 
 
-async def scale(it: Installation) -> None:
+async def scale(it: HelmRelease) -> None:
     """An upgrade and a rollback work after `kubectl scale`, and `replicaCount` still sets the number."""
     await it.type("scale deploy/relay")
     await it.rolled_out()
@@ -83,7 +83,7 @@ async def scale(it: Installation) -> None:
     assert len(await it.pods()) == 2
 
 
-async def evict(it: Installation) -> None:
+async def evict(it: HelmRelease) -> None:
     """As in a node drain: the PodDisruptionBudget lets one pod go, and the next only when it is replaced."""
 
     async def allowed() -> bool:
@@ -91,7 +91,7 @@ async def evict(it: Installation) -> None:
 
     before = await it.pod_names()
     for name in before:
-        await until("the budget allows an eviction", allowed)
+        await until(allowed, "the budget to allow an eviction")
         eviction = json.dumps({"apiVersion": "policy/v1", "kind": "Eviction", "metadata": {"name": name}})
         address = f"/api/v1/namespaces/{it.terminal.namespace}/pods/{name}/eviction"
         await it.kubectl(f"create --raw {address} --filename - <<<{shlex.quote(eviction)}")
@@ -99,7 +99,7 @@ async def evict(it: Installation) -> None:
     assert not before & await it.pod_names()
 
 
-async def delete_by_force(it: Installation) -> None:
+async def delete_by_force(it: HelmRelease) -> None:
     """Every pod is killed with requests in flight, which are repeated when their leases have expired."""
     held: set[str] = set()
 
@@ -108,11 +108,11 @@ async def delete_by_force(it: Installation) -> None:
         return await asyncio.Future()
 
     it.receiver.answer = never
-    await until("a request is in flight", lambda: held)
+    await until(lambda: held, "a request in flight")
     await it.kubectl(f"delete pods --selector {REPLICAS.format('relay')} --force --grace-period=0")
     it.receiver.answer = answer_slowly
     await it.rolled_out()
-    await until("the requests in flight are repeated", lambda: held <= it.traffic.answered("billing"))
+    await until(lambda: held <= it.traffic.answered("billing"), "the requests in flight to be repeated")
 
 
 def _signed(arrival: Arrival, secret: str) -> bool:

@@ -8,12 +8,12 @@ from collections.abc import AsyncIterator
 import httpx
 
 from tests.release.cluster import page
-from tests.release.cluster.installation import Installation
+from tests.release.cluster.helm_release import HelmRelease
 from tests.release.cluster.steps.examples import upgraded
 from tests.release.cluster.terminal import PATIENCE_S
 
 
-async def portal_beside_the_replicas(it: Installation) -> None:
+async def portal_beside_the_replicas(it: HelmRelease) -> None:
     token, key = secrets.token_hex(24), secrets.token_hex(32)
     await it.kubectl(f"create secret generic relay-endpoints --from-literal=token={token} --from-literal=key={key}")
     await it.query("CREATE ROLE outbox_endpoints NOLOGIN")  # the schema's owner may not create roles
@@ -46,7 +46,7 @@ async def portal_beside_the_replicas(it: Installation) -> None:
 
 
 @contextlib.asynccontextmanager
-async def _forwarded(it: Installation, service: str, port: str) -> AsyncIterator[httpx.AsyncClient]:
+async def _forwarded(it: HelmRelease, service: str, port: str) -> AsyncIterator[httpx.AsyncClient]:
     """Yields a client of a Service's port, through any free local port."""
     async with it.terminal.started(f"kubectl --namespace outbox port-forward service/{service} :{port}") as forward:
         assert forward.stdout is not None

@@ -1,4 +1,4 @@
-"""One namespace with all that docs/deploy/kubernetes.md asks for, and an operator's moves in it."""
+"""A Helm release in a namespace with all that docs/deploy/kubernetes.md asks for, and an operator's moves there."""
 
 import asyncio
 import base64
@@ -24,7 +24,7 @@ UPGRADE = "helm upgrade --install"
 
 
 @dataclass
-class Installation:
+class HelmRelease:
     """`values` is what the next install or upgrade finds in values.yaml. Steps watch `traffic`."""
 
     major: str
@@ -90,7 +90,7 @@ class Installation:
             pods = await self.pods(release)
             return len(pods) == wanted and all(map(_ready, pods))
 
-        await until(f"{release} has {wanted} ready pods and no others", only_ready_pods)
+        await until(only_ready_pods, f"{wanted} ready pods of {release} and no others")
         statuses = [each for pod in await self.pods(release) for each in pod["status"]["containerStatuses"]]
         assert not any(each["restartCount"] for each in statuses), f"a container was restarted: {statuses}"
 

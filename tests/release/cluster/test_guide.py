@@ -1,0 +1,110 @@
+"""Follows docs/deploy/kubernetes.md on a real Kubernetes, under a steady producer.
+
+Each Helm gets a namespace, a PostgreSQL and a receiver of its own, and all of them run at the same time. The short form
+only installs, tests, upgrades and rolls back.
+"""
+
+import asyncio
+import contextlib
+import secrets
+import traceback
+from collections import Counter
+from collections.abc import Awaitable, Callable
+from functools import partial
+from pathlib import Path
+
+import pytest
+
+from relay import __version__
+from relay.local.postgres import unset_libpq_variables
+from relay.local.sandbox import Sandbox
+from tests.release.cluster import scenarios, throw_away
+from tests.release.cluster.cluster import Cluster, UnavailableError, named
+from tests.release.cluster.database import Database
+from tests.release.cluster.helm_release import HelmRelease
+from tests.release.cluster.images import with_buildah, with_docker
+from tests.release.cluster.terminal import Terminal
+from tests.release.cluster.traffic import answer_slowly
+from tests.support import outside
+from tests.support.pages import ROOT
+from tests.support.receiver import Receiver
+from tests.support.releases import OLDER, installed
+from tests.support.scenario import Length
+
+Scenario = Callable[[HelmRelease], Awaitable[None]]
+#: The figures of one Helm, and why it has failed, if it has.
+Result = tuple[Counter[str], str]
+FIGURES = ("jobs", "lost", "inversions", "duplicates")
+
+
+@pytest.fixture
+def given_cluster(pytestconfig: pytest.Config) -> Cluster | None:
+    """The cluster that the options name, or None if a throw-away one is to be built, and can be."""
+    if kubeconfig := pytestconfig.getoption("kubeconfig"):
+        return named(kubeconfig, pytestconfig.getoption("load"))
+    try:
+        throw_away.require_machine()
+    except UnavailableError as error:
+        outside.unavailable(str(error))
+    return None
+
+
+@pytest.mark.timeout(2 * 3600)
+@pytest.mark.usefixtures("_signals_interrupt")
+def test_each_step_of_the_guide_works_and_loses_no_job(
+    given_cluster: Cluster | None, pytestconfig: pytest.Config, length: Length, report: Callable[[object], None]
+) -> None:
+    unset_libpq_variables()
+    trees, scenario = {__version__: ROOT}, scenarios.short
+    if not length.is_short:
+        commit = list(OLDER)[-1]
+        trees[commit], scenario = installed(commit), partial(scenarios.whole, commit=commit)
+    with contextlib.ExitStack() as stack:
+        sandbox = stack.enter_context(Sandbox())
+        has_docker = given_cluster and not pytestconfig.getoption("load")
+        build = partial(with_docker, sandbox.path) if has_docker else with_buildah
+        images = [build(tree, tag) for tag, tree in trees.items()]
+        cluster = given_cluster or stack.enter_context(throw_away.started())
+        report(f"Kubernetes {cluster.version()}")
+        for image in images:
+            cluster.load(image)
+        databases = {major: Database(stack.enter_context(Sandbox()), cluster.address) for major in cluster.helms}
+
+        async def with_each_helm() -> list[Result]:
+            async with asyncio.TaskGroup() as group:
+                each = partial(_follow, scenario, cluster, sandbox.path, clean=bool(given_cluster))
+                tasks = [group.create_task(each(major, database)) for major, database in databases.items()]
+            return [task.result() for task in tasks]
+
+        # A loop of its own, since its threads stay in the network of a throw-away cluster.
+        with asyncio.Runner(loop_factory=asyncio.new_event_loop) as runner:
+            results = runner.run(with_each_helm())
+
+    figures = sum((some for some, _ in results), Counter())
+    report(", ".join(f"{name} {figures[name]}" for name in FIGURES))
+    if failures := [failure for _, failure in results if failure]:
+        pytest.fail("\n".join(failures), pytrace=False)
+    assert (figures["lost"], figures["inversions"]) == (0, 0)
+
+
+async def _follow(
+    scenario: Scenario, cluster: Cluster, parent: Path, major: str, database: Database, *, clean: bool
+) -> Result:
+    """Runs the scenario with one Helm in a new namespace, which `clean` deletes afterwards."""
+    folder = parent / f"helm-{major}"
+    folder.mkdir(mode=0o700)
+    terminal = Terminal(cluster, major, folder, f"outbox-test-{secrets.token_hex(4)}")
+    async with Receiver(answer_slowly, host=cluster.address) as receiver:
+        release = HelmRelease(major, terminal, database, receiver)
+        failure = ""
+        try:
+            await release.type("create namespace")
+            await release.type("label namespace")
+            await scenario(release)
+        except Exception:  # noqa: BLE001 - the other Helm goes on, and the figures are reported all the same
+            error = traceback.format_exc()
+            failure = f"Helm {major} has failed:\n{await release.describe()}\n{error}"
+        finally:
+            if clean:
+                await terminal.run("kubectl delete namespace outbox --ignore-not-found")
+    return sum((traffic.figures() for traffic in release.all_traffic), Counter()), failure
