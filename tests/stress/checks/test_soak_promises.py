@@ -1,4 +1,4 @@
-"""Each check of a promise in `make soak` can fail."""
+"""Each check of a promise in the soak test can fail."""
 
 from dataclasses import replace
 
@@ -45,7 +45,8 @@ def broken(requests, spans=(SPAN,), waiting=()):
         ([sent(ONE, 1), sent(ONE, 2), sent(TWO, 3)], {"repeated"}),
         ([sent(TWO, 1), sent(ONE, 2)], {"inversions"}),
         ([sent(ONE, 1, takes_s=2), sent(TWO, 2)], {"overlaps"}),
-        ([sent(ONE, 1, status=500), sent(TWO, 2), sent(ONE, 6)], {"overlaps", "inversions"}),
+        ([sent(ONE, 1, status=500), sent(TWO, 2), sent(ONE, 6)], {"inversions"}),
+        ([sent(ONE, 1, status=500), sent(TWO, 2)], {"lost"}),
         ([sent(ONE, 1), sent(TWO, 61)], {"late"}),
         ([replace(sent(ONE, 1), traceparent=None), sent(TWO, 2)], {"untraced"}),
     ],

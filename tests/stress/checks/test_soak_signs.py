@@ -1,13 +1,14 @@
-"""The table of `make soak`, and how its findings and alerts are judged."""
+"""The table of the soak test, and how its findings and alerts are judged."""
 
 import pytest
 import yaml
 
 from relay.model.finding import LEVELS
 from tests.stress.soak import day
-from tests.stress.soak.day import DAY, FULL_MINUTES, QUICK_MINUTES, Period, Phase, planned
+from tests.stress.soak.day import DAY, Period, Phase, planned
 from tests.stress.soak.signs import Look, demanded, is_alert, judge
 from tests.support.program import ROOT
+from tests.support.scenario import Length
 
 FINDING, ALERT = "destination_failing billing", "RelayBreakerOpen billing"
 PERIODS = [
@@ -59,11 +60,9 @@ def test_alerts_are_demanded_only_with_prometheus():
     assert len(faults({FINDING: RIGHT[FINDING]})) == 1
 
 
-@pytest.mark.parametrize(("minutes", "alerts"), [(QUICK_MINUTES, False), (FULL_MINUTES, True), (600, True)])
-def test_the_phases_are_long_enough_for_their_signs(minutes, alerts):
-    phases = planned(minutes)
-    assert sum(each.seconds for each in phases) == pytest.approx(60 * minutes)
-    for phase in phases:
+@pytest.mark.parametrize(("name", "alerts"), [("short", False), ("long", True)])
+def test_the_phases_are_long_enough_for_their_signs(name, alerts):
+    for phase in planned(Length(name)):
         wanted = {sign for sign in phase.must if alerts or not is_alert(sign)}
         assert set(demanded(Period(phase, 0, phase.seconds), alerts=alerts)) == wanted
 

@@ -5,10 +5,11 @@ import subprocess
 import time
 
 from tests.stress.soak.day import BAD_TOPIC, BILLING, SEARCH, Phase
+from tests.stress.soak.production import Production
 from tests.stress.soak.replicas import REPLICAS
-from tests.stress.soak.site import Site
 from tests.stress.soak.timeline import Timeline
 from tests.support.databases import run
+from tests.support.waiting import eventually
 
 # Four workers take 200 jobs a second at most, so the import needs a third of its phase or more.
 _PRODUCTS_PER_S = 60
@@ -35,57 +36,57 @@ SELECT count(*) FROM outbox.job
 class Acts:
     """Each public method but `catch_up` is the `act` of a phase. It raises if it cannot do its part."""
 
-    def __init__(self, site: Site, timeline: Timeline) -> None:
+    def __init__(self, production: Production, timeline: Timeline) -> None:
         self.redriven = 0
-        self._site, self._say = site, timeline.say
+        self._production, self._say = production, timeline.say
 
     async def roll_out(self, _: Phase) -> None:
         """Follows docs/deploy/rollouts.md."""
-        site, replicas = self._site, self._site.replicas
-        replicas.use_next_version()
-        self._say((await replicas.command("migrate", RELAY_DATABASE_DSN=site.dsn)).strip())
+        production, replicas = self._production, self._production.replicas
+        replicas.use_version(production.next_version)
+        self._say((await replicas.migrate(production.dsn)).strip())
         await replicas.command("sync")
         await replicas.command("check")
         for _number in range(REPLICAS):
             old = replicas.serving[0].name
             await replicas.start()
             await replicas.stop_oldest()
-            await site.announce_replicas()
+            await production.announce_replicas()
             replicas.restarts += 1
             self._say(f"{replicas.serving[-1].name} has replaced {old}")
 
     async def import_products(self, phase: Phase) -> None:
         """Inserts through the pooler, and returns when search has all."""
         products = round(_PRODUCTS_PER_S * phase.seconds)
-        await run(self._site.application.dsn, _IMPORT, products)
+        await run(self._production.application.dsn, _IMPORT, products)
         self._say(f"{products} jobs are committed")
         await self.catch_up(SEARCH)
 
     async def release_bug(self, _: Phase) -> None:
         """With the default retries no job would die within the day, so some have their own `max_attempts`."""
-        self._site.receivers.fail_topic(BAD_TOPIC)
-        await run(self._site.application.dsn, _WITH_ONE_ATTEMPT, BAD_TOPIC)
+        self._production.receivers.fail_topic(BAD_TOPIC)
+        await run(self._production.application.dsn, _WITH_ONE_ATTEMPT, BAD_TOPIC)
 
     async def roll_back(self, _: Phase) -> None:
         """Follows the remedy of `dead_letters`. The jobs that wait for a retry must arrive by themselves."""
-        self._site.receivers.fail_topic("")
-        [[self.redriven]] = await run(self._site.dsn, _DEAD)
+        self._production.receivers.fail_topic("")
+        [[self.redriven]] = await run(self._production.dsn, _DEAD)
         await self._operate("dead", "redrive", "--destination", BILLING, "--yes")
         await self.catch_up(BILLING, within_s=_RESUMES_S + _FOLLOWS_S)
 
     async def stop_billing(self, _: Phase) -> None:
         """Begins the outage."""
-        await self._site.receivers.stop_billing()
+        await self._production.receivers.stop_billing()
 
     async def start_billing(self, _: Phase) -> None:
         """Ends the outage. No operator acts."""
-        await self._site.receivers.start_billing()
+        await self._production.receivers.start_billing()
         await self.catch_up(BILLING, within_s=_RESUMES_S + _FOLLOWS_S)
 
     async def dump(self, phase: Phase) -> None:
         """Nobody reads the dump for most of the phase, so it keeps its snapshot as that of a large database would."""
-        program = self._site.servers.primary.binaries / "pg_dump"
-        process = await asyncio.create_subprocess_exec(program, self._site.dsn, stdout=subprocess.PIPE)
+        program = self._production.servers.primary.binaries / "pg_dump"
+        process = await asyncio.create_subprocess_exec(program, self._production.dsn, stdout=subprocess.PIPE)
         try:
             await asyncio.sleep(0.8 * phase.seconds)
             assert process.returncode is None, f"pg_dump ended early, with {process.returncode}"
@@ -96,19 +97,21 @@ class Acts:
 
     async def switch_over(self, _: Phase) -> None:
         """The replicas find the new primary by themselves."""
-        await asyncio.to_thread(self._site.servers.switch_over)
-        await asyncio.to_thread(self._site.pooler.lead_to, self._site.servers)
+        await asyncio.to_thread(self._production.servers.switch_over)
+        await asyncio.to_thread(self._production.pooler.lead_to, self._production.servers)
         self._say("the new primary has a synchronous standby, and PgBouncer leads to it")
         await self.catch_up()
 
     async def catch_up(self, destination: str = "%", *, within_s: float = _PATIENCE_S) -> None:
         """Returns when the jobs that exist now are finished."""
         began_s = time.time()
-        while left := (await run(self._site.dsn, _UNFINISHED, destination, began_s))[0][0]:
-            assert time.time() < began_s + within_s, f"{left} jobs are still unfinished after {within_s} s"
-            await asyncio.sleep(1)
+
+        async def are_finished() -> bool:
+            return await run(self._production.dsn, _UNFINISHED, destination, began_s) == [(0,)]
+
+        await eventually(are_finished, f"the jobs of {destination} to be finished", within_s=within_s, every_s=1)
         self._say(f"the jobs that waited are finished after {time.time() - began_s:.0f} s")
 
     async def _operate(self, *arguments: str) -> None:
-        said = await self._site.replicas.command(*arguments)
+        said = await self._production.replicas.command(*arguments)
         self._say(f"relay {' '.join(arguments)}: {' '.join(said.split())}")

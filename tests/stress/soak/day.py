@@ -7,6 +7,8 @@ below. A sign that the table does not have for its time fails the run.
 from collections.abc import Collection, Mapping
 from dataclasses import dataclass, field, replace
 
+from tests.support.scenario import Length
+
 STATUS_UNREAD, TARGET_DOWN, COMMIT_FAILED = "status unread", "target down", "commit failed"
 #: `billing` and `search` are destinations, and the others are tenants with one endpoint each.
 BILLING, SEARCH, TENANTS = "billing", "search", ("acme", "globex", "initech", "umbrella")
@@ -23,8 +25,8 @@ class Phase:
     """
 
     name: str
-    quick_s: float
-    full_s: float
+    short_s: float
+    long_s: float
     happens: str
     act: str | None = None
     load: int = USUAL
@@ -81,19 +83,10 @@ DAY = (
     Phase("evening", 30, 1980, "the usual load, under which nothing may grow"),
 )  # fmt: skip
 
-QUICK_MINUTES, FULL_MINUTES = sum(each.quick_s for each in DAY) / 60, sum(each.full_s for each in DAY) / 60
 
-
-def planned(minutes: float) -> list[Phase]:
-    """Returns the phases with their `seconds`.
-
-    Beyond the full day only the evening grows, since a longer outage would raise other alerts.
-    """
-    if minutes <= QUICK_MINUTES:
-        return [replace(each, seconds=each.quick_s * minutes / QUICK_MINUTES) for each in DAY]
-    share = min(1.0, (minutes - QUICK_MINUTES) / (FULL_MINUTES - QUICK_MINUTES))
-    *phases, evening = (replace(each, seconds=each.quick_s + share * (each.full_s - each.quick_s)) for each in DAY)
-    return [*phases, replace(evening, seconds=60 * minutes - sum(each.seconds for each in phases))]
+def planned(length: Length) -> list[Phase]:
+    """Returns the phases with their `seconds`."""
+    return [replace(each, seconds=length(each.short_s, each.long_s)) for each in DAY]
 
 
 @dataclass(frozen=True)

@@ -11,12 +11,14 @@ import aiohttp
 from psycopg.conninfo import make_conninfo
 
 from relay.local.sandbox import Sandbox
+from tests.stress.rollout.build import next_version
 from tests.stress.soak.application import Application
 from tests.stress.soak.day import TENANTS
 from tests.stress.soak.prometheus import Prometheus
 from tests.stress.soak.receivers import SECRETS, Receivers
 from tests.stress.soak.replicas import REPLICAS, Replicas
 from tests.support.databases import run
+from tests.support.installation import Installation
 from tests.support.pooler import pgbouncer
 from tests.support.ports import free_port
 from tests.support.standby import Pair, pair
@@ -44,8 +46,8 @@ class Pooler:
 
 
 @dataclass
-class Site:
-    """A running installation. `dsn` leads the superuser to whichever server is the primary."""
+class Production:
+    """All programs of the day. `dsn` leads the superuser to whichever server is the primary."""
 
     dsn: str
     servers: Pair
@@ -55,16 +57,17 @@ class Site:
     replicas: Replicas
     collector: Collector
     prometheus: Prometheus | None
+    next_version: Path
 
     async def announce_replicas(self) -> None:
         """Returns when Prometheus scrapes the replicas that serve."""
         if self.prometheus:
-            await self.prometheus.scrape([each.port for each in self.replicas.serving])
+            await self.prometheus.scrape([self.replicas.ports[each.name] for each in self.replicas.serving])
 
 
 @contextlib.asynccontextmanager
-async def running(logs: Path, seed: int, *, alerts: bool) -> AsyncIterator[Site]:
-    """Yields the installation with its replicas ready. All logs are in the folder `logs` afterwards."""
+async def running(logs: Path, seed: int, *, alerts: bool) -> AsyncIterator[Production]:
+    """Yields them with the replicas ready. All logs are in the folder `logs` afterwards."""
     async with contextlib.AsyncExitStack() as stack:
         servers = stack.enter_context(pair(synchronous=True, round_trip_ms=_STANDBY_MS))
         collector = await stack.enter_async_context(Collector())
@@ -76,10 +79,13 @@ async def running(logs: Path, seed: int, *, alerts: bool) -> AsyncIterator[Site]
         await stack.enter_async_context(receivers.running())
         servers.primary.create_database(_DATABASE)
         dsn = servers.dsn(_DATABASE)
-        tracing = {"OTEL_EXPORTER_OTLP_TRACES_ENDPOINT": f"{collector.endpoint}/v1/traces"}
-        replicas = Replicas(sandbox, logs, http, tracing)
-        replicas.configure(make_conninfo(dsn, user="relay"), receivers)
-        await replicas.command("migrate", RELAY_DATABASE_DSN=dsn)
+        # A folder of its own, since `_copy_logs` must not meet the replicas' named pipes.
+        (folder := sandbox.path / "relay").mkdir()
+        installation = Installation(sandbox, folder, make_conninfo(dsn, user="relay"), fresh=True)
+        stack.callback(_write_logs, installation, logs)
+        replicas = Replicas(await stack.enter_async_context(installation), http)
+        replicas.configure(receivers, collector)
+        await replicas.migrate(dsn)
         await run(dsn, Path(__file__).with_name("ledger.sql").read_text())
         await replicas.command("sync")
         for each in TENANTS:
@@ -89,9 +95,15 @@ async def running(logs: Path, seed: int, *, alerts: bool) -> AsyncIterator[Site]
         stack.callback(pooler.stop)
         application = Application(pooler.lead_to(servers), seed)
         prometheus = Prometheus(sandbox, logs, http) if alerts else None
-        site = Site(dsn, servers, pooler, application, receivers, replicas, collector, prometheus)
-        await site.announce_replicas()
-        yield site
+        later = next_version(sandbox.path / "next", old_replicas="may run")
+        production = Production(dsn, servers, pooler, application, receivers, replicas, collector, prometheus, later)
+        await production.announce_replicas()
+        yield production
+
+
+def _write_logs(installation: Installation, logs: Path) -> None:
+    for replica in installation.replicas:
+        (logs / f"{replica.name}.log").write_text(replica.log)
 
 
 def _copy_logs(homes: Sequence[Path], logs: Path) -> None:

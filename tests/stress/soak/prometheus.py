@@ -1,7 +1,5 @@
 """A real Prometheus (Debian: apt-get install prometheus) with the chart's rules and its interval between scrapes."""
 
-import asyncio
-import contextlib
 import json
 from collections.abc import Collection
 from pathlib import Path
@@ -16,6 +14,7 @@ from tests.support import outside
 from tests.support.configuration import write
 from tests.support.ports import free_port
 from tests.support.program import ROOT
+from tests.support.waiting import eventually
 
 RULES = ROOT / "charts/relay/rules/relay.yaml"
 _PATIENCE_S = 120
@@ -47,13 +46,14 @@ class Prometheus:
         unfinished = self._targets_file.with_suffix(".new")
         unfinished.write_text(json.dumps([{"targets": sorted(self._targets), "labels": {"namespace": "shop"}}]))
         unfinished.replace(self._targets_file)
-        async with asyncio.timeout(_PATIENCE_S):
-            while True:
-                assert self._process.poll() is None, f"Prometheus has ended: {last_lines(self._log)}"
-                with contextlib.suppress(aiohttp.ClientError):
-                    if not await self._down():
-                        return
-                await asyncio.sleep(1)
+        await eventually(self._are_up, within_s=_PATIENCE_S, every_s=1)
+
+    async def _are_up(self) -> bool:
+        assert self._process.poll() is None, f"Prometheus has ended: {last_lines(self._log)}"
+        try:
+            return not await self._down()
+        except aiohttp.ClientError:
+            return False
 
     async def rules(self) -> list[dict[str, Any]]:
         """Returns the rules that it has loaded, with their state."""

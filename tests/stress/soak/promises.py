@@ -1,10 +1,10 @@
 """Compares what was committed with what the receivers and the collector got. No I/O."""
 
-from collections import defaultdict
 from collections.abc import Iterable, Mapping, Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 
 from tests.stress.soak.day import TENANTS, Period
+from tests.support import oracle
 from tests.support.telemetry.collector import Span
 
 # The relay's default deadline is 15 s. After an answer that took half of it, the job may come again.
@@ -63,7 +63,7 @@ SENTENCES = {
     "unsigned": "requests whose signature the receiver refused",
     "repeated": "jobs that arrived again although they were accepted in time",
     "inversions": "jobs that arrived after a later one of their entity",
-    "overlaps": "jobs that began before the previous one of their entity was accepted",
+    "overlaps": "jobs that began while another one of their entity was open",
     "late": f"jobs that waited for more than {LATE_S:g} s without a reason",
     "untraced": "sampled jobs whose delivery cannot be followed from the producer's span to the receiver",
 }
@@ -74,26 +74,22 @@ def judge(jobs: Sequence[Job], requests: Iterable[Request], spans: Iterable[Span
     verdict = Verdict()
     by_content = {(each.receiver, each.key, each.digest): each for each in jobs}
     accepted: dict[Job, Request] = {}
-    lanes = defaultdict[tuple[str, str], list[tuple[Job, Request]]](list)
+    seen: list[oracle.Request] = []
     for request in sorted(requests, key=lambda each: each.began_s):
         if request.status == 401:
             verdict.broken["unsigned"].append(request.key)
         if (job := by_content.get((request.receiver, request.key, request.digest))) is None:
             verdict.broken["strangers"].append(request.key)
             continue
-        if before := accepted.get(job):
-            verdict.duplicates += 1
-            verdict.broken["repeated"] += [] if _is_slow(before) else [job.id]
-        if request.status == 204:
+        lane = None if job.entity_key is None else (job.receiver, job.entity_key)
+        is_accepted = request.status == 204
+        seen.append(oracle.Request(job.id, lane, request.began_s, request.ended_s, is_accepted, source=request))
+        if is_accepted:
             accepted[job] = request
             verdict.slow += _is_slow(request)
             verdict.waits_s.setdefault(job, request.ended_s - job.inserted_s)
-        if job.entity_key is not None:
-            lanes[job.receiver, job.entity_key].append((job, request))
-    verdict.broken["lost"] = [each.id for each in jobs if each not in accepted]
+    _judge_delivery(jobs, seen, verdict)
     verdict.broken["late"] = [job.id for job, wait_s in verdict.waits_s.items() if _is_late(job, wait_s, day)]
-    for lane in lanes.values():
-        _judge_lane(lane, verdict)
     _judge_traces(accepted, spans, verdict)
     return verdict
 
@@ -112,18 +108,13 @@ def _is_late(job: Job, wait_s: float, day: Sequence[Period]) -> bool:
     return wait_s - excused_s > LATE_S
 
 
-def _judge_lane(lane: Sequence[tuple[Job, Request]], verdict: Verdict) -> None:
-    latest, is_accepted, busy_until_s = 0, True, 0.0
-    for job, request in lane:
-        if job.id < latest:
-            verdict.broken["inversions"].append(job.id)
-            continue
-        if job.id > latest:
-            if not is_accepted or request.began_s < busy_until_s:
-                verdict.broken["overlaps"].append(job.id)
-            latest, is_accepted = job.id, False
-        if request.status == 204:
-            is_accepted, busy_until_s = True, max(busy_until_s, request.ended_s)
+def _judge_delivery(jobs: Iterable[Job], seen: Sequence[oracle.Request], verdict: Verdict) -> None:
+    in_time = [replace(each, is_accepted=False) if _is_slow(each.source) else each for each in seen]
+    verdict.duplicates = len(oracle.duplicates(seen))
+    verdict.broken["lost"] = oracle.lost(seen, (each.id for each in jobs))
+    verdict.broken["repeated"] = [each.job for each in oracle.duplicates(in_time)]
+    verdict.broken["inversions"] = [each.job for each in oracle.inversions(seen)]
+    verdict.broken["overlaps"] = [later.job for _, later in oracle.overlaps(seen)]
 
 
 def _judge_traces(accepted: Mapping[Job, Request], spans: Iterable[Span], verdict: Verdict) -> None:

@@ -14,10 +14,7 @@ class Timeline:
     def say(self, text: str, mark: str = " ") -> None:
         """Adds a line with the time. `mark` is `=` for a phase, and `+` or `-` for a sign that comes or goes."""
         minutes, seconds = divmod(round(time.monotonic() - self._began_s), 60)
-        self.write(f"{minutes:3}:{seconds:02} {mark} {text}")
-
-    def write(self, line: str) -> None:
-        """Adds a line as it is."""
+        line = f"{minutes:3}:{seconds:02} {mark} {text}"
         with self._file.open("a") as file:
             print(line, file=file)
         print(line, flush=True)

@@ -10,8 +10,8 @@ import psycopg
 from tests.stress.soak import gauges
 from tests.stress.soak.day import COMMIT_FAILED, STATUS_UNREAD
 from tests.stress.soak.gauges import Gauges
+from tests.stress.soak.production import Production
 from tests.stress.soak.signs import Look
-from tests.stress.soak.site import Site
 from tests.stress.soak.timeline import Timeline
 from tests.support.databases import connected
 from tests.support.telemetry.collector import Span
@@ -22,11 +22,11 @@ _EVERY_S = 3.0
 class Watch:
     """Collects the signs, the readings of the gauges, and the spans of attempts."""
 
-    def __init__(self, site: Site, timeline: Timeline) -> None:
+    def __init__(self, production: Production, timeline: Timeline) -> None:
         self.looks: list[Look] = []
         self.readings: list[tuple[float, Gauges]] = []
         self.spans: list[Span] = []
-        self._site, self._timeline = site, timeline
+        self._production, self._timeline = production, timeline
         self._failures = 0
 
     async def run(self) -> None:
@@ -39,7 +39,7 @@ class Watch:
 
     def take_spans(self) -> None:
         """Empties the collector, since the spans of all claims and settles would fill the memory."""
-        collector = self._site.collector
+        collector = self._production.collector
         self.spans += [each for each in collector.spans if each.name.startswith("deliver ")]
         collector.spans.clear()
         collector.headers.clear()
@@ -55,24 +55,24 @@ class Watch:
         self.looks.append(Look((began_s + time.time()) / 2, frozenset(signs)))
 
     async def _signs(self) -> dict[str, str]:
-        site = self._site
+        production = self._production
         try:
-            signs = await site.replicas.findings()
+            signs = await production.replicas.findings()
         except (aiohttp.ClientError, TimeoutError) as error:
             signs = {STATUS_UNREAD: f"{type(error).__name__} {error}"}
         try:
-            signs |= await site.prometheus.signs() if site.prometheus else {}
+            signs |= await production.prometheus.signs() if production.prometheus else {}
         except (aiohttp.ClientError, TimeoutError) as error:
             signs["alerts unread"] = f"{type(error).__name__} {error}"
-        if failed := site.application.failures - self._failures:
+        if failed := production.application.failures - self._failures:
             signs[COMMIT_FAILED] = f"{failed} transactions of the application"
             self._failures += failed
-        ended = (each for each in site.replicas.serving if each.process.poll() is not None)
+        ended = (each for each in production.replicas.serving if not each.is_alive)
         return signs | {f"{each.name} ended": f"by itself, with {each.process.returncode}" for each in ended}
 
     async def _read_gauges(self) -> None:
         # A server that is switched over, or a replica that has just ended, leaves a gap.
         with contextlib.suppress(psycopg.OperationalError, OSError):
-            async with connected(self._site.dsn) as connection:
-                pids = {each.name: each.process.pid for each in self._site.replicas.serving}
+            async with connected(self._production.dsn) as connection:
+                pids = {each.name: each.process.pid for each in self._production.replicas.serving}
                 self.readings.append((time.time(), await gauges.read(connection, pids)))
