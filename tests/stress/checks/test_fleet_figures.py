@@ -1,13 +1,11 @@
-"""The figures of `make fleet` show a limit that does not hold."""
+"""The figures of the fleet's scenario show a limit that does not hold."""
 
-from tests.stress.fleet.figures import in_flight, inversions, overlaps, ratio, worst_window
+from tests.stress.fleet.figures import in_flight, ratio, worst_window
 from tests.support.receiver import Arrival
 
 
-def arrival(started_s: float, ended_s: float, sequence: int = 1) -> Arrival:
-    """A request of one entity."""
-    headers = {"Relay-Sequence": str(sequence), "Relay-Entity-Key": "order-1"}
-    return Arrival("/", headers, b"", started_s, ended_s, 204)
+def arrival(started_s: float, ended_s: float) -> Arrival:
+    return Arrival("/", {}, b"", started_s, ended_s, 204)
 
 
 def test_the_worst_window_begins_anywhere() -> None:
@@ -21,11 +19,5 @@ def test_the_ratio_counts_only_the_phase() -> None:
 
 def test_requests_that_touch_are_not_open_together() -> None:
     serial = [arrival(0, 1), arrival(1, 2), arrival(2, 3)]
-    assert (in_flight(serial), overlaps(serial)) == (1, 0)
-    at_once = [*serial, arrival(0.5, 2.5)]
-    assert (in_flight(at_once), overlaps(at_once)) == (2, 3)
-
-
-def test_only_first_arrivals_count_for_the_order() -> None:
-    assert inversions([arrival(0, 0, 1), arrival(1, 1, 2), arrival(2, 2, 1), arrival(3, 3, 3)]) == 0
-    assert inversions([arrival(0, 0, 2), arrival(1, 1, 1)]) == 1
+    assert in_flight(serial) == 1
+    assert in_flight([*serial, arrival(0.5, 2.5)]) == 2

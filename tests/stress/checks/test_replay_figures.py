@@ -1,32 +1,32 @@
-"""The figures of `make replay` show a replay that is incomplete or out of order."""
+"""The scenario of replays notices one that is out of order, or repeats an attempt."""
 
-from tests.stress.replay.figures import doubled, inversions
+from tests.stress.replay.figures import doubled, in_turn
+from tests.support.oracle import Request, inversions, seen
 from tests.support.percentile import p99
 from tests.support.receiver import Arrival
 
+LIVE = 100
 
-def arrivals(*numbers: int, live: int = 100) -> list[Arrival]:
-    """Requests of one entity, in this order; numbers from `live` on are not replayed."""
-    return [
-        Arrival(
-            "/",
-            {"Relay-Sequence": str(number), "Relay-Entity-Key": "e", "Relay-Attempt": "1"}
-            | ({} if number >= live else {"Relay-Redrive": "true"}),
-            b"",
-            at,
-        )
+
+def requests(*numbers: int, attempt: int = 1) -> list[Request]:
+    """Requests of one entity, in this order; numbers from LIVE on are not replayed."""
+    usual = {"Relay-Entity-Key": "e", "Relay-Attempt": str(attempt)}
+    replayed = {**usual, "Relay-Redrive": "true"}
+    return seen(
+        Arrival("/", {**(replayed if number < LIVE else usual), "Relay-Sequence": str(number)}, b"", at, at, 204)
         for at, number in enumerate(numbers)
-    ]
+    )
 
 
 def test_a_live_job_does_not_come_between_replayed_ones() -> None:
-    assert inversions(arrivals(100, 1, 2, 1, 3, 101)) == 0
-    assert inversions(arrivals(1, 100, 2)) == 1
-    assert inversions(arrivals(2, 1)) == 1
+    assert inversions(in_turn(requests(100, 1, 2, 2, 3, 101))) == []
+    assert len(inversions(in_turn(requests(1, 100, 2)))) == 1
+    assert len(inversions(in_turn(requests(2, 1)))) == 1
 
 
 def test_an_attempt_that_arrives_twice_is_doubled() -> None:
-    assert (doubled(arrivals(1, 2)), doubled(arrivals(1, 2, 1))) == (0, 1)
+    assert doubled(requests(1, 2) + requests(2, attempt=2)) == []
+    assert len(doubled(requests(1, 2, 1))) == 1
 
 
 def test_the_99th_percentile_of_few_values_is_the_largest() -> None:

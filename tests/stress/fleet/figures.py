@@ -26,25 +26,3 @@ def in_flight(arrivals: Sequence[Arrival]) -> int:
         now += change
         most = max(most, now)
     return most
-
-
-def overlaps(arrivals: Sequence[Arrival]) -> int:
-    """How many requests began while another was open."""
-    found, ended_s = 0, float("-inf")
-    for each in sorted(arrivals, key=lambda each: each.started):
-        found += each.started < ended_s
-        ended_s = max(ended_s, each.ended or each.started)
-    return found
-
-
-def inversions(arrivals: Sequence[Arrival]) -> int:
-    """How many jobs first arrived after a later one of their entity."""
-    found, seen = 0, set[int]()
-    last: dict[tuple[str, str], int] = {}
-    for each in sorted(arrivals, key=lambda each: each.started):
-        lane = each.path, each.headers["Relay-Entity-Key"]
-        if each.sequence not in seen:
-            found += each.sequence < last.get(lane, 0)
-            last[lane] = max(each.sequence, last.get(lane, 0))
-        seen.add(each.sequence)
-    return found

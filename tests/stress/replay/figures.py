@@ -1,33 +1,26 @@
-"""What the arrivals say about a replay."""
+"""What the oracle needs to judge a replay. It would excuse any order of replayed jobs, and any repetition."""
 
-from collections import Counter, defaultdict
-from collections.abc import Sequence
+from collections.abc import Iterable
+from dataclasses import replace
 
-from tests.support.receiver import Arrival
-
-
-def doubled(arrivals: Sequence[Arrival]) -> int:
-    """How many attempts arrived more than once. What a killed replica had in flight arrives as another attempt."""
-    attempts = Counter((each.sequence, each.headers["Relay-Attempt"]) for each in arrivals)
-    return attempts.total() - len(attempts)
+from tests.support.oracle import Request, duplicates
 
 
-def inversions(arrivals: Sequence[Arrival]) -> int:
-    """How many jobs of one replay first arrived after a later one, or had a live job of their entity before them.
+def in_turn(requests: Iterable[Request]) -> list[Request]:
+    """The requests of one replay as ordinary ones: those of each lane from its first replayed job on.
 
-    A live job may arrive before all replayed jobs of its entity, or after them.
+    So a live job may arrive before all replayed jobs of its entity, or after them. Between them it is an inversion,
+    since it has a higher id.
     """
-    found, seen = 0, set[int]()
-    last: defaultdict[str, int] = defaultdict(int)
-    passed: set[str] = set()
-    for each in sorted(arrivals, key=lambda each: each.started):
-        entity_key = each.headers["Relay-Entity-Key"]
-        if each.sequence in seen:
-            continue
-        seen.add(each.sequence)
-        if "Relay-Redrive" in each.headers:
-            found += each.sequence < last[entity_key] or entity_key in passed
-            last[entity_key] = max(each.sequence, last[entity_key])
-        elif last[entity_key]:
-            passed.add(entity_key)
+    begun, found = set(), []
+    for each in sorted(requests, key=lambda each: each.began_s):
+        if each.is_redrive:
+            begun.add(each.lane)
+        if each.lane in begun:
+            found.append(replace(each, is_redrive=False))
     return found
+
+
+def doubled(requests: Iterable[Request]) -> list[Request]:
+    """The attempts of one replay that came again. What a killed replica had in flight arrives as another attempt."""
+    return duplicates(replace(each, lane=each.source.headers["Relay-Attempt"], is_redrive=False) for each in requests)

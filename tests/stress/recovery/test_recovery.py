@@ -1,4 +1,4 @@
-"""`make measure NAME=recovery`: how soon jobs arrive after a repair, and what a receiver's limit costs them.
+"""How soon jobs arrive after a repair, and what a receiver's limit costs them.
 
 Each case is a destination of one replica, with default retries. All run at the same time, and no operator acts.
 
@@ -9,26 +9,28 @@ Each case is a destination of one replica, with default retries. All run at the 
 - `requests` and `failed`: all requests up to the end, and those that did not deliver their job
 """
 
-import argparse
 import asyncio
+import contextlib
 import json
 import math
-import sys
-import tempfile
 import time
 from dataclasses import dataclass, field
-from pathlib import Path
 
+import pytest
 from aiohttp import web
 
-from relay.local.sandbox import Sandbox
-from tests.support.configuration import write
-from tests.support.databases import run
+from tests.support.databases import connected, copy_of, run
 from tests.support.installation import Installation
-from tests.support.postgres import Postgres
 from tests.support.receiver import Arrival, Receiver
+from tests.support.table import value
+from tests.support.waiting import eventually
+
+pytestmark = pytest.mark.timed
 
 OUTAGE_S = 140
+#: From the repair to the end. The short form ends earlier if all healthy jobs have arrived.
+AFTER_S = 160
+_ALL_ARRIVED = """SELECT every(status = 'done') FROM outbox.job WHERE payload::text <> '"bad"'"""
 _INSERT = """INSERT INTO outbox.job (topic, destination, entity_key, payload)
              SELECT 't', %s, gen_random_uuid()::text, to_json(kind) FROM unnest(%s::text[]) AS kind"""
 _LEFT = """SELECT count(*) FILTER (WHERE status <> 'done'), count(*) FILTER (WHERE status = 'dead'),
@@ -89,63 +91,54 @@ def figures_of(case: Case, arrivals: list[Arrival], since_s: float) -> dict[str,
     return {**found, "requests": len(arrivals), "failed": len(arrivals) - len(delivered)}
 
 
-async def measure(installation: Installation, cases: dict[str, Case], after_s: float) -> dict[str, dict[str, float]]:
-    """Runs the cases until so many seconds after the repair."""
+async def produce(dsn: str, began_s: float) -> None:
+    """Inserts the jobs of all cases until the repair."""
+    for second in range(OUTAGE_S):
+        for name, case in CASES.items():
+            if kinds := [*(case.backlog if second == 0 else ()), *(case.steady[second] if case.steady else ())]:
+                await run(dsn, _INSERT, f"to-{name}", kinds)
+        await asyncio.sleep(began_s + second + 1 - time.monotonic())
+
+
+async def all_arrived(dsn: str) -> None:
+    """Waits for the healthy jobs. The figures show those that are still missing after AFTER_S."""
+    async with connected(dsn) as connection:
+        with contextlib.suppress(TimeoutError):
+            await eventually(lambda: value(connection, _ALL_ARRIVED), within_s=AFTER_S, every_s=1)
+
+
+@pytest.fixture(scope="module")
+async def measured(sandbox, postgres, template, tmp_path_factory, length) -> dict[str, dict[str, float]]:
+    """The figures of each case."""
     repaired_s = math.inf
 
     async def answer(arrival: Arrival) -> web.StreamResponse:
-        case = cases[arrival.path.removeprefix("/")]
+        case = CASES[arrival.path.removeprefix("/")]
         return web.Response(status=case.answer(json.loads(arrival.body), repaired=time.monotonic() >= repaired_s))
 
-    async with Receiver(answer) as receiver:
-        destinations = {
-            f"to-{name}": {"url": receiver.url(f"/{name}"), "secrets": [{"env": "SECRET"}], **case.settings}
-            for name, case in cases.items()
-        }
-        content = {"database": {"dsn": installation.dsn}, "destinations": destinations}
-        write(Path(installation.environment["RELAY_CONFIG"]), content)
-        assert (await installation.command("migrate")).code == 0
-        await installation.start()
-        began_s = time.monotonic()
-        repaired_s = began_s + OUTAGE_S
-        for second in range(OUTAGE_S):
-            for name, case in cases.items():
-                if kinds := [*(case.backlog if second == 0 else ()), *(case.steady[second] if case.steady else ())]:
-                    await run(installation.dsn, _INSERT, f"to-{name}", kinds)
-            await asyncio.sleep(began_s + second + 1 - time.monotonic())
-        await asyncio.sleep(after_s)
-        await installation.close()
-    found = {}
-    for name, case in cases.items():
-        arrivals = [each for each in receiver.answered if each.path == f"/{name}"]
-        [(waiting, dead, waited_s)] = await run(installation.dsn, _LEFT, f"to-{name}")
-        figures = figures_of(case, arrivals, repaired_s if case.has_outage else began_s) | {"waited_s": waited_s}
-        found[name] = {key: round(value, 1) for key, value in figures.items()} | {"waiting": waiting, "dead": dead}
+    async with copy_of(postgres, template, "recovery") as dsn, Receiver(answer) as receiver:
+        async with Installation(sandbox, tmp_path_factory.mktemp("recovery"), dsn, fresh=True) as installation:
+            installation.usual = {}
+            installation.configure(
+                {f"to-{name}": {"url": receiver.url(f"/{name}"), **case.settings} for name, case in CASES.items()}
+            )
+            await installation.start()
+            began_s = time.monotonic()
+            repaired_s = began_s + OUTAGE_S
+            await produce(dsn, began_s)
+            await (all_arrived(dsn) if length.is_short else asyncio.sleep(AFTER_S))
+        found = {}
+        for name, case in CASES.items():
+            arrivals = [each for each in receiver.answered if each.path == f"/{name}"]
+            [(waiting, dead, waited_s)] = await run(dsn, _LEFT, f"to-{name}")
+            figures = figures_of(case, arrivals, repaired_s if case.has_outage else began_s)
+            found[name] = {**figures, "waited_s": waited_s, "waiting": waiting, "dead": dead}
     return found
 
 
-def main() -> int:
-    """Prints the figures; the exit code is 1 if a healthy job is late."""
-    parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
-    parser.add_argument("--json", action="store_true", help="the figures as one JSON object on the last line")
-    parser.add_argument("--only", default="", help="the cases whose name contains this")
-    parser.add_argument("--after", type=float, default=160.0, help="the seconds from the repair to the end")
-    parser.add_argument("--tree", type=Path, help="a checkout of another release, to measure that instead")
-    arguments = parser.parse_args()
-    cases = {name: case for name, case in CASES.items() if arguments.only in name}
-    with (
-        Sandbox() as sandbox,
-        Postgres(sandbox, tcp=True, options={"fsync": "off"}) as postgres,
-        tempfile.TemporaryDirectory() as folder,
-    ):
-        dsn = postgres.create_database("recovery")
-        installation = Installation(sandbox, Path(folder), dsn, fresh=True)
-        if arguments.tree:
-            installation.environment |= {"PYTHONPATH": str(arguments.tree.resolve()), "PYTHONSAFEPATH": "1"}
-        found = asyncio.run(measure(installation, cases, arguments.after))
-    print(json.dumps(found) if arguments.json else "\n".join(f"{name:18} {each}" for name, each in found.items()))
-    return int(any(each["waiting"] or each["last_s"] > cases[name].bound_s for name, each in found.items()))
-
-
-if __name__ == "__main__":
-    sys.exit(main())
+@pytest.mark.parametrize("name", CASES)
+def test_every_healthy_job_arrives_in_time_without_an_operator(name, measured, report):
+    figures = measured[name]
+    report("  ".join(f"{key} {round(number, 1)}" for key, number in figures.items()))
+    assert figures["waiting"] == 0
+    assert figures["last_s"] <= CASES[name].bound_s

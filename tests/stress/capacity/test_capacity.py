@@ -1,0 +1,134 @@
+"""Flow control against real receivers, with default settings. For a large receiver, the slots are the capacity.
+
+Most cases mostly wait, so several run at a time. A case with many deliveries a second runs alone: beside others its
+receiver would answer late, and so have less capacity than its share is divided by.
+"""
+
+import asyncio
+import itertools
+from functools import partial
+
+import pytest
+
+from tests.stress.capacity import receivers
+from tests.stress.capacity.cases import Share, Steady, Wait
+from tests.support.databases import copy_of
+from tests.support.installation import Installation
+
+pytestmark = [pytest.mark.timed, pytest.mark.needs("nginx", "gunicorn")]
+
+AT_ONCE = 5
+ALONE_FROM_PER_S = 50
+#: The short form has these cases, one of each kind.
+SHORT = {
+    "all troubles, destination, 2",
+    "gunicorn, destination, 2",
+    "limit_req, endpoint, 2",
+    "always 6 s, destination, 1",
+    "a bad one every 2 s, endpoint, 1",
+    "behind 100 retries, runs, 1",
+    "behind 10,000 bad, destination, 1",
+    "behind 100 with 404, endpoint, 1",
+    "behind 100 with 502, destination, 1",
+    "limit_conn Retry-After, destination, 3",
+    "1 in 20 gets 503, destination, 1",
+}
+
+
+def shares():
+    small = [("limit_conn", receivers.limit_conn, 80), ("limit_req", receivers.limit_req, 20)]
+    ways = [("destination", 1), ("destination", 2), ("destination", 3), ("endpoint", 2), ("runs", 1)]
+    for mode, replicas in ways:
+        yield Share("gunicorn", receivers.gunicorn, 4, from_s=60, mode=mode, replicas=replicas)
+    for (name, receiver, per_s), retry_after, (mode, replicas) in itertools.product(small, (False, True), ways):
+        title = f"{name} Retry-After" if retry_after else name
+        yield Share(title, partial(receiver, retry_after=retry_after), per_s, mode=mode, replicas=replicas)
+    yield Share("always 6 s", partial(receivers.large, takes_s=6), 64 / 6, from_s=3, for_s=48, least=0.9)
+    for status in (500, 503):
+        flaky = partial(receivers.large, takes_s=0.5, failing=0.05, status=status)
+        yield Share(f"1 in 20 gets {status}", flaky, 64 / 0.5, least=0.9)
+
+
+def waits():
+    behind_100_s = 15 + 0.2 * 100
+    for mode in ("destination", "endpoint", "runs"):
+        yield Wait("behind 100 bad", 100, behind_100_s, mode=mode)
+        yield Wait("a bad one every 2 s", 10, 15, every_s=2, after_s=30, mode=mode)
+        yield Wait("behind 100 retries", 100, 10, after_s=90, mode=mode)
+        yield Wait("behind 10,000 bad", 10_000, behind_100_s, mode=mode)
+        yield Wait("behind 100 with 502", 100, behind_100_s, status=502, mode=mode)
+    yield Wait("behind 100 with 404", 100, behind_100_s, status=404, mode="endpoint")
+    yield Wait("behind 100 with 503", 100, behind_100_s, status=503)
+
+
+def steady():
+    # An endpoint has a quarter of the slots, which the requests that hang must not fill.
+    for mode, per_s in (("destination", 5), ("endpoint", 1.25)):
+        yield Steady("a topic hangs", per_s, hangs=True, mode=mode)
+        yield Steady("a third gets 502", per_s, fails=True, mode=mode)
+        yield Steady("8 s for 40 s", per_s, slows=True, mode=mode)
+        yield Steady("all troubles", per_s, hangs=True, fails=True, slows=True, mode=mode, replicas=2)
+
+
+def for_each(cases):
+    params = [pytest.param(case, id=str(case), marks=() if str(case) in SHORT else pytest.mark.long) for case in cases]
+    return pytest.mark.parametrize("case", params)
+
+
+def shown(figures):
+    return "  ".join(f"{name} {round(value, 2)}" for name, value in figures.items())
+
+
+@pytest.fixture(scope="module")
+def measure(sandbox, postgres, template):
+    """Returns the figures of a case, which gets a database of its own."""
+    room, numbers = asyncio.Semaphore(AT_ONCE), itertools.count()
+
+    async def measure(case):
+        folder = sandbox.path / f"capacity_{next(numbers)}"
+        folder.mkdir()
+        async with room, copy_of(postgres, template, folder.name) as dsn, Installation(sandbox, folder, dsn) as relay:
+            return await case.measure(relay, folder)
+
+    return measure
+
+
+@pytest.fixture(scope="module")
+async def together(request, measure):
+    """Measures the cases of all chosen tests that use this fixture, and returns the finished task of each."""
+    chosen = [item for item in request.session.items if item.path == request.path and "together" in item.fixturenames]
+    cases = [item.callspec.params["case"] for item in chosen]
+    tasks = {case: asyncio.create_task(measure(case)) for case in cases}
+    await asyncio.wait(tasks.values())
+    return tasks
+
+
+# These cases take longest, so they begin first.
+@for_each(steady())
+def test_trouble_at_the_receiver_delays_no_first_attempt_of_steady_traffic(case, together, report):
+    figures = together[case].result()
+    report(shown(figures))
+    assert figures["wait_s"] <= 10
+    if case.slows:
+        assert figures["later_s"] <= 5
+
+
+@for_each(case for case in shares() if case.per_s < ALONE_FROM_PER_S)
+def test_a_backlog_uses_most_of_the_capacity_of_a_slow_receiver(case, together, report):
+    figures = together[case].result()
+    report(shown(figures))
+    assert figures["share"] >= case.least
+
+
+@for_each(waits())
+def test_good_jobs_wait_only_briefly_for_bad_ones(case, together, report):
+    figures = together[case].result()
+    report(shown(figures))
+    assert figures["wait_s"] <= case.most_s
+
+
+@for_each(case for case in shares() if case.per_s >= ALONE_FROM_PER_S)
+async def test_a_backlog_uses_most_of_the_capacity_of_a_fast_receiver(case, measure, report):
+    figures = await measure(case)
+    report(shown(figures))
+    assert figures["share"] >= case.least

@@ -1,0 +1,239 @@
+"""Delivered jobs are sent again, and to a new destination, while producers go on.
+
+Several times, a quiet period is followed by a replay. Live jobs are inserted all the time, for other entities and for
+the replayed ones; some of their transactions begin before a replay and are committed during it. In the last replay a
+replica is killed. Then a new destination is backfilled, again with transactions that begin before. All tests judge the
+same run.
+"""
+
+import asyncio
+import json
+import signal
+import statistics
+import time
+from collections.abc import Awaitable, Callable
+from dataclasses import dataclass
+
+import pytest
+from aiohttp import web
+from psycopg import AsyncConnection, IsolationLevel
+
+from relay.database.connection.pool import Database
+from relay.operator.jobs.selection import Selection
+from relay.operator.replay.replays import Replays
+from tests.stress.replay.figures import doubled, in_turn
+from tests.support import oracle
+from tests.support.databases import connected, copy_of
+from tests.support.installation import Installation
+from tests.support.percentile import p99
+from tests.support.receiver import Arrival, Receiver, accept
+from tests.support.table import rows, until, value
+
+# The receiver takes this long, so that the latency of live jobs consists of more than scheduling on a busy machine.
+ANSWER_S = 0.02
+ENTITIES, JOBS = 40, 400
+RATE_PER_S = 200
+LIVE_PER_S = 50
+PERIOD_S = 2.0
+LEASE_S, DEADLINE_S = 7.5, 2.0
+HISTORY = """
+INSERT INTO outbox.job (topic, entity_key, payload)
+SELECT 'history', 'entity-' || n %% %s, '{}' FROM generate_series(1, %s) n
+RETURNING id
+"""
+LIVE = "SELECT outbox.enqueue_ordered('live', %s, '{}')"
+ALL_DONE = "SELECT every(status = 'done') FROM outbox.job"
+# While the producer runs, there is always a new job that is not done.
+ENTITIES_DONE = "SELECT every(status = 'done') FROM outbox.job WHERE entity_key LIKE 'entity-%%'"
+# The events of each entity, in the order in which the two destinations get them.
+ORDERS = """
+SELECT e.entity_key, array_agg(e.idempotency_key ORDER BY e.id) FILTER (WHERE e.destination = 'shop'),
+       array_agg(e.idempotency_key ORDER BY e.id) FILTER (WHERE e.destination = 'archive')
+  FROM outbox.job e
+ GROUP BY e.entity_key
+"""
+ENDED = "SELECT every(ended_at IS NOT NULL) FROM outbox.replay"
+JOBS_OF = "SELECT array_agg(id) FROM outbox.job WHERE destination = %s"
+
+#: When something began and ended, on the monotonic clock.
+Period = tuple[float, float]
+
+
+@dataclass
+class Seen:
+    """What the run did, and its requests. `committed` and `requests` are by destination."""
+
+    history: list[int]
+    quiet: list[Period]
+    replays: list[Period]
+    live_committed_s: dict[str, float]
+    backfilled: int
+    orders: list[tuple[str, list[str], list[str]]]
+    committed: dict[str, list[int]]
+    requests: dict[str, list[oracle.Request]]
+
+    def of_each_replay(self) -> list[list[oracle.Request]]:
+        return [[each for each in self.requests["shop"] if began <= each.began_s < end] for began, end in self.replays]
+
+    def live_p99_ratio(self) -> float:
+        """The p99 from a live job's commit to its arrival during a replay, divided by that in the quiet period before.
+
+        It is the median of all replays but the last, in which the jobs of the killed replica wait for their lease.
+        """
+        ended_s = {each.source.headers["Relay-Entity-Key"]: each.ended_s for each in reversed(self.requests["shop"])}
+
+        def p99_s(began_s: float, until_s: float) -> float:
+            return p99([ended_s[key] - at for key, at in self.live_committed_s.items() if began_s <= at < until_s])
+
+        pairs = zip(self.quiet[:-1], self.replays[:-1], strict=True)
+        return statistics.median(p99_s(*during) / p99_s(*before) for before, during in pairs)
+
+
+async def answer(arrival: Arrival) -> web.StreamResponse:
+    """Accepts each job after a while."""
+    await asyncio.sleep(ANSWER_S)
+    return await accept(arrival)
+
+
+class Producer:
+    """Inserts live jobs for entities that no replay touches, until it is stopped."""
+
+    def __init__(self, dsn: str) -> None:
+        self._dsn = dsn
+        self._stopped = asyncio.Event()
+        #: When the job of each entity was committed, on the monotonic clock.
+        self.committed_s: dict[str, float] = {}
+
+    async def run(self) -> None:
+        """Inserts until `stop`."""
+        async with connected(self._dsn) as connection:
+            while not self._stopped.is_set():
+                entity_key = f"live-{len(self.committed_s)}"
+                await connection.execute(LIVE, [entity_key])
+                self.committed_s[entity_key] = time.monotonic()
+                await asyncio.sleep(1 / LIVE_PER_S)
+
+    def stop(self) -> None:
+        """Ends `run` after the current job."""
+        self._stopped.set()
+
+
+async def replay(dsn: str, during: Callable[[], Awaitable[object]] | None) -> Period:
+    """Replays the history, with live jobs for the same entities. Returns when it began and ended.
+
+    The transaction of some of these jobs is open when the replay begins, and is committed in the middle of it.
+    """
+    selection = Selection(destination="shop", topic="history")
+    async with (
+        await AsyncConnection.connect(dsn) as late,
+        connected(dsn) as connection,
+        Database(dsn, name="operator") as database,
+    ):
+        for number in range(0, ENTITIES, 2):
+            await late.execute(LIVE, [f"entity-{number}"])
+        replays = Replays(database, actor="test", configured=["shop"])
+        plan = await replays.plan(selection)
+        began_s = time.monotonic()
+        await replays.start(plan, selection, rate_per_s=RATE_PER_S, why=None)
+        await until(connection, "SELECT count(*) > %s FROM outbox.job WHERE redrive AND status = 'done'", JOBS // 4)
+        await late.commit()
+        for number in range(ENTITIES):
+            await connection.execute(LIVE, [f"entity-{number}"])
+        if during:
+            await during()
+        await until(connection, ENDED)
+        await until(connection, ENTITIES_DONE)
+        await connection.execute("UPDATE outbox.job SET redrive = false")
+        return began_s, time.monotonic()
+
+
+async def backfill(installation: Installation) -> int:
+    """Gives the destination `archive` the past of `shop`; returns the number of past jobs."""
+    async with await AsyncConnection.connect(installation.dsn) as late:
+        # A serializable transaction does not see the registration, even if it inserts after it.
+        await late.set_isolation_level(IsolationLevel.SERIALIZABLE)
+        await late.execute(LIVE, ["entity-0"])
+        command = asyncio.create_task(
+            installation.succeed("backfill", "archive", "--from", "shop", "--why", "test", "--json")
+        )
+        await asyncio.sleep(PERIOD_S)
+        for number in range(1, ENTITIES, 2):
+            await late.execute(LIVE, [f"entity-{number}"])
+        await late.commit()
+        return json.loads(await command)["copied"]
+
+
+def configure(installation: Installation, receiver: Receiver, *names: str) -> None:
+    installation.configure(
+        {name: {"url": receiver.url(f"/{name}"), "topics": ["*"]} for name in names},
+        replica={"lease_s": LEASE_S, "drain_s": 7.2, "termination_grace_s": 18},
+        defaults={"deadline_s": DEADLINE_S, "connect_timeout_s": 1},
+    )
+
+
+@pytest.fixture(scope="module")
+async def seen(sandbox, postgres, template, tmp_path_factory, length) -> Seen:
+    async with (
+        copy_of(postgres, template, "replay") as dsn,
+        connected(dsn) as connection,
+        Receiver(answer) as receiver,
+        Installation(sandbox, tmp_path_factory.mktemp("replay"), dsn, fresh=True) as installation,
+    ):
+        configure(installation, receiver, "shop")
+        await installation.succeed("sync")
+        doomed, _ = await installation.start_two()
+
+        async def kill() -> None:
+            doomed.signal(signal.SIGKILL)
+            await installation.start("three")
+
+        history = [job for (job,) in await rows(connection, HISTORY, ENTITIES, JOBS)]
+        assert len(history) == JOBS
+        await until(connection, ALL_DONE)
+        producer = Producer(dsn)
+        producing = asyncio.create_task(producer.run())
+        quiet, replays, rounds = [], [], length(3, 12)
+        for number in range(1, rounds + 1):
+            began_s = time.monotonic()
+            await asyncio.sleep(PERIOD_S)
+            quiet.append((began_s, time.monotonic()))
+            replays.append(await replay(dsn, kill if number == rounds else None))
+        configure(installation, receiver, "shop", "archive")
+        backfilled = await backfill(installation)
+        producer.stop()
+        await producing
+        await until(connection, ALL_DONE)
+        orders = await rows(connection, ORDERS)
+        committed = {name: await value(connection, JOBS_OF, name) for name in ("shop", "archive")}
+    requests = {name: oracle.seen(each for each in receiver.answered if each.path == f"/{name}") for name in committed}
+    return Seen(history, quiet, replays, producer.committed_s, backfilled, orders, committed, requests)
+
+
+def test_a_replay_sends_every_job_again_in_order_with_no_live_job_between(seen):
+    for requests in seen.of_each_replay():
+        assert oracle.faults(in_turn(requests), seen.history) == []
+
+
+def test_no_attempt_arrives_twice_during_a_replay(seen):
+    for requests in seen.of_each_replay():
+        assert doubled(requests) == []
+
+
+def test_live_jobs_arrive_in_order_beside_the_replays(seen, report):
+    assert oracle.faults(seen.requests["shop"], seen.committed["shop"]) == []
+    report(
+        f"{len(seen.replays)} replays of {JOBS} jobs; live jobs had {seen.live_p99_ratio():.3f} times their usual p99"
+    )
+
+
+def test_a_backfill_gives_each_entity_the_same_events_in_the_same_order(seen, report):
+    report(f"{seen.backfilled} jobs were backfilled")
+    assert [entity_key for entity_key, shop, archive in seen.orders if shop != archive] == []
+    assert {each.source.key for each in seen.requests["archive"]} == {key for _, shop, _ in seen.orders for key in shop}
+
+
+def test_the_new_destination_gets_each_job_once_and_in_order(seen):
+    requests = seen.requests["archive"]
+    assert not any(each.is_redrive for each in requests)
+    assert oracle.faults(requests, seen.committed["archive"]) == []
+    assert oracle.duplicates(requests) == []
