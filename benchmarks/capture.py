@@ -9,18 +9,18 @@ import statistics
 from collections.abc import Callable, Mapping
 from contextlib import ExitStack
 from itertools import cycle, islice
+from typing import Annotated
 
 import psycopg
 
 from benchmarks import cpu
+from benchmarks.catalog import Figures
 from benchmarks.insert import OPTIONS, one_core
 from relay.database.schema.migrate import migrate
 from relay.local.sandbox import Sandbox
 from tests.support import majors
 from tests.support.postgres import Postgres
-
-#: The most that a capture may cost, in times the hand-written trigger.
-LIMITS = {"one_row": 1.5, "10000_rows": 2.0}
+from tests.support.scenario import Length
 
 _ROWS = 10_000
 # Single rows have more rounds, because theirs are short and vary more.
@@ -111,7 +111,7 @@ def _check_jobs(postgres: Postgres, written: int) -> None:
     assert found[0][0] == written, f"{written} rows were updated, but {found[0][0]} jobs were routed"
 
 
-def costs(major: str, rounds: int) -> dict[str, dict[str, float]]:
+def _costs(major: str, rounds: int) -> dict[str, dict[str, float]]:
     """For each case: the µs for a row on each side, and the `ratio` of capture to the hand-written trigger."""
     binaries = majors.binaries(major)
     with one_core(), Sandbox() as sandbox, ExitStack() as stack:
@@ -132,3 +132,20 @@ def costs(major: str, rounds: int) -> dict[str, dict[str, float]]:
         }
         _check_jobs(postgres, writers["capture"].written)
         return found
+
+
+def measure(
+    *, length: Length, postgres: Annotated[str | None, "a major; else the newest, and if long the oldest too"] = None
+) -> Figures:
+    """Prints the costs on each major."""
+    print("an UPDATE, CPU time of the writer's backend in µs for each row:")
+    print(f"{'':26}{'no trigger':>11}{'by hand':>9}{'capture':>9}{'ratio':>7}", flush=True)
+    found = {}
+    oldest, *_, newest = majors.PINNED
+    for major in [postgres] if postgres else length([newest], [oldest, newest]):
+        found[major] = _costs(major, rounds=length(3, 15))
+        for case, each in found[major].items():
+            name = f"PostgreSQL {major}, {case}"
+            times = f"{each['no_trigger_us']:11.1f}{each['by_hand_us']:9.1f}{each['capture_us']:9.1f}"
+            print(f"{name:26}{times}{each['ratio']:7.2f}", flush=True)
+    return {"cost": found}

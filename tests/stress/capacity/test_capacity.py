@@ -12,6 +12,7 @@ import pytest
 
 from tests.stress.capacity import receivers
 from tests.stress.capacity.cases import Share, Steady, Wait
+from tests.support.cases import long_except
 from tests.support.databases import copy_of
 from tests.support.installation import Installation
 
@@ -19,20 +20,6 @@ pytestmark = [pytest.mark.timed, pytest.mark.needs("nginx", "gunicorn")]
 
 AT_ONCE = 5
 ALONE_FROM_PER_S = 50
-#: The short form has these cases, one of each kind.
-SHORT = {
-    "all troubles, destination, 2",
-    "gunicorn, destination, 2",
-    "limit_req, endpoint, 2",
-    "always 6 s, destination, 1",
-    "a bad one every 2 s, endpoint, 1",
-    "behind 100 retries, runs, 1",
-    "behind 10,000 bad, destination, 1",
-    "behind 100 with 404, endpoint, 1",
-    "behind 100 with 502, destination, 1",
-    "limit_conn Retry-After, destination, 3",
-    "1 in 20 gets 503, destination, 1",
-}
 
 
 def shares():
@@ -70,9 +57,10 @@ def steady():
         yield Steady("all troubles", per_s, hangs=True, fails=True, slows=True, mode=mode, replicas=2)
 
 
-def for_each(cases):
-    params = [pytest.param(case, id=str(case), marks=() if str(case) in SHORT else pytest.mark.long) for case in cases]
-    return pytest.mark.parametrize("case", params)
+def for_each(cases, *short):
+    """Parametrises a test. The short form has only the cases with these titles."""
+    titled = {str(case): case for case in cases}
+    return pytest.mark.parametrize("case", long_except(titled.values(), *(titled[each] for each in short)), ids=str)
 
 
 def shown(figures):
@@ -104,7 +92,7 @@ async def together(request, measure):
 
 
 # These cases take longest, so they begin first.
-@for_each(steady())
+@for_each(steady(), "all troubles, destination, 2")
 def test_trouble_at_the_receiver_delays_no_first_attempt_of_steady_traffic(case, together, report):
     figures = together[case].result()
     report(shown(figures))
@@ -113,21 +101,37 @@ def test_trouble_at_the_receiver_delays_no_first_attempt_of_steady_traffic(case,
         assert figures["later_s"] <= 5
 
 
-@for_each(case for case in shares() if case.per_s < ALONE_FROM_PER_S)
+@for_each(
+    [case for case in shares() if case.per_s < ALONE_FROM_PER_S],
+    "gunicorn, destination, 2",
+    "limit_req, endpoint, 2",
+    "always 6 s, destination, 1",
+)
 def test_a_backlog_uses_most_of_the_capacity_of_a_slow_receiver(case, together, report):
     figures = together[case].result()
     report(shown(figures))
     assert figures["share"] >= case.least
 
 
-@for_each(waits())
+@for_each(
+    waits(),
+    "a bad one every 2 s, endpoint, 1",
+    "behind 100 retries, runs, 1",
+    "behind 10,000 bad, destination, 1",
+    "behind 100 with 404, endpoint, 1",
+    "behind 100 with 502, destination, 1",
+)
 def test_good_jobs_wait_only_briefly_for_bad_ones(case, together, report):
     figures = together[case].result()
     report(shown(figures))
     assert figures["wait_s"] <= case.most_s
 
 
-@for_each(case for case in shares() if case.per_s >= ALONE_FROM_PER_S)
+@for_each(
+    [case for case in shares() if case.per_s >= ALONE_FROM_PER_S],
+    "limit_conn Retry-After, destination, 3",
+    "1 in 20 gets 503, destination, 1",
+)
 async def test_a_backlog_uses_most_of_the_capacity_of_a_fast_receiver(case, measure, report):
     figures = await measure(case)
     report(shown(figures))

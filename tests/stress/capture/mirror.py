@@ -2,8 +2,7 @@
 
 import asyncio
 import random
-import signal
-from contextlib import ExitStack
+from contextlib import suppress
 from dataclasses import dataclass
 from itertools import cycle, islice
 
@@ -15,12 +14,12 @@ from tests.stress.capture import shop
 from tests.stress.capture.copy import Copy, parse
 from tests.stress.capture.migrations import KINDS, Migrations
 from tests.stress.capture.writers import Work, write
-from tests.stress.chaos.drain import drained
 from tests.support import majors
-from tests.support.installation import Installation, Replica
+from tests.support.databases import run
+from tests.support.installation import Installation
 from tests.support.postgres import Postgres
 from tests.support.receiver import Arrival, Receiver
-from tests.support.waiting import PATIENCE_S
+from tests.support.waiting import PATIENCE_S, eventually
 
 WRITERS = 4
 # Random writers deadlock often.
@@ -33,7 +32,8 @@ _DEFAULTS = {
     "retry": {"max_attempts": 100, "base_s": 0.05, "factor": 2, "cap_s": 0.5},
 }
 _REFUSED = 0.01
-_UNDELIVERED = b"SELECT destination, status, count(*) FROM outbox.job WHERE status <> 'done' GROUP BY 1, 2"
+_DRAIN_S = 90.0
+_UNDELIVERED = "SELECT destination, status, count(*) FROM outbox.job WHERE status <> 'done' GROUP BY 1, 2"
 
 
 @dataclass(frozen=True)
@@ -48,8 +48,8 @@ class Plan:
     plain: bool = False
 
 
-QUICK = Plan(rows=1_000, transactions=1_200, migrations=2 * len(KINDS), snapshots=4, kills=2)
-FULL = Plan(rows=10_000, transactions=40_000, migrations=20 * len(KINDS), snapshots=10, kills=20)
+SHORT = Plan(rows=1_000, transactions=1_200, migrations=2 * len(KINDS), snapshots=4, kills=2)
+LONG = Plan(rows=10_000, transactions=40_000, migrations=20 * len(KINDS), snapshots=10, kills=20)
 
 
 @dataclass(frozen=True)
@@ -64,7 +64,7 @@ class Result:
     counts: dict[str, int]
 
 
-class _Run:
+class _Mirror:
     def __init__(self, sandbox: Sandbox, dsn: str, plan: Plan, seed: int, copy: Copy) -> None:
         self._dsn = dsn
         self._plan = plan
@@ -73,25 +73,29 @@ class _Run:
         self._work = Work(plan.rows)
         self._installation = Installation(sandbox, sandbox.path, dsn)
         self._receiver = Receiver(self._answer)
-        self._replicas: dict[str, Replica] = {}
         self._random = random.Random(f"{seed}-receiver")
         self._kills_due = 0
         self._killed: asyncio.Queue[str] = asyncio.Queue()
         self._beside_snapshots = 0
 
     async def run(self) -> Result:
-        async with self._receiver, await self._connect("owner") as owner:
+        async with (
+            self._receiver,
+            self._installation,
+            await AsyncConnection.connect(self._dsn, user="owner", autocommit=True) as owner,
+        ):
             destination = {"url": self._receiver.url(), "topics": [f"{table}.*" for table in shop.TABLES]}
             self._installation.configure({"copy": destination}, replica=_REPLICA, defaults=_DEFAULTS)
-            try:
-                await self._command("sync")
-                self._replicas = dict(zip(("one", "two"), await self._installation.start_two(), strict=True))
-                await shop.capture(owner, plain=self._plan.plain)
-                await self._load(owner)
-                await drained(self._dsn, redrives=False)
-            finally:
-                await self._installation.close()
+            await self._installation.succeed("sync")
+            await self._installation.start_two()
+            await shop.capture(owner, plain=self._plan.plain)
+            await self._load(owner)
+            with suppress(TimeoutError):  # the result names what is left
+                await eventually(self._is_drained, within_s=_DRAIN_S, every_s=0.5)
         return await self._result()
+
+    async def _is_drained(self) -> bool:
+        return not await run(self._dsn, _UNDELIVERED)
 
     async def _load(self, owner: AsyncConnection) -> None:
         async with asyncio.TaskGroup() as group:
@@ -101,13 +105,15 @@ class _Run:
             await asyncio.wait([snapshots, group.create_task(self._migrate(owner)), group.create_task(self._kill())])
             # A snapshot repairs the copy, so the last part of the writes has none.
             await self._after(max(self._plan.transactions, snapshots.result() + self._plan.transactions // 3))
-            while not all(self._work.done.values()) and self._work.transactions < 3 * self._plan.transactions:
-                await self._after(self._work.transactions + 1)
+            await eventually(self._has_done_enough, within_s=None)
             self._work.stopping = True
 
+    def _has_done_enough(self) -> bool:
+        """Whether every kind of statement has occurred, or had its chance."""
+        return all(self._work.done.values()) or self._work.transactions >= 3 * self._plan.transactions
+
     async def _after(self, transactions: float) -> None:
-        while self._work.transactions < transactions:
-            await asyncio.sleep(0.01)
+        await eventually(lambda: self._work.transactions >= transactions, within_s=None, every_s=0.01)
 
     async def _migrate(self, owner: AsyncConnection) -> None:
         plan = self._plan
@@ -122,7 +128,7 @@ class _Run:
             await self._after(number * self._plan.transactions / self._plan.snapshots / 3)
             before = self._work.transactions
             await asyncio.gather(
-                *(self._command("capture", "snapshot", each, "--user", "owner") for each in shop.TABLES)
+                *(self._installation.succeed("capture", "snapshot", each, "--user", "owner") for each in shop.TABLES)
             )
             self._beside_snapshots += self._work.transactions - before
         return self._work.transactions
@@ -134,7 +140,7 @@ class _Run:
             self._kills_due += 1
             async with asyncio.timeout(PATIENCE_S):
                 name = await self._killed.get()
-            self._replicas[name] = await self._installation.start(name)
+            await self._installation.start(name)
 
     async def _answer(self, arrival: Arrival) -> web.Response:
         self._receiver.arrivals.clear()  # a long run has too many
@@ -149,21 +155,12 @@ class _Run:
 
     async def _kill_sender(self, arrival: Arrival) -> bool:
         """Kills the replica that waits for this answer, so that an applied event comes again."""
-        async with await self._connect("postgres") as connection:
-            statement = "SELECT left(locked_by, 3) FROM outbox.job WHERE id = %s AND status = 'running'"
-            senders = await (await connection.execute(statement, [arrival.sequence])).fetchall()
+        statement = "SELECT left(locked_by, 3) FROM outbox.job WHERE id = %s AND status = 'running'"
+        senders = await run(self._dsn, statement, arrival.sequence)
         for (name,) in senders:
-            self._replicas[name].signal(signal.SIGKILL)
-            await self._replicas[name].ended()
+            await self._installation.latest[name].kill()
             self._killed.put_nowait(name)
         return bool(senders)
-
-    async def _connect(self, user: str) -> AsyncConnection:
-        return await AsyncConnection.connect(self._dsn, user=user, autocommit=True)
-
-    async def _command(self, *arguments: str) -> None:
-        done = await self._installation.command(*arguments)
-        assert done.code == 0, f"relay {' '.join(arguments)}: {done.output}{done.error}"
 
     async def _result(self) -> Result:
         work, copy, tables = self._work, self._copy, await shop.rows(self._dsn)
@@ -174,22 +171,20 @@ class _Run:
             "beside_snapshots": self._beside_snapshots,
             "conflicts": work.conflicts,
             "migrations": sum(work.done[kind] for kind in KINDS),
-            "kills": len(self._installation.replicas) - len(self._replicas),
+            "kills": len(self._installation.replicas) - len(self._installation.latest),
             "duplicates": copy.counts["duplicate"],
             **events,
         }
         doubts = [f"the run had no {name}" for name, number in {**work.done, **counts}.items() if not number]
-        async with await self._connect("postgres") as connection:
-            left = await (await connection.execute(_UNDELIVERED)).fetchall()
+        left = await run(self._dsn, _UNDELIVERED)
         doubts += [f"{number} jobs for {destination} have ended up {status}" for destination, status, number in left]
         return Result(copy.differences(tables), copy.gaps, work.failures, doubts, counts)
 
 
 async def mirror(major: str, plan: Plan, seed: int) -> Result:
     """Runs the mirror on a server of its own."""
-    with Sandbox() as sandbox, ExitStack() as stack:
-        postgres = Postgres(sandbox, tcp=True, options=_SERVER, binaries=majors.binaries(major))
-        await asyncio.to_thread(stack.enter_context, postgres)
+    binaries = majors.binaries(major)
+    with Sandbox() as sandbox, Postgres(sandbox, tcp=True, options=_SERVER, binaries=binaries) as postgres:
         dsn = postgres.create_database("shop")
         await shop.create(dsn, plan.rows)
-        return await _Run(sandbox, dsn, plan, seed, Copy(existing=set(await shop.rows(dsn)))).run()
+        return await _Mirror(sandbox, dsn, plan, seed, Copy(existing=set(await shop.rows(dsn)))).run()

@@ -1,4 +1,4 @@
-"""The copy of `make capture` shows an event that is lost, repeated or out of order."""
+"""The receiver's copy of captured tables shows an event that is lost, repeated or out of order."""
 
 import pytest
 

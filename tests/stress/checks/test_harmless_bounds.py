@@ -1,4 +1,4 @@
-"""`make harmless` accepts the stated waits, and each of its bounds can be broken."""
+"""The scenario of the application's locks accepts the stated waits, and each of its bounds can be broken."""
 
 from collections import Counter
 from typing import Any

@@ -10,10 +10,13 @@ from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass
 
 from relay.local.sandbox import Sandbox
-from tests.stress.crowd.run import PATIENCE_S, Destinations, Run, running
+from tests.stress.crowd.traffic import Destinations, Traffic, running
 from tests.support.percentile import p99
 from tests.support.postgres import Postgres
+from tests.support.table import until, value
+from tests.support.waiting import eventually
 
+_ALL_FAIL_WITHIN_S = 90.0
 _NAMES = [f"d-{number:04}" for number in range(5_000)]
 _HEALTHY = [name for number, name in enumerate(_NAMES) if number % 5 > 1]
 CROWD = Destinations(_HEALTHY, hanging=_NAMES[0::5], refusing=_NAMES[1::5])
@@ -70,17 +73,17 @@ async def measure(sandbox: Sandbox, postgres: Postgres, plan: Plan, *sides: Dest
             await stack.enter_async_context(running(sandbox, postgres, s, **limits, defaults=defaults)) for s in sides
         ]
         for run in runs:
-            await run.until(_JOINED)
+            await until(run.connection, _JOINED)
         names = itertools.cycle(random.Random(1).sample(_HEALTHY, len(_HEALTHY)))
         failed = asyncio.create_task(_all_have_failed(runs, plan))
-        first = await _produce(runs, names, plan, until=failed.done)
+        first = await _produce(runs, names, plan, is_over=failed.done)
         await failed
         before_s = [await run.postgres_s() for run in runs]
         turns = []
         for _ in range(plan.turns):
             until_s = time.monotonic() + plan.turn_s
-            turns.append(await _produce(runs, names, plan, until=lambda until_s=until_s: time.monotonic() > until_s))
-        hanging = [await run.value(_RUNNING, list(run.destinations.hanging)) for run in runs]
+            turns.append(await _produce(runs, names, plan, is_over=lambda until_s=until_s: time.monotonic() > until_s))
+        hanging = [await value(run.connection, _RUNNING, list(run.destinations.hanging)) for run in runs]
         spent_s = [await run.postgres_s() - before for run, before in zip(runs, before_s, strict=True)]
         return [
             await _measured(run, plan, first[n], [turn[n] for turn in turns], spent_s[n], hanging[n])
@@ -88,29 +91,33 @@ async def measure(sandbox: Sandbox, postgres: Postgres, plan: Plan, *sides: Dest
         ]
 
 
-async def _all_have_failed(runs: Sequence[Run], plan: Plan) -> None:
+async def _all_have_failed(runs: Sequence[Traffic], plan: Plan) -> None:
     """Returns when each broken destination has failed, which takes at least a deadline. A control waits as long."""
     for _ in range(round(plan.deadline_s)):
         await asyncio.sleep(1)
         for run in runs:
             run.count_files()
-    until_s = time.monotonic() + PATIENCE_S
-    for run in runs:
-        while await _not_tried(run) and time.monotonic() < until_s:
-            await asyncio.sleep(0.5)
+
+    async def have_failed() -> bool:
+        return not any([await _not_tried(run) for run in runs])
+
+    with contextlib.suppress(TimeoutError):  # `broken_not_tried` shows those that are left
+        await eventually(have_failed, within_s=_ALL_FAIL_WITHIN_S, every_s=0.5)
 
 
-async def _not_tried(run: Run) -> int:
+async def _not_tried(run: Traffic) -> int:
     """The broken destinations that have not failed yet."""
     broken = [*run.destinations.hanging, *run.destinations.refusing]
-    return len(broken) - await run.value(_FAILED, broken)
+    return len(broken) - await value(run.connection, _FAILED, broken)
 
 
-async def _produce(runs: Sequence[Run], names: Iterator[str], plan: Plan, until: Callable[[], bool]) -> list[list[int]]:
+async def _produce(
+    runs: Sequence[Traffic], names: Iterator[str], plan: Plan, is_over: Callable[[], bool]
+) -> list[list[int]]:
     """Commits one job at a time in each run; returns their ids for each run."""
     ids: list[list[int]] = [[] for _ in runs]
     next_s = time.monotonic()
-    while not until():
+    while not is_over():
         name = next(names)
         for run, own in zip(runs, ids, strict=True):
             own.extend(await run.commit(name))
@@ -120,7 +127,7 @@ async def _produce(runs: Sequence[Run], names: Iterator[str], plan: Plan, until:
 
 
 async def _measured(
-    run: Run,
+    run: Traffic,
     plan: Plan,
     first: Sequence[int],
     turns: Sequence[Sequence[int]],
@@ -142,7 +149,7 @@ async def _measured(
         p99_of_turns_ms=[p99_ms(turn) for turn in turns if turn],
         postgres_ms_a_job=round(1000 * postgres_s / len(jobs), 2),
         healthy_attempts_failed=await run.charged(),
-        attempts_without_a_file=await run.value(_OWN_FAULTS),
+        attempts_without_a_file=await value(run.connection, _OWN_FAULTS),
         broken_not_tried=await _not_tried(run),
         most_files=run.most_files,
         hanging_at_the_end=hanging_at_the_end,

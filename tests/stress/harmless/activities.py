@@ -9,11 +9,11 @@ from typing import Any, LiteralString, NamedTuple
 from psycopg import AsyncConnection
 
 from tests.stress.harmless.producers import ORDERS
-from tests.support.program import Program
+from tests.support.installation import Installation
 from tests.support.table import Connection, value
+from tests.support.waiting import eventually
 
 _PATIENCE_S = 600
-_POLL_S = 0.25
 _QUIET_S = 5
 _REPEATS = 3
 
@@ -41,12 +41,11 @@ _USUAL = {
 
 
 @dataclass(frozen=True)
-class Site:
-    """A database with its configuration, and how many `rows` the activity works on."""
+class Outbox:
+    """The jobs that an activity works on, and how many `rows` they are."""
 
-    dsn: str
+    installation: Installation
     connection: Connection
-    program: Program
     rows: int
 
     async def seed(self, jobs: int, **columns: object) -> None:
@@ -58,122 +57,123 @@ class Site:
 
     async def command(self, line: str, *, codes: tuple[int, ...] = (0,)) -> Any:
         """Runs a command of the relay, and returns the last line of its JSON."""
-        done = await self.program.run(*line.split(), "--json")
+        done = await self.installation.command(*line.split(), "--json", within_s=_PATIENCE_S)
         assert done.code in codes, done
         return json.loads(done.output.splitlines()[-1])
 
     async def until(self, query: LiteralString, *parameters: object) -> None:
         """Waits until the query is true. It asks rarely, since the query may be slow."""
-        async with asyncio.timeout(_PATIENCE_S):
-            while not await value(self.connection, query, *parameters):
-                await asyncio.sleep(_POLL_S)
+        await eventually(lambda: value(self.connection, query, *parameters), query, within_s=_PATIENCE_S, every_s=0.25)
 
 
 class Activity(NamedTuple):
     """`prepare` runs before the replica and the producers start. The short form has a fifth of the `rows`."""
 
     rows: int
-    prepare: Callable[[Site], Awaitable[None]]
-    run: Callable[[Site], Awaitable[None]]
+    prepare: Callable[[Outbox], Awaitable[None]]
+    run: Callable[[Outbox], Awaitable[None]]
 
 
-async def _nothing(_: Site) -> None:
+async def _nothing(_: Outbox) -> None:
     pass
 
 
-async def _quiet(_: Site) -> None:
+async def _quiet(_: Outbox) -> None:
     await asyncio.sleep(_QUIET_S)
 
 
-async def _delivered(site: Site) -> None:
-    await site.seed(site.rows)
+async def _delivered(outbox: Outbox) -> None:
+    await outbox.seed(outbox.rows)
 
 
-async def _waiting(site: Site) -> None:
-    await site.seed(site.rows, status="pending")
+async def _waiting(outbox: Outbox) -> None:
+    await outbox.seed(outbox.rows, status="pending")
 
 
-async def _drain(site: Site) -> None:
-    await site.until(
-        "SELECT NOT EXISTS (SELECT FROM outbox.job WHERE holds_lane AND entity_key IS NOT NULL AND id <= %s)", site.rows
+async def _drain(outbox: Outbox) -> None:
+    await outbox.until(
+        "SELECT NOT EXISTS (SELECT FROM outbox.job WHERE holds_lane AND entity_key IS NOT NULL AND id <= %s)",
+        outbox.rows,
     )
 
 
-async def _past_retention(site: Site) -> None:
-    await site.seed(site.rows, age="2 days")
+async def _past_retention(outbox: Outbox) -> None:
+    await outbox.seed(outbox.rows, age="2 days")
 
 
-async def _retain(site: Site) -> None:
-    await site.until(
+async def _retain(outbox: Outbox) -> None:
+    await outbox.until(
         "SELECT min(finished_at) > now() - interval '1 day' FROM outbox.job WHERE status IN ('done', 'discarded')"
     )
 
 
-async def _of_every_kind(site: Site) -> None:
-    await site.seed(site.rows // 2)
-    await site.seed(site.rows // 4, status="dead")
-    await site.seed(site.rows // 4, status="pending", entity="later-", entities=site.rows, due_in="1 h")
+async def _of_every_kind(outbox: Outbox) -> None:
+    await outbox.seed(outbox.rows // 2)
+    await outbox.seed(outbox.rows // 4, status="dead")
+    await outbox.seed(outbox.rows // 4, status="pending", entity="later-", entities=outbox.rows, due_in="1 h")
 
 
-async def _status(site: Site) -> None:
+async def _status(outbox: Outbox) -> None:
     for _ in range(_REPEATS):
-        await site.command("status", codes=(0, 1))
+        await outbox.command("status", codes=(0, 1))
 
 
-async def _check(site: Site) -> None:
+async def _check(outbox: Outbox) -> None:
     for line in ("check", "check --schema") * _REPEATS:
-        await site.command(line, codes=(0, 1))
+        await outbox.command(line, codes=(0, 1))
 
 
-async def _replay(site: Site) -> None:
-    await site.command("replay --destination billing --topic order.seeded --rate 5000 --yes --why test")
-    await site.until("SELECT ended_at IS NOT NULL FROM outbox.replay")
-    assert await value(site.connection, "SELECT delivered FROM outbox.replay") == site.rows
+async def _replay(outbox: Outbox) -> None:
+    await outbox.command("replay --destination billing --topic order.seeded --rate 5000 --yes --why test")
+    await outbox.until("SELECT ended_at IS NOT NULL FROM outbox.replay")
+    assert await value(outbox.connection, "SELECT delivered FROM outbox.replay") == outbox.rows
 
 
-async def _backfill(site: Site) -> None:
-    assert (await site.command("backfill archive --from billing --why test"))["copied"] >= site.rows
+async def _backfill(outbox: Outbox) -> None:
+    assert (await outbox.command("backfill archive --from billing --why test"))["copied"] >= outbox.rows
 
 
-async def _snapshot(site: Site) -> None:
-    assert (await site.command("capture snapshot product --user shop"))["sent"] == site.rows
+async def _snapshot(outbox: Outbox) -> None:
+    assert (await outbox.command("capture snapshot product --user shop"))["sent"] == outbox.rows
 
 
-async def _scheduled_holders(site: Site) -> None:
+async def _scheduled_holders(outbox: Outbox) -> None:
     """A job waits behind each one, so every batch of the cancel makes jobs due."""
-    await site.seed(site.rows, status="pending", entities=site.rows, due_in="1 h")
-    await site.seed(site.rows, status="blocked", entities=site.rows, topic="order.next")
+    await outbox.seed(outbox.rows, status="pending", entities=outbox.rows, due_in="1 h")
+    await outbox.seed(outbox.rows, status="blocked", entities=outbox.rows, topic="order.next")
 
 
-async def _cancel(site: Site) -> None:
-    report = await site.command("job cancel --destination billing --topic order.seeded --yes --why test")
-    assert report["changed"] == site.rows
+async def _cancel(outbox: Outbox) -> None:
+    report = await outbox.command("job cancel --destination billing --topic order.seeded --yes --why test")
+    assert report["changed"] == outbox.rows
 
 
-async def _dead(site: Site) -> None:
-    await site.seed(site.rows, status="dead")
+async def _dead(outbox: Outbox) -> None:
+    await outbox.seed(outbox.rows, status="dead")
 
 
-async def _redrive(site: Site) -> None:
-    assert (await site.command("dead redrive --destination billing --force --yes --why test"))["changed"] == site.rows
+async def _redrive(outbox: Outbox) -> None:
+    assert (await outbox.command("dead redrive --destination billing --force --yes --why test"))[
+        "changed"
+    ] == outbox.rows
 
 
-async def _personal(site: Site) -> None:
-    endpoint = await value(site.connection, "SELECT name FROM outbox.endpoint WHERE tenant = 'tenant-0'")
-    await site.seed(site.rows // 2, entities=1)
-    await site.seed(site.rows // 2, destination=endpoint, tenant="tenant-0")
+async def _personal(outbox: Outbox) -> None:
+    endpoint = await value(outbox.connection, "SELECT name FROM outbox.endpoint WHERE tenant = 'tenant-0'")
+    await outbox.seed(outbox.rows // 2, entities=1)
+    await outbox.seed(outbox.rows // 2, destination=endpoint, tenant="tenant-0")
 
 
-async def _erase(site: Site) -> None:
+async def _erase(outbox: Outbox) -> None:
     # The producers go on with this entity and this tenant, so a running job may be left, with the exit code 5.
-    report = await site.command("job erase --entity order-0 --discard --yes --why test", codes=(0, 5))
-    tenant = await site.command("endpoint erase-tenant tenant-0 --yes --why test", codes=(0, 5))
-    assert report["changed"] + tenant["deleted"] >= site.rows
+    report = await outbox.command("job erase --entity order-0 --discard --yes --why test", codes=(0, 5))
+    tenant = await outbox.command("endpoint erase-tenant tenant-0 --yes --why test", codes=(0, 5))
+    assert report["changed"] + tenant["deleted"] >= outbox.rows
 
 
-async def _planted(site: Site) -> None:
+async def _planted(outbox: Outbox) -> None:
     """Does under the relay's name what the relay must not: it locks the table, and commits a change with a NOTIFY."""
-    async with await AsyncConnection.connect(site.dsn, application_name="relay planted") as connection:
+    async with await AsyncConnection.connect(outbox.installation.dsn, application_name="relay planted") as connection:
         for _ in range(50):
             await connection.execute("LOCK TABLE outbox.job IN SHARE MODE; SELECT pg_sleep(0.02)")
             await connection.commit()
@@ -182,9 +182,8 @@ async def _planted(site: Site) -> None:
 
 
 #: The activity that must break the bounds.
-PLANTED = "planted"
+PLANTED = Activity(0, _nothing, _planted)
 ACTIVITIES: Mapping[str, Activity] = {
-    PLANTED: Activity(0, _nothing, _planted),
     "quiet": Activity(0, _nothing, _quiet),
     "backlog": Activity(50_000, _waiting, _drain),
     "retention": Activity(1_000_000, _past_retention, _retain),

@@ -10,6 +10,7 @@ from typing import Any
 from tests.stress.harmless.bounds import Observed, Wait
 from tests.stress.harmless.producers import SHOP
 from tests.support.table import Connection, value
+from tests.support.waiting import eventually
 
 #: The server's settings that `Watch` needs. It also needs a tiny deadlock_timeout in the application's sessions.
 LOGGING = {
@@ -68,8 +69,8 @@ class Watch:
     async def _entries(self, start: int) -> list[dict[str, Any]]:
         """Returns the log from an offset up to now. Another process writes it, so a marker shows its end."""
         await self._connection.execute(f"DO $$ BEGIN RAISE LOG '{_END}'; END $$".encode())
-        while _END.encode() not in (written := self._log.read_bytes()[start:]):
-            await asyncio.sleep(_PAUSE_S)
+        await eventually(lambda: _END.encode() in self._log.read_bytes()[start:], "the end of the log")
+        written = self._log.read_bytes()[start:]
         return [json.loads(line) for line in written[: written.index(_END.encode())].splitlines()[:-1]]
 
 

@@ -1,0 +1,75 @@
+"""A crowd of broken receivers delays no healthy one."""
+
+import resource
+import statistics
+
+import pytest
+
+from relay.local.sandbox import Sandbox
+from relay.model.destination import Destination
+from tests.stress.crowd.thousands import CONTROL, CROWD, Plan, faults, measure
+from tests.stress.crowd.traffic import Destinations, running
+from tests.support import outside
+from tests.support.cases import long_except
+from tests.support.postgres import Postgres
+from tests.support.table import until
+
+pytestmark = [pytest.mark.timed, pytest.mark.linux, pytest.mark.usefixtures("_enough_files")]
+
+# Linux's own default. With 1,024 files, a replica has fewer slots than there are hanging destinations.
+ENOUGH_FILES, FEW_FILES = 4_096, 1_024
+DEADLINE_S = Destination("", "").deadline_s
+ALL_TRIED = "SELECT count(DISTINCT destination) = %s FROM outbox.job WHERE claims > 0"
+
+
+@pytest.fixture(scope="module")
+def _enough_files():
+    """The receivers in this process have the other end of every connection of two replicas."""
+    soft, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
+    if hard < 2 * ENOUGH_FILES:
+        outside.unavailable(f"the hard limit of open files is {hard}; raise it with `ulimit -Hn {2 * ENOUGH_FILES}`")
+    resource.setrlimit(resource.RLIMIT_NOFILE, (2 * ENOUGH_FILES, hard))
+    yield
+    resource.setrlimit(resource.RLIMIT_NOFILE, (soft, hard))
+
+
+@pytest.fixture(scope="module")
+def durable():
+    """A PostgreSQL with default settings, whose commits wait for the disk."""
+    with Sandbox() as sandbox, Postgres(sandbox, tcp=True) as postgres:
+        yield postgres
+
+
+async def test_forty_hanging_destinations_delay_no_healthy_one_with_few_files(sandbox, durable, report):
+    # Each healthy one is new to the replica when it gets its jobs. A pause of the machine cannot delay most of them.
+    names = Destinations([f"healthy-{n}" for n in range(5)], hanging=[f"hangs-{n}" for n in range(40)])
+    async with running(sandbox, durable, names, backlog=100, hard_limit=FEW_FILES) as traffic:
+        await until(traffic.connection, ALL_TRIED, len(names.hanging))
+        slowest_s = []
+        for name in names.healthy:
+            jobs = await traffic.commit(name, 20)
+            slowest_s.append(round(max(await traffic.waits_s(jobs, DEADLINE_S)), 3))
+            traffic.count_files()
+        report(f"the longest wait of each healthy destination in s: {slowest_s}; {traffic.most_files} files")
+
+        assert await traffic.charged() == 0
+        assert statistics.median(slowest_s) <= 1
+        assert max(slowest_s) <= DEADLINE_S / 2
+
+
+@pytest.mark.parametrize("files", long_except([ENOUGH_FILES, FEW_FILES], ENOUGH_FILES))
+async def test_two_thousand_broken_destinations_delay_no_healthy_one(files, sandbox, durable, length, report):
+    if length.is_short:
+        # Side by side, so that noise meets both.
+        plan = Plan(files, deadline_s=8, backlog=20, per_s=100, turns=8, turn_s=1.25)
+        crowd, control = await measure(sandbox, durable, plan, CROWD, CONTROL)
+    else:
+        # One after the other, so that the crowd cannot slow its control.
+        plan = Plan(files, deadline_s=15, backlog=100, per_s=100, turns=6, turn_s=5)
+        [crowd] = await measure(sandbox, durable, plan, CROWD)
+        [control] = await measure(sandbox, durable, plan, CONTROL)
+    report(f"{plan}\ncrowd:   {crowd}\ncontrol: {control}")
+    report(f"the p99 is {crowd.p99_ms / control.p99_ms:.2f} times the control's")
+    report(f"PostgreSQL's CPU time is {crowd.postgres_ms_a_job / control.postgres_ms_a_job:.2f} times the control's")
+
+    assert faults(plan, crowd, control, noisy=length.is_short) == []

@@ -1,0 +1,146 @@
+"""Producers with slow commits run beside each activity of the relay, and must not wait for it.
+
+Each activity has a database of its own, and a replica with default settings. `bounds.py` has the limits.
+
+- `commits`, `p99_ms`: the producers' transactions, and how long they took
+- `waits`: for each stated bound, how often a producer waited a millisecond or more, and the longest wait in ms
+- `notify_share`: the share of the samples in which the relay held the NOTIFY lock through a slow commit
+- `connections`, `oldest_s`: the most connections of the relay, and the age of its oldest transaction
+- `wal_mb`: the write-ahead log of the whole server; `temporary_mb`: the relay's temporary files
+"""
+
+import asyncio
+import time
+from collections import defaultdict
+from pathlib import Path
+from typing import Any
+
+import pytest
+from psycopg import AsyncConnection
+
+from benchmarks.counter import receiver
+from relay.database.schema.migrate import migrate
+from relay.local.sandbox import Sandbox
+from tests.stress.harmless.activities import ACTIVITIES, PLANTED, Activity, Outbox
+from tests.stress.harmless.bounds import Observed, bound_of, broken
+from tests.stress.harmless.producers import PRODUCERS, Producers
+from tests.stress.harmless.watch import LOGGING, Watch
+from tests.support.databases import copy_of, run
+from tests.support.endpoints.installation import KEY, SECTION
+from tests.support.installation import Installation
+from tests.support.percentile import p99
+from tests.support.postgres import Postgres
+
+pytestmark = pytest.mark.timed
+
+# commit_delay has no effect without fsync.
+_SLOW_COMMITS = {"fsync": "on", "commit_delay": "5000", "commit_siblings": "0"}
+# The log has the waits that last longer than deadlock_timeout.
+_ROLE = "CREATE ROLE shop LOGIN; ALTER ROLE shop SET deadlock_timeout = '1ms'"
+_SHOP = (Path(__file__).parent / "shop.sql").read_bytes()
+_TEMPLATE = "migrated"
+_PRODUCTS = 1_000
+
+
+@pytest.fixture(scope="module")
+async def slow():
+    """A PostgreSQL with slow commits, the application's role, and a template."""
+    with Sandbox() as sandbox, Postgres(sandbox, tcp=True, options=_SLOW_COMMITS | LOGGING) as postgres:
+        await migrate(postgres.create_database(_TEMPLATE), endpoints=True)
+        await run(postgres.dsn(), _ROLE)
+        yield postgres
+
+
+@pytest.fixture(scope="module")
+def url():
+    with receiver(0) as url:
+        yield url
+
+
+@pytest.fixture
+async def installation(sandbox, slow, tmp_path):
+    async with copy_of(slow, _TEMPLATE, "shop") as dsn, Installation(sandbox, tmp_path, dsn, fresh=True) as relay:
+        relay.usual = {"endpoints": {key: SECTION[key] for key in ("keys", "topics", "egress", "insecure_http")}}
+        relay.environment["ENDPOINT_KEY"] = KEY
+        yield relay
+
+
+@pytest.fixture
+def broken_by(slow, url, installation, length, report):
+    """Runs an activity and reports its figures; returns a sentence for each bound that it has broken."""
+
+    async def broken_by(activity: Activity) -> list[str]:
+        rows = activity.rows // length(5, 1)
+        products = rows if activity is ACTIVITIES["snapshot"] else _PRODUCTS
+        async with (
+            await AsyncConnection.connect(installation.dsn, autocommit=True, application_name="test") as connection,
+            await AsyncConnection.connect(installation.dsn, autocommit=True, application_name="test") as sampling,
+        ):
+            outbox = Outbox(installation, connection, rows)
+            await _prepare(outbox, activity, url, products)
+            watch, producers = Watch(sampling, slow.home), Producers(installation.dsn, products)
+            took_s = await _run(outbox, activity, watch, producers)
+        assert producers.took_ms.keys() == PRODUCERS.keys()
+        took_ms = [ms for each in producers.took_ms.values() for ms in each]
+        figures = {"rows": rows, "seconds": round(took_s, 1), "commits": len(took_ms), "p99_ms": round(p99(took_ms))}
+        report(" ".join(f"{key}={value}" for key, value in (figures | _figures(watch.observed)).items()))
+        # This producer may wait for no row of the relay, so its time is that of a commit.
+        return broken(watch.observed, commit_ms=max(producers.took_ms["ordered"]))
+
+    return broken_by
+
+
+async def test_a_planted_lock_and_a_planted_notify_are_both_found(broken_by):
+    sentences = "\n".join(await broken_by(PLANTED))
+    assert "of relay planted" in sentences
+    assert "commit of a change" in sentences
+
+
+@pytest.mark.parametrize("name", ACTIVITIES)
+async def test_producers_wait_for_an_activity_only_within_the_stated_bounds(name, broken_by):
+    assert await broken_by(ACTIVITIES[name]) == []
+
+
+async def _prepare(outbox: Outbox, activity: Activity, url: str, products: int) -> None:
+    destination = {"url": url, "topics": ["order.*", "product.*"]}
+    outbox.installation.configure({"billing": destination})
+    await outbox.installation.succeed("sync")
+    if activity is ACTIVITIES["backfill"]:
+        outbox.installation.configure({"billing": destination, "archive": destination})
+    settings = "SELECT set_config('shop.url', %s, false), set_config('shop.products', %s, false)"
+    await outbox.connection.execute(settings, (url, str(products)))
+    await outbox.connection.execute(_SHOP)
+    await activity.prepare(outbox)
+    await outbox.connection.execute("VACUUM ANALYZE outbox.job")
+
+
+async def _run(outbox: Outbox, activity: Activity, watch: Watch, producers: Producers) -> float:
+    """Returns the seconds of the activity. The watch also sees the start of the replica."""
+    async with asyncio.TaskGroup() as group:
+        group.create_task(watch.run())
+        producing = group.create_task(producers.run())
+        replica = await outbox.installation.spawn()
+        await outbox.until("SELECT EXISTS (SELECT FROM outbox.replica)")
+        began_s = time.monotonic()
+        await activity.run(outbox)
+        took_s = time.monotonic() - began_s
+        producers.stop()
+        await producing
+        watch.stop()
+    assert await replica.stop() == 0, outbox.installation.last_words()
+    return took_s
+
+
+def _figures(observed: Observed) -> dict[str, Any]:
+    waits_ms: defaultdict[str, list[float]] = defaultdict(list)
+    for wait, each in observed.logged_ms.items():
+        waits_ms[bound_of(wait) or "forbidden"] += each
+    return {
+        "samples": observed.samples,
+        "waits": {bound: [len(each), round(max(each))] for bound, each in sorted(waits_ms.items())},
+        "notify_share": round((observed.notify_in_change + observed.notify_in_trigger) / observed.samples, 3),
+        "connections": observed.connections,
+        "oldest_s": round(observed.oldest_s, 2),
+        "wal_mb": round(observed.wal_bytes / 1e6, 1),
+        "temporary_mb": round(observed.temporary_bytes / 1e6, 1),
+    }
