@@ -105,7 +105,8 @@ async def running(
             async with Installation(sandbox, folder, dsn) as installation:
                 installation.usual = {}
                 installation.configure(_each(urls), **groups)
-                replica = await installation.spawn(shell=f"ulimit -Sn 1024 && ulimit -Hn {hard_limit} && exec")
+                limited = f"ulimit -Sn 1024 && ulimit -Hn {hard_limit} && exec"
+                replica = await installation.spawn(shell=limited)  # noqa: S604 - our own command
                 await replica.event("replica_started")
                 yield Traffic(destinations, connection, arrivals, replica)
 

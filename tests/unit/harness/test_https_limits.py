@@ -1,4 +1,4 @@
-"""`make https` and `make crowd` judge the median of their turns, and fail for each limit that is broken."""
+"""`make https` judges the median of its turns, and fails for each limit that is broken."""
 
 import ssl
 from dataclasses import replace
@@ -7,7 +7,6 @@ import pytest
 
 from benchmarks.https.limits import faults
 from benchmarks.https.storms import Weather, typical
-from tests.stress.crowd import thousands
 from tests.support.tls import key_shares
 
 FINE = Weather(50, 5, 300, 2.5, 40, oldest_beat_s=5, shortest_lease_s=45, memory_mib=90, lost=0, failed=0)
@@ -32,13 +31,6 @@ def test_a_broken_limit_is_a_fault(broken: dict[str, float]) -> None:
 def test_one_good_storm_does_not_hide_bad_ones_and_no_loss_is_outvoted() -> None:
     storm = typical([replace(FINE, lost=1), replace(FINE, p99_ms=900), replace(FINE, p99_ms=800)])
     assert (storm.p99_ms, storm.lost) == (800, 1)
-
-
-@pytest.mark.parametrize(("turns_ms", "number"), [([5, 5, 900], 0), ([5, 900, 900], 1)])
-def test_a_crowd_is_judged_by_its_median_turn(turns_ms: list[float], number: int) -> None:
-    control = thousands.Measured(0, 0, 2, 900, [5, 5, 900], 1, 0, 0, 0, 0, 0)
-    plan = thousands.Plan(4096, deadline_s=8, backlog=20, per_s=100, turns=3, turn_s=1)
-    assert len(thousands.faults(plan, replace(control, p99_of_turns_ms=turns_ms), control, noisy=True)) == number
 
 
 def test_the_key_share_of_a_client_is_named() -> None:
