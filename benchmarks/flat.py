@@ -1,6 +1,6 @@
 """Whether a claim costs more where a table is large or in trouble: pages touched, by EXPLAIN (ANALYZE, BUFFERS).
 
-The situations are those of `tests/integration/engine/test_claim_cost.py`, at the sizes given here; and a plain
+The situations are those of `tests/support/engine/claim_cost.py`, at the sizes given here; and a plain
 backlog.
 `make measure NAME=backlog` has a backlog of 10 million, beside the rest.
 """

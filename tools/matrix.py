@@ -14,8 +14,8 @@ from pathlib import Path
 
 from tests.support.majors import binaries
 from tests.support.pythons import install, pythons
+from tests.support.repository import ROOT
 
-ROOT = Path(__file__).parents[1]
 MAJORS = ("14", "15", "16", "17", "18")
 OPTIONS = ("-n", "3", "-q", "-m", "not long and not timed")
 SUITE = (

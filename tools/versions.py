@@ -11,8 +11,8 @@ import tomllib
 from pathlib import Path
 
 from tests.support.pythons import pythons
+from tests.support.repository import ROOT
 
-ROOT = Path(__file__).parents[1]
 # uv's names. With `lowest-direct`, what the dependencies need themselves is new, as it would be after `pip install`.
 RESOLUTIONS = {"lowest": "lowest-direct", "newest": "highest"}
 # What calls the dependencies. The other tests are mostly about SQL, pure rules, pages and packages.

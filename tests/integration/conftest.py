@@ -1,9 +1,8 @@
-"""Replicas as processes, and stores that connect as roles with the least privileges and various defaults."""
+"""Stores that connect as roles with the least privileges and various defaults."""
 
 from tests.support.engine.fixtures import (  # noqa: F401 - fixtures
     _roles,
     connections,
-    installation,
     jobs,
     open_database,
     other,

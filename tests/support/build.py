@@ -5,7 +5,9 @@ import sys
 from dataclasses import dataclass
 from pathlib import Path
 
-ROOT = Path(__file__).parents[2]
+import pytest
+
+from tests.support.repository import ROOT
 
 
 @dataclass(frozen=True)
@@ -29,3 +31,8 @@ def unpack(built: Built, folder: Path) -> Path:
     # Not tarfile: Python 3.11.2 lacks its `filter`, without which 3.12 warns.
     subprocess.run(["tar", "-xf", str(built.sdist), "-C", str(folder)], check=True)
     return next(folder.iterdir())
+
+
+@pytest.fixture(scope="session")
+def built(tmp_path_factory: pytest.TempPathFactory) -> Built:
+    return build(ROOT, tmp_path_factory.mktemp("dist"))

@@ -1,6 +1,8 @@
-"""Counts Python calls, which unlike CPU time do not depend on the machine or its load."""
+"""What a function costs: its Python calls, which do not depend on the machine or its load, and its CPU time."""
 
 import cProfile
+import statistics
+import time
 from collections.abc import Callable
 
 
@@ -10,3 +12,14 @@ def calls(work: Callable[[], object]) -> int:
     with cProfile.Profile() as profile:
         work()
     return sum(entry.callcount for entry in profile.getstats())
+
+
+def cpu_us(work: Callable[[], object], rounds: int) -> float:
+    """Returns the CPU time of one call of `work` in microseconds: the median of five series of `rounds` calls."""
+    tries = []
+    for _ in range(5):
+        began_s = time.process_time()
+        for _ in range(rounds):
+            work()
+        tries.append((time.process_time() - began_s) / rounds * 1e6)
+    return statistics.median(tries)

@@ -9,11 +9,11 @@ from pathlib import Path
 
 from relay.local.sandbox import is_root, nobody_can_reach
 from tests.support import outside
+from tests.support.repository import ROOT
 
-_ROOT = Path(__file__).parents[2]
 # Root runs PostgreSQL as `nobody`, and even a copy of it reads its time zones from where it was installed.
-_IS_HIDDEN = is_root() and not nobody_can_reach(_ROOT)
-CACHE = Path("/var/cache/outbox-relay-tests") if _IS_HIDDEN else _ROOT / ".cache/conda"
+_IS_HIDDEN = is_root() and not nobody_can_reach(ROOT)
+CACHE = Path("/var/cache/outbox-relay-tests") if _IS_HIDDEN else ROOT / ".cache/conda"
 
 
 def is_available(*packages: str) -> bool:

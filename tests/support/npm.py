@@ -5,7 +5,9 @@ import subprocess
 from collections.abc import Sequence
 from pathlib import Path
 
-CACHE = Path(__file__).parents[2] / ".cache"
+from tests.support.repository import ROOT
+
+CACHE = ROOT / ".cache"
 PACKAGES = (
     "pg@8",
     "knex@3",

@@ -2,6 +2,7 @@
 
 import asyncio
 import contextlib
+import errno
 import fcntl
 import os
 import socket
@@ -47,3 +48,27 @@ def _is_free(port: int) -> bool:
         except OSError:
             return False
     return True
+
+
+def one_port(*hosts: str) -> list[socket.socket]:
+    """Returns a listening socket on each of these addresses, all with the same port."""
+    while True:
+        with contextlib.ExitStack() as stack:
+            sockets = [stack.enter_context(_listening(hosts[0], 0))]
+            try:
+                sockets += [stack.enter_context(_listening(host, port_of(sockets[0]))) for host in hosts[1:]]
+            except OSError as error:
+                if error.errno != errno.EADDRINUSE:
+                    raise
+                continue
+            stack.pop_all()
+            return sockets
+
+
+def port_of(listener: socket.socket) -> int:
+    port: int = listener.getsockname()[1]
+    return port
+
+
+def _listening(host: str, port: int) -> socket.socket:
+    return socket.create_server((host, port), family=socket.AF_INET6 if ":" in host else socket.AF_INET)

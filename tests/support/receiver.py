@@ -8,7 +8,7 @@ import ssl
 import struct
 import threading
 import time
-from collections.abc import Awaitable, Callable, Iterator, Mapping
+from collections.abc import AsyncIterator, Awaitable, Callable, Iterator, Mapping
 from dataclasses import KW_ONLY, dataclass, field
 from types import TracebackType
 from typing import Self
@@ -315,3 +315,12 @@ def blocking(converse: Callable[[socket.socket], None], secure: ssl.SSLContext |
         listener.shutdown(socket.SHUT_RDWR)
         listener.close()
         thread.join(10)
+
+
+@contextlib.asynccontextmanager
+async def serving(handler: Handler, *listeners: socket.socket) -> AsyncIterator[None]:
+    """Runs `handler` for each connection to these sockets, which stay open afterwards."""
+    async with contextlib.AsyncExitStack() as stack:
+        for listener in listeners:
+            await stack.enter_async_context(Receiver(handler=handler, listener=listener.dup()))
+        yield

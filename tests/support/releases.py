@@ -10,8 +10,8 @@ from relay.local.sandbox import Sandbox
 from tests.support.git import git
 from tests.support.installation import Installation
 from tests.support.pythons import install
+from tests.support.repository import ROOT
 
-ROOT = Path(__file__).parents[2]
 #: The commit of each release, and the number of its last migration.
 RELEASES = {
     "c051702": 9,

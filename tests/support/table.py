@@ -1,9 +1,10 @@
 """Queries of the tests."""
 
 from pathlib import Path
-from typing import Any, LiteralString
+from typing import Any
 
 import psycopg
+from psycopg import sql
 from psycopg.rows import TupleRow
 
 from tests.support.waiting import eventually
@@ -14,19 +15,29 @@ EMPTY = Path(__file__).with_name("empty.sql").read_bytes()
 Connection = psycopg.AsyncConnection[TupleRow]
 
 
-async def rows(connection: Connection, query: LiteralString, *parameters: object) -> list[tuple[Any, ...]]:
+async def rows(connection: Connection, query: str | sql.Composed, *parameters: object) -> list[tuple[Any, ...]]:
     """The rows of a query."""
-    cursor = await connection.execute(query, parameters or None)
+    cursor = await connection.execute(query.encode() if isinstance(query, str) else query, parameters or None)
     return await cursor.fetchall()
 
 
-async def value(connection: Connection, query: LiteralString, *parameters: object) -> Any:
-    """The one value of a query."""
-    [[found]] = await rows(connection, query, *parameters)
-    return found
+async def column(connection: Connection, query: str | sql.Composed, *parameters: object) -> list[Any]:
+    """The first column of a query."""
+    return [row[0] for row in await rows(connection, query, *parameters)]
 
 
-async def until(connection: Connection, query: LiteralString, *parameters: object) -> None:
+async def one(connection: Connection, query: str | sql.Composed, *parameters: object) -> tuple[Any, ...]:
+    """The only row of a query."""
+    [row] = await rows(connection, query, *parameters)
+    return row
+
+
+async def value(connection: Connection, query: str | sql.Composed, *parameters: object) -> Any:
+    """The first column of a query's only row."""
+    return (await one(connection, query, *parameters))[0]
+
+
+async def until(connection: Connection, query: str, *parameters: object) -> None:
     """Repeats the query until its one value is true."""
     await eventually(lambda: value(connection, query, *parameters), query)
 

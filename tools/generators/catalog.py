@@ -1,7 +1,6 @@
 """Writes catalog.txt, history.txt and objects.txt in relay/database/schema, from a fresh database: `make generate`."""
 
 import asyncio
-from pathlib import Path
 
 import psycopg
 from psycopg import AsyncConnection
@@ -14,8 +13,9 @@ from relay.database.schema.upgrade import CREATE_SCHEMA, CREATE_TABLE, with_corr
 from relay.database.statements import SQL
 from relay.local.sandbox import Sandbox
 from tests.support.postgres import Postgres
+from tests.support.repository import ROOT
 
-CATALOG = Path(__file__).parents[2] / "relay/database/schema/catalog.txt"
+CATALOG = ROOT / "relay/database/schema/catalog.txt"
 OBJECTS = CATALOG.with_name("objects.txt")
 HISTORY = CATALOG.with_name("history.txt")
 

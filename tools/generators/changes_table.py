@@ -11,8 +11,8 @@ import click
 
 from relay.cli.main import main
 from relay.web.admin.openapi import document
-from tests.integration.web.test_authorisation import FORMS, LOOK, is_for_endpoints
 from tests.support.pages import ROOT
+from tests.support.web.routes import FORMS, LOOK, is_for_endpoints
 
 PAGE = ROOT / "docs/operate/dashboard.md"
 _TABLE = re.compile(r"(<!-- table: surfaces -->\n).*?\n(?=\n)", re.DOTALL)

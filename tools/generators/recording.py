@@ -7,13 +7,14 @@ import re
 import subprocess
 import sys
 import time
-from pathlib import Path
 
 from rich.console import Console
 from rich.terminal_theme import MONOKAI
 from rich.text import Text
 
-FILE = Path(__file__).parents[2] / "docs/images/demo.svg"
+from tests.support.repository import ROOT
+
+FILE = ROOT / "docs/images/demo.svg"
 COLUMNS = 118
 SECONDS = 20
 MARGIN = 20

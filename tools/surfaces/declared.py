@@ -8,12 +8,10 @@ import pkgutil
 import re
 import tomllib
 from collections.abc import Iterator
-from pathlib import Path
 
 import click
 import yaml
 
-import relay
 from relay.cli.main import main
 from relay.config import Settings
 from relay.config.environment import FILE_VARIABLE, variables
@@ -22,9 +20,8 @@ from relay.demo.report import Latency, Summary
 from relay.model.delivery import ErrorClass
 from relay.telemetry.instruments import DISTRIBUTIONS, INSTRUMENTS
 from relay.web.admin.openapi import document
+from tests.support.repository import ROOT
 from tools.surfaces import shapes
-
-ROOT = Path(relay.__file__).parents[1]
 
 #: The Python names that the documentation gives to applications. All others are internal.
 DOCUMENTED = {

@@ -9,11 +9,11 @@ import psycopg
 from relay.local.sandbox import Sandbox
 from tests.support.endpoints.installation import enable
 from tests.support.endpoints.policy import POLICY
-from tests.support.endpoints.rows import BACKING_OFF, BLOCKING, failed, job, rows
+from tests.support.endpoints.rows import BACKING_OFF, BLOCKING, failed, job
 from tests.support.installation import Installation
 from tests.support.postgres import Postgres
 from tests.support.receiver import Receiver
-from tests.support.table import Connection
+from tests.support.table import Connection, rows
 from tests.support.web.dashboard import TOKENS, site
 from tools.surfaces import commands, shapes
 from tools.surfaces.server import API

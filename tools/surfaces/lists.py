@@ -9,8 +9,9 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from tests.support.git import git
+from tests.support.repository import ROOT
 
-FILE = Path(__file__).parents[2] / "tests/release/upgrade/surfaces.txt"
+FILE = ROOT / "tests/release/upgrade/surfaces.txt"
 
 _NOW, _WHY = "    now: ", "    why: "
 

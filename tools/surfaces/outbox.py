@@ -8,13 +8,12 @@ from pathlib import Path
 
 from aiohttp import web
 
-from tests.integration.cli.conftest import rows, until
 from tests.support.command import run_relay
 from tests.support.installation import Installation
 from tests.support.ports import free_port
 from tests.support.receiver import Arrival, Receiver
-from tests.support.table import Connection
-from tests.support.waiting import PATIENCE_S
+from tests.support.table import Connection, rows
+from tests.support.waiting import PATIENCE_S, eventually
 from tools.surfaces.sql import TRACE, insert
 
 TOKENS = {"admin": "the-token-of-an-administrator", "viewer": "the-token-of-a-mere-viewer"}
@@ -120,7 +119,7 @@ class Outbox:
             return not await rows(self.connection, query, *parameters)
 
         with contextlib.suppress(TimeoutError):
-            await until(nothing_left, PATIENCE_S)
+            await eventually(nothing_left, within_s=PATIENCE_S)
             return
         raise AssertionError(f"waited in vain for {await rows(self.connection, query, *parameters)}")
 

@@ -8,8 +8,7 @@ from typing import Any
 import httpx
 from prometheus_client.parser import text_string_to_metric_families
 
-from tests.integration.cli.conftest import until
-from tests.support.waiting import PATIENCE_S
+from tests.support.waiting import eventually
 from tools.surfaces import shapes
 from tools.surfaces.outbox import SHOWN, TOKENS, WAKE_TOKEN, Outbox
 
@@ -66,7 +65,7 @@ class Server:
             blocked = re.search(r'^relay_lanes_blocked\{.*"dead".*\} 1', await self._page(), re.MULTILINE)
             return bool(blocked and search["last_5_min"] and search["condition"] and search["condition"]["error"])
 
-        await until(complete, PATIENCE_S)
+        await eventually(complete)
 
     async def request(self, lines: Iterable[str]) -> set[str]:
         """Sends requests one after the other; returns their statuses and the keys of their responses."""

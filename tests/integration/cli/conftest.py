@@ -1,6 +1,5 @@
 """Runs `relay` as an operator does: in its own process, with a configuration file and a real database."""
 
-import asyncio
 import json
 import os
 import pty
@@ -13,16 +12,13 @@ from typing import Any
 import psycopg
 import pytest
 from psycopg import sql
-from psycopg.rows import TupleRow
 
 from relay.database.connection.pool import Database
 from relay.engine.fleet.store import Fleet
 from relay.model.destination import Destination
 from relay.model.served import ServedDestinations
 from tests.support.command import run_relay as run_command
-from tests.support.waiting import PATIENCE_S
-
-Connection = psycopg.AsyncConnection[TupleRow]
+from tests.support.table import Connection, rows
 
 # `run_relay` fails if `relay` prints one of these.
 SECRETS = {"SIGNING": "whsec_" + "c2VjcmV0" * 4, "BEARER": "Bearer hunter2-bearer"}
@@ -163,12 +159,6 @@ async def fail(connection: Connection, job_id: int, detail: str, *, claim: int =
     )
 
 
-async def rows(connection: Connection, query: str, *parameters: object) -> list[TupleRow]:
-    """Returns the rows of a query."""
-    cursor = await connection.execute(query, parameters)
-    return await cursor.fetchall()
-
-
 async def status_of(connection: Connection, *ids: int) -> list[str]:
     """Returns the statuses of these jobs, ordered by id."""
     found = await rows(connection, "SELECT status FROM outbox.job WHERE id = ANY (%s) ORDER BY id", list(ids))
@@ -191,13 +181,6 @@ async def replica(database: str, _beats: None) -> AsyncIterator[str]:
         async with await psycopg.AsyncConnection.connect(database, autocommit=True) as connection:
             await connection.execute("UPDATE outbox.replica SET started_at = started_at - interval '90 min'")
         yield "r1-0badcafe"
-
-
-async def until(true: Callable[[], Awaitable[object]], timeout_s: float = PATIENCE_S) -> None:
-    """Polls until `true` returns true, for events that send no signal, such as a session that waits for a lock."""
-    async with asyncio.timeout(timeout_s):
-        while not await true():
-            await asyncio.sleep(0.01)
 
 
 def words(lines: Sequence[str], first: str) -> list[str]:

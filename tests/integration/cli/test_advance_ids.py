@@ -9,8 +9,10 @@ import pytest
 
 import outbox_receiver
 from relay.database.statements import SQL
-from tests.integration.cli.conftest import Connection, Insert, Relay, rows, until
+from tests.integration.cli.conftest import Insert, Relay
 from tests.support.pages import snippet
+from tests.support.table import Connection, rows
+from tests.support.waiting import eventually
 
 INSERT = "INSERT INTO outbox.job (topic, destination, payload) VALUES ('t', 'billing', '{}') RETURNING id"
 BACKFILL = {"destination": "archive", "source": "billing", "topic": None, "since": None}
@@ -111,7 +113,7 @@ async def test_producers_go_on_while_it_runs_twice_at_once(relay: Relay, databas
     async with await psycopg.AsyncConnection.connect(database) as open_transaction:
         await open_transaction.execute(INSERT)
         producer = asyncio.create_task(produce())
-        await until(lambda: asyncio.sleep(0, drawn))
+        await eventually(lambda: drawn)
         results = await asyncio.gather(relay("advance-ids", "--json"), relay("advance-ids", "--json"))
         stop.set()
         await producer

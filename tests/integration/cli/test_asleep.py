@@ -4,9 +4,10 @@ from pathlib import Path
 
 import pytest
 
-from tests.integration.cli.conftest import Connection, Insert, Relay, Result, cells, configure
+from tests.integration.cli.conftest import Insert, Relay, Result, cells, configure
 from tests.integration.cli.shards import VISIT, Shards, _second, dsns, query, shards
 from tests.support.databases import dbname
+from tests.support.table import Connection
 
 __all__ = ["_second", "dsns", "shards"]  # fixtures
 

@@ -5,7 +5,8 @@ import re
 import pytest
 
 from relay.database.statements import SQL
-from tests.integration.cli.conftest import DONE, Connection, Insert, Relay, rows
+from tests.integration.cli.conftest import DONE, Insert, Relay
+from tests.support.table import Connection, rows
 
 
 async def test_a_backfill_after_sync_says_what_is_out_of_order_and_what_stays_paused(

@@ -19,7 +19,8 @@ from relay.operator.status.snapshot import DestinationStatus, status
 from relay.operator.status.traffic import traffic
 from relay.telemetry.tally import Tally
 from relay.web.admin import chart
-from tests.integration.cli.conftest import DEAD, DONE, RUNNING, Connection, Insert, Relay, cells, fail, rows
+from tests.integration.cli.conftest import DEAD, DONE, RUNNING, Insert, Relay, cells, fail
+from tests.support.table import Connection, rows
 
 YESTERDAY = "now() - interval '1 d'"
 BLOCKED = {"status": "'blocked'", "created_at": YESTERDAY}

@@ -10,8 +10,9 @@ from relay.database.connection.pool import Database
 from relay.database.statements import SQL
 from relay.operator.jobs.selection import Selection
 from relay.operator.trials.request_trial import try_requests
-from tests.integration.cli.conftest import DEAD, rows
+from tests.integration.cli.conftest import DEAD
 from tests.support.databases import run
+from tests.support.table import rows
 
 BODY = {"text": "{$.text}", "id": "{idempotency_key}", "key": {"env": "BEARER"}}
 REQUESTS = {

@@ -7,10 +7,11 @@ import signal
 import psycopg
 import pytest
 
-from tests.integration.cli.conftest import SECRETS, Relay, until
+from tests.integration.cli.conftest import SECRETS, Relay
 from tests.integration.cli.test_capture import OWNER, run
 from tests.support.command import start_relay
 from tests.support.schema.captured import Shop, one, shop, shop_dsn
+from tests.support.waiting import eventually
 
 __all__ = ["run", "shop", "shop_dsn"]  # fixtures
 
@@ -126,7 +127,7 @@ async def test_it_stops_at_the_backlog_and_continues_after_a_signal(run: Relay, 
     async with waiting(shop, tmp_path, "while search has 10+ jobs", "--backlog", "10") as started:
         assert one(shop.admin, "SELECT count(*) FROM outbox.job") == 10
         shop.admin.execute(DELIVER)
-        await until(lambda: asyncio.sleep(0, one(shop.admin, "SELECT count(*) FROM outbox.job") == 20))
+        await eventually(lambda: one(shop.admin, "SELECT count(*) FROM outbox.job") == 20)
         started.process.send_signal(number)
         assert (await started.ended())[0] == code
     result = await run(*SNAPSHOT, "--json")
@@ -159,7 +160,7 @@ async def test_it_passes_locked_rows_and_returns_to_them_as_they_were_committed(
         shop.writer.execute("SELECT FROM orders WHERE id IN (2, 3) FOR UPDATE")
         stack = contextlib.AsyncExitStack()
         started = await stack.enter_async_context(waiting(shop, tmp_path, "other transactions have locked"))
-        await until(lambda: asyncio.sleep(0, one(shop.admin, "SELECT count(*) FROM outbox.job") == 3))
+        await eventually(lambda: one(shop.admin, "SELECT count(*) FROM outbox.job") == 3)
         assert ids(shop) == [1, 4, 5]
         shop.writer.execute("UPDATE orders SET status = 'new' WHERE id IN (1, 2); DELETE FROM orders WHERE id = 3")
     async with stack:

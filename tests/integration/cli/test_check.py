@@ -12,8 +12,9 @@ import pytest
 from psycopg import sql
 
 from relay.local.sandbox import Sandbox
-from tests.integration.cli.conftest import SECRETS, Connection, Relay, Result, configure, rows
+from tests.integration.cli.conftest import SECRETS, Relay, Result, configure
 from tests.support.pooler import pgbouncer
+from tests.support.table import Connection, rows
 
 
 def verdicts(result: Result) -> dict[str, tuple[str, str]]:

@@ -7,12 +7,13 @@ import psycopg
 from psycopg.conninfo import make_conninfo
 
 from relay.local.sandbox import Sandbox
-from tests.integration.cli.conftest import Result, until
+from tests.integration.cli.conftest import Result
 from tests.integration.cli.shards import Shards, query, shards
 from tests.support.majors import binaries
 from tests.support.postgres import Postgres
 from tests.support.proxies.tcp import TcpProxy
 from tests.support.surroundings import MAJOR, OPTIONS
+from tests.support.waiting import eventually
 
 __all__ = ["shards"]  # a fixture
 
@@ -28,7 +29,7 @@ async def migrate_together(shards: Shards, server: str) -> Result:
     async with await psycopg.AsyncConnection.connect(server) as other:
         await other.execute("CREATE ROLE outbox_producer")
         migrating = asyncio.create_task(shards("migrate"))
-        await until(waits, 90)
+        await eventually(waits, within_s=90)
     return await migrating
 
 

@@ -15,15 +15,12 @@ from tests.integration.cli.conftest import (
     DEAD,
     DONE,
     RUNNING,
-    Connection,
     Insert,
     Relay,
     expected_report,
     fail,
-    rows,
     run_and_answer,
     status_of,
-    until,
 )
 from tests.integration.cli.races import (
     CHANGING_HOLDER,
@@ -33,7 +30,8 @@ from tests.integration.cli.races import (
     pause_discards,
     settle_without_commit,
 )
-from tests.support.waiting import PATIENCE_S
+from tests.support.table import Connection, rows
+from tests.support.waiting import PATIENCE_S, eventually
 
 SKIPPED = {**DEAD, "holds_lane": "false"}
 BLOCKING = {**DEAD, "holds_lane": "true"}
@@ -282,10 +280,10 @@ async def test_a_settle_during_a_discard_strands_no_job(
     ):
         await connection.execute("SELECT pg_advisory_lock(77)")
         discarding = asyncio.create_task(DeadLetters(pool, actor="test").discard(Selection(ids=(dead,))))
-        await until(lambda: blocks_another(watching, connection))
+        await eventually(lambda: blocks_another(watching, connection))
         settled = asyncio.create_task(settle_without_commit(settling, late))
         if correct:
-            await until(lambda: is_waiting(watching, settling))
+            await eventually(lambda: is_waiting(watching, settling))
         else:
             await settled
         await connection.execute("SELECT pg_advisory_unlock(77)")

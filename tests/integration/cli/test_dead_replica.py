@@ -12,9 +12,11 @@ from relay.database.connection.pool import Database
 from relay.local.sandbox import Sandbox
 from relay.operator.bulk.dead_letters import DeadLetters
 from relay.operator.jobs.selection import Selection
-from tests.integration.cli.conftest import Connection, Insert, rows, until
+from tests.integration.cli.conftest import Insert
 from tests.support.installation import Installation
 from tests.support.receiver import Arrival, Receiver
+from tests.support.table import Connection, rows
+from tests.support.waiting import eventually
 
 
 @pytest_asyncio.fixture
@@ -100,7 +102,7 @@ async def test_concurrent_redrives_and_discards_keep_lanes_in_order(
 
     async with Database(database, name="test", pool_size=2) as pool, asyncio.timeout(60):
         await asyncio.gather(operate(DeadLetters(pool, actor="ada")), operate(DeadLetters(pool, actor="grace")))
-    await until(lambda: _finished(connection))
+    await eventually(lambda: _finished(connection))
     statuses = Counter(row[0] for row in await rows(connection, "SELECT status FROM outbox.job"))
     redriven = await rows(connection, "SELECT job_id, count(*) FROM outbox.operation WHERE verb = 'redrive' GROUP BY 1")
     assert statuses == Counter(done=len(redriven), discarded=48 - len(redriven))

@@ -2,8 +2,10 @@
 
 import pytest
 
-from tests.integration.cli.conftest import Connection, Relay, rows, until
+from tests.integration.cli.conftest import Relay
 from tests.support.engine.fleets import disagree
+from tests.support.table import Connection, rows
+from tests.support.waiting import eventually
 
 AGE = "UPDATE outbox.replica SET fingerprints = jsonb_set(fingerprints, '{shop,since}', '0')"
 
@@ -33,7 +35,7 @@ async def test_two_running_fleets_with_different_urls_are_reported(relay: Relay,
     for name in ("one", "two"):
         installation.environment["SHOP_URL"] = f"http://127.0.0.1:9/{name}"
         await installation.start(name)
-    await until(published)
+    await eventually(published)
     assert "different URLs" not in (await relay("check")).out
     await connection.execute(AGE)
     assert "shop: replicas have had different URLs" in (await relay("check")).out

@@ -9,8 +9,9 @@ from psycopg.conninfo import make_conninfo
 
 from relay.database.statements import SQL
 from relay.model.fleet import ALIVE_S
-from tests.integration.cli.conftest import DONE, Connection, Insert, Relay, Result, rows
+from tests.integration.cli.conftest import DONE, Insert, Relay, Result
 from tests.integration.cli.shards import VISIT
+from tests.support.table import Connection, rows
 
 BEAT = """
     INSERT INTO outbox.replica (name, version, started_at, seen_at, destinations)

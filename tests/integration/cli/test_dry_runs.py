@@ -18,8 +18,8 @@ from relay.operator.bulk.erasure import Erasure
 from relay.operator.bulk.retries import Retries
 from relay.operator.jobs.selection import Selection
 from relay.operator.operations.report import Report
-from tests.integration.cli.conftest import Connection
 from tests.integration.cli.test_search import INDEX
+from tests.support.table import Connection
 
 # Every kind of job at two destinations, in an order of ids that no index has.
 JOBS = """

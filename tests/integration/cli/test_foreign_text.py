@@ -1,6 +1,7 @@
 """Text of producers, receivers and operators cannot steer a terminal, in text or in JSON."""
 
-from tests.integration.cli.conftest import DEAD, Connection, Insert, Relay, fail
+from tests.integration.cli.conftest import DEAD, Insert, Relay, fail
+from tests.support.table import Connection
 
 # A control sequence introducer, a right-to-left override, a line separator, and a delete.
 STEERING = "\x9b\u202e\u2028\x7f"

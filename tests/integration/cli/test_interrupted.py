@@ -8,9 +8,11 @@ from pathlib import Path
 import psycopg
 import pytest
 
-from tests.integration.cli.conftest import SECRETS, Connection, Insert, Relay, rows, until
+from tests.integration.cli.conftest import SECRETS, Insert, Relay
 from tests.integration.cli.races import blocks_another
 from tests.support.command import Started, start_relay
+from tests.support.table import Connection, rows
+from tests.support.waiting import eventually
 
 Start = Callable[..., Awaitable[Started]]
 
@@ -56,7 +58,7 @@ async def test_an_interrupted_command_reports_what_it_changed(
 ) -> None:
     await connection.execute(statement.encode(), (JOBS,))
     started = await start(*command, "--yes", "--rate", "20")
-    await until(lambda: changed(connection))
+    await eventually(lambda: changed(connection))
     started.process.send_signal(number)
     code, out, err = await started.ended()
     so_far = await changed(connection)
@@ -73,7 +75,7 @@ async def test_an_interrupted_route_finishes_its_transaction(
     async with await psycopg.AsyncConnection.connect(database) as other:
         await other.execute("SELECT FROM outbox.job WHERE id = (SELECT min(id) + 120 FROM outbox.job) FOR UPDATE")
         started = await start("route")
-        await until(lambda: blocks_another(connection, other))
+        await eventually(lambda: blocks_another(connection, other))
         started.process.send_signal(signal.SIGINT)
         await other.rollback()
         code, out, err = await started.ended()
@@ -85,7 +87,7 @@ async def test_an_interrupted_route_finishes_its_transaction(
 async def test_an_interrupted_command_reports_in_json_too(start: Start, connection: Connection) -> None:
     await connection.execute(DEAD_LETTERS.encode(), (JOBS,))
     started = await start("dead", "redrive", "--all", "--yes", "--rate", "20", "--json")
-    await until(lambda: changed(connection))
+    await eventually(lambda: changed(connection))
     started.process.send_signal(signal.SIGINT)
     code, out, _ = await started.ended()
     assert code == 130
@@ -95,7 +97,7 @@ async def test_an_interrupted_command_reports_in_json_too(start: Start, connecti
 async def test_a_lost_database_connection_is_reported_with_the_changes(start: Start, connection: Connection) -> None:
     await connection.execute(DEAD_LETTERS.encode(), (JOBS,))
     started = await start("dead", "redrive", "--all", "--yes", "--rate", "20")
-    await until(lambda: changed(connection))
+    await eventually(lambda: changed(connection))
     await connection.execute(
         "SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE application_name = 'relay admin'"
     )
@@ -110,7 +112,7 @@ async def test_repeating_the_command_changes_the_remaining_jobs(
 ) -> None:
     await connection.execute(DEAD_LETTERS.encode(), (JOBS,))
     started = await start("dead", "redrive", "--all", "--yes", "--rate", "20")
-    await until(lambda: changed(connection))
+    await eventually(lambda: changed(connection))
     started.process.send_signal(signal.SIGINT)
     await started.ended()
     assert (await relay("dead", "redrive", "--all", "--yes")).code == 0
@@ -124,7 +126,7 @@ async def test_an_interrupted_cancel_of_one_job_prints_one_line(
     async with await psycopg.AsyncConnection.connect(database) as other:
         await other.execute("SELECT FROM outbox.job WHERE id = %s FOR UPDATE", (job,))
         started = await start("job", "cancel", str(job))
-        await until(lambda: blocks_another(connection, other))
+        await eventually(lambda: blocks_another(connection, other))
         started.process.send_signal(signal.SIGINT)
         code, out, err = await started.ended()
     assert (code, out, err.strip()) == (130, "", "relay: interrupted")

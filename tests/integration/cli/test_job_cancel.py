@@ -13,8 +13,10 @@ from relay.database.connection.pool import Database
 from relay.database.statements import SQL
 from relay.errors import LaneContentionError
 from relay.operator.jobs.single import Jobs
-from tests.integration.cli.conftest import DEAD, DONE, RUNNING, Connection, Insert, Relay, fail, rows, status_of, until
+from tests.integration.cli.conftest import DEAD, DONE, RUNNING, Insert, Relay, fail, status_of
 from tests.integration.cli.races import CHANGING_HOLDER, blocks_another, settle, settle_lanes
+from tests.support.table import Connection, rows
+from tests.support.waiting import eventually
 
 CANCELLABLE = {
     "pending": {},
@@ -120,7 +122,7 @@ async def test_a_cancel_that_waits_for_the_holder_finds_the_next_one(
     async with await psycopg.AsyncConnection.connect(database) as settling:
         await settling.execute(*settle(head))
         cancelling = asyncio.create_task(relay("job", "cancel", str(second)))
-        await until(lambda: blocks_another(connection, settling))
+        await eventually(lambda: blocks_another(connection, settling))
         await settling.execute(*settle_lanes())
     assert (await cancelling).code == 0
     assert await status_of(connection, head, second, third) == ["done", "discarded", "pending"]

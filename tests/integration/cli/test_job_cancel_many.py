@@ -14,14 +14,13 @@ from tests.integration.cli.conftest import (
     DEAD,
     DONE,
     RUNNING,
-    Connection,
     Insert,
     Relay,
     expected_report,
-    rows,
     run_and_answer,
     status_of,
 )
+from tests.support.table import Connection, rows
 
 BLOCKED = {"status": "'blocked'"}
 OPERATIONS = "SELECT actor, verb, job_id, destination, detail FROM outbox.operation ORDER BY job_id"

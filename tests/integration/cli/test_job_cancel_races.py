@@ -11,8 +11,10 @@ from relay.database.statements import SQL
 from relay.operator.bulk.cancellation import WaitingJobs
 from relay.operator.jobs.selection import Selection
 from relay.operator.jobs.single import Jobs
-from tests.integration.cli.conftest import RUNNING, Connection, Insert, rows, status_of, until
+from tests.integration.cli.conftest import RUNNING, Insert, status_of
 from tests.integration.cli.races import NO_LOCK, blocks_another, is_waiting, pause_discards, settle_without_commit
+from tests.support.table import Connection, rows
+from tests.support.waiting import eventually
 
 BLOCKED = {"status": "'blocked'"}
 CANCELS: dict[str, Callable[[Database, int], Coroutine[None, None, object]]] = {
@@ -64,7 +66,7 @@ async def test_a_job_claimed_in_the_meantime_is_not_cancelled(
             (job,),
         )
         cancelling = asyncio.create_task(WaitingJobs(pool, actor="test").cancel(Selection(destination="billing")))
-        await until(lambda: blocks_another(connection, claiming))
+        await eventually(lambda: blocks_another(connection, claiming))
         await claiming.commit()
         report = await cancelling
     assert (report.matched, report.changed, report.left) == (1, 0, 1)
@@ -82,7 +84,7 @@ async def test_a_job_routed_in_the_meantime_is_not_cancelled(
     ):
         await routing.execute("UPDATE outbox.job SET destination = 'billing', status = 'pending'")
         cancelling = asyncio.create_task(WaitingJobs(pool, actor="test").cancel(Selection(unrouted=True)))
-        await until(lambda: blocks_another(connection, routing))
+        await eventually(lambda: blocks_another(connection, routing))
         await routing.commit()
         assert (await cancelling).left == 1
     assert await status_of(connection, job) == ["pending"]
@@ -111,9 +113,9 @@ async def test_a_settle_during_a_cancel_strands_no_job(
     ):
         await connection.execute("SELECT pg_advisory_lock(77)")
         cancelling = asyncio.create_task(CANCELS[cancel](pool, second))
-        await until(lambda: blocks_another(watching, connection))
+        await eventually(lambda: blocks_another(watching, connection))
         settled = asyncio.create_task(settle_without_commit(settling, head))
-        await until(lambda: is_waiting(watching, settling))
+        await eventually(lambda: is_waiting(watching, settling))
         assert await status_of(watching, head, second) == ["running", "blocked"]
         await connection.execute("SELECT pg_advisory_unlock(77)")
         if correct:

@@ -3,8 +3,9 @@
 from relay.database.connection.pool import Database
 from relay.operator.bulk.erasure import Erasure
 from relay.operator.jobs.selection import Selection
-from tests.integration.cli.conftest import DEAD, DONE, RUNNING, Connection, Insert, Relay, fail, rows, status_of
+from tests.integration.cli.conftest import DEAD, DONE, RUNNING, Insert, Relay, fail, status_of
 from tests.integration.cli.test_job_cancel_many import SmallPages
+from tests.support.table import Connection, rows
 
 ADA = {"entity_key": "ada@example.com", "payload": '"ada@example.com"'}
 WHY = ("--yes", "--by", "ben", "--why", "request 17")

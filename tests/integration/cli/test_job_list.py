@@ -17,12 +17,13 @@ from relay.database.statements import Parameters
 from relay.operator.jobs import listing
 from relay.operator.jobs.listing import STATUSES, list_jobs, parse_cursor
 from relay.operator.jobs.selection import IndexPosition, Selection
-from tests.integration.cli.conftest import DEAD, DONE, RUNNING, Connection, Insert, Relay, fail
+from tests.integration.cli.conftest import DEAD, DONE, RUNNING, Insert, Relay, fail
 from tests.integration.cli.test_dead_plans import NOTHING
 from tests.integration.cli.test_job_cancel_many import SmallPages
 from tests.integration.database.test_plans import named_indexes
 from tests.support.engine.plan import Mode, Planner, Statistics, buffers, indexes, nodes, scanned
 from tests.support.postgres import Postgres
+from tests.support.table import Connection
 
 BLOCKED = {"status": "'blocked'"}
 

@@ -7,8 +7,9 @@ import pytest
 from relay.database.connection.pool import Database
 from relay.operator.bulk.retries import Retries
 from relay.operator.jobs.selection import Selection
-from tests.integration.cli.conftest import DEAD, RUNNING, Connection, Insert, Relay, expected_report, fail, rows
+from tests.integration.cli.conftest import DEAD, RUNNING, Insert, Relay, expected_report, fail
 from tests.integration.cli.test_job_cancel_many import SmallPages
+from tests.support.table import Connection, rows
 
 BACKOFF = {"attempts": "3", "claims": "4", "run_at": "now() + interval '5 h'"}
 DUE = "SELECT id FROM outbox.job WHERE status = 'pending' AND run_at <= now() ORDER BY run_at, id"

@@ -2,7 +2,8 @@
 
 from base64 import b64encode
 
-from tests.integration.cli.conftest import DEAD, DONE, RUNNING, TRACE, Connection, Insert, Relay, fail
+from tests.integration.cli.conftest import DEAD, DONE, RUNNING, TRACE, Insert, Relay, fail
+from tests.support.table import Connection
 
 
 async def test_expired_leases_without_an_outcome_are_counted(

@@ -6,8 +6,8 @@ import re
 import psycopg
 import pytest
 
-from tests.integration.cli.conftest import Connection, Relay, rows
-from tests.support.table import until
+from tests.integration.cli.conftest import Relay
+from tests.support.table import Connection, rows, until
 
 INVALID = "SELECT indexrelid::regclass::text FROM pg_index WHERE NOT indisvalid ORDER BY 1"
 WAITS = "SELECT count(*) > 0 FROM pg_locks WHERE locktype = 'virtualxid' AND NOT granted AND pid = {pid}"

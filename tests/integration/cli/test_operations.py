@@ -3,7 +3,8 @@
 from pathlib import Path
 
 from relay.cli.runner import actor
-from tests.integration.cli.conftest import DEAD, Connection, Insert, Relay, configure, rows
+from tests.integration.cli.conftest import DEAD, Insert, Relay, configure
+from tests.support.table import Connection, rows
 
 
 async def test_every_change_is_recorded_with_its_actor(relay: Relay, insert: Insert, configured: Path) -> None:

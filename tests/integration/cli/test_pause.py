@@ -5,9 +5,11 @@ import re
 import pytest
 from aiohttp import web
 
-from tests.integration.cli.conftest import Connection, Insert, Relay, rows, until
+from tests.integration.cli.conftest import Insert, Relay
 from tests.support.installation import Installation
 from tests.support.receiver import Arrival, Receiver
+from tests.support.table import Connection, rows
+from tests.support.waiting import eventually
 
 OPERATIONS = "SELECT actor, verb, destination, detail FROM outbox.operation ORDER BY id"
 
@@ -139,12 +141,12 @@ async def test_running_replicas_keep_the_backlog_during_a_pause(
             "INSERT INTO outbox.job (destination, topic, payload)"
             " SELECT name, 't', '{}' FROM unnest('{billing,final,final}'::text[]) AS name"
         )
-        await until(finished)
+        await eventually(finished)
     assert {arrival.path for arrival in receiver.arrivals} == {"/final"}
     kept = "SELECT DISTINCT status, attempts FROM outbox.job WHERE destination = 'billing'"
     assert await rows(connection, kept) == [("pending", 0)]
     assert (await installation.command("resume", "billing")).code == 0
-    await until(lambda: delivered(connection))
+    await eventually(lambda: delivered(connection))
     assert await rows(connection, kept) == [("done", 1)]
 
 

@@ -13,7 +13,6 @@ from relay.database.schema.migration import migrations
 from relay.database.statements import SQL
 from relay.local.sandbox import Sandbox
 from relay.web.portal.guard import COOKIE
-from tests.integration.cli.conftest import rows, until
 from tests.support.cases import long_except
 from tests.support.command import start_relay
 from tests.support.endpoints.installation import enable
@@ -21,8 +20,8 @@ from tests.support.installation import Installation
 from tests.support.pooler import TWO_SESSIONS, left_behind, pgbouncer
 from tests.support.ports import free_port
 from tests.support.receiver import Receiver
-from tests.support.table import Connection
-from tests.support.waiting import PATIENCE_S
+from tests.support.table import Connection, rows
+from tests.support.waiting import PATIENCE_S, eventually
 from tests.support.web.portal import BASE, ORIGIN
 from tools.surfaces import commands, declared, endpoints
 from tools.surfaces.observed import RUNNING_REPLAYS, TABLES
@@ -163,7 +162,7 @@ async def test_a_command_that_is_ended_within_a_transaction_leaves_nothing(
     async with await Connection.connect(new_database) as report:
         await report.execute("LOCK outbox.job, outbox.destination IN EXCLUSIVE MODE")
         started = await start_relay([line], outbox.installation.environment, outbox.folder)
-        await until(lambda: rows(outbox.connection, WAITING))
+        await eventually(lambda: rows(outbox.connection, WAITING))
         started.process.send_signal(number)
     await started.ended()
     await assert_clean(outbox, line)

@@ -3,8 +3,9 @@
 import pytest
 
 from relay import __version__
-from tests.integration.cli.conftest import DEAD, rows
+from tests.integration.cli.conftest import DEAD
 from tests.support.receiver import status
+from tests.support.table import rows
 
 ENTRIES = '"*": {method: DELETE, path: "/{entity_id}", also_delivered: [404]}'
 

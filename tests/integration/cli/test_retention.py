@@ -2,9 +2,10 @@
 
 from aiohttp import web
 
-from tests.integration.cli.conftest import Connection, rows, until
 from tests.support.installation import Installation
 from tests.support.receiver import Arrival, Receiver
+from tests.support.table import Connection, rows
+from tests.support.waiting import eventually
 
 INSERT = "INSERT INTO outbox.job (topic, destination, entity_key, payload) VALUES ('t', 'shop', %s, %s)"
 
@@ -23,7 +24,7 @@ async def test_without_retention_jobs_are_deleted_on_delivery(
     for number in range(30):
         await connection.execute(INSERT, (f"order-{number % 3}", str(number)))
     await receiver.wait_for(30)
-    await until(lambda: empty(connection))
+    await eventually(lambda: empty(connection))
     for lane in range(3):
         got = [int(arrival.body) for arrival in receiver.arrivals if int(arrival.body) % 3 == lane]
         assert got == list(range(lane, 30, 3))
@@ -45,7 +46,7 @@ async def test_deleting_old_dead_letters_unblocks_their_entities(
     assert (deleted["destination"], deleted["jobs"]) == ("shop", 1)
     await receiver.wait_for(3)
     assert [arrival.body for arrival in receiver.arrivals] == [b"1", b"2", b"3"]
-    await until(lambda: delivered(connection))
+    await eventually(lambda: delivered(connection))
     assert await rows(connection, "SELECT error_class, status FROM outbox.attempt") == [("status", 400)]
 
 

@@ -5,9 +5,11 @@ import json
 from collections import Counter
 from pathlib import Path
 
-from tests.integration.cli.conftest import CONFIGURATION, Connection, Relay, rows, until
+from tests.integration.cli.conftest import CONFIGURATION, Relay
 from tests.support.installation import Installation
 from tests.support.receiver import Receiver
+from tests.support.table import Connection, rows
+from tests.support.waiting import eventually
 
 EVENT = "INSERT INTO outbox.job (topic, entity_key, payload) VALUES ('order.paid', %s, '{}')"
 LEFT = "SELECT destination, count(*) FROM outbox.job WHERE status <> 'done' GROUP BY 1 ORDER BY 1"
@@ -41,7 +43,7 @@ async def test_a_rename_of_a_destination_loses_nothing(
     assert old.process.poll() is None
     await publish(connection, 10)
     await receiver.wait_for(30)
-    await until(lambda: all_delivered(connection))
+    await eventually(lambda: all_delivered(connection))
     assert Counter(arrival.path for arrival in receiver.arrivals) == {"/shop": 10, "/legacy": 10, "/fresh": 10}
 
     # No replica has the old name any more: jobs routed to it before it was retired wait, and the status lists them.
@@ -51,7 +53,7 @@ async def test_a_rename_of_a_destination_loses_nothing(
     assert (await installation.command("sync", "--retire", "legacy")).code == 0
     await publish(connection, 3)
     await receiver.wait_for(40)
-    await until(lambda: undelivered_are(connection, [("legacy", 2)]))
+    await eventually(lambda: undelivered_are(connection, [("legacy", 2)]))
     status = json.loads((await installation.command("status", "--json")).output)
     [listed] = [each for each in status["destinations"] if each["name"] == "legacy"]
     assert (listed["retired"], listed["due"]) == (True, 2)
@@ -61,7 +63,7 @@ async def test_a_rename_of_a_destination_loses_nothing(
     configure(installation, receiver, 1, "shop", "legacy")
     await installation.start("old")
     await receiver.wait_for(42)
-    await until(lambda: all_delivered(connection))
+    await eventually(lambda: all_delivered(connection))
     assert [arrival.path for arrival in receiver.arrivals[40:]] == ["/legacy"] * 2
     await publish(connection, 1)
     assert await rows(connection, "SELECT destination FROM outbox.job ORDER BY id DESC LIMIT 2") == [

@@ -10,8 +10,9 @@ from relay.operator.jobs import listing
 from relay.operator.jobs.listing import JobPage, count_jobs, list_jobs, parse_cursor
 from relay.operator.jobs.search import search
 from relay.operator.jobs.selection import Selection
-from tests.integration.cli.conftest import DEAD, DONE, RUNNING, Connection, Insert, Relay
+from tests.integration.cli.conftest import DEAD, DONE, RUNNING, Insert, Relay
 from tests.support.pages import ROOT
+from tests.support.table import Connection
 
 [INDEX] = re.findall(r"CREATE INDEX CONCURRENTLY job_entity[^;]+", (ROOT / "docs/operate/jobs.md").read_text())
 ORDER = Selection(entity_key="order-42")

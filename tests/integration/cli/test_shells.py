@@ -12,8 +12,9 @@ from typing import BinaryIO
 
 import pytest
 
-from tests.integration.cli.conftest import SECRETS, Connection, Insert, Relay, Result
+from tests.integration.cli.conftest import SECRETS, Insert, Relay, Result
 from tests.support.command import run_relay
+from tests.support.table import Connection
 
 Shell = Callable[..., Coroutine[None, None, Result]]
 ODD = b"r\xe9lay-\xff.yaml"

@@ -5,7 +5,8 @@ import time
 import pytest
 
 from relay import __version__
-from tests.integration.cli.conftest import DEAD, RUNNING, TRACE, Connection, Insert, Relay, cells
+from tests.integration.cli.conftest import DEAD, RUNNING, TRACE, Insert, Relay, cells
+from tests.support.table import Connection
 
 LANES = "LONGEST-WAITING ENTITIES"
 NORMAL = {

@@ -9,7 +9,8 @@ from relay.cli.status_output import status_text
 from relay.database.connection.pool import Database
 from relay.operator.findings.facts import Expected
 from relay.operator.findings.reading import examine
-from tests.integration.cli.conftest import DEAD, DONE, Connection, Insert, Relay, cells, configure
+from tests.integration.cli.conftest import DEAD, DONE, Insert, Relay, cells, configure
+from tests.support.table import Connection
 
 pytestmark = pytest.mark.usefixtures("replica")
 

@@ -4,7 +4,8 @@ from pathlib import Path
 
 import pytest
 
-from tests.integration.cli.conftest import Connection, Relay, Result, configure
+from tests.integration.cli.conftest import Relay, Result, configure
+from tests.support.table import Connection
 
 AUDIT = "  audit: {url: 'http://127.0.0.1:9/audit', topics: ['*'], signed: false}\n"
 REGISTER = "INSERT INTO outbox.destination (name, topics) VALUES (%s, '{*}')"

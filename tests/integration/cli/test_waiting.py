@@ -8,9 +8,11 @@ from pathlib import Path
 import psycopg
 import pytest
 
-from tests.integration.cli.conftest import SECRETS, Connection, until
+from tests.integration.cli.conftest import SECRETS
 from tests.integration.cli.races import blocks_another
 from tests.support.command import Started, start_relay
+from tests.support.table import Connection
+from tests.support.waiting import eventually
 
 
 async def start(configured: Path, *arguments: str, **variables: str) -> Started:
@@ -46,6 +48,6 @@ async def test_a_command_ends_while_it_waits_for_a_lock(
     async with await psycopg.AsyncConnection.connect(database) as other:
         await other.execute(f"LOCK outbox.{table}".encode())
         started = await start(configured, *command.split(), RELAY_DATABASE_DSN=database)
-        await until(lambda: blocks_another(connection, other))
+        await eventually(lambda: blocks_another(connection, other))
         started.process.send_signal(signal.SIGINT)
         assert await started.ended() == expected

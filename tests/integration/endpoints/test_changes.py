@@ -11,9 +11,9 @@ from relay.operator.endpoints import changes, oversight, rotation, viewing
 from relay.operator.endpoints.changes import Fields
 from relay.operator.endpoints.rekey import rekey
 from tests.support.endpoints.policy import FIRST, OTHER
-from tests.support.endpoints.rows import BLOCKING, URL, added, job, rows, stored, with_policy
+from tests.support.endpoints.rows import BLOCKING, URL, added, job, stored, with_policy
 from tests.support.installation import SECRET
-from tests.support.table import Connection
+from tests.support.table import Connection, rows
 
 HEADERS = {"Authorization": "Bearer hunter2-header"}
 

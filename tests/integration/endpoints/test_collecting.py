@@ -6,7 +6,8 @@ from relay.operator.endpoints import changes, oversight, viewing
 from relay.operator.endpoints.catalogue import sync_catalogue
 from relay.operator.jobs.single import Jobs
 from tests.support.endpoints.rows import added, job, with_policy
-from tests.support.schema.rows import subscribe, value
+from tests.support.schema.rows import subscribe
+from tests.support.table import value
 
 GONE = "UPDATE outbox.endpoint SET state = 'disabled', state_by = 'relay', state_why = 'it has answered 410 Gone'"
 TIME_IS_UP = "UPDATE outbox.endpoint SET collects_until = now()"

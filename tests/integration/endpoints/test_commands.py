@@ -5,10 +5,10 @@ from typing import Any
 
 from relay.endpoints.scope import Scope
 from tests.support.endpoints.installation import SECTION
-from tests.support.endpoints.rows import DEAD, URL, added, job, rows
+from tests.support.endpoints.rows import DEAD, URL, added, job
 from tests.support.installation import Installation
 from tests.support.receiver import Receiver
-from tests.support.table import Connection
+from tests.support.table import Connection, rows
 
 
 async def said(installation: Installation, line: str, *more: str, code: int = 0) -> str:

@@ -8,8 +8,9 @@ from relay.errors import NotFoundError
 from relay.operator.bulk.route import Routed, route
 from relay.operator.endpoints import history
 from relay.operator.endpoints.history import JobFilter
-from tests.support.endpoints.rows import DONE, added, job, rows
-from tests.support.schema.rows import column, connected
+from tests.support.endpoints.rows import DONE, added, job
+from tests.support.schema.rows import connected
+from tests.support.table import column, rows
 
 RUNNING = {"status": "'running'", "claims": "1", "attempts": "1", "locked_by": "'r1'", "locked_until": "now()"}
 IDS = "SELECT id FROM outbox.job ORDER BY id"

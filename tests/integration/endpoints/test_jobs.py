@@ -14,8 +14,8 @@ from relay.operator.endpoints import changes, history, resending
 from relay.operator.endpoints.history import JobFilter
 from tests.integration.cli.test_job_cancel_many import SmallPages
 from tests.integration.cli.test_long_transactions import BEGAN
-from tests.support.endpoints.rows import BLOCKING, DEAD, DONE, added, failed, job, rows, with_policy
-from tests.support.table import Connection
+from tests.support.endpoints.rows import BLOCKING, DEAD, DONE, added, failed, job, with_policy
+from tests.support.table import Connection, rows
 
 HOUR = timedelta(hours=1)
 RUNNING = {"status": "'running'", "claims": "1", "attempts": "1", "locked_by": "'r1 1'", "locked_until": "now()"}

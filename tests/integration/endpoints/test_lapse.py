@@ -4,8 +4,8 @@ import pytest
 
 from relay.endpoints.scope import Scope
 from tests.integration.endpoints.test_retrying import keeper
-from tests.support.endpoints.rows import added, job, rows
-from tests.support.table import Connection
+from tests.support.endpoints.rows import added, job
+from tests.support.table import Connection, rows
 
 
 async def test_old_jobs_are_discarded_batch_by_batch_and_young_ones_stay(

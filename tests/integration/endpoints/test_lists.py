@@ -24,9 +24,9 @@ from tests.integration.endpoints.test_commands import said
 from tests.integration.web.test_counts import listed, tabs
 from tests.support.endpoints.installation import SECTION
 from tests.support.endpoints.policy import POLICY
-from tests.support.endpoints.rows import DEAD, DONE, added, failed, job, rows
+from tests.support.endpoints.rows import DEAD, DONE, added, failed, job
 from tests.support.installation import Installation
-from tests.support.table import Connection
+from tests.support.table import Connection, rows
 from tests.support.web.dashboard import TOKENS, log_in, site
 
 BLOCKED = {"status": "'blocked'"}

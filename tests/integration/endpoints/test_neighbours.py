@@ -11,7 +11,8 @@ from relay.database.connection.pool import Database
 from relay.errors import RelayError
 from relay.operator.endpoints import changes
 from tests.support.endpoints.rows import URL, added
-from tests.support.schema.rows import connected, value
+from tests.support.schema.rows import connected
+from tests.support.table import value
 
 ADD = "SELECT outbox.add_endpoint('acme', 'http://127.0.0.1:9/', idempotency_key => 'first')"
 CHANGE = "SELECT outbox.change_endpoint(tenant, name, description => 'held') FROM outbox.endpoint"

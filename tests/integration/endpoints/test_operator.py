@@ -13,9 +13,9 @@ from relay.operator.jobs.single import Jobs
 from tests.integration.endpoints.test_commands import said
 from tests.support.endpoints.installation import SECTION
 from tests.support.endpoints.policy import POLICY
-from tests.support.endpoints.rows import DEAD, added, job, rows
+from tests.support.endpoints.rows import DEAD, added, job
 from tests.support.installation import Installation
-from tests.support.table import Connection
+from tests.support.table import Connection, rows
 from tests.support.web.dashboard import TOKENS, form_token, log_in, site
 
 

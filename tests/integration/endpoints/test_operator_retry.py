@@ -10,8 +10,8 @@ from relay.operator.endpoints import changes
 from relay.operator.jobs.selection import Selection
 from tests.integration.endpoints.test_probes import PROBING, is_sent_to
 from tests.support.endpoints.policy import POLICY
-from tests.support.endpoints.rows import BACKING_OFF, added, job, rows
-from tests.support.table import Connection
+from tests.support.endpoints.rows import BACKING_OFF, added, job
+from tests.support.table import Connection, rows
 from tests.support.web.dashboard import TOKENS, form_token, log_in, site
 
 PLANNED = "SELECT tenant FROM outbox.endpoint WHERE probe_at IS NOT NULL ORDER BY tenant"

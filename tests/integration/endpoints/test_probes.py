@@ -8,8 +8,8 @@ from relay.endpoints.scope import Scope
 from relay.errors import AllowanceError
 from relay.operator.endpoints import changes, trial
 from relay.operator.endpoints.changes import Fields
-from tests.support.endpoints.rows import URL, added, job, rows, with_policy
-from tests.support.table import Connection
+from tests.support.endpoints.rows import URL, added, job, with_policy
+from tests.support.table import Connection, rows
 
 PROBING = "UPDATE outbox.endpoint SET failing_since = now(), probing = true, probe_at = '2200-01-01Z'"
 GONE = "UPDATE outbox.endpoint SET failing_since = now(), probing = false, state = 'disabled', state_by = 'relay'"

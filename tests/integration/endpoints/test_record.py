@@ -11,8 +11,8 @@ from relay.operator.bulk.erasure import Erasure
 from relay.operator.endpoints import history, outcomes, resending
 from relay.operator.jobs.selection import Selection
 from relay.operator.jobs.single import Jobs
-from tests.support.endpoints.rows import BACKING_OFF, DEAD, DONE, added, job, rows
-from tests.support.table import Connection
+from tests.support.endpoints.rows import BACKING_OFF, DEAD, DONE, added, job
+from tests.support.table import Connection, rows
 
 FIRST = DONE | {"run_at": "'2026-01-01 00:00:00Z'", "finished_at": "'2026-01-01 00:00:02Z'"}
 DELIVER = """

@@ -15,8 +15,8 @@ from relay.operator.endpoints.changes import Fields
 from relay.operator.endpoints.retrying import Retried
 from relay.operator.endpoints.saving import Saving
 from tests.integration.endpoints.test_probes import PROBING, is_sent_to
-from tests.support.endpoints.rows import BACKING_OFF, BLOCKING, DONE, URL, added, job, rows, with_policy
-from tests.support.table import Connection
+from tests.support.endpoints.rows import BACKING_OFF, BLOCKING, DONE, URL, added, job, with_policy
+from tests.support.table import Connection, rows
 
 NEW_URL = "http://127.0.0.1:9/repaired"
 BACK_OFF = "UPDATE outbox.job SET attempts = 3, claims = 3, run_at = now() + interval '6 h'"

@@ -13,10 +13,9 @@ from tests.integration.endpoints.test_commands import result, said
 from tests.support.endpoints.installation import KEY
 from tests.support.endpoints.outage import LINE, STATES, outage
 from tests.support.endpoints.policy import POLICY
-from tests.support.endpoints.rows import rows
 from tests.support.installation import Installation
 from tests.support.pages import ROOT
-from tests.support.table import Connection
+from tests.support.table import Connection, rows
 from tests.support.web.dashboard import TOKENS, form_token, log_in, site
 
 

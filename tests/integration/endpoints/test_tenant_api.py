@@ -14,12 +14,12 @@ from relay.web.admin.access import Access, SignOn
 from relay.web.admin.app import mount
 from relay.web.admin.service import AdminService
 from tests.integration.web.test_api import DOCUMENT, conforms
-from tests.integration.web.test_authorisation import all_routes, is_for_endpoints
 from tests.support.endpoints.policy import POLICY, policy
-from tests.support.endpoints.rows import BLOCKING, URL, added, failed, job, rows, stored
+from tests.support.endpoints.rows import BLOCKING, URL, added, failed, job, stored
 from tests.support.receiver import Receiver
-from tests.support.table import Connection
+from tests.support.table import Connection, rows
 from tests.support.web.dashboard import ENDPOINTS_TOKEN, TOKENS, Site, log_in, site
+from tests.support.web.routes import all_routes, is_for_endpoints
 
 API = "/admin/api"
 

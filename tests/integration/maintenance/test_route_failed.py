@@ -7,7 +7,8 @@ import pytest
 
 from relay.database.connection.pool import Database
 from relay.maintenance.routing import Router
-from tests.support.schema.rows import column, connected, insert, rows, subscribe, value
+from tests.support.schema.rows import connected, insert, subscribe
+from tests.support.table import column, rows, value
 
 STATUSES = "SELECT status FROM outbox.job ORDER BY id"
 

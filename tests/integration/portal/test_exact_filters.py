@@ -15,10 +15,9 @@ from tests.support.endpoints.policy import POLICY
 from tests.support.endpoints.rows import (
     URL,
     added,  # noqa: F401 - a fixture
-    rows,
 )
 from tests.support.installation import Installation
-from tests.support.table import Connection
+from tests.support.table import Connection, rows
 from tests.support.web.dashboard import TOKENS, log_in, site
 from tests.support.web.portal import Customer, text
 

@@ -8,7 +8,8 @@ import pytest
 from relay.operator.endpoints.resending import resend
 from relay.operator.endpoints.rotation import show_secret
 from relay.web.portal.guard import Page
-from tests.support.endpoints.rows import BLOCKING, added, failed, job, rows
+from tests.support.endpoints.rows import BLOCKING, added, failed, job
+from tests.support.table import rows
 from tests.support.web.portal import KEYS, Customer, text
 
 OPEN = {"/static", "/", "/open", "/theme.css", "/logo"}

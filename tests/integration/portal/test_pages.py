@@ -9,7 +9,8 @@ from aiohttp import web
 from relay.operator.endpoints import changes, history, viewing
 from relay.operator.endpoints.rotation import show_secret
 from relay.web.portal.wording import indented
-from tests.support.endpoints.rows import BLOCKING, DEAD, DONE, URL, added, failed, job, rows, with_policy
+from tests.support.endpoints.rows import BLOCKING, DEAD, DONE, URL, added, failed, job, with_policy
+from tests.support.table import rows
 from tests.support.web.portal import event, site, text
 
 MARKUP = "<img src=x>"

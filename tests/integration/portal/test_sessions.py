@@ -9,7 +9,8 @@ from relay.endpoints.erasure import erase_tenant
 from relay.errors import InvalidFieldError
 from relay.operator.endpoints.portal_links import forget_sessions
 from tests.support.endpoints.policy import FIRST, OTHER
-from tests.support.endpoints.rows import added, rows, with_policy
+from tests.support.endpoints.rows import added, with_policy
+from tests.support.table import rows
 from tests.support.web.portal import BASE, KEYS, site, text
 
 BACK = "https://app.example/settings?tab=webhooks"

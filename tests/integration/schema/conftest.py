@@ -11,8 +11,8 @@ from relay.local.sandbox import Sandbox
 from tests.support.majors import binaries
 from tests.support.postgres import Postgres
 from tests.support.schema.captured import new_shop, shop, shop_dsn  # noqa: F401
-from tests.support.schema.rows import Connection
 from tests.support.surroundings import MAJOR, OPTIONS
+from tests.support.table import Connection
 
 LOGINS = {"schema_producer": "outbox_producer", "schema_relay": "outbox_relay", "schema_reader": "outbox_reader"}
 

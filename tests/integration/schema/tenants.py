@@ -9,7 +9,8 @@ from relay.config import load
 from relay.database.connection.pool import Database
 from relay.operator.endpoints.catalogue import sync_catalogue
 from tests.support.endpoints.installation import KEY
-from tests.support.schema.rows import Connection, insert, rows, value
+from tests.support.schema.rows import insert
+from tests.support.table import Connection, rows, value
 
 URL = "https://acme.example/hooks/path-token?query-token"
 SECTION = """

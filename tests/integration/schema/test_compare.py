@@ -8,7 +8,8 @@ from relay.database.schema.migrate import compare, migrate
 from relay.database.schema.migration import migrations
 from relay.errors import SchemaError
 from tests.integration.schema.steps import NAMES, following
-from tests.support.schema.rows import connected, value
+from tests.support.schema.rows import connected
+from tests.support.table import value
 
 
 async def test_compare_reports_a_missing_schema(new_database: str) -> None:

@@ -1,16 +1,15 @@
 """docs/produce/contract.md agrees with the database."""
 
 import re
-from pathlib import Path
 
 import psycopg
 import pytest
 
 from tests.integration.schema.test_roles import WRITABLE
 from tests.support.pages import table
-from tests.support.schema.rows import Connection, rows
+from tests.support.repository import ROOT
+from tests.support.table import Connection, rows
 
-ROOT = Path(__file__).parents[3]
 TEXT = (ROOT / "docs" / "produce" / "contract.md").read_text()
 
 

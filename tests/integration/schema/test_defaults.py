@@ -4,7 +4,8 @@ import pytest
 from psycopg import errors
 
 from tests.integration.schema.test_roles import WRITABLE
-from tests.support.schema.rows import column, insert, subscribe, value
+from tests.support.schema.rows import insert, subscribe
+from tests.support.table import column, value
 
 COLUMNS = "SELECT attname FROM pg_attribute WHERE attrelid = 'outbox.job'::regclass AND attnum > 0"
 CHOSEN = {

@@ -16,7 +16,8 @@ from tests.integration.schema.test_migrate_locks import both_ways, with_another_
 from tests.support.pages import ROOT
 from tests.support.schema.dependents import CALLS, TABLES, USER, assert_dependents_work, create_dependents
 from tests.support.schema.restored import program, restore
-from tests.support.schema.rows import column, connected, rows, value
+from tests.support.schema.rows import connected
+from tests.support.table import column, rows, value
 
 ANNOUNCE = """
 CREATE FUNCTION announce(id bigint) RETURNS bigint LANGUAGE sql

@@ -8,7 +8,8 @@ import pytest
 from psycopg import errors
 
 from tests.integration.schema.tenants import URL, add, call, until_blocked, write_catalogue
-from tests.support.schema.rows import Connection, column, connected, rows, value
+from tests.support.schema.rows import connected
+from tests.support.table import Connection, column, rows, value
 
 ALL = "SELECT to_jsonb(e) FROM outbox.endpoint e ORDER BY name"
 COUNT = "SELECT count(*) FROM outbox.endpoint"

@@ -18,7 +18,8 @@ from tests.support.endpoints.installation import KEY, SECTION, enable
 from tests.support.installation import Installation
 from tests.support.postgres import Postgres
 from tests.support.schema.restored import dump, restore
-from tests.support.schema.rows import Connection, column, connected, insert, rows, subscribe, value
+from tests.support.schema.rows import connected, insert, subscribe
+from tests.support.table import Connection, column, rows, value
 
 INDEXES = """
 SELECT indexrelid::regclass::text, indisvalid FROM pg_index

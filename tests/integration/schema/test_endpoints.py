@@ -6,7 +6,8 @@ import pytest
 from psycopg import errors
 
 from tests.integration.schema.tenants import add, call, publish, routed, write_catalogue
-from tests.support.schema.rows import Connection, column, connected, insert, rows, subscribe, value
+from tests.support.schema.rows import connected, insert, subscribe
+from tests.support.table import Connection, column, rows, value
 
 STATES = "SELECT status, discard_reason FROM outbox.job ORDER BY id"
 ROUTE = "SELECT outbox.route_unrouted(ARRAY(SELECT id FROM outbox.job))"

@@ -8,8 +8,8 @@ import outbox_producer
 from relay.database.schema.migrate import migrate
 from relay.database.schema.migration import migrations
 from relay.database.schema.upgrade import script
-from tests.support.schema.rows import connected, value
-from tests.support.table import until
+from tests.support.schema.rows import connected
+from tests.support.table import until, value
 
 [BEFORE] = [each.version - 1 for each in migrations() if each.name.endswith("_discard_rules")]
 ENQUEUE = "SELECT outbox.enqueue_ordered('t', 'e', '{}', 'shop')"

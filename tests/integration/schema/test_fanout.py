@@ -4,7 +4,8 @@ import psycopg
 import pytest
 from psycopg import sql
 
-from tests.support.schema.rows import Connection, column, insert, rows, subscribe, value
+from tests.support.schema.rows import insert, subscribe
+from tests.support.table import Connection, column, rows, value
 
 
 async def destinations(connection: Connection) -> list[str | None]:

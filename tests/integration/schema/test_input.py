@@ -8,7 +8,8 @@ from psycopg import errors
 from relay.rules.requests.headers import RESERVED_HEADERS, RESERVED_PREFIXES
 from tests.integration.schema.test_states import ILLEGAL, OTHER_TABLES
 from tests.support.majors import ONLY_STANDARD_STRINGS
-from tests.support.schema.rows import Connection, column, insert, rows, subscribe, value
+from tests.support.schema.rows import insert, subscribe
+from tests.support.table import Connection, column, rows, value
 
 MIB = 1024 * 1024
 

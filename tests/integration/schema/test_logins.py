@@ -14,7 +14,8 @@ from relay.database.schema.upgrade import CREATE_SCHEMA, CREATE_TABLE, script
 from relay.errors import SchemaError
 from tests.integration.schema.test_packaging import relay
 from tests.support.postgres import Postgres
-from tests.support.schema.rows import Connection, column, connected, value
+from tests.support.schema.rows import connected
+from tests.support.table import Connection, column, value
 
 EARLIER = 44
 SUPERUSER = pytest.param("postgres", marks=pytest.mark.long)

@@ -13,12 +13,12 @@ from relay.database.schema.migrate import compare, migrate
 from relay.database.schema.migration import migrations
 from relay.database.statements import SQL
 from relay.errors import DatabaseUnavailableError, SchemaError
-from tests.integration.cli.conftest import until
 from tests.integration.schema.catalog import catalog
 from tests.integration.schema.steps import NAMES, following
 from tests.support.postgres import Postgres
-from tests.support.schema.rows import connected, insert, rows, value
-from tests.support.waiting import PATIENCE_S
+from tests.support.schema.rows import connected, insert
+from tests.support.table import rows, value
+from tests.support.waiting import PATIENCE_S, eventually
 
 
 async def test_twenty_concurrent_runs_apply_each_migration_once(new_database: str) -> None:
@@ -37,7 +37,7 @@ async def test_a_cancelled_run_closes_its_connection(new_database: str, monkeypa
             return bool(await rows(connection, found))
 
         migrating = asyncio.create_task(migrate(new_database))
-        await until(sleeps)
+        await eventually(sleeps)
         # isinstance() would ask lazy objects of other tests for their class.
         opened = [each for each in gc.get_objects() if type(each) is Connection and not each.closed]
         opened = [each for each in opened if each.info.dbname == connection.info.dbname]
@@ -129,7 +129,7 @@ async def test_a_half_built_index_is_built_again(copy: str, monkeypatch: pytest.
     async with connected(copy) as reader, connected(copy) as observer:
         await reader.execute("BEGIN ISOLATION LEVEL REPEATABLE READ; SELECT count(*) FROM outbox.job")
         building = asyncio.create_task(migrate(copy, following(CONCURRENT, transactional=False)))
-        await until(lambda: value(observer, invalid))
+        await eventually(lambda: value(observer, invalid))
         await reader.execute("ROLLBACK")
         assert len(await building) == 1
         assert await value(observer, invalid) is False
@@ -147,7 +147,7 @@ async def test_a_migration_without_its_lock_lets_producers_through(copy: str, mo
     async with connected(copy) as report, connected(copy) as producer, connected(copy) as observer:
         await report.execute("BEGIN; SELECT count(*) FROM outbox.job")
         applying = asyncio.create_task(migrate(copy, following(ALTER)))
-        await until(lambda: value(observer, waits))
+        await eventually(lambda: value(observer, waits))
         # Queues behind the migration, which waits for the report's lock.
         await insert(producer)
         with pytest.raises(SchemaError, match=r"next: a table stayed locked for 2 tries of 0\.5 s"):
@@ -163,7 +163,7 @@ async def test_a_migration_continues_when_its_lock_is_free(copy: str, monkeypatc
     async with connected(copy) as report, connected(copy) as observer:
         await report.execute("BEGIN; SELECT count(*) FROM outbox.job")
         applying = asyncio.create_task(migrate(copy, following(ALTER)))
-        await until(lambda: value(observer, waits))
+        await eventually(lambda: value(observer, waits))
         await report.execute("COMMIT")
         assert len(await applying) == 1
 

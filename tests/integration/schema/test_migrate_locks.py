@@ -9,8 +9,9 @@ from relay.database.schema.migrate import compare, migrate
 from relay.database.schema.migration import migrations
 from relay.database.schema.upgrade import script, tables_to_lock
 from tests.integration.schema.steps import NAMES, following
-from tests.integration.schema.test_migrate import until
-from tests.support.schema.rows import column, connected, insert, rows, subscribe, value
+from tests.support.schema.rows import connected, insert, subscribe
+from tests.support.table import column, rows, value
+from tests.support.waiting import eventually
 
 TABLES = "SELECT relname FROM pg_class WHERE relnamespace = 'outbox'::regnamespace AND relkind = 'r'"
 CLOSED_TO_WRITERS = """
@@ -57,7 +58,7 @@ async def test_an_open_producer_inserts_again_while_the_migration_waits(new_data
         async with producer.transaction():
             await insert(producer, destination=None, topic="nobody", run_at="2222-02-02")
             migrating = asyncio.create_task(upgrade(new_database))
-            await until(lambda: value(other, WAITS_FOR, "outbox.job"))
+            await eventually(lambda: value(other, WAITS_FOR, "outbox.job"))
             await insert(producer, destination=None)
             await other.execute(LOCK_TIMEOUT, [lock_timeout])
             await insert(other, destination=None)
@@ -75,7 +76,7 @@ async def test_a_migration_that_waits_for_the_destinations_leaves_no_job_unroute
             alter = following("ALTER TABLE outbox.destination ADD COLUMN note text;")
             migrating = asyncio.create_task(migrate(copy, alter))
             for _ in range(3):
-                await until(lambda: value(report, WAITS_FOR, "outbox.destination"))
+                await eventually(lambda: value(report, WAITS_FOR, "outbox.destination"))
                 await insert(producer, destination=None)
         await migrating
         assert await column(producer, "SELECT status FROM outbox.job") == ["pending"] * 3

@@ -12,7 +12,8 @@ from tests.integration.schema.catalog import catalog
 from tests.integration.schema.steps import NAMES, following
 from tests.integration.schema.test_migrate import CONCURRENT
 from tests.support.pooler import TWO_SESSIONS, left_behind, pgbouncer
-from tests.support.schema.rows import column, connected, value
+from tests.support.schema.rows import connected
+from tests.support.table import column, value
 
 pytestmark = pytest.mark.needs("pgbouncer")
 

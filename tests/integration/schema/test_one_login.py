@@ -16,7 +16,8 @@ from tests.support.endpoints.installation import enable
 from tests.support.installation import Installation
 from tests.support.postgres import Postgres
 from tests.support.schema.restored import program, restore
-from tests.support.schema.rows import column, connected, value
+from tests.support.schema.rows import connected
+from tests.support.table import column, value
 
 ROLES = "CREATE ROLE outbox_producer; CREATE ROLE outbox_relay; CREATE ROLE outbox_reader"
 CAPTURE = "CREATE TABLE orders (id int PRIMARY KEY, account text); SELECT outbox.capture('orders')"

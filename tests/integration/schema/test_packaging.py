@@ -9,9 +9,9 @@ from pathlib import Path
 
 from relay.database.schema.migration import migrations
 from tests.support.command import completed
+from tests.support.repository import ROOT
 from tools.generators.catalog import CATALOG
 
-ROOT = Path(__file__).parents[3]
 LOOK = """
 import json, relay
 from relay.database.schema.diff import differences

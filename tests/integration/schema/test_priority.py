@@ -4,7 +4,8 @@ import pytest
 from psycopg import errors
 
 from tests.support.schema.captured import Shop, one
-from tests.support.schema.rows import Connection, column, insert, subscribe
+from tests.support.schema.rows import insert, subscribe
+from tests.support.table import Connection, column
 
 PRIORITIES = "SELECT priority FROM outbox.job ORDER BY id"
 INSERT = "INSERT INTO outbox.job (topic, payload, priority) VALUES ('order.paid', '{}', %s)"

@@ -16,7 +16,8 @@ from relay.operator.findings.reading import may_have_findings
 from relay.operator.restore.advance_ids import advance_ids
 from tests.integration.schema.test_packaging import relay
 from tests.support.postgres import Postgres
-from tests.support.schema.rows import Connection, connected, insert
+from tests.support.schema.rows import connected, insert
+from tests.support.table import Connection
 
 RLS = "ALTER TABLE outbox.job ENABLE ROW LEVEL SECURITY"
 FOREIGN = (

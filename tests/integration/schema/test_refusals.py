@@ -17,7 +17,8 @@ from tests.support.cases import long_except
 from tests.support.command import start_relay
 from tests.support.pooler import pgbouncer
 from tests.support.postgres import Postgres
-from tests.support.schema.rows import Connection, connected, rows, value
+from tests.support.schema.rows import connected
+from tests.support.table import Connection, rows, value
 
 NOTHING = "SELECT count(*) FROM pg_namespace WHERE nspname = 'outbox'"
 

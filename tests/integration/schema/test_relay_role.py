@@ -19,7 +19,8 @@ from relay.operator.check.database import missing_privileges
 from relay.operator.destinations.registry import Destinations
 from tests.support.engine.jobs import settled_ids
 from tests.support.engine.store import Store
-from tests.support.schema.rows import Connection, insert
+from tests.support.schema.rows import insert
+from tests.support.table import Connection
 
 # EXPLAIN cannot take these: LOCK, and the DO blocks and index builds that only an owner runs.
 UNEXPLAINED = {"registry_lock", "grants", "lock_tables", "endpoint_role", "index_job_tenant", "index_job_endpoint_due"}

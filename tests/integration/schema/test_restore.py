@@ -13,7 +13,8 @@ from tests.integration.schema.steps import NAMES
 from tests.integration.schema.test_packaging import relay
 from tests.support.postgres import Postgres
 from tests.support.schema.restored import dump, program, restore
-from tests.support.schema.rows import column, connected, insert, rows, subscribe
+from tests.support.schema.rows import connected, insert, subscribe
+from tests.support.table import column, rows
 
 # Rows in every state, by their idempotency key: the columns that differ from a new row.
 STATES = {

@@ -9,7 +9,8 @@ from relay.database.connection.pool import Database
 from relay.engine.fleet.store import Fleet
 from relay.model.served import ServedDestinations
 from relay.operator.destinations.registry import Destinations
-from tests.support.schema.rows import Connection, column, insert, value
+from tests.support.schema.rows import insert
+from tests.support.table import Connection, column, value
 
 WRITABLE = {
     "topic", "destination", "entity_key", "payload", "body", "content_type", "headers", "idempotency_key", "run_at",

@@ -10,7 +10,8 @@ from relay.database.schema.diff import diff_schema, differences
 from relay.database.statements import SQL
 from tests.integration.schema.test_packaging import relay
 from tests.support.postgres import Postgres
-from tests.support.schema.rows import Connection, connected
+from tests.support.schema.rows import connected
+from tests.support.table import Connection
 from tools.generators.catalog import CATALOG, snapshot
 
 CHANGES = [

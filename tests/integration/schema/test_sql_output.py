@@ -22,7 +22,8 @@ from tests.support.command import completed
 from tests.support.majors import ONLY_STANDARD_STRINGS
 from tests.support.pages import inline_code, snippet
 from tests.support.pages import text as page
-from tests.support.schema.rows import connected, value
+from tests.support.schema.rows import connected
+from tests.support.table import value
 
 
 def script(*arguments: str) -> subprocess.CompletedProcess[str]:

@@ -3,7 +3,8 @@
 import pytest
 from psycopg import errors, sql
 
-from tests.support.schema.rows import Connection, insert, value
+from tests.support.schema.rows import insert
+from tests.support.table import Connection, value
 
 Columns = dict[str, object]
 

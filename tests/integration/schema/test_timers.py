@@ -12,7 +12,8 @@ from relay.database.connection.pool import Database
 from relay.timers.firing import Firer
 from tests.integration.schema.tenants import until_blocked
 from tests.support.databases import copy_of
-from tests.support.schema.rows import Connection, column, connected, insert, rows, subscribe, value
+from tests.support.schema.rows import connected, insert, subscribe
+from tests.support.table import Connection, column, rows, value
 
 FIRE = "SELECT fired, set_aside FROM outbox.fire_due_timers()"
 NAMES = "SELECT name FROM outbox.timer ORDER BY name"

@@ -13,8 +13,9 @@ from relay.local.sandbox import Sandbox
 from relay.web.admin.guard import FORM_TOKEN
 from tests.integration.text.conftest import World
 from tests.support.endpoints.installation import KEY, SECTION
-from tests.support.endpoints.rows import added, rows
+from tests.support.endpoints.rows import added
 from tests.support.installation import Installation
+from tests.support.table import rows
 from tests.support.web.dashboard import TOKENS, form_token, log_in
 from tests.support.web.portal import text
 

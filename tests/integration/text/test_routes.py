@@ -19,10 +19,10 @@ from relay.web.admin.service import AdminService
 from relay.web.portal.app import Portal
 from relay.web.portal.guard import COOKIE
 from tests.integration.text.conftest import POLICY, World
-from tests.integration.web.test_authorisation import all_routes
 from tests.support.endpoints.rows import BLOCKING, added, job
 from tests.support.web import portal
 from tests.support.web.dashboard import TOKENS
+from tests.support.web.routes import all_routes
 
 TEXTS = ("Ada’s 🛒", "a\0b")
 # The routes share their readers of fields, so these texts go only to routes that together have every kind of field.

@@ -11,10 +11,10 @@ from openapi_spec_validator import OpenAPIV31SpecValidator
 
 from relay.web.admin.openapi import document
 from tests.integration.web.documents import closed
-from tests.integration.web.test_authorisation import API, is_for_endpoints
-from tests.support.table import Connection
+from tests.support.table import Connection, one
 from tests.support.web.dashboard import TOKENS, Site
-from tests.support.web.seed import MARKUP, Seeded, one, record_traffic
+from tests.support.web.routes import API, is_for_endpoints
+from tests.support.web.seed import MARKUP, Seeded, record_traffic
 
 DOCUMENT = document()
 _CLOSED = closed(DOCUMENT["components"])

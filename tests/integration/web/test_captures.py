@@ -3,7 +3,7 @@
 import pytest
 
 from relay.web.admin.access import Role
-from tests.integration.web.databases.test_sleep import ASLEEP
+from tests.support.samples import ASLEEP
 from tests.support.schema.captured import Shop, shop, shop_dsn
 from tests.support.web.dashboard import TOKENS, log_in, site, site_of
 from tests.support.web.known import Known

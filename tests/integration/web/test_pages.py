@@ -11,9 +11,9 @@ from relay.model.destination import Destination
 from relay.web.admin.guard import FORM_TOKEN
 from tests.support.engine.fleets import disagree
 from tests.support.receiver import Receiver, status
-from tests.support.table import Connection
+from tests.support.table import Connection, one
 from tests.support.web.dashboard import TOKENS, Site, form_token, site
-from tests.support.web.seed import Seeded, one, record_traffic
+from tests.support.web.seed import Seeded, record_traffic
 
 
 async def test_markup_in_a_payload_is_escaped(admin: httpx.AsyncClient, seeded: Seeded) -> None:

@@ -3,9 +3,8 @@
 import httpx
 
 from relay.web.admin.guard import FORM_TOKEN
-from tests.support.table import Connection
+from tests.support.table import Connection, one
 from tests.support.web.dashboard import TOKENS, Site, form_token
-from tests.support.web.seed import one
 
 PAUSE = "SELECT paused_why, paused_until FROM outbox.destination"
 

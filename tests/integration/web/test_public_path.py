@@ -4,8 +4,8 @@ import re
 
 import pytest
 
-from tests.integration.web.test_authorisation import FORMS, LOOK
 from tests.support.web.dashboard import TOKENS, form_token, log_in, site
+from tests.support.web.routes import FORMS, LOOK
 
 BASE = "/tools/relay"
 # A proxy passes the path on, or replaces it.

@@ -3,10 +3,11 @@
 import httpx
 
 from tests.integration.web.test_api import DOCUMENT
-from tests.integration.web.test_authorisation import API, EMPTY_BODY, LOOK, operations
-from tests.support.table import Connection
+from tests.integration.web.test_authorisation import operations
+from tests.support.table import Connection, one
 from tests.support.web.dashboard import TOKENS, Site
-from tests.support.web.seed import Seeded, one
+from tests.support.web.routes import API, EMPTY_BODY, LOOK
+from tests.support.web.seed import Seeded
 
 FOREIGN = "_=1&cb=2&t=3&nocache&timestamp=4&nonce=5&utm_source=chat"
 

@@ -9,8 +9,8 @@ import pytest
 from relay.text.commands import shell_word
 from relay.text.sentences import Code
 from relay.web.admin.remedies import Action, remedy_parts
-from tests.support.table import Connection
-from tests.support.web.seed import Seeded, one
+from tests.support.table import Connection, one
+from tests.support.web.seed import Seeded
 
 
 async def remedies(browser: httpx.AsyncClient, path: str = "/admin/") -> str:

@@ -4,9 +4,9 @@ import httpx
 import pytest
 
 from relay.web.admin.access import SignOn
-from tests.support.table import Connection
+from tests.support.table import Connection, one
 from tests.support.web.dashboard import TOKENS, log_in, site
-from tests.support.web.seed import Seeded, one
+from tests.support.web.seed import Seeded
 
 LOCAL = SignOn("X-Forwarded-User", ("127.0.0.0/8", "::1/128"))
 ACTOR = "SELECT actor FROM outbox.operation ORDER BY id DESC LIMIT 1"

@@ -1,14 +1,13 @@
 """`make screenshots` writes docs/images/*.png."""
 
-from pathlib import Path
-
 from playwright.async_api import Page
 
 from tests.release.browser.conftest import Open
+from tests.support.repository import ROOT
 from tests.support.table import Connection
 from tests.support.web.seed import Seeded
 
-IMAGES = Path(__file__).parents[3] / "docs" / "images"
+IMAGES = ROOT / "docs" / "images"
 # The history that fits the seeded outbox: billing has failed for nine minutes, and shipping is paused.
 _OUTAGE = """
 UPDATE outbox.traffic SET delivered = 60 + delivered % 30, failed = 0, backlog = 0;

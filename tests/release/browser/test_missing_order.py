@@ -11,8 +11,8 @@ from tests.release.browser.axe import violations
 from tests.release.browser.conftest import Open
 from tests.support.endpoints.fixtures import acme, database, globex
 from tests.support.endpoints.policy import POLICY
-from tests.support.endpoints.rows import BACKING_OFF, DEAD, DONE, added, failed, job, rows
-from tests.support.table import Connection
+from tests.support.endpoints.rows import BACKING_OFF, DEAD, DONE, added, failed, job
+from tests.support.table import Connection, rows
 from tests.support.web.dashboard import Site, site
 
 __all__ = ["acme", "database", "globex"]

@@ -10,8 +10,8 @@ from playwright.async_api import Page, expect
 
 from tests.release.browser.axe import in_each_window, violations
 from tests.release.browser.conftest import Open
-from tests.support.table import Connection
-from tests.support.web.seed import MARKUP, TRACE_ID, Seeded, one
+from tests.support.table import Connection, one
+from tests.support.web.seed import MARKUP, TRACE_ID, Seeded
 
 PATHS = ["/", "/dead", "/operations", "/destinations/billing?period=7d", "/destinations/shipping",
          "/dead/redrive?all=1", "/dead/discard?id=6", "/jobs/1", "/jobs/4", "/jobs/129", "/jobs/117/cancel", "/jobs",

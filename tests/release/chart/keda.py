@@ -7,13 +7,13 @@ import fcntl
 import subprocess
 import sys
 from importlib import import_module
-from pathlib import Path
 
 from pydantic import ValidationError
 
 from tests.support.chart.helm import Manifest
+from tests.support.repository import ROOT
 
-CACHE = Path(__file__).parents[3] / ".cache/keda"
+CACHE = ROOT / ".cache/keda"
 PACKAGES = ("cloudcoil==0.6.0", "cloudcoil-models-keda==2.16.1.0")
 
 

@@ -20,6 +20,7 @@ from tests.support.endpoints.installation import KEY, SECTION
 from tests.support.installation import Installation
 from tests.support.ports import free_port
 from tests.support.receiver import Receiver
+from tests.support.repository import ROOT
 from tests.support.stand_ins import POD_TOKEN, REGION, AwsStandIn, GoogleStandIn, StandIn
 from tests.support.waiting import PATIENCE_S
 
@@ -31,7 +32,7 @@ CREATE ROLE owner LOGIN CREATEROLE
 INSERT = "INSERT INTO outbox.job (topic, destination, payload) VALUES ('t', 'shop', '{}')"
 ENCRYPTED = "SELECT every(ssl) FROM pg_stat_ssl JOIN pg_stat_activity USING (pid) WHERE usename = 'relay'"
 RDS = "app.c0ffee.us-east-2.rds.amazonaws.com"
-FILES = Path(__file__).parents[3] / "charts/relay/files"
+FILES = ROOT / "charts/relay/files"
 TENANTS = [f"tenant_{number}" for number in range(6)]
 
 Relay = Callable[..., Installation]

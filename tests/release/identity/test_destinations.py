@@ -15,6 +15,7 @@ from relay.model.destination import AwsIdentity, AzureIdentity, GoogleIdentity
 from tests.support.endpoints.installation import enable
 from tests.support.endpoints.tenants import add
 from tests.support.installation import Installation
+from tests.support.leaks import ADMIN_TOKEN, forms, read_pages
 from tests.support.loading import loaded
 from tests.support.pages import snippet
 from tests.support.ports import free_port
@@ -22,8 +23,7 @@ from tests.support.receiver import status
 from tests.support.stand_ins import POD_TOKEN, REGION
 from tests.support.table import rows, until
 from tests.support.telemetry.collector import Collector
-from tests.system.credentials.test_leaks import forms
-from tests.system.security import test_secrets as web_pages
+from tests.support.web.dashboard import log_in
 
 __all__ = ["loaded"]  # a fixture
 
@@ -121,7 +121,7 @@ async def test_a_provider_that_fails_is_the_shown_reason_and_costs_no_attempt(
     installation, clouds, receiver, connection
 ):
     port = free_port()
-    installation.environment["ADMIN"] = web_pages.SECRETS["ADMIN"]
+    installation.environment["ADMIN"] = ADMIN_TOKEN
     destinations = one_of_each(receiver, retry={"max_attempts": 1}) | {"plain": {"url": receiver.url("/plain")}}
     installation.configure(destinations, web={"port": port, "admin_token": {"env": "ADMIN"}})
     assert (await installation.command("sync")).code == 0
@@ -135,7 +135,7 @@ async def test_a_provider_that_fails_is_the_shown_reason_and_costs_no_attempt(
     shown = (await installation.command("status", "--details")).output
     async with httpx.AsyncClient(base_url=f"http://127.0.0.1:{port}") as browser:
         browser.headers["Origin"] = f"http://127.0.0.1:{port}"
-        await web_pages.log_in(browser, web_pages.SECRETS["ADMIN"])
+        await log_in(browser, ADMIN_TOKEN)
         page = (await browser.get("/admin/")).text
     for cloud, job in await rows(connection, "SELECT destination, max(id) FROM outbox.job GROUP BY 1"):
         if cloud in LACKING:
@@ -181,7 +181,7 @@ async def test_no_credential_of_a_cloud_is_stored_or_shown(installation, clouds,
     async with Collector() as collector:
         installation.environment |= {
             "RELAY_LOG_LEVEL": "debug",
-            "ADMIN": web_pages.SECRETS["ADMIN"],
+            "ADMIN": ADMIN_TOKEN,
             "OTEL_EXPORTER_OTLP_ENDPOINT": collector.endpoint,
             "OTEL_METRICS_EXPORTER": "none",
         }
@@ -193,7 +193,7 @@ async def test_no_credential_of_a_cloud_is_stored_or_shown(installation, clouds,
         replica = await installation.start()
         await until(connection, "SELECT bool_and(status = 'dead') FROM outbox.job")
         jobs = [job for (job,) in await rows(connection, "SELECT id FROM outbox.job")]
-        found = {"web": "\n".join(await web_pages.read(f"http://127.0.0.1:{port}", jobs))}
+        found = {"web": "\n".join(await read_pages(f"http://127.0.0.1:{port}", jobs))}
         for cloud in AUTH:
             assert "[withheld]" in (await installation.command("ping", cloud)).output
         assert await replica.stop() == 0

@@ -12,8 +12,9 @@ from pathlib import Path
 
 from relay import __version__
 from tests.release.image import store as recipe
-from tests.release.image.store import BASE, IMAGE, ROOT, Store, missing
+from tests.release.image.store import BASE, IMAGE, Store, missing
 from tests.support.pythons import pythons
+from tests.support.repository import ROOT
 
 CACHE = ROOT / ".cache/images"
 #: The repository that docs/deploy/kubernetes.md pushes to.

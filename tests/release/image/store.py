@@ -17,7 +17,6 @@ from typing import Any
 
 from tests.support import outside
 
-ROOT = Path(__file__).parents[3]
 BASE = "docker.io/library/python:3.13-slim"
 IMAGE = "localhost/outbox-relay:test"
 TOOLS = ("buildah", "podman", "runc", "mmdebstrap", "iptables")

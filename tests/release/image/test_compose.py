@@ -17,7 +17,8 @@ import pytest
 
 from relay.local.postgres import find_binaries
 from relay.local.sandbox import Sandbox
-from tests.release.image.store import BASE, IMAGE, ROOT, Store
+from tests.release.image.store import BASE, IMAGE, Store
+from tests.support.repository import ROOT
 
 pytestmark = pytest.mark.timeout(600)
 

@@ -19,10 +19,11 @@ from relay.database.schema.upgrade import script
 from tests.support.manual.producers import TRACEPARENT, assert_created
 from tests.support.npm import modules
 from tests.support.pages import blocks, snippet
+from tests.support.repository import ROOT
 
 DRIVERS = Path(__file__).parent / "producers"
 JDBC = "/usr/share/java/postgresql.jar"
-GO_CACHE = Path(__file__).parents[3] / ".cache" / "go"
+GO_CACHE = ROOT / ".cache" / "go"
 
 
 def page(folder: Path, name: str, language: str, *files: str) -> None:

@@ -14,7 +14,7 @@ from relay.model.delivery import Answer
 from relay.rules.requests.headers import headers
 from tests.support.loading import Load
 from tests.support.npm import modules
-from tests.system.credentials.test_signatures import JOB, SECRET, configured
+from tests.support.signatures import JOB, SECRET, configured
 
 LIBRARIES = ("@octokit/webhooks@14", "@shopify/shopify-api@15")
 
@@ -47,10 +47,11 @@ def middleware(tmp_path_factory: pytest.TempPathFactory) -> Iterator[str]:
     ],
 )
 async def test_the_services_own_middleware_handles_a_genuine_request(
-    loaded: Load, sender: Sender, middleware: str, *, preset: str, topic: str, added: bytes, status: int, handled: str
+    loaded: Load, middleware: str, *, preset: str, topic: str, added: bytes, status: int, handled: str
 ) -> None:
     shop = replace(configured(loaded, f"{{preset: {preset}, secret: {{env: K}}}}"), url=f"{middleware}/{preset}")
     job = replace(JOB, topic=topic, idempotency_key="key-7")
-    answer = await sender.send(shop, headers(job, shop, 0), job.body + added)
+    async with Sender() as sender:
+        answer = await sender.send(shop, headers(job, shop, 0), job.body + added)
     assert isinstance(answer, Answer)
     assert (answer.status, answer.headers.get("x-handled")) == (status, handled), answer.body

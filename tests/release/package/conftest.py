@@ -1,1 +1,1 @@
-from tests.system.package.conftest import built  # noqa: F401
+from tests.support.build import built  # noqa: F401

@@ -4,7 +4,7 @@ import json
 import subprocess
 
 from tests.support import npm
-from tests.system.package.test_repository import WORKFLOWS
+from tests.support.repository import WORKFLOWS
 
 LINT = """
 import { readFileSync } from 'node:fs';

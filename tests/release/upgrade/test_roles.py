@@ -17,7 +17,8 @@ from relay.database.schema.migrate import migrate
 from tests.support.endpoints.installation import enable
 from tests.support.installation import Installation
 from tests.support.releases import RELEASES, installation_of
-from tests.support.schema.rows import connected, value
+from tests.support.schema.rows import connected
+from tests.support.table import value
 from tools.surfaces import commands, endpoints
 
 LOGINS = {"upgrade_relay": "outbox_relay", "upgrade_reader": "outbox_reader"}

@@ -17,11 +17,12 @@ from relay.database.connection.pool import Database
 from relay.database.schema.diff import diff_schema
 from relay.database.schema.migrate import compare, migrate
 from relay.database.schema.upgrade import script
-from tests.stress.rollout.load import out_of_order
+from tests.support import oracle
 from tests.support.receiver import Receiver
 from tests.support.releases import OLDER, installation_of
 from tests.support.schema.dependents import assert_dependents_work, create_dependents
-from tests.support.schema.rows import column, connected, rows, value
+from tests.support.schema.rows import connected
+from tests.support.table import column, rows, value
 
 STORED = {
     "job": "starts_with(topic, 'stored.')",
@@ -135,7 +136,7 @@ async def test_a_release_is_migrated_under_load(
     for name in ("billing", "search"):
         arrivals = [each for each in receiver.arrivals if each.path == f"/{name}"]
         assert sorted(each.key for each in arrivals) == sorted(producers.committed)
-        assert out_of_order(arrivals) == []
+        assert oracle.faults(oracle.seen(arrivals)) == []
     if upgrade is with_the_command:
         # The release's commands and new replicas work on today's schema, too.
         assert [(await old.command(verb)).code for verb in ("sync", "status")] == [0, 0]

@@ -17,8 +17,7 @@ from tests.stress.chaos.oracle import Verdict
 from tests.support.configuration import write
 from tests.support.program import ROOT, environment_with
 from tests.support.receiver import Arrival, Receiver
-from tests.support.schema.rows import column, value
-from tests.support.table import Connection
+from tests.support.table import Connection, column, value
 
 LEASE_S, DEADLINE_S, SWEEP_S = 8.0, 2.0, 0.5
 # What a replica has let go of is taken back after its lease: seen by the next sweep, and taken by one 2 s later. It may

@@ -10,7 +10,7 @@ from aiohttp import web
 from tests.stress.faults.bench import BACK_S, Bench, killed_above, resident_kib
 from tests.stress.faults.conftest import Report
 from tests.support.receiver import Arrival
-from tests.support.schema.rows import value
+from tests.support.table import value
 
 pytestmark = pytest.mark.timeout(180)
 

@@ -19,7 +19,7 @@ from tests.stress.faults.bench import BACK_S, LEASE_S, Bench
 from tests.stress.faults.conftest import Report
 from tests.stress.faults.test_memory import slow
 from tests.support.receiver import Arrival, accept
-from tests.support.schema.rows import column, value
+from tests.support.table import column, value
 
 pytestmark = pytest.mark.timeout(180)
 

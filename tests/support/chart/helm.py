@@ -14,7 +14,8 @@ from typing import Any, Protocol
 import yaml
 from helm_python import HelmError, chart
 
-ROOT = Path(__file__).parents[3]
+from tests.support.repository import ROOT
+
 CHART = ROOT / "charts/relay"
 RELEASE, NAMESPACE = "relay", "outbox"
 

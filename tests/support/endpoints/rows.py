@@ -8,7 +8,7 @@ from psycopg import sql
 
 from relay.endpoints.scope import Scope
 from relay.operator.endpoints import changes
-from tests.support.table import Connection
+from tests.support.table import Connection, rows
 
 # Nothing is sent to it: these tests start no replica, and test events go to a receiver of the test.
 URL = "http://127.0.0.1:9/hooks/hunter2-path?token=hunter2-query"
@@ -26,11 +26,6 @@ def with_policy(scope: Scope, **settings: Any) -> Scope:
 async def added(scope: Scope, url: str = URL, **fields: Any) -> str:
     """Adds an endpoint, and returns its name."""
     return (await changes.add(scope, changes.Fields(url, **fields))).endpoint.name
-
-
-async def rows(connection: Connection, query: str, *parameters: object) -> list[tuple[Any, ...]]:
-    """Returns the rows of a query."""
-    return await (await connection.execute(query.encode(), parameters or None)).fetchall()
 
 
 async def job(

@@ -17,8 +17,9 @@ from relay.model.destination import Destination
 from relay.rules.requests.headers import headers
 from relay.rules.requests.signing import secret_bytes
 from tests.support.installation import SECRET, Installation
-from tests.support.pages import ROOT, snippet
+from tests.support.pages import snippet
 from tests.support.ports import free_port, listens
+from tests.support.repository import ROOT
 from tests.support.table import Connection, rows, until
 
 INSERT = """
@@ -37,7 +38,7 @@ class Program:
 
 def page(name: str, folder: Path, files: Mapping[str, str | None]) -> None:
     """Write the code of a page to files, each with the name of its block; locks are waited for only 0.3 s."""
-    text = Path(__file__).parents[3].joinpath(f"docs/receive/{name}.md").read_text()
+    text = ROOT.joinpath(f"docs/receive/{name}.md").read_text()
     for file, block in files.items():
         code = snippet(f"docs/receive/{name}.md", block) if block else text.split("```")[1].partition("\n")[2]
         target = folder / file

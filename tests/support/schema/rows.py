@@ -2,12 +2,10 @@
 
 import contextlib
 from collections.abc import AsyncIterator
-from typing import Any
 
 from psycopg import AsyncConnection, sql
-from psycopg.rows import TupleRow
 
-Connection = AsyncConnection[TupleRow]
+from tests.support.table import Connection, value
 
 
 @contextlib.asynccontextmanager
@@ -31,20 +29,3 @@ async def insert(connection: Connection, **columns: object) -> int:
 async def subscribe(connection: Connection, name: str, *topics: str) -> None:
     """Registers a destination."""
     await connection.execute("INSERT INTO outbox.destination (name, topics) VALUES (%s, %s)", [name, list(topics)])
-
-
-async def rows(connection: Connection, query: str | sql.Composed, *parameters: object) -> list[TupleRow]:
-    """Returns the rows of a query."""
-    cursor = await connection.execute(query.encode() if isinstance(query, str) else query, parameters or None)
-    return await cursor.fetchall()
-
-
-async def column(connection: Connection, query: str, *parameters: object) -> list[Any]:
-    """Returns the first column of a query."""
-    return [row[0] for row in await rows(connection, query, *parameters)]
-
-
-async def value(connection: Connection, query: str | sql.Composed, *parameters: object) -> Any:
-    """Returns the first column of a query's only row."""
-    [row] = await rows(connection, query, *parameters)
-    return row[0]

@@ -140,10 +140,3 @@ async def seed(connection: Connection) -> Seeded:
 async def _ids(connection: Connection, query: str, *parameters: object) -> list[int]:
     cursor = await connection.execute(query.encode(), parameters or None)
     return [row[0] for row in await cursor.fetchall()]
-
-
-async def one(connection: Connection, query: str, *parameters: object) -> tuple[object, ...]:
-    """Returns the only row of a query."""
-    cursor = await connection.execute(query.encode(), parameters or None)
-    [row] = await cursor.fetchall()
-    return tuple(row)

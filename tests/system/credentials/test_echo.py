@@ -15,8 +15,8 @@ from relay.rules.requests.headers import headers
 from tests.support.loading import SECRET as SIGNING_SECRET
 from tests.support.loading import Load
 from tests.support.receiver import Arrival, Connection, receiving
+from tests.support.samples import JOB
 from tests.system.credentials.conftest import Setting
-from tests.unit.engine.test_settlement import JOB
 
 BEARER = "auth: {bearer: {env: K}}"
 CLIENT = "auth: {oauth2: {token_url: 'https://login.example', client_id: relay, client_secret: {env: K}}}"

@@ -2,9 +2,7 @@
 
 import asyncio
 import base64
-import json
 import subprocess
-from collections.abc import Iterator
 from dataclasses import asdict
 from urllib.parse import quote
 
@@ -14,13 +12,12 @@ from relay.local.postgres import find_binaries
 from relay.model.destination import PrivateKey
 from relay.rules.requests.signing import public_key, signing_key
 from tests.support.installation import Installation
+from tests.support.leaks import ADMIN_TOKEN, INSERT, forms, read_pages
 from tests.support.ports import free_port
 from tests.support.receiver import Arrival, Receiver
-from tests.support.schema.rows import column
-from tests.support.table import Connection, until
+from tests.support.table import Connection, column, until
 from tests.support.telemetry.collector import Collector
 from tests.system.credentials.provider import Provider
-from tests.system.security import test_secrets as web_pages
 
 # Characters that have other forms in JSON, URLs and HTML.
 ODD = 'a"b/c+d&e'
@@ -36,13 +33,6 @@ SECRETS = {
     "HEADER": f"value-of-a-header-{ODD}",
 }
 COMMANDS = (("check",), ("dead", "list", "--json"), ("ping", "url"))
-
-
-def forms(secret: str) -> Iterator[str]:
-    """The secret as text and as programs write it."""
-    data = secret.encode()
-    yield from (secret, data.hex(), quote(secret, safe=""), json.dumps(secret)[1:-1])
-    yield from (base64.b64encode(data).decode().rstrip("="), base64.urlsafe_b64encode(data).decode().rstrip("="))
 
 
 async def repeat(arrival: Arrival) -> web.StreamResponse:
@@ -91,7 +81,7 @@ async def test_no_credential_is_anywhere_but_in_its_own_header(
     async with Receiver(provider.answer) as identity, Collector() as collector:
         installation.environment |= {
             "RELAY_LOG_LEVEL": "debug",
-            "ADMIN": web_pages.SECRETS["ADMIN"],
+            "ADMIN": ADMIN_TOKEN,
             "OTEL_EXPORTER_OTLP_ENDPOINT": collector.endpoint,
             "OTEL_METRICS_EXPORTER": "none",
         }
@@ -101,13 +91,13 @@ async def test_no_credential_is_anywhere_but_in_its_own_header(
             {name: {**usual, **keys} for name, keys in configured.items()},
             web={"port": port, "admin_token": {"env": "ADMIN"}},
         )
-        await connection.execute(web_pages.INSERT, [list(configured)])
+        await connection.execute(INSERT, [list(configured)])
         replica = await installation.start()
         unfinished = "SELECT count(*) = 1 FROM outbox.job WHERE status <> 'dead'"  # `wrong` waits for its provider
         await until(connection, unfinished)
         await until(connection, "SELECT count(*) > 0 FROM outbox.attempt WHERE error_class = 'token'")
         jobs = await column(connection, "SELECT id FROM outbox.job ORDER BY id")
-        found = {"web": "\n".join(await web_pages.read(f"http://127.0.0.1:{port}", jobs))}
+        found = {"web": "\n".join(await read_pages(f"http://127.0.0.1:{port}", jobs))}
         for done in await asyncio.gather(*(installation.command(*each) for each in COMMANDS)):
             found["commands"] = found.get("commands", "") + done.output + done.error
         assert await replica.stop() == 0

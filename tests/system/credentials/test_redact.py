@@ -12,7 +12,7 @@ from relay.engine.deliver.outcome import decide
 from relay.model.delivery import Answer
 from relay.model.destination import Destination
 from relay.rules.outcomes.redact import redacted, url_parts
-from tests.unit.engine.test_settlement import JOB
+from tests.support.samples import JOB
 
 SECRET = 'pä"ss /w+rd&<0123>='
 FORMS = {

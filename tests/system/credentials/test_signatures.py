@@ -17,12 +17,8 @@ from relay.model.destination import Destination, PrivateKey, Signature
 from relay.rules.requests.headers import headers
 from relay.rules.requests.signing import public_key, signing_key
 from tests.support.loading import Load, Refused
+from tests.support.signatures import JOB, SECRET, configured
 
-SECRET = "8f742231b10e8888abcd99yyyzzz85a5"
-JOB = Job(
-    id=7, destination="shop", topic="order.paid", entity_key=None, idempotency_key="k{timestamp}{body}",
-    content_type="application/json", body='{"id": "Grüße {timestamp}"}'.encode(), headers={}, attempts=1, claims=1,
-)  # fmt: skip
 # The example of the specification: github.com/standard-webhooks/standard-webhooks.
 WHSK, WHPK = "whsk_4uKPjji/dhB8w6GW3YYDnIMYvXcdHrvH6lidTr4Z+EY=", "whpk_uWKK13PfwqyOgrqT0OrWKcS2uVD7e89+oUKnkoPjx7w="
 ENDPOINT = "ep_2fVZdC8Kx9TR4ZoCqHWt3NnLgRb"
@@ -34,13 +30,6 @@ EXAMPLE = Job(
     headers={}, attempts=1, claims=1,
 )  # fmt: skip
 V2A = "v2a,kG9XaxZjAEpKB8KeQQb5G1Xp73YH5Rf5gxoWe7cg1kYMiyspdtZXe9w+dAwKeOurAwxfqmlOG/QR4m9s37DzAg=="
-
-
-def configured(loaded: Load, *signatures: str, more: str = "") -> Destination:
-    """A destination with these signatures; `{env: K}` is SECRET."""
-    text = f"destinations: {{shop: {{url: 'https://shop.example', signatures: [{', '.join(signatures)}]{more}}}}}"
-    [destination] = loaded(text, K=SECRET).resolved_destinations()
-    return destination
 
 
 def sent(destination: Destination, job: Job = JOB, timestamp_s: int | None = None) -> dict[str, str]:

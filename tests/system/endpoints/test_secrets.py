@@ -14,14 +14,13 @@ from relay.local.postgres import find_binaries
 from relay.local.sandbox import Sandbox
 from tests.support.endpoints.installation import enable
 from tests.support.installation import Installation
+from tests.support.leaks import forms
 from tests.support.ports import free_port
 from tests.support.postgres import Postgres
 from tests.support.receiver import Arrival, Receiver
-from tests.support.schema.rows import column
-from tests.support.table import Connection, until
+from tests.support.table import Connection, column, until
 from tests.support.telemetry.collector import Collector
 from tests.support.waiting import PATIENCE_S
-from tests.system.credentials.test_leaks import forms
 from tests.system.receivers.hosts import closed
 
 WAYS = ("sql", "cli")

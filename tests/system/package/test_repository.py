@@ -13,8 +13,8 @@ import yaml
 
 from tests.support.build import Built, build, unpack
 from tests.support.pages import ROOT, prose, text
+from tests.support.repository import WORKFLOWS
 
-WORKFLOWS = sorted((ROOT / ".github/workflows").glob("*.yml"))
 REPOSITORY = "https://git.example/team/relay"
 LINK = re.compile(r"\]\(([^)]+)\)")
 

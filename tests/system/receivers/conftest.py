@@ -15,6 +15,7 @@ from relay.local.sandbox import Sandbox
 from tests.support.authority import Authority
 from tests.support.guard import network_guard
 from tests.support.installation import Installation
+from tests.support.ports import one_port, port_of
 from tests.support.postgres import Postgres
 from tests.support.receiver import Receiver, receiving
 from tests.system.receivers import certificates
@@ -27,7 +28,7 @@ from tests.system.receivers.hostile import (
     HostileSettings,
     Receivers,
 )
-from tests.system.receivers.hosts import NAMES, closed, filtering, has_ipv6, named, one_port, port_of
+from tests.system.receivers.hosts import NAMES, closed, filtering, has_ipv6, named
 
 PLAIN: HostileSettings = {f"plain-{number}": {} for number in range(1, 201)}
 IMPATIENT: HostileSettings = {f"impatient-{number}": SHORT_DEADLINE for number in range(1, 11)}

@@ -1,11 +1,9 @@
 """Unresponsive ports, host names that resolve to anything, and destinations that use them."""
 
 import contextlib
-import errno
 import socket
-from collections.abc import AsyncIterator, Iterator, Mapping
+from collections.abc import Iterator, Mapping
 
-from tests.support.receiver import Handler, Receiver
 from tests.system.receivers.hostile import HostileSettings
 
 # The addresses that each name resolves to, in turn; the network guard answers with them.
@@ -29,41 +27,12 @@ def has_ipv6() -> bool:
     return False
 
 
-def one_port(*hosts: str) -> list[socket.socket]:
-    """Returns a listening socket on each of these addresses, all with the same port."""
-    while True:
-        with contextlib.ExitStack() as stack:
-            sockets = [stack.enter_context(_listening(hosts[0], 0))]
-            try:
-                sockets += [stack.enter_context(_listening(host, port_of(sockets[0]))) for host in hosts[1:]]
-            except OSError as error:
-                if error.errno != errno.EADDRINUSE:
-                    raise
-                continue
-            stack.pop_all()
-            return sockets
-
-
-def port_of(listener: socket.socket) -> int:
-    port: int = listener.getsockname()[1]
-    return port
-
-
 @contextlib.contextmanager
 def filtering(listener: socket.socket) -> Iterator[None]:
     """Fill the socket's queue, so that it ignores connections like a firewall that drops packets."""
     listener.listen(0)
     with socket.socket(listener.family) as only_guest:
         only_guest.connect(listener.getsockname())
-        yield
-
-
-@contextlib.asynccontextmanager
-async def serving(handler: Handler, *listeners: socket.socket) -> AsyncIterator[None]:
-    """Runs `handler` for each connection to these sockets, which stay open afterwards."""
-    async with contextlib.AsyncExitStack() as stack:
-        for listener in listeners:
-            await stack.enter_async_context(Receiver(handler=handler, listener=listener.dup()))
         yield
 
 
@@ -95,7 +64,3 @@ def named(ports: Mapping[str, int]) -> HostileSettings:
 def _at(host: str, port: object = "{port}", **settings: object) -> dict[str, object]:
     patient = {"insecure_http": True, "connect_timeout_s": 10, "deadline_s": 15}
     return {"url": f"http://{host}:{port}/hook", **patient, **settings}
-
-
-def _listening(host: str, port: int) -> socket.socket:
-    return socket.create_server((host, port), family=socket.AF_INET6 if ":" in host else socket.AF_INET)

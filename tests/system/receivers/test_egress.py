@@ -14,8 +14,9 @@ import pytest
 from relay.http.sender import Sender
 from relay.model.delivery import Answer, ErrorClass, Fault
 from relay.model.destination import Destination
-from tests.support.receiver import HEADERS, Connection, keep_answering
-from tests.system.receivers.hosts import has_ipv6, one_port, port_of, serving
+from tests.support.ports import one_port, port_of
+from tests.support.receiver import HEADERS, Connection, keep_answering, serving
+from tests.system.receivers.hosts import has_ipv6
 
 pytestmark = pytest.mark.linux
 

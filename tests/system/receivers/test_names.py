@@ -7,9 +7,10 @@ import socket
 
 import pytest
 
-from tests.support.receiver import OK, Connection, answering, keep_answering
+from tests.support.ports import port_of
+from tests.support.receiver import OK, Connection, answering, keep_answering, serving
 from tests.system.receivers.hostile import Receivers
-from tests.system.receivers.hosts import filtering, has_ipv6, port_of, serving
+from tests.system.receivers.hosts import filtering, has_ipv6
 
 pytestmark = pytest.mark.linux
 

@@ -16,11 +16,11 @@ from relay.http.tls_context import why_slow
 from tests.support import receiver as raw
 from tests.support.authority import Authority
 from tests.support.endpoints.installation import KEY, SECTION
+from tests.support.handshakes import answer_and_close
 from tests.support.installation import Installation, Replica
 from tests.support.ports import free_port
 from tests.support.table import Connection, value
 from tests.support.waiting import PATIENCE_S
-from tests.unit.http.test_handshakes import answer_and_close
 
 pytestmark = pytest.mark.rest
 

@@ -18,9 +18,10 @@ from relay.operator.endpoints.portal_links import PortalSessions
 from relay.web.portal.app import CONNECTIONS
 from tests.support.configuration import named
 from tests.support.endpoints.installation import SECTION, enable
-from tests.support.endpoints.rows import job, rows
+from tests.support.endpoints.rows import job
 from tests.support.installation import Installation, Replica
 from tests.support.ports import free_port
+from tests.support.table import rows
 from tests.support.waiting import PATIENCE_S
 from tests.support.web.portal import BASE, ORIGIN, Customer, Site, customer_of, event, text
 

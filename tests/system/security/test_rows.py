@@ -8,8 +8,8 @@ from psycopg import errors
 
 from tests.support.installation import Installation, Replica
 from tests.support.raw_requests import Wire, differences
-from tests.support.schema.rows import column, insert, subscribe, value
-from tests.support.table import Connection
+from tests.support.schema.rows import insert, subscribe
+from tests.support.table import Connection, column, value
 
 SQL_TEXT = "'); DROP TABLE outbox.job; --"
 BREAKS = "a\r\nX-Injected: 1\r\n\r\nPOST /admin HTTP/1.1\r\n"

@@ -7,23 +7,20 @@ tests/unit/config/test_secrets.py covers configuration errors and repr.
 import asyncio
 import json
 
-import httpx
 from aiohttp import web
 from psycopg.conninfo import make_conninfo
 
 from tests.support.installation import Installation
+from tests.support.leaks import ADMIN_TOKEN, INSERT, read_pages
 from tests.support.ports import free_port
 from tests.support.receiver import Arrival, Receiver
-from tests.support.schema.rows import column
-from tests.support.table import Connection, until
-from tests.support.waiting import PATIENCE_S
-from tests.support.web.dashboard import form_token, log_in
+from tests.support.table import Connection, column, until
 
 SECRETS = {
     "SIGNING": "whsec_" + "c2lnbmluZy1z" * 3,
     "HEADER": "Bearer token-of-a-header-0123456789",
     "PROXY": "http://user:password-of-the-proxy@127.0.0.1:1",
-    "ADMIN": "token-of-an-admin-0123456789",
+    "ADMIN": ADMIN_TOKEN,
     "VIEWER": "token-of-a-viewer-0123456789",
     "RELAY_WEB_WAKE_TOKEN": "token-that-wakes-0123456789",
 }
@@ -34,10 +31,6 @@ NEVER = [
     *(text.split()[-1].removeprefix("whsec_") for name, text in SECRETS.items() if name != "PROXY"),
     "password-of-the-proxy", *PASSWORDS.values(), COLLECTOR,
 ]  # fmt: skip
-INSERT = """
-INSERT INTO outbox.job (destination, topic, payload)
-SELECT name, 't', '{}' FROM unnest(%s::text[]) name
-"""
 # A producer cannot insert this row: its header has a line break, which crashes the attempt.
 CRASHES = """
 INSERT INTO outbox.job (destination, topic, payload, headers, claims)
@@ -47,8 +40,6 @@ VERBS = (
     ("check",), ("status", "--json"), ("dead", "list", "--json"), ("operations",), ("ping", "echo"),
     ("ping", "tunnel", "--json"),
 )  # fmt: skip
-PAGES = ("/metrics", "/admin/", "/admin/dead", "/admin/operations", "/admin/destinations/echo")
-API = ("status", "traffic", "dead", "operations")
 
 
 async def repeat(arrival: Arrival) -> web.StreamResponse:
@@ -87,25 +78,6 @@ def configure(installation: Installation, receiver: Receiver, port: int) -> list
     return list(destinations)
 
 
-async def read(origin: str, jobs: list[int]) -> list[str]:
-    """Returns the responses of the dashboard and the API to an administrator."""
-    said = []
-    token = {"Authorization": f"Bearer {SECRETS['ADMIN']}"}
-    async with httpx.AsyncClient(base_url=origin, headers={"Origin": origin}, timeout=PATIENCE_S) as browser:
-        said.append((await browser.post("/admin/login", data={"token": SECRETS["ADMIN"]})).text)
-        assert (await log_in(browser, SECRETS["ADMIN"])).status_code == 303
-        assert form_token(await browser.get("/admin/"))
-        for page in (*PAGES, *(f"/admin/jobs/{job}" for job in jobs)):
-            answer = await browser.get(page)
-            assert answer.status_code == 200, page
-            said.append(answer.text + str(answer.headers))
-        for path in (*API, *(f"jobs/{job}" for job in jobs)):
-            answer = await browser.get(f"/admin/api/v1/{path}", headers=token)
-            assert answer.status_code == 200, path
-            said.append(answer.text)
-    return said
-
-
 async def test_no_output_of_the_relay_contains_a_secret(
     installation: Installation, receiver: Receiver, connection: Connection
 ) -> None:
@@ -118,7 +90,7 @@ async def test_no_output_of_the_relay_contains_a_secret(
     replica = await installation.start()
     await until(connection, "SELECT count(*) = 0 FROM outbox.job WHERE status <> 'dead'")
     jobs = await column(connection, "SELECT id FROM outbox.job ORDER BY id")
-    said = await read(f"http://127.0.0.1:{port}", jobs)
+    said = await read_pages(f"http://127.0.0.1:{port}", jobs)
     shown = (("job", "show", str(jobs[0])), ("job", "show", str(jobs[-1]), "--json"))
     for done in await asyncio.gather(*(installation.command(*verb) for verb in (*VERBS, *shown))):
         said.append(done.output + done.error)

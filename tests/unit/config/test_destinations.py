@@ -17,8 +17,7 @@ from relay.config.errors import OWN_KEYS
 from relay.config.resolve import file_digest
 from relay.config.warnings import overlaps
 from relay.model import destination as model
-from tests.integration.telemetry.metrics.test_cost import cpu_us
-from tests.support.calls import calls
+from tests.support.calls import calls, cpu_us
 from tests.support.loading import Load, Refused
 
 

@@ -3,9 +3,8 @@
 from pathlib import Path
 
 from relay.config import load, warnings
+from tests.support.repository import ROOT
 from tools.generators.reference import PAGE, everyday, reference
-
-ROOT = Path(__file__).parents[3]
 
 
 def test_the_reference_page_is_up_to_date() -> None:

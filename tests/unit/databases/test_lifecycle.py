@@ -7,7 +7,6 @@ import math
 import random
 import re
 from dataclasses import dataclass
-from pathlib import Path
 from typing import get_args
 
 import pytest
@@ -16,6 +15,7 @@ from relay.databases.lifecycle import CHECK_S, Load, Serving, State, Work
 from relay.databases.server_limits import Server
 from relay.databases.waitlist import Waitlist
 from relay.engine.flow.flow_control import FlowControl
+from tests.support.repository import ROOT
 
 STEP_S = CHECK_S
 NEVER_S = 1e9
@@ -266,7 +266,7 @@ def test_a_stop_ends_every_state_and_knows_of_every_unfinished_job(seed):
 
 
 def test_the_design_page_has_a_row_for_each_state():
-    page = (Path(__file__).parents[3] / "docs/design/databases.md").read_text()
+    page = (ROOT / "docs/design/databases.md").read_text()
     table = page.partition("## The states of a database")[2].partition("\n## ")[0]
 
     assert tuple(re.findall(r"^\| `(\w+)` \|", table, re.MULTILINE)) == get_args(State)

@@ -7,19 +7,8 @@ from hypothesis import strategies as st
 from relay.engine.deliver.outcome import decide
 from relay.model.delivery import Answer, ErrorClass, Fault, Job, Settlement
 from relay.model.destination import Destination, RetryPolicy
+from tests.support.samples import JOB
 
-JOB = Job(
-    id=7,
-    destination="shop",
-    topic="order.paid",
-    entity_key="order-42",
-    idempotency_key="k",
-    content_type="application/json",
-    body=b"{}",
-    headers={},
-    attempts=1,
-    claims=1,
-)
 SHOP = Destination("shop", "https://shop.test/")
 REFUSED = Fault(ErrorClass.CONNECT, "connection refused")
 

@@ -22,25 +22,19 @@ from relay.http.tls import handshake_pace, protocol
 from relay.http.tls.handshake_pace import MOST_IN_A_TURN
 from relay.model.delivery import Answer, AttemptResult, ErrorClass, Fault, Result, Settlement
 from relay.model.destination import Destination, OAuth2, Tenancy, Tls
-from tests.integration.telemetry.traces.test_sampling import job
 from tests.support import clock
 from tests.support.authority import Authority
+from tests.support.handshakes import answer_and_close
 from tests.support.receiver import HEADERS, Connection, Handler, keep_answering, receiving
+from tests.support.samples import traced_job
 
 T = TypeVar("T")
 
-LAST = b"HTTP/1.1 200 OK\r\nConnection: close\r\nContent-Length: %d\r\n\r\n%b"
-TOKEN = b'{"access_token": "abc"}'
 # The tests skip `WAIT_S`, which leaves a stall about 15 s until a request reaches either its deadline or `MOST_S`.
 DEADLINE_S, WAIT_S = 15.0, 16.0
 NEVER_S = 1e6
 
 skip_time = clock.skip_time
-
-
-async def answer_and_close(connection: Connection) -> None:
-    await connection.request()
-    await connection.write(LAST % (len(TOKEN), TOKEN))
 
 
 class Site:
@@ -226,7 +220,7 @@ async def test_a_peer_that_drips_its_handshake_does_not_escape_the_timeout(sende
 
 
 async def test_a_job_is_released_before_its_wait_would_outlast_its_lease(slow: Callable, site: Site) -> None:
-    destination, claimed = site.destination(), job(1, None)
+    destination, claimed = site.destination(), traced_job(1, None)
     async with await slow(NEVER_S) as sender:
         deliverer = Deliverer(sender.send, random.Random(1), remaining_s=lambda _job: destination.deadline_s + 4.1)
         result = await deliverer.deliver(claimed, destination)
@@ -237,7 +231,7 @@ async def test_a_job_is_released_before_its_wait_would_outlast_its_lease(slow: C
 async def test_the_wait_is_no_part_of_an_attempts_duration_and_lets_its_outcome_linger(slow, site: Site, skip_time):
     async with await slow(WAIT_S) as sender:
         began_s = time.monotonic()
-        attempt = Deliverer(sender.send, random.Random(1)).deliver(job(1, None), site.destination())
+        attempt = Deliverer(sender.send, random.Random(1)).deliver(traced_job(1, None), site.destination())
         settlement = (await after_a_wait(sender, attempt, skip_time)).settlement
     assert settlement.duration_s + WAIT_S < time.monotonic() - began_s
     assert (settlement.status, settlement.linger_s) == ("done", 0.05)

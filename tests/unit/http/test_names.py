@@ -13,8 +13,8 @@ from relay.http.connections import dial, resolver
 from relay.http.sender import Sender
 from relay.model.delivery import Answer, ErrorClass, Fault, Result
 from relay.model.destination import Destination
-from tests.support.receiver import HEADERS, Connection, Handler, Receiver, keep_answering, receiving
-from tests.system.receivers.hosts import one_port, port_of, serving
+from tests.support.ports import one_port, port_of
+from tests.support.receiver import HEADERS, Connection, Handler, Receiver, keep_answering, receiving, serving
 
 
 class Names:

@@ -17,8 +17,8 @@ from relay.model.delivery import Answer, Fault
 from relay.model.destination import Tls
 from tests.support import clock
 from tests.support.authority import Authority
+from tests.support.handshakes import answer_and_close
 from tests.support.receiver import HEADERS, Connection, Receiver, receiving
-from tests.unit.http.test_handshakes import answer_and_close
 from tests.unit.http.test_tls import VERSIONS, client_wanted, send
 
 skip_time = clock.skip_time

@@ -2,7 +2,6 @@ import base64
 import re
 import time
 from dataclasses import replace
-from pathlib import Path
 from typing import get_args
 from urllib.parse import unquote
 
@@ -23,6 +22,7 @@ from relay.rules.requests.headers import (
     valid_tracestate,
 )
 from relay.rules.requests.signing import signature
+from tests.support.repository import ROOT
 
 TRACEPARENT = "00-4bf92f3577b34da6a3ce929d0e0e4736-00f067aa0ba902b7-01"
 JOB = Job(
@@ -291,7 +291,7 @@ def test_a_valid_header_has_no_fault(value: str) -> None:
 
 
 def test_the_trigger_reserves_the_same_headers() -> None:
-    schema = (Path(__file__).parents[3] / "schema" / "insert.sql").read_text()
+    schema = (ROOT / "schema" / "insert.sql").read_text()
     found = re.search(r'like_regex "\^\((.*)\)\$".*\s+THEN .job_headers_leave_reserved_names_alone', schema)
     assert found is not None
     alternatives = set(found[1].split("|"))

@@ -25,9 +25,9 @@ from tests.support.engine.fleets import disagree
 from tests.support.installation import Installation
 from tests.support.pages import ROOT, inline_code, table
 from tests.support.receiver import Arrival, Receiver, status
+from tests.support.samples import EMPTY_CENSUS
 from tests.support.table import Connection
 from tests.support.telemetry.scrape import Scrape, Web
-from tests.unit.endpoints.test_counts import NOTHING
 
 pytestmark = pytest.mark.needs("promtool")
 
@@ -242,7 +242,7 @@ async def test_endpoints_raise_an_alert_only_if_many_fail_at_once(
     assert await finds(tmp_path, series, {alerting("RelayEndpointsFailing", by=OF_RELAY): expected}) == ""
     # `relay status`, `relay check` and the overview agree.
     counts = replace(
-        NOTHING, total=active + failing, failing=failing, failing_tenants=tenants, newly_failing_tenants=newly
+        EMPTY_CENSUS, total=active + failing, failing=failing, failing_tenants=tenants, newly_failing_tenants=newly
     )
     assert (outage(counts, 60 * delivered_per_min) is not None) == fires
 

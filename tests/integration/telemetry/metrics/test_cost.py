@@ -1,6 +1,5 @@
 """The calls and the CPU time that counting takes for each delivery. `pytest -s` prints the microseconds."""
 
-import statistics
 import time
 from collections.abc import Callable
 
@@ -11,20 +10,9 @@ from opentelemetry.sdk.metrics.export import InMemoryMetricReader
 from relay.model.claim import Settled
 from relay.model.delivery import Job, Settlement
 from relay.telemetry.tally import Tally
-from tests.support.calls import calls
+from tests.support.calls import calls, cpu_us
 
 BATCH, ROUNDS = 50, 200
-
-
-def cpu_us(work: Callable[[], object], rounds: int) -> float:
-    """Returns the CPU time of one call of `work` in microseconds: the median of five series of `rounds` calls."""
-    tries = []
-    for _ in range(5):
-        began_s = time.process_time()
-        for _ in range(rounds):
-            work()
-        tries.append((time.process_time() - began_s) / rounds * 1e6)
-    return statistics.median(tries)
 
 
 def counting(tally: Tally) -> Callable[[], None]:

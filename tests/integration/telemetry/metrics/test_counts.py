@@ -10,12 +10,12 @@ from aiohttp import web as http
 from relay.telemetry import prometheus
 from relay.telemetry.instruments import DISTRIBUTIONS, INSTRUMENTS
 from relay.telemetry.series import Series
-from tests.integration.cli.conftest import until as until_true
 from tests.integration.telemetry.metrics.replica import at_rest
 from tests.support.installation import Installation
 from tests.support.receiver import Arrival, Receiver
 from tests.support.table import Connection, until
 from tests.support.telemetry.scrape import Scrape, Web
+from tests.support.waiting import eventually
 
 OF_ONE_DATABASE = [each for each in (*INSTRUMENTS, *DISTRIBUTIONS) if not each.name.startswith("relay.database")]
 
@@ -132,7 +132,7 @@ async def test_a_lost_lease_is_counted_when_it_is_renewed(
         )
         return (await web.scrape()).value("relay_leases_lost_total")
 
-    await until_true(lost)
+    await eventually(lost)
     assert await lost() == 1
 
 

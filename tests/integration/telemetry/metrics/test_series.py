@@ -7,8 +7,7 @@ from relay.telemetry.series import Series
 from relay.telemetry.sources import Slots, Sources
 from relay.telemetry.tally import Gauge
 from tests.integration.telemetry.metrics.replica import at_rest, outbox_at_rest, serving
-from tests.integration.telemetry.metrics.test_cost import cpu_us
-from tests.support.calls import calls
+from tests.support.calls import calls, cpu_us
 from tests.support.telemetry.scrape import Scrape
 
 NAMES = ("a", "b", "c")

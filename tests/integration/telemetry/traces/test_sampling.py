@@ -20,6 +20,7 @@ from relay.telemetry.traces import Traces
 from tests.support.installation import Installation
 from tests.support.ports import free_port
 from tests.support.receiver import Arrival, Receiver
+from tests.support.samples import TRACESTATE, traced_job
 from tests.support.table import Connection
 from tests.support.telemetry.collector import Collector
 from tests.support.telemetry.scrape import Web
@@ -28,7 +29,6 @@ TRACE_ID = "4bf92f3577b34da6a3ce929d0e0e4736"
 SPAN_ID = "00f067aa0ba902b7"
 SAMPLED = f"00-{TRACE_ID}-{SPAN_ID}-01"
 UNSAMPLED = f"00-{TRACE_ID}-{SPAN_ID}-00"
-STATE = "congo=t61rcWkgMzE"
 MALFORMED = ["nonsense", "", SAMPLED.upper(), f"00-{'0' * 32}-{SPAN_ID}-01", "ff" + SAMPLED[2:], "x" * 100_000]
 SHOP = Destination("shop", "https://shop.example/")
 
@@ -48,7 +48,8 @@ class Lab:
         """Delivers a job for each of these trace contexts."""
         deliverer = Deliverer(send or self._send, random.Random(1), self._traces)
         return [
-            (await deliverer.deliver(job(number, each), SHOP)).settlement for number, each in enumerate(traceparents)
+            (await deliverer.deliver(traced_job(number, each), SHOP)).settlement
+            for number, each in enumerate(traceparents)
         ]
 
     async def spans(self) -> list[ReadableSpan]:
@@ -59,13 +60,6 @@ class Lab:
     async def _send(self, _destination: Destination, headers: list[tuple[str, str]], *_: object) -> Answer:
         self.sent.append(dict(headers))
         return Answer(self.status, {}, b"")
-
-
-def job(number: int, traceparent: str | None) -> Job:
-    """Returns a claimed job with this trace context."""
-    return Job(
-        number, "shop", "t", None, "key", "application/json", b"{}", {}, 1, 1, traceparent=traceparent, tracestate=STATE
-    )
 
 
 Sampling = Callable[..., Lab]
@@ -129,7 +123,7 @@ async def test_a_child_has_the_headers_that_the_sdk_would_give_it(sampling, pref
     lab = sampling(prefix + sampler, "0.5", continued=True)
     tracer, expected = TracerProvider(shutdown_on_exit=False).get_tracer("test"), []
     for each in producers:
-        span = tracer.start_span("child", propagator.extract({"traceparent": each, "tracestate": STATE}))
+        span = tracer.start_span("child", propagator.extract({"traceparent": each, "tracestate": TRACESTATE}))
         propagator.inject(headers := {}, trace.set_span_in_context(span))
         expected.append(without_span_id(headers))
 
@@ -161,7 +155,7 @@ async def test_the_attempt_has_a_link_to_the_producers_span(sampling: Sampling) 
     [span] = await lab.spans()
     [link] = span.links
     assert (f"{link.context.trace_id:032x}", f"{link.context.span_id:016x}") == (TRACE_ID, SPAN_ID)
-    assert link.context.trace_state.to_header() == STATE
+    assert link.context.trace_state.to_header() == TRACESTATE
     assert span.parent is None
     assert span.context is not None
     assert lab.sent[0]["traceparent"].startswith(f"00-{span.context.trace_id:032x}-{span.context.span_id:016x}-")
@@ -180,7 +174,7 @@ async def test_a_child_continues_the_producers_trace_and_its_sampling(sampling: 
     assert lab.sent[0]["traceparent"] == f"00-{TRACE_ID}-{child.context.span_id:016x}-01"
     assert lab.sent[1]["traceparent"].startswith(f"00-{TRACE_ID}-")
     assert [sampled_flag(headers) for headers in lab.sent] == [True, False, True]
-    assert [headers.get("tracestate") for headers in lab.sent] == [STATE, STATE, None]
+    assert [headers.get("tracestate") for headers in lab.sent] == [TRACESTATE, TRACESTATE, None]
     assert alone.parent is None
 
 

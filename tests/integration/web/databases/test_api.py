@@ -8,11 +8,11 @@ from psycopg import sql
 
 from relay.config.portal_keys import PortalKeys
 from relay.web.admin.openapi import document
-from tests.integration.web.test_authorisation import API
 from tests.support.databases import PASSWORD, connected, silent_server
 from tests.support.endpoints.policy import POLICY
 from tests.support.table import rows
 from tests.support.web.dashboard import ENDPOINTS_TOKEN, TOKENS, Site, site_of
+from tests.support.web.routes import API
 
 NORTH, SOUTH = "/admin/api/v1/databases/north", "/admin/api/v1/databases/south"
 OF_OUTBOX = [(each.method, each.example.removeprefix("/admin/api/v1")) for each in API if "/v1/" in each.example]

@@ -7,10 +7,10 @@ import httpx
 
 from relay.config.portal_keys import PortalKeys
 from tests.integration.web.databases.test_api import HOOK, contents
-from tests.integration.web.test_authorisation import FORMS, LOOK
 from tests.integration.web.test_remedies import buttons, remedies
 from tests.support.endpoints.policy import POLICY
 from tests.support.web.dashboard import TOKENS, Site, form_token, log_in, site_of
+from tests.support.web.routes import FORMS, LOOK
 
 
 def targets(answer: httpx.Response) -> set[str]:

@@ -17,11 +17,11 @@ from relay.web.admin.templating import REFRESH
 from tests.integration.web.databases.test_overview import listed, well
 from tests.integration.web.documents import closed
 from tests.support.databases import silent_server
+from tests.support.samples import ASLEEP, AWAKE
 from tests.support.table import Connection, until
 from tests.support.web.dashboard import TOKENS, directory_of, form_token, log_in, site_of
 from tests.support.web.known import Known
 
-ASLEEP, AWAKE = Rest(asleep=True, seen_age_s=120, next_visit_s=180), Rest(asleep=False, seen_age_s=0, next_visit_s=9)
 QUIET = [Gauge("relay.jobs.unrouted", "", "", 0)]
 _VISITED = """
 WITH registered AS (INSERT INTO outbox.destination (name, topics) VALUES ('billing', '{a}'), ('search', '{a}'))

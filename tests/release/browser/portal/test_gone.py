@@ -6,9 +6,10 @@ from relay.operator.endpoints.portal_links import PortalSessions
 from tests.release.browser.portal.conftest import enter, tab
 from tests.release.browser.portal.test_help_yourself import follow, insert, press, settled
 from tests.support.endpoints.installation import enable
-from tests.support.endpoints.rows import added, rows
+from tests.support.endpoints.rows import added
 from tests.support.ports import free_port
 from tests.support.receiver import accept, status
+from tests.support.table import rows
 from tests.support.web.portal import KEYS, policy
 
 

@@ -14,10 +14,11 @@ from standardwebhooks import Webhook
 from relay.operator.endpoints.portal_links import PortalSessions
 from tests.release.browser.portal.conftest import enter, tab
 from tests.support.endpoints.installation import SECTION
-from tests.support.endpoints.rows import added, rows
+from tests.support.endpoints.rows import added
 from tests.support.installation import SECRET
 from tests.support.ports import free_port
 from tests.support.receiver import accept
+from tests.support.table import rows
 from tests.support.web.portal import KEYS, policy
 
 INSERT = "INSERT INTO outbox.job (tenant, topic, entity_key, idempotency_key, payload) VALUES ('acme', %s, %s, %s, %s)"

@@ -1,0 +1,11 @@
+"""A receiver that closes each connection, so that every request needs a handshake."""
+
+from tests.support.receiver import Connection
+
+LAST = b"HTTP/1.1 200 OK\r\nConnection: close\r\nContent-Length: %d\r\n\r\n%b"
+TOKEN = b'{"access_token": "abc"}'
+
+
+async def answer_and_close(connection: Connection) -> None:
+    await connection.request()
+    await connection.write(LAST % (len(TOKEN), TOKEN))

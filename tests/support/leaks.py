@@ -1,0 +1,46 @@
+"""Where a secret might appear: in each of its encodings, and on any page of a replica."""
+
+import base64
+import json
+from collections.abc import Iterator
+from urllib.parse import quote
+
+import httpx
+
+from tests.support.waiting import PATIENCE_S
+from tests.support.web.dashboard import form_token, log_in
+
+
+def forms(secret: str) -> Iterator[str]:
+    """The secret as text and as programs write it."""
+    data = secret.encode()
+    yield from (secret, data.hex(), quote(secret, safe=""), json.dumps(secret)[1:-1])
+    yield from (base64.b64encode(data).decode().rstrip("="), base64.urlsafe_b64encode(data).decode().rstrip("="))
+
+
+ADMIN_TOKEN = "token-of-an-admin-0123456789"
+INSERT = """
+INSERT INTO outbox.job (destination, topic, payload)
+SELECT name, 't', '{}' FROM unnest(%s::text[]) name
+"""
+PAGES = ("/metrics", "/admin/", "/admin/dead", "/admin/operations", "/admin/destinations/echo")
+API = ("status", "traffic", "dead", "operations")
+
+
+async def read_pages(origin: str, jobs: list[int]) -> list[str]:
+    """Returns the responses of the dashboard and the API to an administrator."""
+    said = []
+    token = {"Authorization": f"Bearer {ADMIN_TOKEN}"}
+    async with httpx.AsyncClient(base_url=origin, headers={"Origin": origin}, timeout=PATIENCE_S) as browser:
+        said.append((await browser.post("/admin/login", data={"token": ADMIN_TOKEN})).text)
+        assert (await log_in(browser, ADMIN_TOKEN)).status_code == 303
+        assert form_token(await browser.get("/admin/"))
+        for page in (*PAGES, *(f"/admin/jobs/{job}" for job in jobs)):
+            answer = await browser.get(page)
+            assert answer.status_code == 200, page
+            said.append(answer.text + str(answer.headers))
+        for path in (*API, *(f"jobs/{job}" for job in jobs)):
+            answer = await browser.get(f"/admin/api/v1/{path}", headers=token)
+            assert answer.status_code == 200, path
+            said.append(answer.text)
+    return said
