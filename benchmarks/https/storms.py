@@ -4,26 +4,28 @@ import asyncio
 import contextlib
 import statistics
 import time
-from collections.abc import AsyncIterator, Callable, Sequence
+from collections.abc import AsyncIterator, Sequence
 from dataclasses import dataclass
 
 import httpx
 
 from benchmarks import cpu
 from benchmarks.counter import arrived, receiver
+from benchmarks.tenants.database import QUIET, Template, Tenants, template
 from benchmarks.tenants.load import EACH_HOST, waits_ms
 from benchmarks.tenants.receivers import receivers
 from benchmarks.tenants.seed import TOPIC, Population
-from benchmarks.tenants.side import PATIENCE_S, QUIET, Side, Template, template
 from benchmarks.tls import Chain
 from relay.local.sandbox import Sandbox
 from tests.support.percentile import p99
 from tests.support.postgres import Postgres
+from tests.support.table import value
+from tests.support.waiting import PATIENCE_S, eventually
 
 HOSTS = 5_000
 IN_FLIGHT = 512
 _QUIET_PER_S = 50
-_CALM_S = 3.0
+_CALM_JOBS = 3 * _QUIET_PER_S
 _WATCHED_EVERY_S = 0.25
 _BACKLOG = "INSERT INTO outbox.job (topic, payload) SELECT 'storm.paid', '{}' FROM generate_series(1, %(jobs)s)"
 _AGES = """
@@ -74,18 +76,17 @@ class Storms:
         async with self.template.copy() as side, client:
             await side.start()
             await _check_health(client, side)
-            assert side.replica is not None
-            await waits_ms(side, [QUIET], _QUIET_PER_S, until=_after(0.2))  # opens its connection
-            [calm_ms] = await waits_ms(side, [QUIET], _QUIET_PER_S, until=_after(_CALM_S))
+            await waits_ms(side, [QUIET], _QUIET_PER_S, until=lambda jobs: jobs >= 10)  # opens its connection
+            [calm_ms] = await waits_ms(side, [QUIET], _QUIET_PER_S, until=lambda jobs: jobs >= _CALM_JOBS)
             await asyncio.to_thread(arrived, url, forget=True)
-            began_s, before_s = time.monotonic(), cpu.process_s(side.replica.pid)
+            began_s, before_s = time.monotonic(), cpu.process_s(side.replica.process.pid)
             await side.connection.execute(insert.encode(), {"jobs": jobs, "first": 0, "topic": TOPIC})
             watch = _Watch()
             watching = asyncio.create_task(watch.until_arrived(client, side, url, jobs))
-            [storm_ms] = await waits_ms(side, [QUIET], _QUIET_PER_S, until=watching.done)
+            [storm_ms] = await waits_ms(side, [QUIET], _QUIET_PER_S, until=lambda _: watching.done())
             await watching
-            spent_s = cpu.process_s(side.replica.pid) - before_s
-            failed = await side.value(_FAILED)
+            spent_s = cpu.process_s(side.replica.process.pid) - before_s
+            failed = await value(side.connection, _FAILED)
         return Weather(
             p99_ms=round(p99(storm_ms), 1),
             calm_p99_ms=round(p99(calm_ms), 1),
@@ -95,7 +96,7 @@ class Storms:
             oldest_beat_s=round(max(watch.beats_s), 1),
             shortest_lease_s=round(min(watch.leases_s), 1),
             memory_mib=round(side.peak_mib),
-            lost=jobs - watch.arrived + side.expected - side.ledger.arrived,
+            lost=jobs - watch.arrived + side.ledger.counts()["lost"],
             failed=failed,
         )
 
@@ -109,23 +110,24 @@ class _Watch:
         self.beats_s: list[float] = []
         self.leases_s: list[float] = []
 
-    async def until_arrived(self, client: httpx.AsyncClient, side: Side, url: str, jobs: int) -> None:
+    async def until_arrived(self, client: httpx.AsyncClient, side: Tenants, url: str, jobs: int) -> None:
         """Returns when all jobs have arrived, or none has for a long time."""
-        counting = asyncio.create_task(self._count(url, jobs))
+        counting = asyncio.create_task(
+            eventually(lambda: self._is_over(url, jobs), within_s=None, every_s=_WATCHED_EVERY_S)
+        )
         while not counting.done():
             self.health_checks_ms.append(await _check_health(client, side))
-            beat_s, lease_s = await side.value(_AGES)
+            beat_s, lease_s = await value(side.connection, _AGES)
             self.beats_s.append(beat_s)
             self.leases_s += [lease_s] * (lease_s is not None)
             await asyncio.wait([counting], timeout=_WATCHED_EVERY_S)
         await counting
 
-    async def _count(self, url: str, jobs: int) -> None:
-        while self.arrived < jobs and time.monotonic() < self.last_s + PATIENCE_S:
-            await asyncio.sleep(_WATCHED_EVERY_S)
-            _, keys = await asyncio.to_thread(arrived, url)
-            if keys > self.arrived:
-                self.arrived, self.last_s = keys, time.monotonic()
+    async def _is_over(self, url: str, jobs: int) -> bool:
+        _, keys = await asyncio.to_thread(arrived, url)
+        if keys > self.arrived:
+            self.arrived, self.last_s = keys, time.monotonic()
+        return self.arrived >= jobs or time.monotonic() > self.last_s + PATIENCE_S
 
 
 @contextlib.asynccontextmanager
@@ -147,13 +149,8 @@ def typical(turns: Sequence[Weather]) -> Weather:
     )
 
 
-async def _check_health(client: httpx.AsyncClient, side: Side) -> float:
+async def _check_health(client: httpx.AsyncClient, side: Tenants) -> float:
     """Returns the milliseconds that a health check takes."""
     asked_s = time.monotonic()
     (await client.get(f"http://127.0.0.1:{side.port}/livez")).raise_for_status()
     return 1000 * (time.monotonic() - asked_s)
-
-
-def _after(seconds: float) -> Callable[[], bool]:
-    until_s = time.monotonic() + seconds
-    return lambda: time.monotonic() > until_s

@@ -1,4 +1,4 @@
-"""What must not cost more among many endpoints: an INSERT, a start, `relay status`, a scrape, and an idle replica."""
+"""What many endpoints add to an INSERT, a start, `relay status`, a scrape, and an idle replica."""
 
 import asyncio
 import json
@@ -11,10 +11,12 @@ import httpx
 import psycopg
 
 from benchmarks import cpu, insert
+from benchmarks.comparison import Comparison, by_turns, of_turns
 from benchmarks.jobs import PAYLOAD
-from benchmarks.tenants.figures import Figure, of_turns
-from benchmarks.tenants.plan import Plan, by_turns
-from benchmarks.tenants.side import QUIET, Side, addressed
+from benchmarks.tenants.database import QUIET, Tenants, addressed
+from benchmarks.tenants.plan import Plan
+from tests.support.table import value
+from tests.support.waiting import eventually
 
 _INSERT = "INSERT INTO outbox.job (tenant, topic, entity_key, payload) VALUES (%s, %s, %s, %s)"
 _INSERT_BY_TOPIC = "INSERT INTO outbox.job (topic, entity_key, payload) VALUES (%s, %s, %s)"
@@ -34,20 +36,20 @@ _SAMPLED = b"relay_table_dead_rows"
 _SETTLING_S = 5.0
 
 
-async def inserts(_plan: Plan, case: Side, _baseline: Side) -> list[Figure]:
+async def inserts(_plan: Plan, case: Tenants, _baseline: Tenants) -> list[Comparison]:
     """The backend's CPU time for a row with a commit of its own, as in `benchmarks.insert`. No replica runs."""
     cost = await asyncio.to_thread(_insert_cost, case)
     rows = (1 + _INSERT_TURNS) * _ROWS_A_TURN
     # A fault in routing does not fail the INSERT, and would be measured as a cheap route.
-    routed = await case.value(_ROUTED)
+    routed = await value(case.connection, _ROUTED)
     assert routed == {"endpoint": rows, QUIET: rows}, json.dumps(routed)
-    return [Figure("insert", cost.us, cost.other_us, cost.ratio)]
+    return [Comparison("insert", "µs", cost.us, cost.other_us, cost.ratio)]
 
 
-def _insert_cost(side: Side) -> insert.Cost:
+def _insert_cost(side: Tenants) -> insert.Cost:
     entities = (f"inserted-{number}" for number in count())
     tenants = cycle([addressed(f"solo-{number}") for number in range(side.population.solos)])
-    with psycopg.connect(side.dsn, autocommit=True) as connection:
+    with psycopg.connect(side.installation.dsn, autocommit=True) as connection:
         connection.execute(
             "SET synchronous_commit = off; SET pg_stat_statements.track = none; SET ROLE outbox_producer"
         )
@@ -72,59 +74,60 @@ def _insert_cost(side: Side) -> insert.Cost:
             os.sched_setaffinity(0, cores)
 
 
-async def starts(plan: Plan, case: Side, baseline: Side) -> list[Figure]:
+async def starts(plan: Plan, case: Tenants, baseline: Tenants) -> list[Comparison]:
     """The time from the start of the process to its first delivery to an endpoint."""
 
-    async def start_s(side: Side, _turn: int) -> float:
+    async def start_s(side: Tenants, _turn: int) -> float:
         await side.stop()
         began_s = time.monotonic()
         await side.start()
         return time.monotonic() - began_s
 
-    return [of_turns("start", await by_turns(case, baseline, plan.process_turns, start_s))]
+    return [of_turns("start", "s", await by_turns(case, baseline, plan.process_turns, start_s))]
 
 
-async def statuses(plan: Plan, case: Side, baseline: Side) -> list[Figure]:
+async def statuses(plan: Plan, case: Tenants, baseline: Tenants) -> list[Comparison]:
     """The time that `relay status` takes."""
 
-    async def status_s(side: Side, _turn: int) -> float:
+    async def status_s(side: Tenants, _turn: int) -> float:
         began_s = time.monotonic()
-        await side.command("status")
+        await side.installation.succeed("status")
         return time.monotonic() - began_s
 
-    return [of_turns("status", await by_turns(case, baseline, plan.process_turns, status_s))]
+    return [of_turns("status", "s", await by_turns(case, baseline, plan.process_turns, status_s))]
 
 
-async def scrapes(_plan: Plan, case: Side, baseline: Side) -> list[Figure]:
+async def scrapes(_plan: Plan, case: Tenants, baseline: Tenants) -> list[Comparison]:
     """The time of a scrape, once the replica has sampled the gauges."""
     async with httpx.AsyncClient(trust_env=False, timeout=60) as client:
 
-        async def scraped(side: Side) -> bytes:
+        async def scraped(side: Tenants) -> bytes:
             return (await client.get(f"http://127.0.0.1:{side.port}/metrics")).raise_for_status().content
 
-        async def scrape_ms(side: Side, _turn: int) -> float:
+        async def is_sampled(side: Tenants) -> bool:
+            return _SAMPLED in await scraped(side)
+
+        async def scrape_ms(side: Tenants, _turn: int) -> float:
             began_s = time.monotonic()
             await scraped(side)
             return 1000 * (time.monotonic() - began_s)
 
         for side in (case, baseline):
             await side.start()
-            async with asyncio.timeout(60):
-                while _SAMPLED not in await scraped(side):
-                    await asyncio.sleep(0.1)
-        return [of_turns("scrape", await by_turns(case, baseline, _SCRAPES, scrape_ms))]
+            await eventually(partial(is_sampled, side), every_s=0.1)
+        return [of_turns("scrape", "ms", await by_turns(case, baseline, _SCRAPES, scrape_ms))]
 
 
-async def idle(plan: Plan, case: Side, baseline: Side) -> list[Figure]:
+async def idle(plan: Plan, case: Tenants, baseline: Tenants) -> list[Comparison]:
     """The statements of two running replicas that get no job. The broken endpoints get their probes meanwhile."""
 
-    async def per_minute(side: Side) -> float:
+    async def per_minute(side: Tenants) -> float:
         await asyncio.sleep(_SETTLING_S)
-        before, began_s = await side.value(_STATEMENTS), time.monotonic()
+        before, began_s = await value(side.connection, _STATEMENTS), time.monotonic()
         await asyncio.sleep(plan.idle_s)
-        return 60 * (await side.value(_STATEMENTS) - before) / (time.monotonic() - began_s)
+        return 60 * (await value(side.connection, _STATEMENTS) - before) / (time.monotonic() - began_s)
 
     for side in (case, baseline):
         await side.connection.execute("CREATE EXTENSION IF NOT EXISTS pg_stat_statements")
     ours, other = await asyncio.gather(per_minute(case), per_minute(baseline))
-    return [of_turns("idle_statements", [(ours, other)])]
+    return [of_turns("idle_statements", "/min", [(ours, other)])]

@@ -4,7 +4,11 @@ import base64
 import hashlib
 import hmac
 import json
-from dataclasses import dataclass, field
+
+from benchmarks.ledger import Job, Ledger
+
+# The scope of a job is an entity at one receiver.
+_ONE_LANE = b""
 
 
 def key_of(path: str) -> bytes:
@@ -17,37 +21,31 @@ def secret_of(path: str) -> str:
     return "whsec_" + base64.b64encode(key_of(path)).decode()
 
 
-@dataclass
-class Ledger:
-    """The requests of one replica. A payload has its `owner`, its `entity`, and `n`, which rises within the entity.
+def job_at(path: str, entity: str, n: int = 0) -> Job:
+    """The copy of an event for the receiver at `path`."""
+    return f"{path} {entity}", n
 
-    A request has `leaked` if it has another owner's payload, or is not signed with the secret of its path. `arrived`
-    counts each other job once, and `at_s` has the time of each entity's last one.
+
+class TenantLedger(Ledger):
+    """A payload has its `owner`, its `entity`, and `n`, which rises within the entity.
+
+    A request has `leaked` if it has another owner's payload, or is not signed with the secret of its path.
     """
 
-    arrived: int = 0
-    leaked: int = 0
-    inversions: int = 0
-    last_s: float = 0.0
-    at_s: dict[str, float] = field(default_factory=dict)
-    _lanes: dict[tuple[str, str], list[int]] = field(default_factory=dict)
+    def __init__(self) -> None:
+        super().__init__()
+        self.leaked = 0
 
-    def has(self, path: str, entity: str, n: int) -> bool:
-        """Whether this job has arrived."""
-        return n in self._lanes.get((path, entity), ())
+    def counts(self) -> dict[str, int]:
+        return {**super().counts(), "leaked": self.leaked}
 
-    def record(self, path: str, headers: dict[bytes, bytes], body: bytes, now_s: float) -> None:
+    def take(self, path: str, headers: dict[bytes, bytes], body: bytes, at_s: float) -> None:
         """Takes note of a request that is accepted. The names of `headers` are in lower case."""
         event = json.loads(body)
-        if event["owner"] != path.split("/")[1] or not _is_signed(path, headers, body):
+        if event["owner"] == path.split("/")[1] and _is_signed(path, headers, body):
+            self.record(job_at(path, event["entity"], event["n"]), _ONE_LANE, at_s)
+        else:
             self.leaked += 1
-            return
-        lane = self._lanes.setdefault((path, event["entity"]), [])
-        self.inversions += bool(lane) and event["n"] < max(lane)
-        if event["n"] not in lane:
-            lane.append(event["n"])
-            self.arrived += 1
-            self.last_s = self.at_s[event["entity"]] = now_s
 
 
 def _is_signed(path: str, headers: dict[bytes, bytes], body: bytes) -> bool:

@@ -4,14 +4,17 @@ import asyncio
 import signal
 import time
 from collections.abc import Callable, Sequence
-from itertools import count
 
 from benchmarks import cpu
-from benchmarks.tenants.figures import Figure, of_turns
-from benchmarks.tenants.plan import Plan, by_turns
+from benchmarks.comparison import Comparison, by_turns, of_turns
+from benchmarks.ledger import Job, singles
+from benchmarks.tenants.database import BUSY, QUIET, Tenants, addressed, path_of
+from benchmarks.tenants.ledger import job_at
+from benchmarks.tenants.plan import Plan
 from benchmarks.tenants.seed import TOPIC, without_triggers
-from benchmarks.tenants.side import BUSY, PATIENCE_S, QUIET, Side, addressed
 from tests.support.percentile import p99
+from tests.support.table import rows
+from tests.support.waiting import PATIENCE_S
 
 _BUSY_TENANT, _QUIET_TENANT = "t-1", "solo-1"
 _QUIET_PER_S = 100
@@ -50,120 +53,129 @@ INSERT INTO outbox.job (topic, entity_key, payload)
 SELECT %(topic)s, 'news-' || n, json_build_object('owner', %(owner)s::text, 'entity', 'news-' || n, 'n', 0)
   FROM generate_series(%(first)s::integer, %(first)s::integer + %(jobs)s::integer - 1) AS n
 """
-_WAITING = """
-SELECT count(*) FROM outbox.job WHERE status IN ('pending', 'blocked') AND (destination = %s OR tenant = %s)
-"""
-_RUNNING = """
+_JOBS_OF_BACKLOG = """
 SELECT format('/%%s/%%s', j.payload ->> 'owner', coalesce(e.slot, 0)), j.entity_key, (j.payload ->> 'n')::integer
   FROM outbox.job j
   LEFT JOIN outbox.endpoint e ON e.name = j.destination
- WHERE j.status = 'running' AND (j.destination = %s OR j.tenant = %s)
+ WHERE j.status = ANY (%s) AND (j.destination = %s OR j.tenant = %s)
 """
 
 
-async def deliveries(plan: Plan, case: Side, baseline: Side) -> list[Figure]:
+async def deliveries(plan: Plan, case: Tenants, baseline: Tenants) -> list[Comparison]:
     """Each turn commits jobs for its share of the tenants, and as many, in the same lanes, for one destination."""
 
-    async def per_s(side: Side, turn: int) -> float:
+    async def per_s(side: Tenants, turn: int) -> float:
         share = plan.population.tenants // plan.turns
         tenants = range(turn * share, (turn + 1) * share)
         events = [(each, n) for n in range(_LANE) for each in tenants if not n or not each % _LANE_EVERY]
-        jobs = [(BUSY, f"{each}-{copy}", n) for each, n in events for copy in range(plan.population.answering(each))]
-        rows = [(f"t-{each}", "order", n) for each, n in events] if side is case else jobs
-        columns = dict(zip(("owners", "entities", "numbers"), map(list, zip(*rows, strict=True)), strict=True))
-        await side.connection.execute(_SPREAD, {**addressed(rows[0][0]), **columns})
+        copies = [(each, slot, n) for each, n in events for slot in plan.population.answering(each)]
+        if side is case:
+            inserted = [(f"t-{each}", "order", n) for each, n in events]
+            side.ledger.expect(job_at(f"/t-{each}/{slot}", "order", n) for each, slot, n in copies)
+        else:
+            inserted = [(BUSY, f"{each}-{slot}", n) for each, slot, n in copies]
+            side.ledger.expect(job_at(path_of(BUSY), entity, n) for _, entity, n in inserted)
+        owners, entities, numbers = map(list, zip(*inserted, strict=True))
+        columns = {"owners": owners, "entities": entities, "numbers": numbers}
+        await side.connection.execute(_SPREAD, {**addressed(owners[0]), **columns})
         began_s = time.monotonic()
-        side.expected += len(jobs)
-        await side.until(lambda: side.ledger.arrived >= side.expected)
+        await side.ledger.drained()
         assert side.ledger.last_s > began_s, "no job has arrived"
-        return len(jobs) / (side.ledger.last_s - began_s)
+        return len(copies) / (side.ledger.last_s - began_s)
 
     await asyncio.gather(case.start(), baseline.start())
-    return [of_turns("deliveries", await by_turns(case, baseline, plan.turns, per_s))]
+    return [of_turns("deliveries", "/s", await by_turns(case, baseline, plan.turns, per_s))]
 
 
-async def backlog(plan: Plan, case: Side, baseline: Side) -> list[Figure]:
+async def backlog(plan: Plan, case: Tenants, baseline: Tenants) -> list[Comparison]:
     """A tenant with five endpoints drains a backlog, or a destination does. A replica is frozen between its turns."""
 
-    async def prepare(side: Side, owner: str) -> None:
+    async def prepare(side: Tenants, owner: str) -> None:
         await without_triggers(side.connection, _BACKLOG, **addressed(owner), jobs=plan.backlog)
-        side.expected += plan.backlog
+        jobs = await _jobs_of_backlog(side, "pending")
+        assert len(jobs) == plan.backlog
+        side.ledger.expect(jobs)
         await side.start()
-        assert await side.until(lambda: side.ledger.arrived > 500), "the backlog does not drain"
-        _signal(side, signal.SIGSTOP)
+        assert await side.ledger.until(lambda: side.ledger.arrived > 500), "the backlog does not drain"
+        side.replica.signal(signal.SIGSTOP)
 
-    async def p99s_ms(side: Side, _turn: int) -> list[float]:
-        _signal(side, signal.SIGCONT)
+    async def p99s_ms(side: Tenants, _turn: int) -> list[float]:
+        side.replica.signal(signal.SIGCONT)
         await asyncio.sleep(_THAWING_S)
         owners = (QUIET, _QUIET_TENANT) if side is case else (QUIET,)
         # On a fast machine a turn ends early, so that the backlog lasts for all of them.
         found = await _p99s_ms(side, owners, plan.turn_s, most_arrivals=plan.backlog // (2 * plan.turns))
-        _signal(side, signal.SIGSTOP)
+        side.replica.signal(signal.SIGSTOP)
         return found
 
     await asyncio.gather(prepare(case, _BUSY_TENANT), prepare(baseline, BUSY))
-    before = [side.ledger.arrived - side.expected for side in (case, baseline)]
+    before = [side.ledger.awaited for side in (case, baseline)]
     turns = await by_turns(case, baseline, plan.turns, p99s_ms)
     drained = []
     for side, earlier in zip((case, baseline), before, strict=True):
         await side.stop()
-        waiting = await side.value(_WAITING, BUSY, _BUSY_TENANT)
-        drained.append(side.ledger.arrived - side.expected - earlier)
-        assert waiting > 0, "the backlog ran out during the measurement"
+        waiting = await _jobs_of_backlog(side, "pending", "blocked")
+        drained.append(earlier - side.ledger.awaited)
+        assert waiting, "the backlog ran out during the measurement"
         assert drained[-1] > 0, "the backlog stood still during the measurement"
-        running = await (await side.connection.execute(_RUNNING, (BUSY, _BUSY_TENANT))).fetchall()
-        side.expected -= waiting + sum(not side.ledger.has(*job) for job in running)
+        side.ledger.excuse(waiting + await _jobs_of_backlog(side, "running"))
     print(f"  drained meanwhile: {drained[0]} jobs of the tenant, {drained[1]} of the destination", flush=True)
     return [
-        of_turns("quiet_tenant_p99", [(tenant, other) for (_, tenant), (other,) in turns]),
-        of_turns("quiet_destination_p99", [(destination, other) for (destination, _), (other,) in turns]),
+        of_turns("quiet_tenant_p99", "ms", [(tenant, other) for (_, tenant), (other,) in turns]),
+        of_turns("quiet_destination_p99", "ms", [(destination, other) for (destination, _), (other,) in turns]),
     ]
 
 
-async def hosts(plan: Plan, case: Side, baseline: Side) -> list[Figure]:
+async def hosts(plan: Plan, case: Tenants, baseline: Tenants) -> list[Comparison]:
     """Each turn commits one event for its share of the hosts, and as many for a destination that closes connections.
 
     The receivers in this process need as long for a handshake as the replica, so the figure is CPU time and not a rate.
     """
 
-    async def ms_a_job(side: Side, turn: int) -> float:
-        assert side.replica is not None
-        jobs, before_s = plan.hosts // plan.turns, cpu.process_s(side.replica.pid)
-        insert, target = (EACH_HOST, {"topic": TOPIC}) if side is case else (_ONE_HOST, addressed(BUSY))
-        await side.connection.execute(insert, {**target, "first": turn * jobs, "jobs": jobs})
-        side.expected += jobs
-        await side.until(lambda: side.ledger.arrived >= side.expected)
-        return 1000 * (cpu.process_s(side.replica.pid) - before_s) / jobs
+    async def ms_a_job(side: Tenants, turn: int) -> float:
+        jobs, pid = plan.hosts // plan.turns, side.replica.process.pid
+        numbers = range(turn * jobs, (turn + 1) * jobs)
+        if side is case:
+            insert, target = EACH_HOST, {"topic": TOPIC}
+            side.ledger.expect(job_at(path_of(f"host-{n}"), "news") for n in numbers)
+        else:
+            insert, target = _ONE_HOST, addressed(BUSY)
+            side.ledger.expect(job_at(path_of(BUSY), f"news-{n}") for n in numbers)
+        before_s = cpu.process_s(pid)
+        await side.connection.execute(insert, {**target, "first": numbers.start, "jobs": jobs})
+        await side.ledger.drained()
+        return 1000 * (cpu.process_s(pid) - before_s) / jobs
 
     await asyncio.gather(case.start(), baseline.start())
-    return [of_turns("hosts", await by_turns(case, baseline, plan.turns, ms_a_job))]
+    return [of_turns("hosts", "ms", await by_turns(case, baseline, plan.turns, ms_a_job))]
 
 
-async def _p99s_ms(side: Side, owners: Sequence[str], seconds: float, *, most_arrivals: int) -> list[float]:
-    """Returns the p99 of each owner's single jobs."""
-    rounds, enough = count(), side.ledger.arrived + most_arrivals
+async def waits_ms(
+    side: Tenants, owners: Sequence[str], per_s: float, *, until: Callable[[int], bool]
+) -> list[list[float]]:
+    """Commits `per_s` single jobs a second for each owner. Returns their times from commit to receiver, by owner.
 
-    def over() -> bool:
-        return next(rounds) >= seconds * _QUIET_PER_S or side.ledger.arrived >= enough
+    `until` is asked after each round, and gets the number of rounds so far.
+    """
 
-    return [p99(own) for own in await waits_ms(side, owners, _QUIET_PER_S, until=over)]
+    def is_over(jobs: int) -> bool:
+        rounds, rest = divmod(jobs, len(owners))
+        return not rest and until(rounds)
 
-
-async def waits_ms(side: Side, owners: Sequence[str], per_s: float, *, until: Callable[[], bool]) -> list[list[float]]:
-    """Commits `per_s` single jobs a second for each owner. Returns their times from commit to receiver, by owner."""
-    committed: list[tuple[str, float]] = []
-    next_s = time.monotonic()
-    while not until():
-        for owner in owners:
-            committed.append(await side.commit(owner))
-            next_s = max(next_s + 1 / per_s / len(owners), time.monotonic() - 0.05)
-            await asyncio.sleep(next_s - time.monotonic())
-    at_s, give_up_s = side.ledger.at_s, time.monotonic() + PATIENCE_S
-    await side.until(lambda: time.monotonic() > give_up_s or all(entity in at_s for entity, _ in committed))
-    waits = [1000 * max(at_s.get(entity, give_up_s) - committed_s, 0.0) for entity, committed_s in committed]
+    committed = await singles(side.commit, owners, per_s * len(owners), until=is_over)
+    waits = [1000 * each for each in (await side.ledger.waits_s(committed, PATIENCE_S)).values()]
     return [waits[number :: len(owners)] for number in range(len(owners))]
 
 
-def _signal(side: Side, number: signal.Signals) -> None:
-    assert side.replica is not None
-    side.replica.send_signal(number)
+async def _p99s_ms(side: Tenants, owners: Sequence[str], seconds: float, *, most_arrivals: int) -> list[float]:
+    """Returns the p99 of each owner's single jobs."""
+    enough = side.ledger.arrived + most_arrivals
+
+    def is_over(rounds: int) -> bool:
+        return rounds >= seconds * _QUIET_PER_S or side.ledger.arrived >= enough
+
+    return [p99(own) for own in await waits_ms(side, owners, _QUIET_PER_S, until=is_over)]
+
+
+async def _jobs_of_backlog(side: Tenants, *statuses: str) -> list[Job]:
+    return [job_at(*row) for row in await rows(side.connection, _JOBS_OF_BACKLOG, list(statuses), BUSY, _BUSY_TENANT)]

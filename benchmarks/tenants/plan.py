@@ -1,20 +1,16 @@
-"""The two sizes of a run, and the turns in which both sides of a comparison are measured."""
+"""The two sizes of a run."""
 
-from collections.abc import Awaitable, Callable
 from dataclasses import dataclass
-from typing import TypeVar
 
 from benchmarks.tenants.seed import Population
-
-S = TypeVar("S")
-T = TypeVar("T")
 
 
 @dataclass(frozen=True)
 class Plan:
     """A latency is measured for `turn_s` in each turn. A process is started in each of the `process_turns`.
 
-    So many `hosts` have names of their own and speak TLS.
+    So many `hosts` have names of their own and speak TLS. A run that expects a `noisy` machine does not wait for the
+    disk.
     """
 
     population: Population
@@ -27,7 +23,7 @@ class Plan:
     noisy: bool
 
 
-FULL = Plan(
+LONG = Plan(
     Population(20_000, 100, broken=True),
     1_000_000,
     hosts=20_000,
@@ -37,18 +33,6 @@ FULL = Plan(
     idle_s=120,
     noisy=False,
 )
-QUICK = Plan(
+SHORT = Plan(
     Population(2_000, 100, broken=True), 100_000, hosts=1_000, turns=5, turn_s=1, process_turns=3, idle_s=30, noisy=True
 )
-
-
-async def by_turns(case: S, baseline: S, turns: int, measure: Callable[[S, int], Awaitable[T]]) -> list[tuple[T, T]]:
-    """Measures both sides in each turn. They go first in turn."""
-    found = []
-    for turn in range(turns):
-        if turn % 2:
-            found.append((await measure(case, turn), await measure(baseline, turn)))
-        else:
-            other = await measure(baseline, turn)
-            found.append((await measure(case, turn), other))
-    return found

@@ -6,7 +6,7 @@ import socket
 from collections.abc import AsyncIterator
 from dataclasses import dataclass, field
 
-from benchmarks.tenants.ledger import Ledger
+from benchmarks.tenants.ledger import TenantLedger
 from benchmarks.tls import Chain
 from tests.support.sink import ANSWER, LAST_ANSWER, Sink, header, listening
 
@@ -25,7 +25,7 @@ class Receivers:
     answering: list[str] = field(default_factory=list)
     hanging: str = ""
     refusing: str = ""
-    ledger: Ledger = field(default_factory=Ledger)
+    ledger: TenantLedger = field(default_factory=TenantLedger)
     chain: Chain | None = None
     hosts_port: int = 0
     destinations: dict[str, dict[str, object]] = field(default_factory=dict)
@@ -35,7 +35,7 @@ class Receivers:
         """Records and answers a request."""
         sent, body = request[: len(head)], request[len(head) :]  # a signature does not survive lower case
         headers = {name: header(sent, name) for name in _SIGNING}
-        self.ledger.record(sent.split(b" ", 2)[1].decode(), headers, body, sink.at_s)
+        self.ledger.take(sent.split(b" ", 2)[1].decode(), headers, body, sink.at_s)
         sink.transport.write(LAST_ANSWER if self.closes else ANSWER)
 
 

@@ -63,9 +63,9 @@ class Population:
     broken: bool
     hosts: int = 0
 
-    def answering(self, tenant: int) -> int:
-        """How many endpoints of a tenant answer."""
-        return EACH - (self.broken and tenant % 2 == 0)
+    def answering(self, tenant: int) -> range:
+        """The slots of a tenant's endpoints that answer."""
+        return range(2 if self.broken and tenant % 2 == 0 else 1, EACH + 1)
 
 
 #: The ten endpoints that the crowd is compared with.
@@ -103,7 +103,7 @@ def _endpoints(population: Population, receivers: Receivers) -> Iterator[tuple[s
     for number in range(population.tenants):
         for slot in range(1, EACH + 1):
             origin = origins[(EACH * number + slot) % len(origins)]
-            if slot == 1 and population.answering(number) < EACH:
+            if slot not in population.answering(number):
                 origin = receivers.hanging if number % 4 else receivers.refusing
             yield f"t-{number}", slot, origin
     for number in range(population.solos):

@@ -1,21 +1,20 @@
-"""`python -m benchmarks.https [--quick] [--json] [--only PART]`: what HTTPS costs, and whom handshakes delay.
+"""What HTTPS costs, and whom handshakes delay.
 
-The receivers speak TLS 1.3 with a chain of RSA certificates. The exit code is 1 if a limit of `limits.py` is broken,
-or if the relay and its peer offer different groups on new connections.
+The part `limits` has the costs and the storms, and `peers` the README's table. The receivers speak TLS 1.3 with a chain
+of RSA certificates. The run fails if a job is lost, or if no peer offers the relay's groups on new connections.
+
 Every figure is the median of its turns. The short form has fewer jobs and turns, and neither undici nor the peers.
 With `--only peers` it shows that the comparison runs, but is too short for the peers on Node.js to warm up.
 """
 
-import argparse
 import asyncio
-import json
 import platform
 import ssl
-import sys
+from collections.abc import Sequence
 from dataclasses import asdict, dataclass
-from typing import Any
 
-from benchmarks.https import costs, limits
+from benchmarks.catalog import Figures
+from benchmarks.https import costs
 from benchmarks.https.headline import headline
 from benchmarks.https.storms import HOSTS, IN_FLIGHT, Weather, storms, typical
 from benchmarks.peers import runtimes
@@ -23,6 +22,11 @@ from benchmarks.stage import watched
 from benchmarks.tls import Chain
 from relay.local.sandbox import Sandbox
 from tests.support.postgres import Postgres
+from tests.support.scenario import Length
+
+PARTS = ("limits", "peers")
+# The p99 of a quiet destination is compared with the CPU time of so many new connections.
+_CONNECTIONS = 100
 
 
 @dataclass(frozen=True)
@@ -37,8 +41,8 @@ class Plan:
 
 
 _THREE = costs.PLAIN, costs.WARM, costs.NEW
-_QUICK = Plan(_THREE, warm_jobs=5_000, new_jobs=1_000, turns=1, undici=False)
-_FULL = Plan((*_THREE, costs.RESUMED), warm_jobs=20_000, new_jobs=1_500, turns=3, undici=runtimes.has_npm())
+SHORT = Plan(_THREE, warm_jobs=5_000, new_jobs=1_000, turns=1, undici=False)
+LONG = Plan((*_THREE, costs.RESUMED), warm_jobs=20_000, new_jobs=1_500, turns=3, undici=runtimes.has_npm())
 
 
 def _costs(sandbox: Sandbox, postgres: Postgres, chain: Chain, plan: Plan) -> dict[str, costs.Cost]:
@@ -66,48 +70,37 @@ async def _storms(sandbox: Sandbox, postgres: Postgres, chain: Chain, plan: Plan
     return found
 
 
-def _limited(sandbox: Sandbox, postgres: Postgres, chain: Chain, plan: Plan) -> dict[str, Any]:
-    """Measures the costs and the storms, and judges them."""
+def costs_and_storms(sandbox: Sandbox, postgres: Postgres, chain: Chain, plan: Plan) -> Figures:
+    """Measures what a job costs on each kind of connection, and how long quiet jobs wait beside storms."""
     by_kind = _costs(sandbox, postgres, chain, plan)
     weather = asyncio.run(_storms(sandbox, postgres, chain, plan))
-    new_ms = by_kind[costs.NEW.name].ms
-    print(f"{'limit of p99_ms':24}{limits.CONNECTIONS * new_ms:16.0f}{limits.CONNECTIONS * new_ms:16.0f}")
-    faults = [fault for name, each in weather.items() for fault in limits.faults(name, each, new_ms)]
-    for sentence in faults:
-        print(f"FAILED: {sentence}")
+    limit_ms = _CONNECTIONS * by_kind[costs.NEW.name].ms
+    print(f"{'limit of p99_ms':24}{limit_ms:16.0f}{limit_ms:16.0f}")
     return {
-        "ok": not faults,
-        "faults": faults,
+        "faults": [
+            f"beside the storm of {name}, {each.lost} jobs were lost" for name, each in weather.items() if each.lost
+        ],
         "cpu_ms": {name: round(each.ms, 3) for name, each in by_kind.items()},
         "undici_cpu_ms": {name: round(each.undici_ms, 3) for name, each in by_kind.items() if each.undici_ms},
         "quiet_p99_ms": {name.removeprefix("a "): each.p99_ms for name, each in weather.items()},
-        "quiet_p99_limit_ms": round(limits.CONNECTIONS * new_ms),
+        "quiet_p99_limit_ms": round(limit_ms),
         "storms": {name.removeprefix("a "): asdict(each) for name, each in weather.items()},
         "lost": sum(each.lost for each in weather.values()),
     }
 
 
-def main() -> int:
-    """Prints the figures; the exit code."""
-    parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
-    parser.add_argument("--quick", action="store_true")
-    parser.add_argument("--json", action="store_true", help="end with a line of JSON")
-    parser.add_argument("--only", choices=("limits", "peers"), help="the costs and the storms, or the README's table")
-    arguments = parser.parse_args()
-    parts = [arguments.only] if arguments.only else ["limits", *["peers"] * (not arguments.quick)]
-    result: dict[str, Any] = {"ok": True, "python": platform.python_version(), "openssl": ssl.OPENSSL_VERSION}
-    print(f"Python {result['python']}, {result['openssl']}")
+def measure(*, length: Length, only: Sequence[str] = PARTS) -> Figures:
+    """Prints the figures, and returns them."""
+    if only is PARTS and length.is_short:  # no part was chosen
+        only = ["limits"]
+    figures: Figures = {"faults": [], "python": platform.python_version(), "openssl": ssl.OPENSSL_VERSION}
+    print(f"Python {figures['python']}, {figures['openssl']}")
     with Sandbox() as sandbox, watched(sandbox) as postgres:
         chain = Chain.issue(sandbox.path)
-        if "limits" in parts:
-            result |= _limited(sandbox, postgres, chain, _QUICK if arguments.quick else _FULL)
-        if "peers" in parts:
-            result["peers"] = headline(sandbox, postgres, chain, quick=arguments.quick)
-            result["ok"] &= result["peers"]["equal_groups"]
-    if arguments.json:
-        print(json.dumps(result))
-    return int(not result["ok"])
-
-
-if __name__ == "__main__":
-    sys.exit(main())
+        if "limits" in only:
+            figures |= costs_and_storms(sandbox, postgres, chain, length(SHORT, LONG))
+        if "peers" in only:
+            figures["peers"] = headline(sandbox, postgres, chain, quick=length.is_short)
+            if not figures["peers"]["equal_groups"]:
+                figures["faults"].append("no peer offers the groups that the relay does")
+    return figures

@@ -1,0 +1,30 @@
+"""Backlogs in several databases."""
+
+import contextlib
+from collections.abc import AsyncIterator, Mapping
+
+from psycopg import AsyncConnection
+
+from benchmarks.jobs import NAME
+from benchmarks.ledger import Ledger
+
+# Each entity has four jobs, and 250 entities take turns. All databases have the same entities.
+JOBS = """
+INSERT INTO outbox.job (topic, destination, entity_key, created_at, run_at, payload)
+SELECT %(database)s, %(destination)s, n / 1000 || '-' || n %% 250, now(), now(), to_json(repeat('x', 498))
+  FROM generate_series(0, %(jobs)s::integer - 1) AS n
+ ORDER BY n
+RETURNING id
+"""
+
+
+@contextlib.asynccontextmanager
+async def uncommitted(connections: Mapping[str, AsyncConnection], ledger: Ledger, jobs: int) -> AsyncIterator[int]:
+    """Divides jobs equally among the databases, and yields their number. They are committed at once at the end."""
+    share = jobs // len(connections)
+    async with contextlib.AsyncExitStack() as transactions:
+        for name, connection in connections.items():
+            await transactions.enter_async_context(connection.transaction())
+            cursor = await connection.execute(JOBS, {"database": name, "destination": NAME, "jobs": share})
+            ledger.expect((name, job) for (job,) in await cursor.fetchall())
+        yield share * len(connections)

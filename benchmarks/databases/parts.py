@@ -1,0 +1,200 @@
+"""The measurements. Each returns a comparison with its baseline, or a count."""
+
+import asyncio
+import signal
+import statistics
+import time
+from collections.abc import Callable, Mapping, Sequence
+from dataclasses import dataclass, replace
+from functools import partial
+
+from benchmarks import cpu
+from benchmarks.comparison import Comparison, by_turns, of_turns
+from benchmarks.databases.backlogs import JOBS, uncommitted
+from benchmarks.databases.plan import BEFORE, IDLE_CONNECTIONS, SLOTS, Plan
+from benchmarks.databases.servers import QUIET, Databases, Servers
+from benchmarks.databases.valve import Valve
+from benchmarks.jobs import NAME
+from benchmarks.ledger import Job, singles
+from benchmarks.tenants.seed import without_triggers
+from tests.support.percentile import p99
+from tests.support.table import value
+from tests.support.waiting import eventually
+
+_BUSY = "db0"
+_SINGLES_PER_S = 100
+_THAWING_S = 0.5
+_SLOW_S = 0.05
+_IDLE_S = 60.0
+# The loops of an idle replica meet every 5 s, and a connection that a stalled machine has caused stays for up to 30 s.
+_WATCHED_S, _WATCHED_IF_NOISY_S = 11, 60
+_CALLS = "SELECT coalesce(sum(calls), 0)::bigint FROM pg_stat_statements WHERE query NOT LIKE 'INSERT INTO outbox.job%'"
+
+
+@dataclass(frozen=True)
+class Drain:
+    """Jobs a second, and for each job the CPU time of the replica and of the servers, and the servers' statements."""
+
+    per_s: float
+    client_ms: float
+    postgres_ms: float
+    statements: float
+
+
+async def deliveries(servers: Servers, plan: Plan) -> Comparison:
+    """Jobs a second with a backlog in each database, and with all these jobs in one."""
+    async with servers.databases(plan.databases) as many, servers.databases() as one:
+        turns = await _drains(servers, plan, {f"{plan.databases} databases": many, "one database": one})
+    return of_turns("deliveries", "/s", [(ours.per_s, other.per_s) for ours, other in turns])
+
+
+async def cpu_time(servers: Servers, plan: Plan) -> Comparison:
+    """Jobs for each second of a replica's CPU time with one database, now and in the earlier release."""
+    # The ratio is close to 1, and short turns are hit less unequally by a change in the machine's speed.
+    plan = replace(plan, jobs=plan.jobs // 4, turns=2 * plan.turns - 1)
+    async with servers.databases() as now, servers.databases(release=BEFORE) as before:
+        turns = await _drains(servers, plan, {"this tree": now, "the earlier release": before})
+    return of_turns("cpu", "/s", [(1000 / ours.client_ms, 1000 / other.client_ms) for ours, other in turns])
+
+
+async def quiet(servers: Servers, plan: Plan) -> Comparison:
+    """The p99 of a quiet database beside a busy one, and of the earlier release's quiet destination beside a busy one.
+
+    A replica is frozen between its turns.
+    """
+
+    async def fill(side: Databases) -> None:
+        await without_triggers(side.connections[_BUSY], JOBS, database=_BUSY, destination=NAME, jobs=plan.backlog)
+        side.ledger.expect(await side.jobs(_BUSY))
+        await side.commit(_BUSY)  # wakes the replica
+        assert await side.ledger.until(lambda: side.ledger.arrived > 500), "the backlog does not drain"
+        side.replica.signal(signal.SIGSTOP)
+
+    async def p99_ms(side: Databases, _turn: int) -> float:
+        # On a fast machine a turn ends early, so that the backlog lasts for all of them.
+        enough = side.ledger.arrived + plan.backlog // (plan.turns + 2)
+        side.replica.signal(signal.SIGCONT)
+        await asyncio.sleep(_THAWING_S)
+        # The third database is on the server of the busy one.
+        database, destination = ("db2", NAME) if side is many else (_BUSY, QUIET)
+        committed = await _singles(side, [database], plan.turn_s, destination, lambda: side.ledger.arrived >= enough)
+        found = await _p99_ms(side, committed)
+        side.replica.signal(signal.SIGSTOP)
+        return found
+
+    async with servers.databases(plan.databases) as many, servers.databases(release=BEFORE) as before:
+        await asyncio.gather(fill(many), fill(before))
+        turns = await by_turns(many, before, plan.turns, p99_ms)
+        print(f"  drained meanwhile: {many.ledger.arrived} jobs, and {before.ledger.arrived} by the earlier release")
+        for side in (many, before):
+            unfinished = await side.jobs(_BUSY, only_unfinished=True)
+            assert unfinished or plan.noisy, "the backlog ran out during the measurement"
+            side.ledger.excuse(unfinished)
+    return of_turns("quiet", "ms", turns)
+
+
+async def silent(servers: Servers, plan: Plan) -> Comparison:
+    """The p99 of the other databases from the moment at which a quarter go silent, and while none is. All get jobs."""
+    names = [f"db{number}" for number in range(plan.databases)]
+    # Every fourth database is on the first server.
+    silenced = names[::4]
+
+    async def p99_ms(is_silent: bool, _turn: int) -> float:  # noqa: FBT001 - the case or the baseline
+        if is_silent:
+            valve.open.clear()
+        committed = await _singles(side, names, plan.turn_s)
+        found = await _p99_ms(side, {job: at_s for job, at_s in committed.items() if job[0] not in silenced})
+        valve.open.set()
+        await side.ledger.drained()
+        return found
+
+    async with (
+        Valve(servers.both[0].port) as valve,
+        servers.databases(plan.databases, ports=dict.fromkeys(silenced, valve.port)) as side,
+    ):
+        # The first jobs of a database plan its statements.
+        await _singles(side, names, plan.turn_s)
+        return of_turns("silent", "ms", await by_turns(True, False, plan.turns, p99_ms))  # noqa: FBT003 - `is_silent`
+
+
+async def in_flight(servers: Servers, plan: Plan) -> int:
+    """The most requests that a slow receiver has open, with a backlog in each database."""
+    async with servers.databases(plan.databases) as side:
+        side.ledger.delay_s = _SLOW_S
+        await _drain(servers, side, 2 * SLOTS * plan.databases)
+    return side.ledger.most_in_flight
+
+
+async def connections(servers: Servers, plan: Plan, resting: asyncio.Event) -> int:
+    """The most connections to one database, a minute after a backlog. One replica has several, and one a single one.
+
+    Sets `resting` when that minute begins. On a noisy machine, it waits for the count of an idle replica.
+    """
+    counts = []
+
+    async def is_over() -> bool:
+        counts.append(max(await many.sessions(), await one.sessions()))
+        if plan.noisy:
+            return counts[-1] <= IDLE_CONNECTIONS or len(counts) >= _WATCHED_IF_NOISY_S
+        return len(counts) >= _WATCHED_S
+
+    async with servers.databases(plan.databases) as many, servers.databases() as one:
+        for side in (many, one):
+            await _drain(servers, side, 500 * len(side.connections))
+        loaded = await many.sessions(), await one.sessions()
+        resting.set()
+        await asyncio.sleep(_IDLE_S)
+        await eventually(is_over, within_s=None, every_s=1)
+    print(f"  connections after the backlog: {loaded[0]} to one of several databases, {loaded[1]} to a single one")
+    return counts[-1] if plan.noisy else max(counts)
+
+
+async def _drains(servers: Servers, plan: Plan, sides: Mapping[str, Databases]) -> list[tuple[Drain, Drain]]:
+    """Lets the case and the baseline drain backlogs by turns, after a warm-up. Prints what a job costs each."""
+    for side in sides.values():
+        await _drain(servers, side, plan.jobs // 4)
+    turns = await by_turns(*sides.values(), plan.turns, lambda side, _: _drain(servers, side, plan.jobs))
+    for name, drains in zip(sides, zip(*turns, strict=True), strict=True):
+        client, postgres, statements = (
+            statistics.median(getattr(each, cost) for each in drains)
+            for cost in ("client_ms", "postgres_ms", "statements")
+        )
+        print(
+            f"  {name}, for each job: replica {client:.3f} ms, servers {postgres:.3f} ms, {statements:.3f} statements"
+        )
+    return turns
+
+
+async def _drain(servers: Servers, side: Databases, about: int) -> Drain:
+    """Commits about so many jobs at once, and waits until they have arrived."""
+    async with uncommitted(side.connections, side.ledger, about) as jobs:
+        calls = await _calls(servers, side)
+        meters = [cpu.Meter(server, [side.replica.process]) for server in servers.both]
+        began_s = time.monotonic()
+    await side.ledger.drained()
+    spent = [meter.spent() for meter in meters]
+    return Drain(
+        jobs / (side.ledger.last_s - began_s),
+        1000 * spent[0].client_s / jobs,
+        1000 * sum(each.postgres_s for each in spent) / jobs,
+        (await _calls(servers, side) - calls) / jobs,
+    )
+
+
+async def _calls(servers: Servers, side: Databases) -> int:
+    """The statements that the side's servers have run."""
+    return sum([await value(each, _CALLS) for each in list(side.connections.values())[: len(servers.both)]])
+
+
+async def _singles(
+    side: Databases, databases: Sequence[str], for_s: float, destination: str = NAME, over: Callable[[], bool] = bool
+) -> dict[Job, float]:
+    """Commits single jobs to the databases in turn, for `for_s` or until it is `over`. Returns the time of each."""
+    commit, most = partial(side.commit, destination=destination), for_s * _SINGLES_PER_S
+    return await singles(commit, databases, _SINGLES_PER_S, until=lambda jobs: jobs >= most or over())
+
+
+async def _p99_ms(side: Databases, committed: Mapping[Job, float]) -> float:
+    """Waits for these jobs. Returns the p99 of their times from commit to receiver, which a ratio can divide by."""
+    waits_s = await side.ledger.waits_s(committed)
+    return max(0.1, 1000 * p99(waits_s.values()))

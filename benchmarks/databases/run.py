@@ -1,0 +1,62 @@
+"""What one replica costs with 32 databases on two servers.
+
+Each measurement has new databases and replicas, and takes turns with its baseline. The run fails if a job is lost, out
+of order, or has the name of another database. `memory` is the peak of all parts, and brings one with load.
+
+The short form has 8 databases and fewer jobs, and does not wait for the disk.
+"""
+
+import asyncio
+import contextlib
+from collections.abc import Sequence
+
+from benchmarks.catalog import Figures
+from benchmarks.comparison import HEADING, as_figures
+from benchmarks.databases import parts
+from benchmarks.databases.plan import LONG, SHORT, Plan
+from benchmarks.databases.servers import Servers
+from benchmarks.ledger import verdict
+from benchmarks.stage import OPTIONS, watched
+from relay.local.sandbox import Sandbox
+from tests.support.scenario import Length
+from tests.support.sink import allow_all_files
+
+_COMPARED = {"cpu": parts.cpu_time, "deliveries": parts.deliveries, "quiet": parts.quiet, "silent": parts.silent}
+PARTS = (*_COMPARED, "in_flight", "connections", "memory")
+
+
+async def measure(*, length: Length, only: Sequence[str] = PARTS) -> Figures:
+    """Prints the figures, and returns them."""
+    plan = length(SHORT, LONG)
+    options = {**OPTIONS, "fsync": "off" if plan.noisy else "on"}
+    allow_all_files()
+    with contextlib.ExitStack() as stack:
+        sandboxes = [stack.enter_context(Sandbox()) for _ in range(2)]
+        servers = Servers(sandboxes[0], [stack.enter_context(watched(each, options=options)) for each in sandboxes])
+        figures = await _measured(servers, plan, only)
+    return {"databases": plan.databases, **figures, **verdict(servers.totals)}
+
+
+async def _measured(servers: Servers, plan: Plan, only: Sequence[str]) -> Figures:
+    comparisons, counts, resting = [], {}, asyncio.Event()
+
+    async def rest() -> None:
+        counts["connections"] = await parts.connections(servers, plan, resting)
+
+    print(HEADING, flush=True)
+    async with asyncio.TaskGroup() as group:
+        # Idle replicas disturb nobody, and their connections are counted, not timed. So the others need not wait.
+        if "connections" in only:
+            group.create_task(rest())
+            await resting.wait()
+        for name, compare in _COMPARED.items():
+            if name in only:
+                comparisons.append(await compare(servers, plan))
+                print(comparisons[-1], flush=True)
+        if "in_flight" in only or "memory" in only:
+            counts["in_flight"] = await parts.in_flight(servers, plan)
+    if servers.memory_mib:
+        counts["memory"] = round(servers.memory_mib)
+    for name, number in counts.items():
+        print(f"{name:22}{number:10}{' MiB' if name == 'memory' else ''}")
+    return {**as_figures(comparisons), **counts}

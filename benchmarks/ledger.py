@@ -1,0 +1,124 @@
+"""What was committed and what has arrived, for a receiver in the benchmark's process. One clock times both."""
+
+import asyncio
+import time
+from collections import Counter, defaultdict
+from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
+from itertools import cycle
+
+from benchmarks.catalog import Figures
+from tests.support import oracle
+from tests.support.installation import Replica
+from tests.support.waiting import PATIENCE_S, eventually
+
+#: A scope, such as a database, and a number that is unique within it and rises within a lane.
+Job = tuple[str, int]
+
+
+class Ledger:
+    """The jobs of one measurement. `at_s` has the time at which each arrived first, and `last_s` the latest of them."""
+
+    def __init__(self) -> None:
+        #: A wait fails if one of these has ended.
+        self.replicas: list[Replica] = []
+        self.at_s: dict[Job, float] = {}
+        self.last_s = 0.0
+        self._committed: set[Job] = set()
+        self._awaited: set[Job] = set()
+        self._excused: set[Job] = set()
+        # The garbage collector stops tracking plain tuples. With a million objects, its pauses would spoil a p99.
+        self._requests: list[tuple[Job, bytes | None, float]] = []
+
+    @property
+    def arrived(self) -> int:
+        """How many different jobs have arrived."""
+        return len(self.at_s)
+
+    @property
+    def awaited(self) -> int:
+        """How many expected jobs have not arrived."""
+        return len(self._awaited)
+
+    def expect(self, jobs: Iterable[Job]) -> None:
+        """These jobs must arrive. Some may have done so."""
+        for job in jobs:
+            self._committed.add(job)
+            if job not in self.at_s:
+                self._awaited.add(job)
+
+    def excuse(self, jobs: Iterable[Job]) -> None:
+        """These jobs need not arrive, since they were unfinished when the measurement ended."""
+        self._excused.update(jobs)
+
+    def record(self, job: Job, lane: bytes | None, at_s: float) -> None:
+        """Takes note of an accepted request. `lane` is None for a job without order."""
+        self._requests.append((job, lane, at_s))
+        if job not in self.at_s:
+            self.at_s[job] = self.last_s = at_s
+            self._awaited.discard(job)
+
+    async def until(self, holds: Callable[[], bool], within_s: float | None = None) -> bool:
+        """Waits until `holds`, and returns whether it does.
+
+        It gives up after `within_s`, or without that, when nothing has arrived for a long time.
+        """
+        began_s = time.monotonic()
+
+        def is_over() -> bool:
+            for replica in self.replicas:
+                assert replica.is_alive, f"a replica has ended: {replica.log[-2000:]}"
+            ends_s = began_s + within_s if within_s else max(began_s, self.last_s) + PATIENCE_S
+            return holds() or time.monotonic() > ends_s
+
+        await eventually(is_over, within_s=None, every_s=0.01)
+        return holds()
+
+    async def drained(self, within_s: float | None = None) -> bool:
+        """Waits until all expected jobs have arrived, and returns whether they have."""
+        return await self.until(lambda: not self.awaited, within_s)
+
+    async def waits_s(self, committed: Mapping[Job, float], within_s: float | None = None) -> dict[Job, float]:
+        """Waits for these jobs. Returns their times from commit to receiver; that of a lost one ends now."""
+        await self.until(lambda: committed.keys() <= self.at_s.keys(), within_s)
+        now_s = time.monotonic()
+        # A job may arrive before this process has seen the end of its commit.
+        return {job: max(0.0, self.at_s.get(job, now_s) - began_s) for job, began_s in committed.items()}
+
+    def counts(self) -> dict[str, int]:
+        """The number of jobs `delivered`. Each other count is a kind of wrong result."""
+        requests, committed = defaultdict(list), defaultdict(list)
+        for (scope, number), lane, at_s in self._requests:
+            requests[scope].append(oracle.Request(number, lane, at_s))
+        for scope, number in self._committed - self._excused:
+            committed[scope].append(number)
+        return {
+            "delivered": self.arrived,
+            "lost": sum(len(oracle.lost(requests[scope], numbers)) for scope, numbers in committed.items()),
+            "inversions": sum(len(oracle.inversions(each)) for each in requests.values()),
+            "uncommitted": len(self.at_s.keys() - self._committed),
+        }
+
+
+async def singles(
+    commit: Callable[[str], Awaitable[Job]], targets: Sequence[str], per_s: float, *, until: Callable[[int], bool]
+) -> dict[Job, float]:
+    """Commits `per_s` jobs a second, for the targets in turn, and returns the time of each.
+
+    `until` is asked after each commit, and gets the number of jobs so far.
+    """
+    committed, next_s = {}, time.monotonic()
+    for target in cycle(targets):
+        job = await commit(target)
+        committed[job] = time.monotonic()
+        if until(len(committed)):
+            break
+        next_s = max(next_s + 1 / per_s, time.monotonic() - 0.05)
+        await asyncio.sleep(next_s - time.monotonic())
+    return committed
+
+
+def verdict(totals: Counter[str]) -> Figures:
+    """Prints the summed `counts` of ledgers, and returns them with their faults."""
+    print("  ".join(f"{name} {number}" for name, number in totals.items()))
+    faults = [f"{name}: {number}" for name, number in totals.items() if number and name != "delivered"]
+    return {"faults": faults, **totals}

@@ -1,0 +1,86 @@
+"""Two replicas with 1,000 databases that sleep.
+
+They are on one server with 200 connections, and 20 of them are busy. The run fails if a job is lost, out of order, or
+has the name of another database. `memory` brings the herd, in which every database is awake.
+
+The short form has 100 databases, and does not wait for the disk.
+"""
+
+from collections.abc import Sequence
+
+from benchmarks.catalog import Figures
+from benchmarks.ledger import verdict
+from benchmarks.sleep import parts
+from benchmarks.sleep.plan import LONG, MAX_CONNECTIONS, SHORT
+from benchmarks.sleep.server import Server
+from benchmarks.sleep.watch import refused
+from relay.local.sandbox import Sandbox
+from tests.support.postgres import Postgres
+from tests.support.scenario import Length
+from tests.support.sink import allow_all_files
+
+PARTS = ("cpu", "deliveries", "wake", "visit", "herd", "memory")
+_OPTIONS = {
+    "max_connections": str(MAX_CONNECTIONS),
+    "log_connections": "on",
+    "max_wal_size": "8GB",
+    "checkpoint_timeout": "1h",
+}
+
+
+async def measure(*, length: Length, only: Sequence[str] = PARTS) -> Figures:
+    """Prints the figures, and returns them."""
+    plan = length(SHORT, LONG)
+    allow_all_files()
+    with Sandbox() as sandbox, Postgres(sandbox, tcp=True, options=_OPTIONS) as postgres:
+        server = Server(sandbox, postgres, plan)
+        await server.prepare()
+        await server.copy(plan.names)
+        print(f"  {plan.databases} databases are created", flush=True)
+        figures = await _measured(server, only)
+        postgres.kill()  # its files are removed next, so there is nothing to write out
+    return {"databases": plan.databases, **figures, "logged": server.logged, **verdict(server.totals)}
+
+
+async def _measured(server: Server, only: Sequence[str]) -> Figures:
+    figures: Figures = {"measured": {}}
+
+    def add(name: str, figure: float, unit: str = "", *behind: float) -> None:
+        """The numbers `behind` a figure are its case and its baseline, or one for each replica."""
+        figures[name] = round(figure, 3)
+        if behind:
+            figures["measured"][name] = [round(each, 1) for each in behind]
+        note = " and ".join(f"{each:.0f}" for each in behind)
+        print(f"{name:20}{round(figure, 2):10g} {unit:4}   {note}".rstrip(), flush=True)
+
+    baseline = await _baseline(server) if "deliveries" in only else None
+    async with server.listed(server.plan.names) as listed:
+        print(f"  both replicas have visited all, and {len(listed.watch.awake_s)} were seen awake", flush=True)
+        if "cpu" in only:
+            replica_ms, server_ms = await parts.visit_cpu(listed)
+            add("visit_cpu_replica", replica_ms, "ms")
+            add("visit_cpu_server", server_ms, "ms")
+        if baseline is not None:
+            case = await parts.deliveries(listed)
+            add("deliveries", case / baseline, "x", case, baseline)
+        if "wake" in only:
+            add("wake", await parts.wake(listed), "ms")
+        if "visit" in only:
+            add("visit", await parts.visit(listed), "s")
+        if "herd" in only or "memory" in only:
+            add("herd", await parts.herd(listed), "s")
+            peaks = [replica.peak_mib() for replica in listed.ledger.replicas]
+            add("memory", max(peaks), "MiB", *peaks)
+    add("connections", max(server.connections.values()), "", *server.connections.values())
+    add("refused", refused(server.log))
+    return figures
+
+
+async def _baseline(server: Server) -> float:
+    """Jobs a second with only the busy databases listed."""
+    busy = server.plan.names[: server.plan.busy]
+    async with server.listed(busy) as listed:
+        per_s = await parts.deliveries(listed)
+    assert per_s, "the baseline has delivered nothing"
+    await server.copy(busy)  # so that the case, too, begins with empty tables
+    return per_s

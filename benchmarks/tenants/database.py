@@ -1,0 +1,147 @@
+"""A seeded database, and its copies. Each copy is one side of a comparison, and has at most one replica."""
+
+import contextlib
+from collections.abc import AsyncIterator
+from dataclasses import dataclass
+from itertools import count
+
+from psycopg import AsyncConnection
+
+from benchmarks.deployed import deployed
+from benchmarks.ledger import Job
+from benchmarks.tenants.ledger import TenantLedger, job_at, secret_of
+from benchmarks.tenants.receivers import Receivers
+from benchmarks.tenants.seed import PROBE_CAP_S, TOPIC, Population, plan_probes, seed
+from relay.database.schema.migrate import migrate
+from relay.local.sandbox import Sandbox
+from tests.support.databases import connected, copy_of
+from tests.support.endpoints.installation import KEY
+from tests.support.installation import Installation, Replica
+from tests.support.ports import free_port
+from tests.support.postgres import Postgres
+
+#: The configured destinations. Each subscribes to the topic `NAME.paid`.
+BUSY, QUIET = "busy", "quiet"
+_NUMBERS = count()
+_INSERT = """
+INSERT INTO outbox.job (tenant, topic, entity_key, payload)
+VALUES (%(tenant)s, %(topic)s, %(entity)s::text,
+        json_build_object('owner', %(owner)s::text, 'entity', %(entity)s::text, 'n', 0))
+"""
+
+
+def addressed(owner: str) -> dict[str, str | None]:
+    """The tenant and the topic of a job for a configured destination, or for a tenant."""
+    configured = owner in {BUSY, QUIET}
+    return {"owner": owner, "tenant": None if configured else owner, "topic": f"{owner}.paid" if configured else TOPIC}
+
+
+def path_of(owner: str) -> str:
+    """The path of a configured destination, or of a tenant's first endpoint."""
+    return f"/{owner}/{0 if owner in {BUSY, QUIET} else 1}"
+
+
+@dataclass
+class Tenants:
+    """A copy of the database. Its replica serves HTTP on `port`. `peak_mib` is the most that a stopped one has had."""
+
+    installation: Installation
+    connection: AsyncConnection
+    population: Population
+    ledger: TenantLedger
+    port: int
+    peak_mib: float = 0.0
+
+    @property
+    def replica(self) -> Replica:
+        """The one that runs."""
+        [replica] = self.ledger.replicas
+        return replica
+
+    async def commit(self, owner: str) -> Job:
+        """Commits a job of a new entity for an owner with one receiver."""
+        entity = f"single-{next(_NUMBERS)}"
+        job = job_at(path_of(owner), entity)
+        self.ledger.expect([job])
+        await self.connection.execute(_INSERT, {**addressed(owner), "entity": entity})
+        return job
+
+    async def start(self) -> None:
+        """Starts the replica, and returns when it has delivered a job to an endpoint."""
+        job = await self.commit("solo-0")
+        self.ledger.replicas.append(await self.installation.spawn())
+        assert await self.ledger.until(lambda: job in self.ledger.at_s), "a new replica delivered nothing"
+
+    async def stop(self) -> None:
+        """Kills the replica if one runs, since a drain would wait for the receivers that hang."""
+        if not self.ledger.replicas:
+            return
+        replica = self.ledger.replicas.pop()
+        self.peak_mib = max(self.peak_mib, replica.peak_mib())
+        await replica.kill()
+        await self.connection.execute("DELETE FROM outbox.replica")
+
+
+@dataclass(frozen=True)
+class Template:
+    """A seeded database. Its copies share its receivers, and the newest has their ledger."""
+
+    sandbox: Sandbox
+    postgres: Postgres
+    database: str
+    population: Population
+    receivers: Receivers
+
+    @contextlib.asynccontextmanager
+    async def copy(self) -> AsyncIterator[Tenants]:
+        """A copy whose broken endpoints have their first probes now."""
+        name, port = f"{self.database}_{next(_NUMBERS)}", free_port()
+        async with (
+            copy_of(self.postgres, self.database, name) as dsn,
+            connected(dsn) as connection,
+            self.installation(dsn, port) as installation,
+        ):
+            await plan_probes(connection)
+            self.receivers.ledger = TenantLedger()
+            tenants = Tenants(installation, connection, self.population, self.receivers.ledger, port)
+            yield tenants
+            await tenants.stop()
+
+    def installation(self, dsn: str, port: int) -> Installation:
+        """An installation that delivers to the receivers, and serves HTTP on `port`."""
+        destinations = {
+            name: {"url": origin + path_of(name)}
+            for name, origin in zip((BUSY, QUIET), self.receivers.answering, strict=False)
+        }
+        installation = deployed(self.sandbox, dsn)
+        destinations |= self.receivers.destinations
+        for name, own in destinations.items():
+            destinations[name] = {"topics": [f"{name}.paid"], "secrets": [{"env": name.upper()}], **own}
+            installation.environment[name.upper()] = secret_of(f"/{name}/0")
+        endpoints = {
+            "keys": [{"env": "ENDPOINT_KEY"}],
+            "topics": {TOPIC: {}},
+            "egress": ["127.0.0.1/32"],
+            "insecure_http": True,
+            "probe_cap_s": PROBE_CAP_S,
+        }
+        installation.configure(destinations, web={"port": port}, endpoints=endpoints)
+        installation.environment["ENDPOINT_KEY"] = KEY
+        if self.receivers.chain:
+            installation.environment |= self.receivers.chain.environment
+        if self.population.hosts:
+            installation.module = "benchmarks.hosts"
+        return installation
+
+
+async def template(
+    sandbox: Sandbox, postgres: Postgres, name: str, population: Population, served: Receivers
+) -> Template:
+    """Migrates a database, and seeds it with endpoints at these receivers."""
+    dsn = postgres.create_database(name)
+    await migrate(dsn, endpoints=True)
+    made = Template(sandbox, postgres, name, population, served)
+    async with made.installation(dsn, free_port()) as installation, connected(dsn) as connection:
+        await installation.succeed("sync")
+        await seed(connection, population, served)
+    return made

@@ -1,0 +1,108 @@
+"""What 100,000 endpoints of 20,000 tenants cost.
+
+A tenth of the endpoints refuse connections or hang, and have backlogs. Each measurement takes a new copy of that
+database, and of one with ten endpoints for its baseline. The receivers check the owner, signature and order of every
+request. The run fails if a job is leaked, lost or out of order.
+
+The part `backlog` measures both p99s. The part `hosts` has databases of its own, in which each endpoint is on another
+host and speaks TLS.
+
+The short form has a tenth of the size, and does not wait for the disk.
+"""
+
+import asyncio
+from collections import Counter
+from collections.abc import Sequence
+from dataclasses import asdict, dataclass, field
+
+from benchmarks.catalog import Figures
+from benchmarks.comparison import HEADING, Comparison, as_figures
+from benchmarks.ledger import verdict
+from benchmarks.tenants import costs, load
+from benchmarks.tenants.database import Template, template
+from benchmarks.tenants.plan import LONG, SHORT, Plan
+from benchmarks.tenants.receivers import receivers
+from benchmarks.tenants.seed import TEN, Population
+from benchmarks.tls import Chain
+from relay.local.sandbox import Sandbox
+from tests.support.postgres import Postgres
+from tests.support.scenario import Length
+from tests.support.sink import allow_all_files
+
+_MEASUREMENTS = {
+    "idle": costs.idle,
+    "insert": costs.inserts,
+    "start": costs.starts,
+    "status": costs.statuses,
+    "scrape": costs.scrapes,
+    "deliveries": load.deliveries,
+    "backlog": load.backlog,
+    "hosts": load.hosts,
+}
+PARTS = tuple(_MEASUREMENTS)
+_OPTIONS = {"shared_preload_libraries": "pg_stat_statements", "shared_buffers": "512MB", "max_wal_size": "8GB"}
+
+
+@dataclass
+class _Results:
+    """The figures so far. `peaks_mib` has the memory of the case's replica in each part."""
+
+    plan: Plan
+    comparisons: list[Comparison] = field(default_factory=list)
+    totals: Counter[str] = field(default_factory=Counter)
+    peaks_mib: dict[str, float] = field(default_factory=dict)
+
+    async def add(self, name: str, ours: Template, other: Template, begun: asyncio.Event | None = None) -> None:
+        """Takes one measurement of a case and its baseline. Sets `begun` when it needs no receiver."""
+        async with ours.copy() as case, other.copy() as baseline:
+            if name == "idle":
+                await asyncio.gather(case.start(), baseline.start())
+            if begun:
+                begun.set()
+            found = await _MEASUREMENTS[name](self.plan, case, baseline)
+        print(*found, sep="\n", flush=True)
+        self.comparisons += found
+        self.peaks_mib[name] = case.peak_mib
+        for side in (case, baseline):
+            self.totals.update(side.ledger.counts())
+
+
+async def measure(*, length: Length, only: Sequence[str] = PARTS) -> Figures:
+    """Prints the figures, and returns them."""
+    plan = length(SHORT, LONG)
+    results, options = _Results(plan), {**_OPTIONS, "fsync": "off" if plan.noisy else "on"}
+    allow_all_files()
+    print(HEADING, flush=True)
+    with Sandbox() as sandbox, Postgres(sandbox, tcp=True, options=options) as postgres:
+        if plain := [name for name in only if name != "hosts"]:
+            await _on_shared_hosts(results, sandbox, postgres, plain)
+        if "hosts" in only:
+            await _on_hosts_of_their_own(results, sandbox, postgres)
+    for_hosts = results.peaks_mib.pop("hosts", 0)
+    memory = {"memory_mib": round(max(results.peaks_mib.values(), default=0)), "hosts_memory_mib": round(for_hosts)}
+    for name, mib in memory.items():
+        if mib:
+            print(f"{name:22}{mib:10}")
+    return {**asdict(plan.population), **as_figures(results.comparisons), **memory, **verdict(results.totals)}
+
+
+async def _on_shared_hosts(results: _Results, sandbox: Sandbox, postgres: Postgres, names: Sequence[str]) -> None:
+    async with receivers() as of_many, receivers() as of_ten, asyncio.TaskGroup() as group:
+        many = await template(sandbox, postgres, "many", results.plan.population, of_many)
+        ten = await template(sandbox, postgres, "ten", TEN, of_ten)
+        # Idle replicas disturb nobody, and their statements are counted, not timed. So the others need not wait.
+        if "idle" in names:
+            begun = asyncio.Event()
+            group.create_task(results.add("idle", many, ten, begun))
+            await begun.wait()
+        for name in names:
+            if name != "idle":
+                await results.add(name, many, ten)
+
+
+async def _on_hosts_of_their_own(results: _Results, sandbox: Sandbox, postgres: Postgres) -> None:
+    chain = Chain.issue(sandbox.path)
+    population = Population(tenants=0, solos=1, broken=False, hosts=results.plan.hosts)
+    async with receivers(chain) as keeping, receivers(chain, closes=True) as closing:
+        hosts = await template(sandbox, postgres, "hosts", population, keeping)
+        await results.add("hosts", hosts, await template(sandbox, postgres, "one_host", TEN, closing))

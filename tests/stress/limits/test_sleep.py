@@ -1,0 +1,27 @@
+"""Two replicas with many sleeping databases keep within their connections and their memory, even if all get jobs."""
+
+import pytest
+
+from benchmarks.catalog import Figures
+from benchmarks.sleep.plan import LONG, POOL_SIZE, SHORT
+from benchmarks.sleep.run import measure
+from tests.support.scenario import Length
+
+
+@pytest.fixture(scope="module")
+async def counts(length: Length) -> Figures:
+    figures = await measure(length=length, only=["deliveries", "wake", "visit", "herd"])
+    assert figures["faults"] == []
+    return figures
+
+
+def test_max_awake_bounds_the_connections_of_a_replica(counts: Figures, length: Length) -> None:
+    assert counts["connections"] <= length(SHORT, LONG).max_awake * (POOL_SIZE + 1) + 6
+
+
+def test_the_server_refuses_no_connection(counts: Figures) -> None:
+    assert counts["refused"] == 0
+
+
+def test_a_replica_that_has_woken_every_database_needs_at_most_250_mib(counts: Figures) -> None:
+    assert counts["memory"] <= 250

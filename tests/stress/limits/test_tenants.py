@@ -1,0 +1,66 @@
+"""Many endpoints, of which a tenth are broken: they cost little while idle, and delay no other tenant."""
+
+from collections.abc import Callable
+
+import pytest
+
+from benchmarks.catalog import Figures
+from benchmarks.tenants.plan import LONG, SHORT
+from benchmarks.tenants.run import measure
+from relay.rules.connection_budget import MOST
+from tests.support.scenario import Length
+
+MOST_MIB = 250
+
+
+async def measured(length: Length, *parts: str) -> Figures:
+    figures = await measure(length=length, only=parts)
+    assert figures["faults"] == []
+    return figures
+
+
+@pytest.fixture(scope="module")
+async def counts(length: Length) -> Figures:
+    """The scrapes and the deliveries take place while the replicas of `idle` rest."""
+    return await measured(length, "idle", "scrape", "deliveries", "hosts")
+
+
+@pytest.fixture(scope="module")
+async def times(length: Length) -> Figures:
+    return await measured(length, "deliveries", "backlog")
+
+
+def test_an_idle_replica_runs_at_most_three_times_the_statements_of_one_with_ten_endpoints(counts: Figures) -> None:
+    assert counts["ratios"]["idle_statements"] <= 3, counts["measured"]
+
+
+def test_the_memory_of_a_replica_that_delivers_to_every_endpoint_is_bounded(counts: Figures) -> None:
+    assert counts["memory_mib"] <= MOST_MIB
+
+
+def test_a_host_with_tls_takes_no_more_memory_than_the_manual_plans(counts: Figures, length: Length) -> None:
+    # docs/deploy/sizing.md allows 100 MiB for the process, and 80 KiB for a connection and a session with each host.
+    assert counts["hosts_memory_mib"] <= 100 + min(length(SHORT, LONG).hosts, MOST // 2) * 80 / 1024
+
+
+@pytest.mark.timed
+def test_healthy_endpoints_get_a_quarter_of_the_rate_of_one_destination(
+    times: Figures, report: Callable[[object], None]
+) -> None:
+    report(times)
+    assert times["ratios"]["deliveries"] >= 0.25
+
+
+@pytest.mark.timed
+@pytest.mark.parametrize(("name", "most"), [("quiet_tenant_p99", 3), ("quiet_destination_p99", 2)])
+def test_a_busy_tenant_and_broken_ones_delay_quiet_jobs_little_more_than_a_busy_destination_does(
+    times: Figures, length: Length, name: str, most: float
+) -> None:
+    p99_ms, baseline_ms = times["measured"][name]
+    # The p99 of a short turn is its second longest wait, which a single pause of the machine decides.
+    assert times["ratios"][name] <= most or (length.is_short and p99_ms <= baseline_ms + 50)
+
+
+@pytest.mark.timed
+def test_the_memory_of_a_replica_with_a_tenants_backlog_is_bounded(times: Figures) -> None:
+    assert times["memory_mib"] <= MOST_MIB

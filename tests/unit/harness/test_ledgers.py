@@ -1,0 +1,64 @@
+"""A benchmark with a ledger fails for a request that goes astray."""
+
+import datetime as dt
+import json
+from collections import Counter
+
+from standardwebhooks import Webhook
+
+from benchmarks.comparison import of_turns
+from benchmarks.ledger import Ledger, verdict
+from benchmarks.tenants.ledger import TenantLedger, secret_of
+
+
+def faults(ledger: Ledger) -> list[str]:
+    return verdict(Counter(ledger.counts()))["faults"]
+
+
+def send(ledger: TenantLedger, path: str, owner: str, n: int, signer: str | None = None) -> tuple[int, int, int]:
+    body = json.dumps({"owner": owner, "entity": "order", "n": n})
+    signature = Webhook(secret_of(signer or path)).sign("id", dt.datetime.fromtimestamp(7, dt.UTC), body)
+    headers = {b"webhook-id": b"id", b"webhook-timestamp": b"7", b"webhook-signature": signature.encode()}
+    ledger.take(path, headers, body.encode(), 0.0)
+    counts = ledger.counts()
+    return counts["delivered"], counts["leaked"], counts["inversions"]
+
+
+def test_a_job_of_another_database_does_not_make_up_for_a_lost_one() -> None:
+    ledger = Ledger()
+    ledger.expect([("db0", 1)])
+    ledger.record(("db1", 1), None, 0.0)
+    assert faults(ledger) == ["lost: 1", "uncommitted: 1"]
+
+
+def test_an_unfinished_job_may_arrive_or_not() -> None:
+    ledger, jobs = Ledger(), [("db0", 1), ("db0", 2)]
+    ledger.expect(jobs)
+    ledger.excuse(jobs)
+    ledger.record(jobs[0], None, 0.0)
+    assert faults(ledger) == []
+
+
+def test_a_job_that_arrives_twice_counts_once() -> None:
+    ledger = TenantLedger()
+    send(ledger, "/t-1/1", "t-1", 0)
+    assert send(ledger, "/t-1/1", "t-1", 0) == (1, 0, 0)
+
+
+def test_another_tenants_payload_has_leaked() -> None:
+    assert send(TenantLedger(), "/t-1/1", "t-2", 0) == (0, 1, 0)
+
+
+def test_another_endpoints_signature_has_leaked() -> None:
+    assert send(TenantLedger(), "/t-1/1", "t-1", 0, signer="/t-1/2") == (0, 1, 0)
+
+
+def test_order_is_judged_for_each_endpoint() -> None:
+    ledger = TenantLedger()
+    send(ledger, "/t-1/1", "t-1", 1)
+    assert send(ledger, "/t-1/2", "t-1", 0) == (2, 0, 0)
+    assert send(ledger, "/t-1/1", "t-1", 0) == (3, 0, 1)
+
+
+def test_one_spoilt_turn_does_not_change_a_ratio() -> None:
+    assert of_turns("start", "s", [(2, 1), (40, 1), (6, 3)]).ratio == 2
