@@ -1,6 +1,5 @@
 """The few jobs whose waits the run measures: for the steady destination and endpoint, and for each incident."""
 
-import asyncio
 import json
 import random
 import time
@@ -10,10 +9,11 @@ from psycopg import AsyncConnection
 
 from tests.stress.chaos import tenants
 from tests.stress.chaos.incidents import STEADY, STEADY_ENDPOINT
-from tests.stress.chaos.installation import BUSY_DATABASES, Installation
 from tests.stress.chaos.liveness import Expected, Journal
 from tests.stress.chaos.marks import mark
+from tests.stress.chaos.plan import BUSY_DATABASES, Plan
 from tests.stress.chaos.producers import Producer
+from tests.support.waiting import eventually
 
 _INSERT = b"""
 INSERT INTO outbox.job (topic, entity_key, idempotency_key, tenant, payload)
@@ -29,24 +29,22 @@ _BURST_EVERY_S = 4.0
 class Canaries(Producer):
     """Leaves pauses in which a database can fall asleep. No job has another one before it in its lane."""
 
-    def __init__(
-        self, dsn: str, installation: Installation, journal: Journal, *, database: str, quiet: bool, origin: str
-    ) -> None:
-        super().__init__(dsn, f"{installation.seed}{database}-canaries", database=database)
-        self.bound_s = installation.bound_s(quiet=quiet)
+    def __init__(self, dsn: str, plan: Plan, journal: Journal, *, database: str, quiet: bool, origin: str) -> None:
+        super().__init__(dsn, f"{plan.seed}{database}-canaries", database=database)
+        self.bound_s = plan.bound_s(quiet=quiet)
         #: The id of its newest job for the steady destination.
         self.last_job = 1
         self._journal = journal
         self._origin = origin
-        broken = [each.name for each in installation.broken if each.has_jobs and not each.burst]
+        broken = [each.name for each in plan.broken if each.has_jobs and not each.burst]
         self._topics = [name for name in broken if not quiet or name in _HOLD_BACK]
-        self._bursting = [each for each in installation.broken if each.burst and not quiet]
-        self._burst_every_s = _BURST_EVERY_S * (BUSY_DATABASES if installation.has("databases") else 1)
-        self._of_bursts = random.Random(f"{installation.seed}{database}-bursts of canaries")
+        self._bursting = [each for each in plan.broken if each.burst and not quiet]
+        self._burst_every_s = _BURST_EVERY_S * (BUSY_DATABASES if plan.has("databases") else 1)
+        self._of_bursts = random.Random(f"{plan.seed}{database}-bursts of canaries")
         self._next_burst_s = 0.0
-        self._has_endpoint = installation.has("endpoints")
+        self._has_endpoint = plan.has("endpoints")
         self._lacks_endpoint = self._has_endpoint
-        self._pause_s = (3.0, 15.0) if quiet else (0.3, 6.0) if installation.sleeps else (0.2, 1.5)
+        self._pause_s = (3.0, 15.0) if quiet else (0.3, 6.0) if plan.sleeps else (0.2, 1.5)
         self._numbers = count()
 
     async def send(self, topic: str) -> None:
@@ -73,8 +71,7 @@ class Canaries(Producer):
         if self._bursting and time.monotonic() >= self._next_burst_s:
             await self._burst(connection)
         until_s = time.monotonic() + self._rng.uniform(*self._pause_s)
-        while not self.stopping and time.monotonic() < until_s:
-            await asyncio.sleep(0.1)
+        await eventually(lambda: self.stopping or time.monotonic() >= until_s, within_s=None, every_s=0.1)
 
     async def _burst(self, connection: AsyncConnection) -> None:
         self._next_burst_s = time.monotonic() + self._burst_every_s * self._of_bursts.uniform(0.5, 1.5)

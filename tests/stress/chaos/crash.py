@@ -12,12 +12,13 @@ from datetime import UTC, datetime
 from psycopg import AsyncConnection
 
 from relay.errors import RelayError
+from tests.stress.chaos.answers import Answers
 from tests.stress.chaos.databases import Member
 from tests.stress.chaos.oracle import Blow
 from tests.stress.chaos.outages import signal_all
 from tests.stress.chaos.producers import INSERT, LOCK, LOCKED
-from tests.stress.chaos.receiver import Receiver
 from tests.support.postgres import Postgres
+from tests.support.waiting import eventually_sync
 from tests.support.wal_writer import stop_wal_writer
 
 _PATIENCE_S = 2.0
@@ -54,7 +55,7 @@ class Look:
     claims: list[int]
 
 
-async def crash(members: Sequence[Member], receiver: Receiver, rng: random.Random) -> int:
+async def crash(members: Sequence[Member], answers: Answers, rng: random.Random) -> int:
     """Kills every process of the members' server and starts it again; how many claims of the first one it forgot.
 
     Its log's writer is stopped a while before, and the kill comes when a claim has been made that is not on the disk.
@@ -73,7 +74,7 @@ async def crash(members: Sequence[Member], receiver: Receiver, rng: random.Rando
     await asyncio.to_thread(start, postgres)
     await asyncio.sleep(killed_s + _STARTED_S - time.monotonic())
     for member in members:
-        sent = receiver.unsettled(member.name, killed_s - _WRITTEN_S).union(look.ids if member is members[0] else ())
+        sent = answers.unsettled(member.name, killed_s - _WRITTEN_S).union(look.ids if member is members[0] else ())
         member.blows.append(Blow("%", look.at, datetime.now(UTC), frozenset(sent)))
     async with await AsyncConnection.connect(dsn, autocommit=True) as connection:
         forgotten = await (await connection.execute(_FORGOTTEN, (look.ids, look.claims, look.at))).fetchall()
@@ -88,14 +89,16 @@ def kill(postgres: Postgres) -> None:
 
 def start(postgres: Postgres) -> None:
     """Starts it again, once the kernel has taken back the shared memory of those that were killed."""
-    give_up_s = time.monotonic() + 10 * _PATIENCE_S
-    while True:
+
+    def starts() -> bool:
         try:
-            return postgres.start()
-        except RelayError:
-            if time.monotonic() > give_up_s:
-                raise
-        time.sleep(0.1)
+            postgres.start()
+        except RelayError as error:
+            print(error)
+            return False
+        return True
+
+    eventually_sync(starts, "PostgreSQL to start again", within_s=10 * _PATIENCE_S, every_s=0.1)
 
 
 async def _insert(connection: AsyncConnection, rng: random.Random) -> None:

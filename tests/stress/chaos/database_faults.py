@@ -7,21 +7,21 @@ from itertools import chain, cycle
 
 from tests.stress.chaos import outages
 from tests.stress.chaos.databases import Member
+from tests.stress.chaos.experiment import Experiment
 from tests.stress.chaos.faults import FREEZE_S, Fault, Faults, rounds
 from tests.stress.chaos.listing import Listing
-from tests.stress.chaos.site import Site
 from tests.support.postgres import Postgres
 
 
 class FaultsOfSeveral(Faults):
     """Even the shortest run kills a replica, and has each fault of a server and each change of the list."""
 
-    def __init__(self, site: Site, listing: Listing) -> None:
-        super().__init__(site)
+    def __init__(self, experiment: Experiment, listing: Listing) -> None:
+        super().__init__(experiment)
         self._listing = listing
-        self._of_servers = random.Random(f"{site.installation.seed}-servers")
-        self._of_list = random.Random(f"{site.installation.seed}-list")
-        self._targets = rounds(site.servers, self._of_servers)
+        self._of_servers = random.Random(f"{experiment.plan.seed}-servers")
+        self._of_list = random.Random(f"{experiment.plan.seed}-list")
+        self._targets = rounds(experiment.servers, self._of_servers)
 
     async def _inject(self, seconds: float) -> None:
         of_servers: list[Fault] = [self._crash, self._silent, self._read_only]
@@ -44,8 +44,8 @@ class FaultsOfSeveral(Faults):
 
     async def _outage(self, outage: Callable[[Postgres, float], Awaitable[None]], seconds: float) -> None:
         server = next(self._targets)
-        async with self._site.outage(server):
-            with self._site.excused(server):
+        async with self._experiment.outage(server):
+            with self._experiment.excused(server):
                 await outage(server.postgres, seconds)
 
     async def _join(self) -> None:
@@ -53,7 +53,7 @@ class FaultsOfSeveral(Faults):
 
     async def _away(self) -> None:
         """Takes a database off the list for a moment, so that it may return while the replicas still drain it."""
-        member = self._of_list.choice(self._site.served()[1:])
+        member = self._of_list.choice(self._experiment.served()[1:])
         await self._listing.remove(member)
         await asyncio.sleep(self._of_list.uniform(0.5, 4.0))
         await self._listing.add(member)
@@ -63,4 +63,8 @@ class FaultsOfSeveral(Faults):
 
     def _spare(self) -> list[Member]:
         """The busy listed databases that are not the last of their server."""
-        return [each for each in self._site.served()[1:] if not each.quiet and len(self._site.served(each.server)) > 1]
+        return [
+            each
+            for each in self._experiment.served()[1:]
+            if not each.quiet and len(self._experiment.served(each.server)) > 1
+        ]

@@ -8,9 +8,9 @@ from typing import NamedTuple
 
 from psycopg import AsyncConnection
 
+from tests.stress.chaos.answers import LATE, Received, success_of
 from tests.stress.chaos.marks import marked
 from tests.stress.chaos.oracle import Verdict
-from tests.stress.chaos.receiver import LATE, Arrival, success_of
 
 KINDS = ("API", "dashboard", "portal")
 # A replica frees the slot of a request that it gives up before its event loop has closed the connection.
@@ -48,7 +48,7 @@ async def read(connection: AsyncConnection) -> Record:
     return Record(set(jobs), successes, failures)
 
 
-def judge(records: Mapping[str, Record], arrivals: Sequence[Arrival], pages: Sequence[Page], verdict: Verdict) -> None:
+def judge(records: Mapping[str, Record], arrivals: Sequence[Received], pages: Sequence[Page], verdict: Verdict) -> None:
     """Adds to the verdict. `records` are by the name of their database."""
     verdict.pages = sum(bool(page.marks) for page in pages)
     for figure, sentence in (*_of_requests(records, arrivals), *_of_outcomes(records), *_of_pages(pages)):
@@ -56,9 +56,9 @@ def judge(records: Mapping[str, Record], arrivals: Sequence[Arrival], pages: Seq
         verdict.faults.append(sentence)
 
 
-def judge_slots(arrivals: Sequence[Arrival], max_in_flight: int, verdict: Verdict) -> None:
+def judge_slots(arrivals: Sequence[Received], max_in_flight: int, verdict: Verdict) -> None:
     """Counts the requests that each replica had open at each configured destination, over all databases."""
-    still_open: dict[tuple[str, str], list[Arrival]] = defaultdict(list)
+    still_open: dict[tuple[str, str], list[Received]] = defaultdict(list)
     most: dict[tuple[str, str], int] = defaultdict(int)
     for later in sorted((each for each in arrivals if not each.is_endpoint), key=lambda each: each.began_s):
         slots, noticed_s = (later.replica, later.destination), later.began_s + _NOTICE_S
@@ -83,7 +83,7 @@ def unseen(served: Sequence[str], pages: Sequence[Page], kinds: Sequence[str] = 
     return sentences
 
 
-def _of_requests(records: Mapping[str, Record], arrivals: Sequence[Arrival]) -> Iterator[tuple[str, str]]:
+def _of_requests(records: Mapping[str, Record], arrivals: Sequence[Received]) -> Iterator[tuple[str, str]]:
     for arrival in arrivals:
         what = f"job {arrival.sequence} arrived at {arrival.destination}"
         job = arrival.sequence, arrival.key, arrival.body

@@ -13,9 +13,9 @@ from psycopg.conninfo import make_conninfo
 from relay.database.schema.migrate import migrate
 from tests.stress.chaos import captures, tenants, timers
 from tests.stress.chaos.canaries import Canaries
-from tests.stress.chaos.installation import Installation
 from tests.stress.chaos.liveness import Journal
 from tests.stress.chaos.oracle import Blow
+from tests.stress.chaos.plan import Plan
 from tests.stress.chaos.producers import LOCKED, LOOSE, Producer, RuledProducer
 from tests.stress.chaos.sampler import Sampler
 from tests.support.history import RECORD
@@ -45,17 +45,17 @@ class Server:
         """The connection string of the relay."""
         return f"postgresql://{user}@127.0.0.1:{self.port}/{dbname}"
 
-    async def prepare(self, installation: Installation) -> None:
+    async def prepare(self, plan: Plan) -> None:
         """Makes the logins, and the template of its databases: migrated, with the oracle's tables, and not synced."""
         dsn = self.postgres.create_database(_TEMPLATE)
-        owner = make_conninfo(dsn, user=LOGIN) if installation.has("one_login") else dsn
+        owner = make_conninfo(dsn, user=LOGIN) if plan.has("one_login") else dsn
         await _execute(dsn, f"CREATE ROLE {LOGIN} LOGIN; CREATE ROLE {LISTENER} LOGIN IN ROLE {LOGIN}".encode())
-        if installation.has("one_login"):
+        if plan.has("one_login"):
             await _execute(dsn, f"ALTER DATABASE {_TEMPLATE} OWNER TO {LOGIN}".encode())
-        await migrate(owner, endpoints=installation.has("endpoints"))
-        if not installation.has("one_login"):
+        await migrate(owner, endpoints=plan.has("endpoints"))
+        if not plan.has("one_login"):
             await _execute(dsn, f"GRANT outbox_relay TO {LOGIN}".encode())
-        if installation.has("captures"):
+        if plan.has("captures"):
             await _execute(owner, captures.SET_UP)
         await _execute(dsn, RECORD)
         for file in ("changes.sql", "tenants.sql"):
@@ -81,7 +81,7 @@ class Member:
         server: Server,
         *,
         quiet: bool = False,
-        installation: Installation,
+        plan: Plan,
         journal: Journal,
         origin: str,
         wake: Callable[[str], Awaitable[int]],
@@ -97,12 +97,12 @@ class Member:
         self.blows: list[Blow] = []
         #: Faults that can leave a claimed job to its lease, but repeat no request.
         self.cuts: list[Blow] = []
-        self.installation = installation
+        self.plan = plan
         self._wake = wake
         self._committed = asyncio.Event()
-        seed, rest_s = f"{installation.seed}{name}", _REST_OF_SEVERAL_S if name else _REST_S
+        seed, rest_s = f"{plan.seed}{name}", _REST_OF_SEVERAL_S if name else _REST_S
         own = {"database": name, "rest_s": rest_s}
-        self.canaries = Canaries(self.dsn, installation, journal, database=name, quiet=quiet, origin=origin)
+        self.canaries = Canaries(self.dsn, plan, journal, database=name, quiet=quiet, origin=origin)
         self.customers = tenants.Customers(self.dsn, f"{seed}-customers", origin, **own)
         by_feature = {
             "endpoints": [tenants.TenantProducer(self.dsn, f"{seed}-tenants", **own), self.customers],
@@ -111,7 +111,7 @@ class Member:
             "timers": [timers.Scheduler(self.dsn, f"{seed}-timers-{n}", **own) for n in range(2)],
         }
         plain = [Producer(self.dsn, f"{seed}-{n}", **own) for n in range(2 if name else 4)]
-        further = [each for feature, some in by_feature.items() if installation.has(feature) for each in some]
+        further = [each for feature, some in by_feature.items() if plan.has(feature) for each in some]
         #: All producers but the canaries.
         self.producers = [] if quiet else [*plain, *further]
         self.sampler = Sampler(self.dsn, rest_s)
@@ -134,9 +134,9 @@ class Member:
             each.on_commit = self.wake
         working = [self.canaries, *self.producers, *([] if self.quiet else [self.sampler])]
         self._tasks = [asyncio.create_task(each.run()) for each in working]
-        if self.installation.wakes:
+        if self.plan.wakes:
             self._background.append(asyncio.create_task(self._send_wake_requests()))
-        if self.installation.sleeps:
+        if self.plan.sleeps:
             self._background.append(asyncio.create_task(self._work_in_bursts()))
 
     def wake(self) -> None:
@@ -164,7 +164,7 @@ class Member:
             await asyncio.sleep(0.2)
 
     async def _work_in_bursts(self) -> None:
-        rng = random.Random(f"{self.installation.seed}{self.name}-bursts")
+        rng = random.Random(f"{self.plan.seed}{self.name}-bursts")
         while True:
             for is_idle, seconds in ((False, rng.uniform(3.0, 8.0)), (True, rng.uniform(3.0, 12.0))):
                 for each in self.producers:

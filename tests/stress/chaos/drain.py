@@ -1,7 +1,6 @@
 """The end of a run: what is left is delivered, until nothing moves."""
 
-import asyncio
-import time
+import contextlib
 from collections.abc import Callable
 
 import psycopg
@@ -10,6 +9,8 @@ from psycopg import AsyncConnection
 from relay.database.connection.pool import Database
 from relay.operator.bulk.dead_letters import DeadLetters
 from relay.operator.jobs.selection import Selection
+from tests.support.databases import connected
+from tests.support.waiting import eventually
 
 _PATIENCE_S = 90.0
 _DEAD = b"SELECT id FROM outbox.job WHERE status = 'dead' ORDER BY id"
@@ -29,19 +30,21 @@ async def drained(dsn: str, *, redrives: bool, wake: Callable[[], None] = lambda
 
     Returns false if something still moves after 90 s.
     """
-    end_s = time.monotonic() + _PATIENCE_S
-    while time.monotonic() < end_s:
-        try:
-            async with await AsyncConnection.connect(dsn, autocommit=True) as connection:
-                if (await (await connection.execute(_MOVING)).fetchone()) == (0,):
+
+    async def is_drained() -> bool:
+        nonlocal redrives
+        with contextlib.suppress(psycopg.OperationalError):
+            async with connected(dsn) as connection:
+                if await (await connection.execute(_MOVING)).fetchone() == (0,):
                     if not redrives:
                         return True
                     redrives = False
                     await redrive(dsn, await dead(connection), force=True)
                     wake()
-        except psycopg.OperationalError:
-            pass
-        await asyncio.sleep(0.5)
+        return False
+
+    with contextlib.suppress(TimeoutError):
+        return await eventually(is_drained, within_s=_PATIENCE_S, every_s=0.5)
     return False
 
 

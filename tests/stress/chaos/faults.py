@@ -14,12 +14,12 @@ from psycopg import AsyncConnection
 
 from tests.stress.chaos.crash import crash
 from tests.stress.chaos.databases import Member, Server
+from tests.stress.chaos.experiment import Experiment
 from tests.stress.chaos.incidents import STEADY
-from tests.stress.chaos.installation import LEASE_S
 from tests.stress.chaos.liveness import Excuse
 from tests.stress.chaos.oracle import Blow
+from tests.stress.chaos.plan import LEASE_S
 from tests.stress.chaos.settings import NOISY
-from tests.stress.chaos.site import Site
 
 T = TypeVar("T")
 Fault = Callable[[], Awaitable[None]]
@@ -37,18 +37,18 @@ _SIGNAL = timedelta(seconds=0.1)
 class Faults:
     """Injects one fault after another, while operators act. The system can recover from each."""
 
-    def __init__(self, site: Site) -> None:
+    def __init__(self, experiment: Experiment) -> None:
         self.kills = 0
         self.crashes = 0
         self.forgotten_claims = 0
         #: The replicas that were found to have ended by themselves.
         self.ended: list[str] = []
         self.done: list[str] = []
-        self._site = site
-        self._fleet = site.fleet
+        self._experiment = experiment
+        self._fleet = experiment.fleet
         # Each series draws from its own numbers, so that a seed gives the same faults whatever the timing.
-        self._rng = random.Random(f"{site.installation.seed}-faults")
-        self._of_operators = random.Random(f"{site.installation.seed}-operators")
+        self._rng = random.Random(f"{experiment.plan.seed}-faults")
+        self._of_operators = random.Random(f"{experiment.plan.seed}-operators")
 
     async def run(self, seconds: float) -> None:
         """Injects for `seconds`, then undoes what lasts. Even the shortest run has each act of an operator."""
@@ -58,7 +58,7 @@ class Faults:
             self._inject(seconds),
         )
         await self._restart_dead()
-        await self._site.operators.resume_the_rest(but="paused")
+        await self._experiment.operators.resume_the_rest(but="paused")
 
     async def _inject(self, seconds: float) -> None:
         faults = (self._crash if n % _CRASH_EVERY == 1 else self._drawn() for n in count())
@@ -103,7 +103,7 @@ class Faults:
 
     def _reachable(self, rng: random.Random) -> Member:
         """A database whose server has no fault at the moment, if there is one."""
-        served = self._site.served()
+        served = self._experiment.served()
         return rng.choice([each for each in served if not each.server.turn.locked()] or served)
 
     # Replicas
@@ -111,7 +111,7 @@ class Faults:
     async def _kill(self) -> None:
         name = await self._replica()
         self._strike(name, signal.SIGKILL, 1.0)
-        await self._fleet.ended(name)
+        await self._fleet.end(name, signal.SIGKILL)
         await asyncio.sleep(self._rng.uniform(0.0, 1.0))
         await self._fleet.start(name)
 
@@ -122,8 +122,7 @@ class Faults:
 
     async def _stop(self) -> None:
         name = await self._replica()
-        self._fleet.signal(name, signal.SIGTERM)
-        await self._fleet.ended(name)
+        await self._fleet.end(name)
         await self._fleet.start(name)
 
     async def _rollout(self) -> None:
@@ -131,38 +130,41 @@ class Faults:
 
     def _strike(self, name: str, number: signal.Signals, away_s: float) -> None:
         """Makes a replica stop moving for `away_s`, and takes note of the time."""
-        site, began, now_s = self._site, datetime.now(UTC), time.monotonic()
-        self._fleet.signal(name, number)
+        experiment, began, now_s = self._experiment, datetime.now(UTC), time.monotonic()
+        experiment.installation.latest[name].signal(number)
         blow = Blow(name, began, datetime.now(UTC) + _SIGNAL)
         self.kills += 1
-        for member in site.members:
+        journal = experiment.journal
+        for member in experiment.members:
             member.blows.append(blow)
             # The wake requests that it has accepted, and the times that only it knows, wait for its return.
-            if any(each[:2] == (member.name, name) for each in site.balancer.accepted):
-                before = frozenset(each.job for each in site.journal.expected if each.database == member.name)
-                site.journal.excuses.append(Excuse(now_s, now_s + away_s, member.name, jobs=before))
+            if any(each[:2] == (member.name, name) for each in experiment.balancer.accepted):
+                before = frozenset(each.job for each in journal.expected if each.database == member.name)
+                journal.excuses.append(Excuse(now_s, now_s + away_s, member.name, jobs=before))
 
     # Servers
 
     async def _backends(self) -> None:
         member, began = self._reachable(self._rng), datetime.now(UTC)
-        with self._site.excused(member.server):
+        with self._experiment.excused(member.server):
             async with await AsyncConnection.connect(member.dsn, autocommit=True) as connection:
                 pids = [row[0] for row in await (await connection.execute(_BACKENDS)).fetchall()]
                 for pid in self._rng.sample(pids, min(len(pids), 3)):
                     await connection.execute(b"SELECT pg_terminate_backend(%s)", (pid,))
-        for each in self._site.served(member.server):
+        for each in self._experiment.served(member.server):
             each.cuts.append(Blow("%", began, datetime.now(UTC) + _SIGNAL))
 
     async def _crash(self) -> None:
-        await self._crash_of(self._site.servers[0], self._rng)
+        await self._crash_of(self._experiment.servers[0], self._rng)
 
     async def _crash_of(self, server: Server, rng: random.Random) -> None:
         async with server.turn:
             # The first one gets a burst of jobs, so it should be one that is served.
-            members = sorted((each for each in self._site.members if each.server is server), key=lambda each: each.left)
-            with self._site.excused(server):
-                self.forgotten_claims += await crash(members, self._site.receiver, rng)
+            members = sorted(
+                (each for each in self._experiment.members if each.server is server), key=lambda each: each.left
+            )
+            with self._experiment.excused(server):
+                self.forgotten_claims += await crash(members, self._experiment.answers, rng)
             self.crashes += 1
             self.kills += 1
 
@@ -172,25 +174,25 @@ class Faults:
         return self._reachable(self._of_operators), self._of_operators.choice(destinations)
 
     async def _pause(self) -> None:
-        target = self._target(*NOISY, *(["rules"] if self._site.installation.has("rules") else []))
+        target = self._target(*NOISY, *(["rules"] if self._experiment.plan.has("rules") else []))
         try:
-            await self._site.operators.pause(*target)
+            await self._experiment.operators.pause(*target)
             await asyncio.sleep(self._of_operators.uniform(0.5, 2.0))
         finally:
-            await self._site.operators.resume(*target)
+            await self._experiment.operators.resume(*target)
 
     async def _redrive(self) -> None:
-        await self._site.operators.redrive(*self._target(*NOISY))
+        await self._experiment.operators.redrive(*self._target(*NOISY))
 
     async def _retry(self) -> None:
         member, destination = self._target(*NOISY)
-        await self._site.operators.command(member, "job", "retry", f"--destination={destination}", "--yes")
+        await self._experiment.operators.command(member, "job", "retry", f"--destination={destination}", "--yes")
 
     async def _replay(self) -> None:
-        await self._site.operators.replay(*self._target(STEADY, STEADY, *NOISY))
+        await self._experiment.operators.replay(*self._target(STEADY, STEADY, *NOISY))
 
     async def _reload(self) -> None:
-        self._site.operators.reload()
+        self._experiment.operators.reload()
 
 
 def rounds(choices: Sequence[T], rng: random.Random) -> Iterator[T]:

@@ -1,144 +1,200 @@
-"""Real relay processes, each with a configuration of its own."""
+"""The replicas of an installation, or its runs: their files, their rollouts, and the commands beside them."""
 
 import asyncio
+import contextlib
 import signal
-import subprocess
 import time
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 from pathlib import Path
+from typing import NamedTuple
 
-from relay.local.sandbox import Sandbox
-from tests.support.command import Forked
-from tests.support.configuration import Groups, merged, write
+from tests.stress.chaos import balancer
+from tests.stress.chaos.oracle import Freeze
+from tests.stress.chaos.plan import CRON_S, Plan
+from tests.support.configuration import Groups, merged
 from tests.support.endpoints.installation import KEY
-from tests.support.program import Program, ended, environment_with
+from tests.support.installation import Installation
+from tests.support.ports import free_port, listens
+from tests.support.waiting import eventually
 
-DEADLINE_S = 0.5
-LEASE_S = 6.0
-# In this time a process that was let go notices what it has missed.
-NOTICE_S = 0.5
-SECRET = "whsec_c2VjcmV0LWZvci1hLWxhYm9yYXRvcnktb25seSE="
+REPLICAS = ("replica-a", "replica-b", "replica-c")
+# A rollout starts a replica under the one name that is free, before it stops an old one.
+_NAMES = (*REPLICAS, "replica-d")
+ADMIN_TOKEN = "token-for-a-laboratory-only"
+# As behind a proxy: links name this origin, and nothing connects to it.
+PORTAL_ORIGIN = "https://portal.example"
+_OPERATOR = "operator"
 
 
-def configuration(dsn: str, port: int, name: str, **groups: Mapping[str, object]) -> Groups:
-    """Short times, so that much happens in a run, where `groups` say nothing else; a header names the replica."""
-    destination = {"url": f"http://127.0.0.1:{port}/", "topics": ["event"], "secrets": [{"env": "CHAOS_SECRET"}]}
-    usual: dict[str, dict[str, object]] = {
-        "database": {"dsn": dsn, "connect_timeout_s": 2},
-        "replica": {
-            "name": name,
-            "lease_s": LEASE_S,
-            "poll_s": 0.2,
-            "drain_s": 5.8,
-            "termination_grace_s": 16,
-        },
-        "retention": {"sweep_s": 0.5},
-        "defaults": {
-            "deadline_s": DEADLINE_S,
-            "connect_timeout_s": 0.4,
-            "max_in_flight": 16,
-            "retry": {"max_attempts": 6, "base_s": 0.05, "factor": 2, "cap_s": 0.5},
-            "headers": {"X-Replica": name},
-        },
-        "destinations": {
-            policy: {**destination, "url": f"http://127.0.0.1:{port}/{policy}", "on_dead": policy}
-            for policy in ("block", "skip")
-        },
-    }
-    if "endpoints" in groups:
-        # Endpoints inherit no header from `defaults`, so a signature's prefix names the replica.
-        usual["endpoints"] = {
-            "keys": [{"env": "ENDPOINT_KEY"}],
-            "signatures": [{"header": "X-Replica", "prefix": f"{name}="}],
-            **{key: usual["defaults"][key] for key in ("deadline_s", "connect_timeout_s", "retry")},
-        }
-    if "databases" in groups:
-        del usual["database"]["dsn"]
-    return merged(usual, groups)
+class Ports(NamedTuple):
+    """Where a replica serves pages."""
+
+    web: int
+    portal: int
 
 
 class Fleet:
-    """Replicas by name."""
+    """`groups` returns the configuration for a `replica`, a `revision` and `routed`; see `settings.groups`.
 
-    def __init__(self, sandbox: Sandbox, dsn: str, port: int, names: list[str], **groups: Mapping[str, object]) -> None:
-        self.names = names
-        #: The replica, the start and the end of each freeze.
-        self.freezes: list[tuple[str, float, float]] = []
-        self._sandbox = sandbox
-        self._processes: dict[str, subprocess.Popen[bytes] | Forked] = {}
-        self._environment = environment_with(CHAOS_SECRET=SECRET, ENDPOINT_KEY=KEY)
-        self._programs = {name: Program(sandbox, self._environment, self.file(name)) for name in names}
-        for name in names:
-            write(self.file(name), configuration(dsn, port, name, **groups))
+    The commands and their output go to `transcript`. No wait for a process has a limit here, since the watchdog says
+    more about a hang.
+    """
 
-    def file(self, name: str) -> Path:
-        """The configuration of a replica."""
-        return self._sandbox.path / f"{name}.yaml"
+    def __init__(
+        self, installation: Installation, plan: Plan, groups: Callable[..., Groups], wake_port: int, transcript: Path
+    ) -> None:
+        self.installation = installation
+        #: The replicas that should run.
+        self.names = list(REPLICAS)
+        self.ports = {name: Ports(free_port(), free_port()) for name in (*_NAMES, _OPERATOR)}
+        #: What the next files have.
+        self.revision, self.generation, self.routed = 0, 0, False
+        self.freezes: list[Freeze] = []
+        self._plan = plan
+        self._transcript = transcript
+        self._groups = groups
+        self._wake_url = f"http://127.0.0.1:{wake_port}"
+        self._unready: set[str] = set()
+        installation.usual = {}
+        installation.environment |= {"ENDPOINT_KEY": KEY, "CHAOS_TOKEN": ADMIN_TOKEN, "WAKE_TOKEN": balancer.TOKEN}
+        self.write(_OPERATOR)
+
+    def write(self, name: str, **further: Mapping[str, object]) -> None:
+        """Writes the file of a replica, which reloads it."""
+        plan, ports = self._plan, self.ports[name]
+        own: Groups = {
+            "registry": {"generation": self.generation},
+            "web": {"port": ports.web, "admin_token": {"env": "CHAOS_TOKEN"}},
+        }
+        if plan.wakes and (name != _OPERATOR or plan.commands_wake):
+            own["web"] |= {"wake_token": {"env": "WAKE_TOKEN"}, "wake_url": self._wake_url}
+        if plan.has("endpoints"):
+            own["portal"] = {"port": ports.portal, "url": PORTAL_ORIGIN, "requests_per_minute": 100_000}
+        groups = merged(merged(self._groups(replica=name, revision=self.revision, routed=self.routed), own), further)
+        if name == _OPERATOR:
+            self.installation.configure(**groups)
+        else:
+            self.installation.configure_one(name, **groups)
+
+    def reload(self) -> None:
+        """Writes the files of all replicas, and that of the commands."""
+        for name in self.ports:
+            self.write(name)
 
     async def start(self, name: str) -> None:
-        """Starts a replica; it is not waited for."""
-        self._processes[name] = self._programs[name].start("run")
+        """Starts a replica with the newest file; it is not waited for."""
+        self.write(name)
+        await self.installation.spawn(name, self._arguments())
+        self._unready.discard(name)
 
-    def signal(self, name: str, number: signal.Signals) -> None:
-        """Sends a signal to a replica."""
-        self._processes[name].send_signal(number)
-
-    def pid(self, name: str) -> int:
-        """The process id of a replica."""
-        return self._processes[name].pid
+    def _arguments(self) -> list[str]:
+        return ["run"]
 
     def alive(self, name: str) -> bool:
-        """Whether the process runs."""
-        return self._processes[name].poll() is None
+        """Whether a process runs under this name."""
+        return name in self.installation.latest and self.installation.latest[name].is_alive
 
-    async def ended(self, name: str) -> int:
-        """Waits for the process to end; its exit code."""
-        return await ended(self._sandbox, self._processes[name])
+    async def end(self, name: str, number: signal.Signals = signal.SIGTERM) -> None:
+        """Sends a signal to a replica, and waits until it has ended."""
+        replica = self.installation.latest[name]
+        self._unready.add(name)
+        replica.signal(number)
+        await eventually(lambda: not replica.is_alive, within_s=None)
+        await replica.ended()
 
     async def stop(self) -> None:
-        """Stops all replicas as Kubernetes does, and waits until they have ended."""
-        for name in self.names:
-            self.signal(name, signal.SIGTERM)
-        for name in self.names:
-            await self.ended(name)
+        """Stops all replicas as Kubernetes does."""
+        await asyncio.gather(*map(self.end, self.names))
+
+    async def close(self) -> None:
+        """Kills what is left of the replicas."""
+        await self.installation.kill_all()
 
     async def freeze(self, name: str, seconds: float) -> None:
-        """Stops a replica in the middle of whatever it does, and lets it go on."""
+        """Freezes a replica, which gets no wake requests meanwhile."""
         began_s = time.monotonic()
-        self.signal(name, signal.SIGSTOP)
-        await asyncio.sleep(seconds)
-        self.freezes.append((name, began_s, time.monotonic()))
-        self.signal(name, signal.SIGCONT)
+        self._unready.add(name)
+        await self.installation.latest[name].freeze(seconds)
+        self._unready.discard(name)
+        self.freezes.append(Freeze(name, began_s, time.monotonic()))
 
-    def just_thawed(self, name: str, at_s: float) -> bool:
-        """Whether the replica was let go, after a freeze longer than its lease, a moment before `at_s`."""
-        return any(name == each and 0 <= at_s - ended_s <= NOTICE_S for each, _, ended_s in self.freezes)
+    def ready(self) -> dict[str, int]:
+        """The port of each replica that should get wake requests."""
+        return {name: self.ports[name].web for name in self.installation.latest if name not in self._unready}
 
-    def frozen(self, name: str, at_s: float | None) -> bool:
-        """Whether the replica was frozen at that time."""
-        return at_s is not None and any(
-            name == each and began_s <= at_s <= ended_s for each, began_s, ended_s in self.freezes
-        )
+    def pids(self) -> list[int]:
+        """The process ids of the replicas."""
+        return [each.process.pid for each in self.installation.latest.values() if each.is_alive]
 
-    async def sync(self) -> None:
-        """Registers the destinations; raises RuntimeError with what `relay sync` says when it refuses."""
-        code, said = await self.command("sync")
-        if code != 0:
-            raise RuntimeError(said)
+    async def roll_out(self) -> None:
+        """Syncs a new generation, and replaces each replica by one that serves before the old one stops."""
+        self.generation += 1
+        self.write(_OPERATOR)
+        await self.command("sync", "--skip-unreachable")
+        for old in list(self.names):
+            [new] = set(_NAMES) - set(self.names)
+            await self.start(new)
+            await self._serves(new)
+            self.names[self.names.index(old)] = new
+            await self.end(old)
+
+    async def _serves(self, name: str) -> None:
+        await listens(self.ports[name].web)
+        await asyncio.sleep(1.0)  # for its first visits
 
     async def command(self, *arguments: str) -> tuple[int, str]:
-        """Runs a relay command to its end; its exit code and what it complains of."""
-        done = await self._programs[self.names[0]].run(*arguments)
-        return done.code, done.error
+        """Runs a relay command to its end; its exit code, and what it has printed or else what it complains of."""
+        done = await self.installation.command(*arguments, within_s=None)
+        at = time.strftime("%H:%M:%S", time.gmtime())
+        with self._transcript.open("a") as transcript:
+            transcript.write(f"{at} relay {' '.join(arguments)}: {done.code}\n{done.output}{done.error}")
+        return done.code, done.output or done.error
 
-    def log(self, name: str) -> Path:
-        """Where a replica's log goes, over all its lives."""
-        return self._programs[name].log
 
-    def events(self, event: str) -> int:
-        """How often the replicas logged an event."""
-        return self.logged(f'"event": "{event}"')
+class Runs(Fleet):
+    """Each replica is a series of `relay run --until-idle`, as cron would start them."""
 
-    def logged(self, text: str) -> int:
-        """How often a text is in the logs of all replicas that there have been."""
-        return sum(self.log(name).read_text().count(text) for name in self._processes)
+    _cron: asyncio.Task[None] | None = None
+
+    async def start(self, name: str) -> None:
+        """Starts a run unless one is under way, and from then on another whenever it has ended."""
+        if not self.alive(name):
+            await super().start(name)
+        self._cron = self._cron or asyncio.create_task(self._repeat())
+
+    def _arguments(self) -> list[str]:
+        return ["run", "--until-idle", f"--time-limit={self._plan.time_limit_s}s", "--json"]
+
+    async def _serves(self, name: str) -> None:
+        """A run opens no port."""
+
+    async def stop(self) -> None:
+        """Starts no more runs, and stops those under way."""
+        self._end_cron()
+        await super().stop()
+
+    async def close(self) -> None:
+        """Starts no more runs, and kills what is left of them."""
+        self._end_cron()
+        await super().close()
+
+    def endings(self, why: str) -> int:
+        """How many runs have ended for this reason."""
+        return sum(each.get("ended") == why for run in self.installation.replicas for each in run.events)
+
+    async def ends_idle(self) -> bool:
+        """Waits up to a minute for a further run to find nothing more to do."""
+        before = self.endings("idle")
+        with contextlib.suppress(TimeoutError):
+            await eventually(lambda: self.endings("idle") > before, every_s=0.2)
+        return self.endings("idle") > before
+
+    def _end_cron(self) -> None:
+        if self._cron is not None:
+            self._cron.cancel()
+
+    async def _repeat(self) -> None:
+        while True:
+            await asyncio.sleep(CRON_S)
+            for name in self.names:
+                await self.start(name)

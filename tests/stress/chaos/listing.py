@@ -8,8 +8,9 @@ from itertools import count
 from psycopg import AsyncConnection, errors, sql
 
 from tests.stress.chaos.databases import LISTENER, LOGIN, Member, Server
-from tests.stress.chaos.installation import BUSY_DATABASES, DEADLINE_S
 from tests.stress.chaos.liveness import Excuse, Journal
+from tests.stress.chaos.plan import BUSY_DATABASES, DEADLINE_S
+from tests.support.waiting import eventually
 
 PATIENCE_S = 90.0
 _CONTROL = "control"
@@ -80,7 +81,7 @@ class Listing:
         await self.add(member)
 
         async def missing() -> str | None:
-            [[synced]] = await member.rows(_SYNCED, member.installation.has("endpoints"))
+            [[synced]] = await member.rows(_SYNCED, member.plan.has("endpoints"))
             return None if synced else "no replica has synced it"
 
         if await self._in_time(member, missing):
@@ -120,17 +121,20 @@ class Listing:
 
     async def _in_time(self, member: Member, missing: Callable[[], Awaitable[str | None]]) -> bool:
         """Asks, between the faults of its server, until nothing is missing."""
-        end_s = time.monotonic() + PATIENCE_S
-        while True:
+        end_s, what = time.monotonic() + PATIENCE_S, None
+
+        async def is_decided() -> bool:
+            nonlocal what
             async with member.server.turn:
                 try:
                     what = await missing()
                 except errors.ConnectionTimeout:
                     # A busy machine causes this. Giving up would leave a listed database that no oracle knows.
                     what = "its server accepts no connection"
-            if what is None:
-                return True
-            if time.monotonic() > end_s:
-                self.overdue.append(f"{member.name}: after {PATIENCE_S:g} s, {what}")
-                return False
-            await asyncio.sleep(0.3)
+            return what is None or time.monotonic() > end_s
+
+        # A look that has waited for its turn beyond the limit still counts.
+        await eventually(is_decided, within_s=None, every_s=0.3)
+        if what is not None:
+            self.overdue.append(f"{member.name}: after {PATIENCE_S:g} s, {what}")
+        return what is None

@@ -10,9 +10,9 @@ from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import NamedTuple
 
+from tests.stress.chaos.answers import Received
 from tests.stress.chaos.incidents import INCIDENTS, STEADY
 from tests.stress.chaos.oracle import Verdict
-from tests.stress.chaos.receiver import Arrival
 
 # One or two jobs that fail after deliveries are "a retry" for a minute, and no finding (docs/operate/status.md).
 _A_RETRY_S, _SEVERAL = 60.0, 3
@@ -108,7 +108,7 @@ class Journal:
             reached_s = max(reached_s, ended_s)
         return left_s + max(0.0, until_s - reached_s)
 
-    def unmet(self, arrivals: Sequence[Arrival]) -> list[Expected]:
+    def unmet(self, arrivals: Sequence[Received]) -> list[Expected]:
         """The jobs that have not arrived, and have no excuse that lasts."""
         arrived_s = _arrival_times(arrivals)
         lasting = [each for each in self.excuses if each.ended_s == math.inf]
@@ -116,7 +116,7 @@ class Journal:
         return [each for each in waiting if not any(excuse.concerns(each) for excuse in lasting)]
 
 
-def judge(journal: Journal, arrivals: Sequence[Arrival], ended_s: float, verdict: Verdict) -> None:
+def judge(journal: Journal, arrivals: Sequence[Received], ended_s: float, verdict: Verdict) -> None:
     """Adds to the verdict what is late, what a command has not brought about, and what no finding has explained."""
     arrived_s = _arrival_times(arrivals)
     expected = [
@@ -139,7 +139,7 @@ def judge(journal: Journal, arrivals: Sequence[Arrival], ended_s: float, verdict
 
 def judge_reloads(
     journal: Journal,
-    arrivals: Sequence[Arrival],
+    arrivals: Sequence[Received],
     bound_s: float,
     freezes: Sequence[tuple[str, float, float]],
     verdict: Verdict,
@@ -153,8 +153,8 @@ def judge_reloads(
                 verdict.delays.append(f"{each.replica} used a URL {old_s:.1f} s after it was replaced in the file")
 
 
-def _arrival_times(arrivals: Sequence[Arrival]) -> Callable[[Expected], float]:
-    by_job: dict[tuple[str, int], list[Arrival]] = defaultdict(list)
+def _arrival_times(arrivals: Sequence[Received]) -> Callable[[Expected], float]:
+    by_job: dict[tuple[str, int], list[Received]] = defaultdict(list)
     for each in arrivals:
         by_job[each.database, each.sequence].append(each)
 
@@ -165,7 +165,7 @@ def _arrival_times(arrivals: Sequence[Arrival]) -> Callable[[Expected], float]:
     return arrived_s
 
 
-def _bound_of_spared_s(job: Expected, arrived_s: float, journal: Journal, arrivals: Sequence[Arrival]) -> float:
+def _bound_of_spared_s(job: Expected, arrived_s: float, journal: Journal, arrivals: Sequence[Received]) -> float:
     """Adds the time for the other jobs of its destination, in all databases, that may go first."""
     requests = [each for each in arrivals if each.destination == job.destination]
     if per_s := INCIDENTS[job.destination].per_s:
@@ -221,7 +221,7 @@ def _is_a_retry(jobs: Sequence[tuple[Expected, float]]) -> bool:
     return len(jobs) < _SEVERAL and all(waited_s < _A_RETRY_S for _, waited_s in jobs)
 
 
-def _of_pauses(journal: Journal, arrivals: Sequence[Arrival]) -> Iterator[str]:
+def _of_pauses(journal: Journal, arrivals: Sequence[Received]) -> Iterator[str]:
     for pause in journal.pauses:
         for each in arrivals:
             is_paused = (each.database, each.destination) == (pause.database, pause.destination)

@@ -8,7 +8,7 @@ import time
 import psycopg
 
 from tests.stress.chaos.databases import Member
-from tests.stress.chaos.deployment import Deployment
+from tests.stress.chaos.fleet import Fleet
 from tests.stress.chaos.incidents import STEADY
 from tests.stress.chaos.liveness import Expected, Inspection, Journal, Pause
 
@@ -20,7 +20,7 @@ _REPLAY = ("--since=1h", "--yes", "--rate=1000")
 class Operators:
     """Most commands are for one database, so that the exit code says what has become of that one."""
 
-    def __init__(self, fleet: Deployment, journal: Journal, *, commands_wake: bool) -> None:
+    def __init__(self, fleet: Fleet, journal: Journal, *, commands_wake: bool) -> None:
         #: How many commands of each kind have reported success.
         self.done: dict[str, int] = {}
         self._fleet = fleet

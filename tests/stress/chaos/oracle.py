@@ -3,21 +3,22 @@
 import math
 from collections import defaultdict
 from collections.abc import Collection, Sequence
-from dataclasses import asdict, dataclass, field
+from dataclasses import asdict, dataclass, field, replace
 from datetime import datetime
-from itertools import pairwise
 from pathlib import Path
 from typing import Any, NamedTuple
 
 from psycopg import AsyncConnection
 
 from relay.model.discard import DISCARD_REASONS
-from tests.stress.chaos.fleet import Fleet
-from tests.stress.chaos.receiver import LATE, Arrival
+from tests.stress.chaos.answers import LATE, Received
+from tests.support import oracle
 from tests.support.history import OVERTAKEN, rules
 
 Row = tuple[Any, ...]
 
+# In this time a process that was let go notices what it has missed.
+_NOTICE_S = 0.5
 _JOBS = b"""
 SELECT id, destination, entity_key, status, holds_lane, idempotency_key, convert_to(payload::text, 'UTF8'),
        discard_reason
@@ -47,6 +48,14 @@ class Blow(NamedTuple):
     began: datetime
     ended: datetime
     sent: frozenset[int] = frozenset()
+
+
+class Freeze(NamedTuple):
+    """A time, longer than a lease, in which a replica stood still."""
+
+    replica: str
+    began_s: float
+    ended_s: float
 
 
 @dataclass
@@ -146,24 +155,23 @@ async def in_flight(connection: AsyncConnection, blows: Sequence[Blow]) -> list[
     return [id_ for _, id_ in sent.union(await found.fetchall())]
 
 
-async def judge(connection: AsyncConnection, arrivals: list[Arrival], verdict: Verdict, fleet: Fleet) -> None:
-    """Fills the verdict. The fleet knows which of its replicas was frozen, and when."""
+async def judge(
+    connection: AsyncConnection, arrivals: list[Received], verdict: Verdict, freezes: Sequence[Freeze] = ()
+) -> None:
+    """Fills the verdict."""
     # A run ends before autovacuum has looked: planned without, the search for overtaken claims takes minutes.
     await connection.execute("ANALYZE outbox.job, chaos.history")
     rows = await (await connection.execute(_JOBS)).fetchall()
     jobs = {row[0]: row for row in rows}
-    by_job: dict[int, list[Arrival]] = defaultdict(list)
-    for arrival in arrivals:
-        by_job[arrival.sequence].append(arrival)
-    given_up = set(await (await connection.execute(_GIVEN_UP)).fetchall())
-    _fates(rows, by_job, given_up, verdict, fleet)
+    _fates(rows, arrivals, verdict, freezes)
+    _repeats(arrivals, set(await (await connection.execute(_GIVEN_UP)).fetchall()), verdict)
     for id_, destination, entity_key in await (await connection.execute(_VANISHED)).fetchall():
         verdict.jobs += 1
         verdict.lost += 1
         verdict.faults.append(f"job {id_} of {destination}/{entity_key} was committed, and is gone")
     _same_bytes(jobs, arrivals, verdict)
-    _order(arrivals, verdict, fleet)
-    _one_open(arrivals, verdict, fleet)
+    _order(arrivals, verdict, freezes)
+    _one_open(arrivals, verdict, freezes)
     overtaken = await (await connection.execute(OVERTAKEN)).fetchall()
     verdict.overtaken_claims = len(overtaken)
     _conclude(verdict, overtaken)
@@ -180,7 +188,7 @@ async def judge_events(connection: AsyncConnection, verdict: Verdict) -> None:
         verdict.faults.append(f"the event {topic} about {destination} and the jobs {job_ids} {what}")
 
 
-async def judge_rules(connection: AsyncConnection, arrivals: list[Arrival], verdict: Verdict) -> None:
+async def judge_rules(connection: AsyncConnection, arrivals: list[Received], verdict: Verdict) -> None:
     """Checks the jobs that `judge` has counted as discarded by a rule, and those that were sent in spite of one."""
     unsent = [sentence for _, sentence in await rules.wrongly_unsent(connection, [rules.NAME], rules.MAX_AGE_S)]
     unsent += [f"job {id_} is a last state, and was skipped" for id_ in await rules.last_states_skipped(connection)]
@@ -189,20 +197,25 @@ async def judge_rules(connection: AsyncConnection, arrivals: list[Arrival], verd
     verdict.faults += [*unsent, *(f"job {id_} was sent, though filtered or expired" for id_ in sorted(sent))]
 
 
-def _fates(
-    rows: list[Row], by_job: dict[int, list[Arrival]], given_up: set[Row], verdict: Verdict, fleet: Fleet
-) -> None:
+def overlapping_work(requests: Sequence[oracle.Request]) -> list[tuple[oracle.Request, oracle.Request]]:
+    """The overlaps with a request that the receiver went on to accept, unless the relay had repeated that one."""
+    begun_s: dict[int, list[float]] = defaultdict(list)
+    for each in requests:
+        begun_s[each.job].append(each.began_s)
+    return [
+        (earlier, later)
+        for earlier, later in oracle.overlaps(requests)
+        if earlier.is_accepted and not any(earlier.began_s < at_s < later.began_s for at_s in begun_s[earlier.job])
+    ]
+
+
+def _fates(rows: list[Row], arrivals: list[Received], verdict: Verdict, freezes: Sequence[Freeze]) -> None:
     standing = {(row[1], row[2]) for row in rows if row[3] == "dead" and row[4]}
+    verdict.jobs += len(rows)
+    verdict.attempts += len(arrivals)
     for id_, destination, entity_key, status, *_, discard_reason in rows:
-        accepted = [a for a in by_job[id_] if a.status == 204]
-        verdict.jobs += 1
-        verdict.attempts += len(by_job[id_])
         if status == "done":
             verdict.delivered += 1
-            # Who is frozen until after the answer finds it in time: its own clock stood still too.
-            if not accepted and not any(a.status == LATE and fleet.frozen(a.replica, a.ended_s) for a in by_job[id_]):
-                verdict.lost += 1
-                verdict.faults.append(f"job {id_} is done, and the receiver never accepted it")
         elif status == "dead":
             verdict.dead += 1
         elif status == "discarded" and discard_reason in DISCARD_REASONS:
@@ -215,23 +228,30 @@ def _fates(
         elif destination != "events" and discard_reason not in _OF_TENANTS:
             verdict.lost += 1
             verdict.faults.append(f"job {id_} of {destination}/{entity_key} ended as {status}")
-        _repeats(id_, by_job[id_], given_up, verdict)
+    # Who is frozen until after the answer finds it in time: its own clock stood still too.
+    taken = {a.sequence for a in arrivals if a.status == LATE and _is_frozen(freezes, a.replica, a.ended_s)}
+    done = {row[0] for row in rows if row[3] == "done"}
+    for id_ in oracle.lost(map(_request, arrivals), done - taken):
+        verdict.lost += 1
+        verdict.faults.append(f"job {id_} is done, and the receiver never accepted it")
 
 
-def _repeats(id_: int, arrivals: list[Arrival], given_up: set[Row], verdict: Verdict) -> None:
-    """Counts the accepted requests that another one followed. The retries of a repeat are no further duplicates."""
-    # A replay sends a job again, and says so.
-    again = sum(
-        first.status == 204 and (id_, first.attempt) not in given_up and not second.redrive
-        for first, second in pairwise(arrivals)
-        if second.began_s > (first.ended_s or math.inf)
-    )
-    verdict.duplicates += again
-    if again and verdict.repeatable is not None and id_ not in verdict.repeatable:
-        verdict.faults.append(f"job {id_} arrived again, and was in flight at no kill")
+def _repeats(arrivals: list[Received], given_up: set[Row], verdict: Verdict) -> None:
+    """Counts the duplicates that follow an answer in time. The retries of a repeat are no further duplicates."""
+    by_job: dict[int, list[Received]] = defaultdict(list)
+    for arrival in arrivals:
+        by_job[arrival.sequence].append(arrival)
+    for again in oracle.duplicates(map(_request, arrivals)):
+        requests = by_job[again.job]
+        before = requests[requests.index(again.source) - 1]
+        was_answered = before.status == 204 and again.began_s > (before.ended_s or math.inf)
+        if was_answered and (again.job, before.attempt) not in given_up:
+            verdict.duplicates += 1
+            if verdict.repeatable is not None and again.job not in verdict.repeatable:
+                verdict.faults.append(f"job {again.job} arrived again, and was in flight at no kill")
 
 
-def _same_bytes(jobs: dict[int, Row], arrivals: list[Arrival], verdict: Verdict) -> None:
+def _same_bytes(jobs: dict[int, Row], arrivals: list[Received], verdict: Verdict) -> None:
     for arrival in arrivals:
         row = jobs.get(arrival.sequence)
         if row is None or (row[5], row[6]) != (arrival.key, arrival.body):
@@ -239,62 +259,62 @@ def _same_bytes(jobs: dict[int, Row], arrivals: list[Arrival], verdict: Verdict)
             verdict.faults.append(f"job {arrival.sequence} was never committed, or not with this key and body")
 
 
-def _order(arrivals: list[Arrival], verdict: Verdict, fleet: Fleet) -> None:
-    lanes: dict[tuple[str, str], list[Arrival]] = defaultdict(list)
-    for arrival in sorted(arrivals, key=lambda a: a.began_s):
-        if arrival.entity_key is not None and not arrival.redrive:
-            lanes[arrival.destination, arrival.entity_key].append(arrival)
-    for (destination, entity_key), lane in lanes.items():
-        # A process frozen between its last look at the lease and its send is late, and nobody can prevent it.
-        late = {id(a) for a in _behind(lane) if fleet.just_thawed(a.replica, a.began_s)}
-        verdict.late_sends += len(late)
-        prompt = [arrival for arrival in lane if id(arrival) not in late]
-        _one_after_the_other(f"{destination}/{entity_key}", prompt, verdict)
-        if entity_key.startswith("loose") or destination == "events":
-            verdict.loose_late += len(_behind(prompt))
-            continue
-        for arrival in _behind(prompt):
+def _order(arrivals: list[Received], verdict: Verdict, freezes: Sequence[Freeze]) -> None:
+    requests = [_request(each) for each in arrivals if not each.redrive]
+    # A process frozen between its last look at the lease and its send is late, and nobody can prevent it.
+    late = {each for each in oracle.inversions(requests) if _was_just_thawed(freezes, each.source)}
+    verdict.late_sends += len(late)
+    prompt = [each for each in requests if each not in late]
+    for each in oracle.inversions(prompt):
+        if each.source.entity_key.startswith("loose") or each.source.destination == "events":
+            verdict.loose_late += 1
+        else:
             verdict.inversions += 1
-            verdict.faults.append(f"job {arrival.sequence} of {destination}/{entity_key} arrived after a later one")
+            verdict.faults.append(f"job {each.job} of {each.lane} arrived after a later one")
+    for earlier, later in overlapping_work(prompt):
+        verdict.overlaps += 1
+        verdict.faults.append(f"jobs {earlier.job} and {later.job} of {later.lane} overlapped")
 
 
-def _behind(lane: list[Arrival]) -> list[Arrival]:
-    """The arrivals that came after one with a higher sequence had begun."""
-    highest, behind = 0, []
-    for arrival in lane:
-        if arrival.sequence < highest:
-            behind.append(arrival)
-        highest = max(highest, arrival.sequence)
-    return behind
-
-
-def _one_after_the_other(lane_name: str, lane: list[Arrival], verdict: Verdict) -> None:
-    for earlier, later in pairwise(lane):
-        if earlier.sequence != later.sequence and earlier.status == 204 and later.began_s < (earlier.ended_s or 0.0):
-            verdict.overlaps += 1
-            verdict.faults.append(f"jobs {earlier.sequence} and {later.sequence} of {lane_name} overlapped")
-
-
-def _one_open(arrivals: list[Arrival], verdict: Verdict, fleet: Fleet) -> None:
-    """Counts requests that began while one for another job of the lane was open, by a live replica.
+def _one_open(arrivals: list[Received], verdict: Verdict, freezes: Sequence[Freeze]) -> None:
+    """Counts requests that began while a live replica waited for the answer to another job of the lane.
 
     One that was killed has no request open any more, since the kernel closes its connections; one that is frozen is
     not live, nor is what it sends in the moment after.
     """
-    lanes: dict[tuple[str, str], list[Arrival]] = defaultdict(list)
-    for later in sorted(arrivals, key=lambda a: a.began_s):
-        if later.entity_key is None or fleet.just_thawed(later.replica, later.began_s):
-            continue
-        lane = later.destination, later.entity_key
-        lanes[lane] = [each for each in lanes[lane] if each.was_open_at(later.began_s)]
-        for earlier in lanes[lane]:
-            if earlier.sequence != later.sequence and not fleet.frozen(earlier.replica, later.began_s):
-                verdict.lane_overlaps += 1
-                verdict.faults.append(
-                    f"job {later.sequence} of {'/'.join(lane)} began at {later.replica} while {earlier.replica} had "
-                    f"attempt {earlier.attempt} of job {earlier.sequence} open"
-                )
-        lanes[lane].append(later)
+    awaited = [
+        replace(_request(each), ended_s=math.inf if each.closed_s is None else each.closed_s)
+        for each in arrivals
+        if not _was_just_thawed(freezes, each)
+    ]
+    for earlier, later in oracle.overlaps(awaited):
+        if not _is_frozen(freezes, earlier.source.replica, later.began_s):
+            verdict.lane_overlaps += 1
+            verdict.faults.append(
+                f"job {later.job} of {later.lane} began at {later.source.replica} while {earlier.source.replica} had "
+                f"attempt {earlier.source.attempt} of job {earlier.job} open"
+            )
+
+
+def _request(arrival: Received) -> oracle.Request:
+    """It ends when the receiver has finished it, even if its sender has gone before."""
+    return oracle.Request(
+        arrival.sequence,
+        None if arrival.entity_key is None else f"{arrival.destination}/{arrival.entity_key}",
+        arrival.began_s,
+        arrival.ended_s,
+        is_accepted=arrival.status == 204,
+        is_redrive=arrival.redrive,
+        source=arrival,
+    )
+
+
+def _is_frozen(freezes: Sequence[Freeze], replica: str, at_s: float | None) -> bool:
+    return at_s is not None and any(e.replica == replica and e.began_s <= at_s <= e.ended_s for e in freezes)
+
+
+def _was_just_thawed(freezes: Sequence[Freeze], arrival: Received) -> bool:
+    return any(e.replica == arrival.replica and 0 <= arrival.began_s - e.ended_s <= _NOTICE_S for e in freezes)
 
 
 def _conclude(verdict: Verdict, overtaken: list[Row]) -> None:

@@ -1,6 +1,7 @@
 """Brings about the incidents of a run, lets them stand, and repairs them as their findings advise."""
 
 import asyncio
+import contextlib
 import math
 import random
 import signal
@@ -9,10 +10,11 @@ from collections.abc import Callable
 
 from tests.stress.chaos import outages
 from tests.stress.chaos.databases import Member
+from tests.stress.chaos.experiment import RECONNECT_S, Experiment
 from tests.stress.chaos.incidents import INCIDENTS, STEADY, Incident
 from tests.stress.chaos.liveness import Excuse
 from tests.stress.chaos.oracle import Verdict
-from tests.stress.chaos.site import RECONNECT_S, Site
+from tests.support.waiting import eventually
 
 # The incidents stand for a bound after the random faults, but for no longer than this.
 _LONGEST_S = 35.0
@@ -33,11 +35,11 @@ _DEAD = b"SELECT DISTINCT destination FROM outbox.job WHERE status = 'dead'"
 class Standing:
     """The random faults soon excuse most waits. When they have ended, only the incidents remain, and excuse few."""
 
-    def __init__(self, site: Site) -> None:
-        self._site = site
-        self._journal = site.journal
-        self._incidents = site.installation.broken
-        self._rng = random.Random(f"{site.installation.seed}-incidents")
+    def __init__(self, experiment: Experiment) -> None:
+        self._experiment = experiment
+        self._journal = experiment.journal
+        self._incidents = experiment.plan.broken
+        self._rng = random.Random(f"{experiment.plan.seed}-incidents")
         self._excuses: dict[str, list[Excuse]] = {each.name: [] for each in self._incidents}
 
     async def begin(self, seconds: float) -> None:
@@ -46,19 +48,19 @@ class Standing:
         await asyncio.gather(*(self._break(each, times[each.name]) for each in self._incidents if each.has_jobs))
 
     async def _break(self, incident: Incident, in_s: float) -> None:
-        site, name = self._site, incident.name
+        experiment, name = self._experiment, incident.name
         await asyncio.sleep(0.0 if name == "unrouted" else in_s)
         if name == "paused":
-            members = [each for each in site.members[:3] if not each.left]
+            members = [each for each in experiment.members[:3] if not each.left]
             for each in members:
                 self._excuse(name, Excuse(time.monotonic(), database=each.name, destination=name))
-            await asyncio.gather(*(site.operators.pause(each, name) for each in members))
+            await asyncio.gather(*(experiment.operators.pause(each, name) for each in members))
             return
         # The first database never leaves the list.
-        database = site.members[0].name if incident.one_database else None
+        database = experiment.members[0].name if incident.one_database else None
         self._excuse(name, Excuse(time.monotonic(), database=database, destination=name))
         if incident.answer is not None:
-            site.receiver.broken[name] = (incident, database)
+            experiment.answers.broken[name] = (incident, database)
 
     def _excuse(self, incident: str, excuse: Excuse) -> None:
         excuse.incident = incident
@@ -67,37 +69,37 @@ class Standing:
 
     async def stand(self, verdict: Verdict) -> None:
         """Adds the incidents without jobs, waits for a bound, looks at the findings, and ends those incidents."""
-        site = self._site
-        refuser, began_s = site.fleet.names[0], time.monotonic()
+        experiment = self._experiment
+        refuser, began_s = experiment.fleet.names[0], time.monotonic()
         if "misconfigured" in self._excuses:
-            site.fleet.write(refuser, retention={"sweep_s": "never"})
+            experiment.fleet.write(refuser, retention={"sweep_s": "never"})
         if "silent" in self._excuses:
-            async with site.outage(site.servers[1]):
-                for each in site.served(site.servers[1]):
+            async with experiment.outage(experiment.servers[1]):
+                for each in experiment.served(experiment.servers[1]):
                     self._excuse("silent", Excuse(began_s, database=each.name))
                 try:
-                    outages.signal_all(site.servers[1].postgres, signal.SIGSTOP)
+                    outages.signal_all(experiment.servers[1].postgres, signal.SIGSTOP)
                     await self._wait_and_inspect()
                 finally:
-                    outages.signal_all(site.servers[1].postgres, signal.SIGCONT)
+                    outages.signal_all(experiment.servers[1].postgres, signal.SIGCONT)
             # After so long, a replica tries a sleeping database only once a minute, unless it is asked to.
             for excuse in self._excuses["silent"]:
                 excuse.ended_s = time.monotonic() + RECONNECT_S
-            for each in site.served(site.servers[1]):
+            for each in experiment.served(experiment.servers[1]):
                 each.wake()
         else:
             await self._wait_and_inspect()
         if "misconfigured" in self._excuses:
             self._judge_refusal(verdict)
-            site.fleet.write(refuser)
-            self._journal.refusals.append((refuser, began_s, time.monotonic() + site.installation.reload_s))
+            experiment.fleet.write(refuser)
+            self._journal.refusals.append((refuser, began_s, time.monotonic() + experiment.plan.reload_s))
 
     async def _wait_and_inspect(self) -> None:
-        seconds = min(_LONGEST_S, RECONNECT_S + max(each.canaries.bound_s for each in self._site.members))
+        seconds = min(_LONGEST_S, RECONNECT_S + max(each.canaries.bound_s for each in self._experiment.members))
         if "bad_topic" in self._excuses:
             seconds = _LONGEST_S  # the repair would otherwise free a starving job within its longer bound
         await self._until(lambda: False, seconds)
-        self._journal.inspections.append(await self._site.operators.inspect())
+        self._journal.inspections.append(await self._experiment.operators.inspect())
 
     def _judge_refusal(self, verdict: Verdict) -> None:
         found = {code for each in self._journal.inspections[-1].findings.values() for code, _ in each}
@@ -107,33 +109,32 @@ class Standing:
 
     async def repair(self, verdict: Verdict) -> None:
         """Repairs the receivers, runs the remedies, and waits for the jobs. The application must have stopped."""
-        site = self._site
-        site.receiver.broken.clear()
+        experiment = self._experiment
+        experiment.answers.broken.clear()
         repaired_s = time.monotonic()
         # A request that has met the broken receiver must be settled first, or its retry would come after the remedy.
-        end_s = time.monotonic() + 3 * _PATIENCE_S
-        while await self._has_running() and time.monotonic() < end_s:
-            await asyncio.sleep(0.3)
-        if site.installation.wakes:
+        with contextlib.suppress(TimeoutError):
+            await eventually(self._is_settled, within_s=3 * _PATIENCE_S, every_s=0.3)
+        if experiment.plan.wakes:
             await self._fall_asleep()
         # A sync or a replay wakes databases, which would hide what the other remedies fail to do.
         aided = [each for each in self._incidents if each.has_jobs and each.name != "unrouted" and not each.is_outage]
         await self._remedies(aided, verdict)
         await self._recover([each for each in self._incidents if each.is_outage], repaired_s)
-        await site.operators.replay(self._rng.choice(site.served()), STEADY)
+        await experiment.operators.replay(self._rng.choice(experiment.served()), STEADY)
         await self._all_arrived()
         if "unrouted" in self._excuses:
-            site.fleet.routed = True
-            site.fleet.reload()
+            experiment.fleet.routed = True
+            experiment.fleet.reload()
             # A replica learns of the new destination from its file.
-            await self._remedies([INCIDENTS["unrouted"]], verdict, after_s=site.installation.reload_s)
+            await self._remedies([INCIDENTS["unrouted"]], verdict, after_s=experiment.plan.reload_s)
 
     async def _recover(self, incidents: list[Incident], repaired_s: float) -> None:
         """Waits for early tries. Where time causes none, each database gets one new job, whose delivery is evidence."""
-        site = self._site
+        experiment = self._experiment
         for each in incidents:
             ended_s = repaired_s + _RESUMES_S
-            if site.installation.sleeps or not each.has_timed_tries:
+            if experiment.plan.sleeps or not each.has_timed_tries:
                 for member in self._affected(each):
                     await member.canaries.send(each.name)
                 ended_s = time.monotonic() + _RESUMES_S + _FOLLOWS_S
@@ -143,22 +144,25 @@ class Standing:
 
     def _affected(self, incident: Incident) -> list[Member]:
         names = {each.database for each in self._journal.expected if each.destination == incident.name}
-        return [each for each in self._site.served() if each.name in names]
+        return [each for each in self._experiment.served() if each.name in names]
 
     async def _fall_asleep(self) -> None:
         """Lets the first database fall asleep for good, since a replica that visits notices a remedy untold."""
-        end_s = time.monotonic() + _PATIENCE_S / 2
-        while await self._site.members[0].rows(_LATELY_SEEN) and time.monotonic() < end_s:
-            await asyncio.sleep(1.0)
+
+        async def sleeps() -> bool:
+            return not await self._experiment.members[0].rows(_LATELY_SEEN)
+
+        with contextlib.suppress(TimeoutError):
+            await eventually(sleeps, within_s=_PATIENCE_S / 2, every_s=1.0)
 
     async def _remedies(self, incidents: list[Incident], verdict: Verdict, after_s: float = 0.0) -> None:
         """Runs the commands, which must take effect within a bound from `after_s` seconds later on."""
-        site = self._site
+        experiment = self._experiment
         for each in incidents:
             await self._remedy(each, verdict)
-        if site.installation.wakes and not site.installation.commands_wake:
+        if experiment.plan.wakes and not experiment.plan.commands_wake:
             await asyncio.sleep(_SLEPT_THROUGH_S)
-            for member in site.served():
+            for member in experiment.served():
                 member.wake()
         for each in incidents:
             for excuse in self._excuses[each.name]:
@@ -168,15 +172,15 @@ class Standing:
 
     async def _all_arrived(self, seconds: float = _PATIENCE_S) -> None:
         """Waits for the jobs that have a bound."""
-        arrivals = self._site.receiver.arrivals
+        arrivals = self._experiment.answers.arrivals
         await self._until(lambda: all(each.bound_s == math.inf for each in self._journal.unmet(arrivals)), seconds)
 
-    async def _has_running(self) -> bool:
+    async def _is_settled(self) -> bool:
         names = [each.name for each in self._incidents]
-        return any([(await each.rows(_RUNNING, names)) != [(0,)] for each in self._site.served()])
+        return all([(await each.rows(_RUNNING, names)) == [(0,)] for each in self._experiment.served()])
 
     async def _remedy(self, incident: Incident, verdict: Verdict) -> None:
-        site = self._site
+        experiment = self._experiment
         for pause in self._journal.pauses:
             if pause.destination == incident.name:
                 pause.ended_s = min(pause.ended_s, time.monotonic())
@@ -186,35 +190,45 @@ class Standing:
             for member in [None] if words[0] in {"resume", "sync"} else self._affected(incident):
                 # A command skips a job that a replica claims at that moment, and says to try again.
                 for _ in range(_TRIES):
-                    if await site.operators.command(member, *arguments, wakes=False):
+                    if await experiment.operators.command(member, *arguments, wakes=False):
                         break
                 else:
                     verdict.faults.append(f"`relay {' '.join(arguments)}` failed, although nothing was broken")
 
     async def judge_all_clear(self, verdict: Verdict) -> None:
         """Once all is delivered, only dead letters and expired jobs may have a finding, and dead letters must."""
-        site, began_s = self._site, time.monotonic()
-        while True:
-            findings = (await site.operators.inspect()).findings
-            wrong = {}
-            for member in site.served():
-                dead = {("dead_letters", name) for (name,) in await member.rows(_DEAD) if not name.startswith("ep.")}
-                found = findings.get(member.name, {("database_unavailable", "")}) - {("jobs_expired", "rules")}
-                # The last attempt at a destination may have been that of a dead letter.
-                found -= {("destination_failing", name) for _, name in dead}
-                wrong |= {(member.name, *each): each in found for each in found ^ dead}
-            if not wrong or self._journal.running_s(began_s, time.monotonic()) > site.members[0].canaries.bound_s:
-                break
-            await asyncio.sleep(1.0)
+        began_s, bound_s = time.monotonic(), self._experiment.members[0].canaries.bound_s
+        wrong: dict[tuple[str, str, str], bool] = {}
+
+        async def is_decided() -> bool:
+            nonlocal wrong
+            wrong = await self._wrong_findings()
+            return not wrong or self._journal.running_s(began_s, time.monotonic()) > bound_s
+
+        await eventually(is_decided, within_s=None, every_s=1.0)
         verdict.unexplained += len(wrong)
         verdict.faults += [
             f"after the repair, {name or 'the database'} {'has' if has else 'lacks'} the finding {code} for {subject}"
             for (name, code, subject), has in wrong.items()
         ]
 
+    async def _wrong_findings(self) -> dict[tuple[str, str, str], bool]:
+        """The database, code and subject of each finding that is wrong, and whether it is there or missing."""
+        findings, wrong = (await self._experiment.operators.inspect()).findings, {}
+        for member in self._experiment.served():
+            dead = {("dead_letters", name) for (name,) in await member.rows(_DEAD) if not name.startswith("ep.")}
+            found = findings.get(member.name, {("database_unavailable", "")}) - {("jobs_expired", "rules")}
+            # The last attempt at a destination may have been that of a dead letter.
+            found -= {("destination_failing", name) for _, name in dead}
+            wrong |= {(member.name, *each): each in found for each in found ^ dead}
+        return wrong
+
     async def _until(self, holds: Callable[[], bool], seconds: float) -> None:
         """Waits for so many seconds of the machine's running, but for at most three times as long."""
-        began_s = now_s = time.monotonic()
-        while not holds() and self._journal.running_s(began_s, now_s) < seconds and now_s - began_s < 3 * seconds:
-            await asyncio.sleep(0.3)
-            now_s = time.monotonic()
+        began_s = time.monotonic()
+
+        def is_over() -> bool:
+            return holds() or self._journal.running_s(began_s, time.monotonic()) >= seconds
+
+        with contextlib.suppress(TimeoutError):
+            await eventually(is_over, within_s=3 * seconds, every_s=0.3)

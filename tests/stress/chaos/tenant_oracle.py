@@ -10,8 +10,8 @@ from typing import NamedTuple
 
 from psycopg import AsyncConnection
 
+from tests.stress.chaos.answers import Received
 from tests.stress.chaos.oracle import Verdict
-from tests.stress.chaos.receiver import Arrival
 from tests.stress.chaos.tenants import CATALOGUE, secret_of
 
 _ENDPOINTS = b"""
@@ -92,7 +92,7 @@ async def read(connection: AsyncConnection) -> Record:
     )
 
 
-def judge(record: Record, arrivals: Sequence[Arrival], verdict: Verdict) -> None:
+def judge(record: Record, arrivals: Sequence[Received], verdict: Verdict) -> None:
     """Adds to the verdict."""
     theirs = [each for each in arrivals if each.is_endpoint]
     verdict.endpoint_changes = record.changes
@@ -103,7 +103,7 @@ def judge(record: Record, arrivals: Sequence[Arrival], verdict: Verdict) -> None
         verdict.faults.append(sentence)
 
 
-def _of_requests(record: Record, arrivals: Sequence[Arrival]) -> Iterator[tuple[str, str]]:
+def _of_requests(record: Record, arrivals: Sequence[Received]) -> Iterator[tuple[str, str]]:
     by_path = {each.path: each for each in record.endpoints}
     for arrival in arrivals:
         endpoint, event = by_path.get(arrival.destination), record.events.get(arrival.key)
@@ -134,7 +134,7 @@ def _of_copies(record: Record) -> Iterator[tuple[str, str]]:
             yield "lost", f"the job of {key} for {name} was wrongly discarded as {reason}"
 
 
-def _is_signed(arrival: Arrival) -> bool:
+def _is_signed(arrival: Received) -> bool:
     key = base64.b64decode(secret_of(arrival.destination, arrival.database).removeprefix("whsec_"))
     content = f"{arrival.key}.{arrival.headers.get('webhook-timestamp')}.".encode() + arrival.body
     signature = base64.b64encode(hmac.digest(key, content, "sha256")).decode()

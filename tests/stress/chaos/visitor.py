@@ -13,10 +13,11 @@ from aiohttp import ClientError, ClientSession, ClientTimeout, DummyCookieJar
 
 from tests.stress.chaos.database_oracle import KINDS, Page, unseen
 from tests.stress.chaos.databases import Member
-from tests.stress.chaos.deployment import ADMIN_TOKEN, PORTAL_ORIGIN, Deployment
+from tests.stress.chaos.fleet import ADMIN_TOKEN, PORTAL_ORIGIN, Fleet
 from tests.stress.chaos.listing import PATIENCE_S
 from tests.stress.chaos.marks import marked
 from tests.stress.chaos.tenants import TENANTS
+from tests.support.waiting import eventually
 
 _BEARER = {"Authorization": f"Bearer {ADMIN_TOKEN}"}
 # Every database has jobs with these ids, unless an early crash has skipped them.
@@ -38,7 +39,7 @@ class _Session(NamedTuple):
 class Visitor:
     """Notes whose marks each page has. Sessions stay in use, also after their database has left."""
 
-    def __init__(self, members: Sequence[Member], fleet: Deployment, seed: str, *, endpoints: bool) -> None:
+    def __init__(self, members: Sequence[Member], fleet: Fleet, seed: str, *, endpoints: bool) -> None:
         self.pages: list[Page] = []
         self._members = members
         self._fleet = fleet
@@ -61,11 +62,14 @@ class Visitor:
         self._timeout_s = 20.0
         end_s, since = time.monotonic() + PATIENCE_S, len(self.pages)
         names = [each.name for each in self._members if not (each.left or each.quiet)]
-        while names and time.monotonic() < end_s:
+
+        async def is_over() -> bool:
             for name in names:
                 await self._visit(name)
-            names = [name for name in names if unseen([name], self.pages[since:], self.kinds)]
-            await asyncio.sleep(0.05)
+            names[:] = [name for name in names if unseen([name], self.pages[since:], self.kinds)]
+            return not names or time.monotonic() > end_s
+
+        await eventually(is_over, within_s=None, every_s=0.05)
 
     async def _visit(self, database: str) -> None:
         tenant = quote(self._rng.choice(TENANTS), safe="")

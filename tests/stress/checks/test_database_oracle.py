@@ -5,20 +5,18 @@ from dataclasses import replace
 
 import pytest
 
-from relay.local.sandbox import Sandbox
 from tests.stress.chaos import oracle
+from tests.stress.chaos.answers import Received, success_of
 from tests.stress.chaos.database_oracle import KINDS, Page, Record, judge, judge_slots, unseen
-from tests.stress.chaos.fleet import Fleet
 from tests.stress.chaos.marks import mark, marked
-from tests.stress.chaos.receiver import Arrival, success_of
 
 # The same id and key in both.
 RECORDS = {name: Record({(1, "a", mark(name).encode())}) for name in ("db1", "db2")}
-TO_DESTINATION = Arrival("block", 1, None, "a", mark("db1").encode(), "r", redrive=False, attempt=1, began_s=0.0)
+TO_DESTINATION = Received("block", 1, None, "a", mark("db1").encode(), "r", redrive=False, attempt=1, began_s=0.0)
 TO_ENDPOINT = replace(TO_DESTINATION, destination="endpoint-1", database="db1")
 
 
-def found(*arrivals: Arrival, records: dict[str, Record] = RECORDS, pages: Sequence[Page] = ()) -> dict[str, int]:
+def found(*arrivals: Received, records: dict[str, Record] = RECORDS, pages: Sequence[Page] = ()) -> dict[str, int]:
     verdict = oracle.Verdict(0)
     judge(records, arrivals, pages, verdict)
     figures = {name: number for name in ("misnamed", "misplaced", "crossed") if (number := getattr(verdict, name))}
@@ -85,11 +83,9 @@ def test_the_slots_of_a_replica_count_over_all_databases(third: dict[str, object
 
 
 @pytest.mark.parametrize(("status", "left", "lost"), [("pending", False, 1), ("pending", True, 0), ("done", True, 1)])
-def test_only_a_database_that_has_left_may_keep_unsent_jobs(
-    sandbox: Sandbox, status: str, lost: int, *, left: bool
-) -> None:
+def test_only_a_database_that_has_left_may_keep_unsent_jobs(status: str, lost: int, *, left: bool) -> None:
     verdict = oracle.Verdict(0, left=left)
-    oracle._fates([(1, "block", None, status, True, None)], {1: []}, set(), verdict, Fleet(sandbox, "", 0, []))
+    oracle._fates([(1, "block", None, status, True, None)], [], verdict, freezes=[])
     assert (verdict.lost, verdict.left_behind) == (lost, 1 - lost)
 
 

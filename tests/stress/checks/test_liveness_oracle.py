@@ -4,9 +4,9 @@ import math
 
 import pytest
 
+from tests.stress.chaos.answers import Received
 from tests.stress.chaos.liveness import Excuse, Expected, Inspection, Journal, Pause, judge, judge_reloads
 from tests.stress.chaos.oracle import Verdict
-from tests.stress.chaos.receiver import Arrival
 
 BOUND_S, END_S = 10.0, 200.0
 JOB = Expected("north", "steady", 1, 0.0, BOUND_S)
@@ -14,7 +14,7 @@ JOB = Expected("north", "steady", 1, 0.0, BOUND_S)
 
 def arrival(job, at_s, status=204, **more):
     request = {"redrive": False, "attempt": 1, "began_s": at_s, "status": status, "database": job.database, **more}
-    return Arrival(job.destination, job.job, None, "", b"", "a", **request)
+    return Received(job.destination, job.job, None, "", b"", "a", **request)
 
 
 def verdict_on(journal, *arrivals):

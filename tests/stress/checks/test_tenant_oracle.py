@@ -6,10 +6,8 @@ from dataclasses import replace
 import pytest
 from standardwebhooks import Webhook
 
-from relay.local.sandbox import Sandbox
 from tests.stress.chaos import oracle
-from tests.stress.chaos.fleet import Fleet
-from tests.stress.chaos.receiver import Arrival
+from tests.stress.chaos.answers import Received
 from tests.stress.chaos.tenant_oracle import Copy, Endpoint, Event, Record, Seen, judge
 from tests.stress.chaos.tenants import secret_of
 
@@ -22,15 +20,15 @@ EVENT = Event("acme", "order.paid", [SEEN])
 RECORD = Record([OURS, THEIRS], {"a": EVENT}, [Copy("a", "ep.1")], changes=2)
 
 
-def arrival(path: str = OURS.path, *, signer: str | None = None, sequence: int = 1, at_s: float = 0.0) -> Arrival:
+def arrival(path: str = OURS.path, *, signer: str | None = None, sequence: int = 1, at_s: float = 0.0) -> Received:
     signature = Webhook(secret_of(signer or path)).sign("a", dt.datetime.fromtimestamp(7, dt.UTC), "{}")
     headers = {"webhook-timestamp": "7", "webhook-signature": signature}
     times = {"began_s": at_s, "ended_s": at_s, "closed_s": at_s}
     request = {"replica": "r", "redrive": False, "attempt": 1, "status": 204, "revision": 1, "headers": headers}
-    return Arrival(path, sequence, "order-0", "a", b"{}", **times, **request)
+    return Received(path, sequence, "order-0", "a", b"{}", **times, **request)
 
 
-def found(record: Record, *arrivals: Arrival) -> dict[str, int]:
+def found(record: Record, *arrivals: Received) -> dict[str, int]:
     verdict = oracle.Verdict(0)
     judge(record, arrivals or [arrival()], verdict)
     figures = {name: number for name in ("leaked", "lost", "stale") if (number := getattr(verdict, name))}
@@ -94,8 +92,8 @@ def test_a_run_without_a_delivery_to_an_endpoint_fails() -> None:
     assert "no endpoint got a job: the run does not test tenants" in verdict.untested(["endpoints"])
 
 
-def test_an_endpoint_keeps_its_lanes_when_its_url_changes(sandbox: Sandbox) -> None:
+def test_an_endpoint_keeps_its_lanes_when_its_url_changes() -> None:
     verdict = oracle.Verdict(0)
     overtaken = [arrival(sequence=2), replace(arrival(sequence=1, at_s=1.0), revision=2)]
-    oracle._order(overtaken, verdict, Fleet(sandbox, "", 0, []))
+    oracle._order(overtaken, verdict, freezes=[])
     assert verdict.inversions == 1

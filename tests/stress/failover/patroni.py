@@ -4,7 +4,6 @@ import json
 import os
 import signal
 import subprocess
-import time
 from collections.abc import Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass
@@ -14,6 +13,7 @@ import psycopg
 
 from relay.local.sandbox import NOBODY, Sandbox, is_root
 from tests.support.ports import free_port
+from tests.support.waiting import eventually_sync
 
 BINARIES = Path("/usr/lib/postgresql/15/bin")
 # The shortest that Patroni accepts. A killed leader is replaced when its key in etcd has expired.
@@ -68,9 +68,12 @@ class Cluster:
 
     def wait(self) -> None:
         """Returns when the standby follows synchronously, since only then no acknowledged commit can be lost."""
-        while sorted(self.roles().values()) != ["Leader", "Sync Standby"]:
+
+        def follows() -> bool:
             assert [node.process.poll() for node in self.nodes] == [None, None]
-            time.sleep(0.2)
+            return sorted(self.roles().values()) == ["Leader", "Sync Standby"]
+
+        eventually_sync(follows, "a synchronous standby", within_s=300, every_s=0.2)
 
     def _patronictl(self, *arguments: str) -> str:
         command = ["patronictl", "-c", str(self.settings), *arguments]

@@ -8,13 +8,12 @@ from psycopg import AsyncConnection
 from relay.database.schema.migrate import migrate
 from relay.errors import RelayError
 from relay.local.sandbox import Sandbox
-from tests.stress.faults.conftest import Report
-from tests.stress.faults.harness import DATABASE_BACK_S, Harness, harness
+from tests.stress.faults.traffic import DATABASE_BACK_S, Traffic, flowing
 from tests.support.databases import connected
 from tests.support.majors import ONLY_STANDARD_STRINGS
 from tests.support.postgres import Postgres
 
-pytestmark = pytest.mark.timeout(300)
+pytestmark = [pytest.mark.timed, pytest.mark.timeout(300)]
 
 # Other tests run each statement under such a role. These run the whole relay, its listener and its verbs.
 HOSTILE = {
@@ -36,33 +35,31 @@ HOSTILE = {
 OLD_STRINGS = {"standard_conforming_strings": "off", "escape_string_warning": "off"}
 
 
-@pytest.mark.quick
-async def test_everything_works_with_hostile_defaults_of_the_role(
-    sandbox: Sandbox, server: Postgres, report: Report
-) -> None:
+async def test_everything_works_with_hostile_defaults_of_the_role(sandbox: Sandbox, server: Postgres, report) -> None:
     async with connected(server.dsn()) as connection:
         defaults = HOSTILE | (OLD_STRINGS if connection.info.server_version < ONLY_STANDARD_STRINGS else {})
-    async with harness(sandbox, server, server.create_database("faults"), defaults=defaults) as running:
-        await running.flows(300)
-        await locked_for_a_second(running)
+    async with flowing(sandbox, server, server.create_database("faults"), defaults=defaults) as traffic:
+        await traffic.flows(300)
+        await locked_for_a_second(traffic)
         # By the role's own limits, each statement that met the lock would have failed for want of time.
-        assert running.fleet.events("database_away") == 0, running.last_words()
-        recovery_s = await running.recovers(within_s=DATABASE_BACK_S)
-        report(await running.judged(), recovery_s, DATABASE_BACK_S)
+        assert traffic.installation.logged("database_away") == []
+        report(await traffic.recovers(within_s=DATABASE_BACK_S))
+        report(await traffic.judged())
 
 
-async def locked_for_a_second(running: Harness) -> None:
+async def locked_for_a_second(traffic: Traffic) -> None:
     """For longer than the role's limit on a statement, and shorter than the relay's."""
-    async with await AsyncConnection.connect(running.dsn) as connection:
+    async with await AsyncConnection.connect(traffic.dsn) as connection:
         await connection.execute(b"LOCK TABLE outbox.job IN ACCESS EXCLUSIVE MODE")
         await asyncio.sleep(1)
 
 
-async def test_everything_works_in_a_database_in_latin1(sandbox: Sandbox, server: Postgres, report: Report) -> None:
-    async with harness(sandbox, server, await encoded(server, "LATIN1")) as running:
-        await running.flows(300)
-        recovery_s = await running.recovers(within_s=DATABASE_BACK_S)
-        report(await running.judged(), recovery_s, DATABASE_BACK_S)
+@pytest.mark.long
+async def test_everything_works_in_a_database_in_latin1(sandbox: Sandbox, server: Postgres, report) -> None:
+    async with flowing(sandbox, server, await encoded(server, "LATIN1")) as traffic:
+        await traffic.flows(300)
+        report(await traffic.recovers(within_s=DATABASE_BACK_S))
+        report(await traffic.judged())
 
 
 async def test_a_database_in_sql_ascii_is_refused_and_stays_empty(server: Postgres) -> None:

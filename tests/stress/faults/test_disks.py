@@ -8,11 +8,11 @@ import psycopg
 import pytest
 
 from relay.local.sandbox import NOBODY, Sandbox
-from tests.stress.faults.conftest import Report
-from tests.stress.faults.harness import DATABASE_BACK_S, Harness
 from tests.stress.faults.namespace import run
+from tests.stress.faults.traffic import DATABASE_BACK_S, Traffic
+from tests.support.databases import connected
 
-pytestmark = pytest.mark.timeout(300)
+pytestmark = [pytest.mark.timed, pytest.mark.timeout(300)]
 
 
 @pytest.fixture
@@ -24,60 +24,61 @@ def disk(sandbox: Sandbox) -> Path:
     return disk
 
 
-async def test_nothing_is_lost_when_the_disk_of_the_jobs_is_full(disk: Path, running: Harness, report: Report) -> None:
-    async with running.connected() as connection:
+async def test_nothing_is_lost_when_the_disk_of_the_jobs_is_full(disk: Path, traffic: Traffic, report) -> None:
+    async with connected(traffic.dsn) as connection:
         await connection.execute(f"CREATE TABLESPACE small LOCATION '{disk}'".encode())
         await connection.execute(b"ALTER TABLE outbox.job SET TABLESPACE small")
         await connection.execute(b"ALTER TABLE outbox.attempt SET TABLESPACE small")
-    await running.flows()
-    async with running.connected() as connection, connection.transaction():
+    await traffic.flows()
+    async with connected(traffic.dsn) as connection, connection.transaction():
         # What this could still see makes no room, and there is enough to do for a job without room to come.
         await connection.execute(b"SET TRANSACTION ISOLATION LEVEL REPEATABLE READ")
         await connection.execute(b"SELECT 1")
-        await backlog(running)
+        await backlog(traffic)
         fill(disk / "ballast")
-        await running.says("database_away")
+        await traffic.says("database_away")
         (disk / "ballast").unlink()
-    recovery_s = await running.recovers(within_s=DATABASE_BACK_S)
-    report(await running.judged(), recovery_s, DATABASE_BACK_S)
-    await asyncio.to_thread(running.server.stop)
+    report(await traffic.recovers(within_s=DATABASE_BACK_S))
+    report(await traffic.judged())
+    await asyncio.to_thread(traffic.server.stop)
     run("umount", str(disk))
 
 
-async def backlog(running: Harness) -> None:
+async def backlog(traffic: Traffic) -> None:
     """Five hundred jobs for each destination."""
-    async with running.connected() as connection:
+    async with connected(traffic.dsn) as connection:
         await connection.execute(
             b"INSERT INTO outbox.job (topic, payload) SELECT 'event', '{}' FROM generate_series(1, 500)"
         )
 
 
-async def test_nothing_is_lost_when_the_disk_of_the_log_is_full(disk: Path, running: Harness, report: Report) -> None:
-    await running.flows()
-    server = running.server
+@pytest.mark.long
+async def test_nothing_is_lost_when_the_disk_of_the_log_is_full(disk: Path, traffic: Traffic, report) -> None:
+    await traffic.flows()
+    server = traffic.server
     await asyncio.to_thread(server.stop)
     log = server.home / "pg_wal"
     run("cp", "-a", str(log), str(disk / "log"))
     shutil.rmtree(log)
     log.symlink_to(disk / "log")
     await asyncio.to_thread(server.start)
-    await running.flows()
+    await traffic.flows()
     fill(disk / "ballast")
     # It needs a new segment, finds no room for it, and ends itself: what it cannot log it must not do.
     with pytest.raises(psycopg.OperationalError):
-        await switched(running)
+        await switched(traffic)
     (disk / "ballast").unlink()
     await asyncio.to_thread(server.kill)
     await asyncio.to_thread(server.start)
-    recovery_s = await running.recovers(within_s=DATABASE_BACK_S)
-    report(await running.judged(), recovery_s, DATABASE_BACK_S)
+    report(await traffic.recovers(within_s=DATABASE_BACK_S))
+    report(await traffic.judged())
     await asyncio.to_thread(server.stop)
     run("umount", str(disk))
 
 
-async def switched(running: Harness) -> None:
+async def switched(traffic: Traffic) -> None:
     """Begins one segment of the log after the other."""
-    async with running.connected() as connection:
+    async with connected(traffic.dsn) as connection:
         while True:
             await connection.execute(b"SELECT pg_logical_emit_message(false, 'fault', ''), pg_switch_wal()")
 

@@ -7,9 +7,7 @@ from contextlib import AbstractContextManager
 import pytest
 
 from relay.local.sandbox import Sandbox
-from tests.stress.chaos.fleet import LEASE_S
-from tests.stress.faults.conftest import Report
-from tests.stress.faults.harness import DATABASE_BACK_S, REPLICAS, Harness, harness
+from tests.stress.faults.traffic import DATABASE_BACK_S, LEASE_S, REPLICAS, Traffic, flowing
 from tests.stress.faults.wire import Wire
 from tests.support.postgres import Postgres
 from tests.support.proxies.dropping import Loss
@@ -17,7 +15,7 @@ from tests.support.proxies.dropping import Proxy as Commits
 from tests.support.proxies.silencing import Proxy
 from tests.support.surroundings import MAJOR
 
-pytestmark = pytest.mark.timeout(300)
+pytestmark = [pytest.mark.timed, pytest.mark.timeout(300)]
 
 Fault = Callable[[Wire], AbstractContextManager[None]]
 LONGER_THAN_A_LEASE_S = LEASE_S + 3
@@ -31,10 +29,12 @@ FAULTS: list[tuple[str, float, Fault]] = [
 ]
 
 
-def faults(quick: str) -> pytest.MarkDecorator:
-    """Each fault in turn, that of this name in the short form too."""
-    marks = {quick: pytest.mark.quick}
-    params = [pytest.param(lasts_s, fault, id=name, marks=marks.get(name, ())) for name, lasts_s, fault in FAULTS]
+def faults(short: str) -> pytest.MarkDecorator:
+    """Each fault in turn. Only that of this name is in the short form."""
+    params = [
+        pytest.param(lasts_s, fault, id=name, marks=() if name == short else pytest.mark.long)
+        for name, lasts_s, fault in FAULTS
+    ]
     return pytest.mark.parametrize(("lasts_s", "fault"), params)
 
 
@@ -45,69 +45,67 @@ BEFORE_TRANSACTION_TIMEOUT = {"14", "15", "16"}
 
 
 async def survives(
-    fault: AbstractContextManager[None], lasts_s: float, running: Harness, report: Report, within_s: float, **how: bool
+    fault: AbstractContextManager[None], lasts_s: float, traffic: Traffic, report, within_s: float, **how: bool
 ) -> None:
     """Jobs flow again within so long after the fault, and nothing is lost by it."""
-    await running.flows()
+    await traffic.flows()
     with fault:
         await asyncio.sleep(lasts_s)
-    recovery_s = await running.recovers(within_s=within_s)
-    report(await running.judged(**how), recovery_s, within_s)
+    report(await traffic.recovers(within_s=within_s))
+    report(await traffic.judged(**how))
 
 
-@faults(quick="partition_longer_than_a_lease")
+@faults(short="partition_longer_than_a_lease")
 async def test_nothing_is_lost_between_the_relay_and_postgresql(
-    lasts_s: float, fault: Fault, running: Harness, report: Report
+    lasts_s: float, fault: Fault, traffic: Traffic, report
 ) -> None:
-    await survives(fault(Wire("127.0.0.2", running.server.port)), lasts_s, running, report, DATABASE_BACK_S)
+    await survives(fault(Wire("127.0.0.2", traffic.server.port)), lasts_s, traffic, report, DATABASE_BACK_S)
 
 
-@faults(quick="reset")
+@faults(short="reset")
 async def test_nothing_is_lost_between_the_relay_and_its_receivers(
-    lasts_s: float, fault: Fault, running: Harness, report: Report
+    lasts_s: float, fault: Fault, traffic: Traffic, report
 ) -> None:
-    wire = Wire("127.0.0.1", running.receiver.port)
-    await survives(fault(wire), lasts_s, running, report, RECEIVER_BACK_S, closes_lost=True)
+    wire = Wire("127.0.0.1", traffic.receiver.port)
+    await survives(fault(wire), lasts_s, traffic, report, RECEIVER_BACK_S, closes_lost=True)
 
 
-async def test_nothing_is_lost_when_database_connections_go_silent(
-    sandbox: Sandbox, server: Postgres, report: Report
-) -> None:
+async def test_nothing_is_lost_when_database_connections_go_silent(sandbox: Sandbox, server: Postgres, report) -> None:
     dsn = server.create_database("faults")
-    async with Proxy(server.port) as proxy, harness(sandbox, server, dsn, port=proxy.port) as running:
-        await running.flows()
+    async with Proxy(server.port) as proxy, flowing(sandbox, server, dsn, port=proxy.port) as traffic:
+        await traffic.flows()
         proxy.silence()
         assert proxy.silenced >= len(REPLICAS)
-        recovery_s = await running.recovers(within_s=DATABASE_BACK_S)
+        report(await traffic.recovers(within_s=DATABASE_BACK_S))
         if MAJOR in BEFORE_TRANSACTION_TIMEOUT:
             # The rows that a silent session has locked stay locked until its connection is closed.
             proxy.cut()
-        report(await running.judged(), recovery_s, DATABASE_BACK_S)
+        report(await traffic.judged())
 
 
-async def test_nothing_is_lost_when_receiver_connections_go_silent(
-    sandbox: Sandbox, server: Postgres, report: Report
-) -> None:
+async def test_nothing_is_lost_when_receiver_connections_go_silent(sandbox: Sandbox, server: Postgres, report) -> None:
     dsn = server.create_database("faults")
-    async with Proxy(to=0) as proxy, harness(sandbox, server, dsn, receivers=proxy) as running:
+    async with Proxy(to=0) as proxy, flowing(sandbox, server, dsn, receivers=proxy) as traffic:
         for _ in range(5):
-            await running.flows(20)
+            await traffic.flows(20)
             proxy.silence()
         assert proxy.silenced >= 5 * len(REPLICAS)
-        recovery_s = await running.recovers(within_s=RECEIVER_BACK_S)
-        report(await running.judged(closes_lost=True), recovery_s, RECEIVER_BACK_S)
+        report(await traffic.recovers(within_s=RECEIVER_BACK_S))
+        report(await traffic.judged(closes_lost=True))
 
 
-@pytest.mark.parametrize("lost", ["commit", pytest.param("reply", marks=pytest.mark.quick), "reply_with_error"])
+@pytest.mark.parametrize(
+    "lost", ["reply", *(pytest.param(each, marks=pytest.mark.long) for each in ("commit", "reply_with_error"))]
+)
 async def test_nothing_is_lost_when_connections_break_at_commits(
-    lost: Loss, sandbox: Sandbox, server: Postgres, report: Report
+    lost: Loss, sandbox: Sandbox, server: Postgres, report
 ) -> None:
     dsn = server.create_database("faults")
-    async with Commits(server.port) as proxy, harness(sandbox, server, dsn, port=proxy.port) as running:
+    async with Commits(server.port) as proxy, flowing(sandbox, server, dsn, port=proxy.port) as traffic:
         for _ in range(30):
-            await running.flows(10)
+            await traffic.flows(10)
             proxy.lose = lost
         proxy.lose = None
         assert proxy.lost >= 20
-        recovery_s = await running.recovers(within_s=DATABASE_BACK_S)
-        report(await running.judged(), recovery_s, DATABASE_BACK_S)
+        report(await traffic.recovers(within_s=DATABASE_BACK_S))
+        report(await traffic.judged())

@@ -1,14 +1,13 @@
 """Producers that go on through a rollout, and what must hold of all that they were told is committed."""
 
 import asyncio
-from collections import defaultdict
-from collections.abc import AsyncIterator, Iterable, Sequence
+from collections.abc import AsyncIterator, Iterable
 from contextlib import asynccontextmanager
 
 import psycopg
 
 from tests.support.installation import Event, Replica
-from tests.support.receiver import Arrival, Receiver
+from tests.support.receiver import Receiver
 
 PRODUCERS, ENTITIES = 3, 8
 INSERT = """
@@ -64,14 +63,6 @@ async def load(dsn: str, receiver: Receiver) -> AsyncIterator[Load]:
         finally:
             load.stop()
     await load.delivered()
-
-
-def out_of_order(arrivals: Sequence[Arrival]) -> list[list[int]]:
-    """The lanes whose jobs came twice or not in the order of their ids."""
-    lanes: dict[str, list[int]] = defaultdict(list)
-    for arrival in arrivals:
-        lanes[arrival.headers["Relay-Entity-Key"]].append(arrival.sequence)
-    return [lane for lane in lanes.values() if lane != sorted(set(lane))]
 
 
 def complaints(replicas: Iterable[Replica]) -> list[Event]:

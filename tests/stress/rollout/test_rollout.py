@@ -1,7 +1,4 @@
-"""A deploy under load: nothing is lost, doubled or overtaken, and nothing is left to a lease that lapses.
-
-make rollout
-"""
+"""A deploy under load: nothing is lost, doubled or overtaken, and nothing is left to a lease that lapses."""
 
 import asyncio
 import time
@@ -15,7 +12,8 @@ from relay import __version__
 from relay.database.schema.migrate import migrate
 from relay.local.sandbox import Sandbox
 from tests.stress.rollout.build import NAME, VERSION, next_version
-from tests.stress.rollout.load import complaints, load, out_of_order
+from tests.stress.rollout.load import complaints, load
+from tests.support import oracle
 from tests.support.installation import Installation, Replica
 from tests.support.receiver import Receiver
 from tests.support.table import counts
@@ -48,11 +46,15 @@ async def all_done_in_order(shop: Installation, receiver: Receiver, jobs: int) -
     async with await psycopg.AsyncConnection.connect(shop.dsn, autocommit=True) as connection:
         assert await counts(connection) == {"done": jobs}
     assert len(receiver.arrivals) == jobs
-    assert out_of_order(receiver.arrivals) == []
+    requests = oracle.seen(receiver.arrivals)
+    assert oracle.faults(requests) == []
+    assert oracle.duplicates(requests) == []
     assert complaints(shop.replicas) == []
 
 
-async def test_the_next_version_takes_over_under_load(shop: Installation, receiver: Receiver, tmp_path: Path) -> None:
+async def test_the_next_version_takes_over_under_load(
+    shop: Installation, receiver: Receiver, tmp_path: Path, report
+) -> None:
     old = [await shop.start("old-one"), await shop.start("old-two")]
     shop.environment["PYTHONPATH"] = str(next_version(tmp_path / "next", old_replicas="may run"))
     async with load(shop.dsn, receiver) as producing:
@@ -69,7 +71,7 @@ async def test_the_next_version_takes_over_under_load(shop: Installation, receiv
         await producing.goes_on()
     await stop(new)
     await all_done_in_order(shop, receiver, len(producing.committed))
-    print(f"rollout: {len(producing.committed)} jobs, the old replicas drained in {took_s:.2f} s")
+    report(f"{len(producing.committed)} jobs, the old replicas drained in {took_s:.2f} s")
 
 
 async def test_old_code_refuses_a_schema_that_is_not_for_it(
@@ -91,8 +93,9 @@ async def test_old_code_refuses_a_schema_that_is_not_for_it(
     await all_done_in_order(shop, receiver, len(producing.committed))
 
 
-@pytest.mark.long
-async def test_one_replica_becomes_eight_and_one_again_under_load(shop: Installation, receiver: Receiver) -> None:
+async def test_one_replica_becomes_eight_and_one_again_under_load(
+    shop: Installation, receiver: Receiver, report
+) -> None:
     first = await shop.start("first")
     async with load(shop.dsn, receiver) as producing:
         more = await asyncio.gather(*(shop.start(f"more-{number}") for number in range(MANY - 1)))
@@ -102,4 +105,4 @@ async def test_one_replica_becomes_eight_and_one_again_under_load(shop: Installa
         await producing.goes_on()
     await stop([first])
     await all_done_in_order(shop, receiver, len(producing.committed))
-    print(f"scale 1, {MANY}, 1: {len(producing.committed)} jobs, {MANY - 1} replicas drained in {took_s:.2f} s")
+    report(f"{len(producing.committed)} jobs, {MANY - 1} replicas drained in {took_s:.2f} s")

@@ -3,13 +3,13 @@
 from dataclasses import replace
 from itertools import product
 
-from tests.stress.chaos.installation import FEATURES, REFUSED, chosen, pairs_missing
+from tests.stress.chaos.plan import FEATURES, REFUSED, chosen, pairs_missing
 
 
 def test_sixty_seeds_have_every_pair_of_features_that_the_relay_accepts():
-    installations = [chosen(seed) for seed in range(60)]
-    assert pairs_missing(installations) == []
-    assert not any(set(REFUSED) <= set(each.features) for each in installations)
+    plans = [chosen(seed) for seed in range(60)]
+    assert pairs_missing(plans) == []
+    assert not any(set(REFUSED) <= set(each.features) for each in plans)
 
 
 def test_a_pair_that_no_run_had_is_reported():

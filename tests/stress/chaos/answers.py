@@ -1,21 +1,21 @@
-"""The recording receiver: answers by a seeded rule, and remembers every arrival with its times."""
+"""The receiver's answers, which follow a seeded rule; and what the oracles need to know of each request."""
 
 import asyncio
 import hashlib
 import random
 import re
-import select
-import ssl
 import time
 from collections import Counter, defaultdict
 from collections.abc import Collection, Mapping
 from dataclasses import dataclass, field
+from urllib.parse import parse_qsl
 
 from aiohttp import web
 
 from tests.stress.chaos.capacity import Capacity
 from tests.stress.chaos.incidents import HANGS, INCIDENTS, STEADY, STEADY_ENDPOINT, Incident
 from tests.stress.chaos.marks import mark
+from tests.support.receiver import Arrival
 
 # A poisoned job fails this often for each destination: its whole budget, and no more after a redrive.
 POISON_FAILS = 6
@@ -28,7 +28,7 @@ _SIGNED = ("webhook-timestamp", "webhook-signature")
 
 
 @dataclass
-class Arrival:
+class Received:
     """One request as the receiver saw it; times are monotonic seconds, `status` None while it is unanswered.
 
     `closed_s` is when it was answered, or before that its sender went: gave it up, or was killed. An endpoint's
@@ -68,35 +68,15 @@ def success_of(database: str) -> int:
     return 210 + int(database.removeprefix("db")) % 80 if database else 204
 
 
-def _close_given_up(handled: Mapping[asyncio.Transport | None, Arrival]) -> None:
-    """Asks the kernel which of these requests have lost their sender.
-
-    The event loop takes more turns to report a closed connection than a new request, above all over TLS. So after a
-    stall of a few milliseconds, it reports the two in the wrong order.
-    """
-    for transport, arrival in handled.items():
-        if arrival.closed_s is None and _is_closed(transport):
-            arrival.closed_s = time.monotonic()
-
-
-def _is_closed(transport: asyncio.Transport | None) -> bool:
-    if transport is None or transport.is_closing() or (descriptor := transport.get_extra_info("socket").fileno()) < 0:
-        return True
-    ends = select.poll()
-    ends.register(descriptor, select.POLLRDHUP)
-    return bool(ends.poll(0))
-
-
-class Receiver:
-    """Serves one path for each destination on 127.0.0.1.
+class Answers:
+    """The `answer` of a receiver that `cancels`. The first segment of a path names the destination.
 
     Some answers come only after `hang_s`, and with `slow_s` a good share after anything up to that. The destinations of
     canaries accept everything, unless they are `broken`. Those that are `shaped` must send `REQUESTS`.
     """
 
     def __init__(self, seed: int, hang_s: float, slow_s: float = 0.0, shaped: Collection[str] = ()) -> None:
-        self.arrivals: list[Arrival] = []
-        self.port = 0
+        self.arrivals: list[Received] = []
         self.calm = False
         #: For a destination: its incident, and the only database that it concerns.
         self.broken: dict[str, tuple[Incident, str | None]] = {}
@@ -108,41 +88,17 @@ class Receiver:
         self._capacities = {name: Capacity(it.per_s, at_once=at_once) for name, it in INCIDENTS.items() if it.per_s}
         self._answering: set[asyncio.Task[None]] = set()
         self._seen: Counter[tuple[str, int]] = Counter()
-        # The requests of each destination that are being handled, by their connection.
-        self._handled: dict[str, dict[asyncio.Transport | None, Arrival]] = defaultdict(dict)
+        # The requests of each destination that are being handled.
+        self._handled: dict[str, dict[int, tuple[Arrival, Received]]] = defaultdict(dict)
 
-    async def start(self, tls: ssl.SSLContext | None = None) -> web.AppRunner:
-        """Listens; the caller cleans the runner up."""
-        application = web.Application()
-        for path in ("/{destination}", "/{destination}/{revision}", "/{destination}/{revision}/{further}"):
-            application.router.add_route("*", path, self._answer)
-        runner = web.AppRunner(application, access_log=None, handler_cancellation=True)
-        await runner.setup()
-        site = web.TCPSite(runner, "127.0.0.1", 0, ssl_context=tls)
-        await site.start()
-        self.port = runner.addresses[0][1]
-        return runner
-
-    async def _answer(self, request: web.Request) -> web.Response:
-        body, transport = await request.read(), request.transport
-        handled = self._handled[request.match_info["destination"]]
-        _close_given_up(handled)
-        handled[transport] = arrival = Arrival(
-            destination=request.match_info["destination"],
-            sequence=int(request.headers["Relay-Sequence"]),
-            attempt=int(request.headers["Relay-Attempt"]),
-            entity_key=request.headers.get("Relay-Entity-Key"),
-            key=request.headers["Idempotency-Key"],
-            body=self._payload(request, body),
-            replica=request.headers["X-Replica"].partition("=")[0],
-            redrive="Relay-Redrive" in request.headers,
-            began_s=time.monotonic(),
-            revision=int(request.match_info.get("revision", 0)),
-            headers={name: request.headers[name] for name in _SIGNED if name in request.headers},
-            database=request.query.get("database", request.headers.get("Relay-Database", "")),
-            relay_database=request.headers.get("Relay-Database"),
-        )
-        self.began(arrival)
+    async def __call__(self, request: Arrival) -> web.Response:
+        handled = self._handled[request.path.split("/")[1]]
+        for earlier, record in handled.values():
+            if record.closed_s is None and earlier.is_abandoned():
+                record.closed_s = time.monotonic()
+        arrival = self._read(request)
+        handled[id(request)] = request, arrival
+        self.arrivals.append(arrival)
         job = (arrival.database + arrival.destination, arrival.sequence)
         self._seen[job] += 1
         incident, database = self.broken.get(arrival.destination, (None, None))
@@ -157,7 +113,7 @@ class Receiver:
             # Whoever receives goes on with what it does, also when the sender has gone.
             await asyncio.shield(answering)
         finally:
-            handled.pop(transport, None)
+            del handled[id(request)]
             arrival.closed_s = arrival.closed_s or time.monotonic()
         if status == 204:
             return web.Response(status=success_of(arrival.database))
@@ -171,33 +127,45 @@ class Receiver:
             return 204, 0.0
         return (LATE, self._hang_s) if incident.answer == HANGS else (incident.answer, 0.0)
 
-    def _payload(self, request: web.Request, body: bytes) -> bytes:
+    def _read(self, request: Arrival) -> Received:
+        destination, _, rest = request.path.removeprefix("/").partition("/")
+        revision, _, further = rest.partition("/")
+        headers, query = request.headers, dict(parse_qsl(request.target.partition("?")[2], keep_blank_values=True))
+        return Received(
+            destination=destination,
+            sequence=request.sequence,
+            attempt=int(headers["Relay-Attempt"]),
+            entity_key=headers.get("Relay-Entity-Key"),
+            key=request.key,
+            body=self._payload(request, destination, further),
+            replica=headers["X-Replica"].partition("=")[0],
+            redrive="Relay-Redrive" in headers,
+            began_s=time.monotonic(),
+            revision=int(revision or 0),
+            headers={name: headers[name] for name in _SIGNED if name in headers},
+            database=query.get("database", headers.get("Relay-Database", "")),
+            relay_database=headers.get("Relay-Database"),
+        )
+
+    def _payload(self, request: Arrival, destination: str, further: str) -> bytes:
         """Takes the payload out of the body. A request of the wrong form gets one that no job has."""
-        form = request.method, request.match_info.get("further")
-        if request.match_info["destination"] not in self._shaped:
-            return body if form == ("POST", None) else b"misshapen"
-        found = _SHAPED.fullmatch(body)
+        form = request.method, further
+        if destination not in self._shaped:
+            return request.body if form == ("POST", "") else b"misshapen"
+        found = _SHAPED.fullmatch(request.body)
         fits = found and form == ("PUT", "documents") and found[1].decode() == request.headers["Relay-Sequence"]
         return found[2] if fits else b"misshapen"
 
-    async def _accept(self, arrival: Arrival, status: int, delay_s: float) -> None:
+    async def _accept(self, arrival: Received, status: int, delay_s: float) -> None:
         await asyncio.sleep(delay_s)
         arrival.ended_s, arrival.status = time.monotonic(), status
-        self.ended(arrival)
 
     def unsettled(self, database: str, since_s: float) -> set[int]:
         """The jobs of a database whose requests are open, or were closed after `since_s`."""
         ours = (a for a in self.arrivals if a.database == database)
         return {a.sequence for a in ours if a.was_open_at(since_s)}
 
-    def began(self, arrival: Arrival) -> None:
-        """Takes note of a request that has arrived."""
-        self.arrivals.append(arrival)
-
-    def ended(self, arrival: Arrival) -> None:
-        """Takes note of a request that is answered."""
-
-    def _rule(self, arrival: Arrival, time_seen: int) -> tuple[int, float]:
+    def _rule(self, arrival: Received, time_seen: int) -> tuple[int, float]:
         if self.calm or arrival.destination in {STEADY, STEADY_ENDPOINT, *INCIDENTS}:
             return 204, 0.0
         if b'"poison": true' in arrival.body and time_seen <= POISON_FAILS:

@@ -46,7 +46,7 @@ _SPARE_S = 2.0
 
 
 @dataclass(frozen=True)
-class Installation:
+class Plan:
     """`retry_base_s` is that of the destinations whose jobs wait for a repair. Others retry within half a second.
 
     `commands_wake` says whether the operators' file has `web.wake_url`.
@@ -140,7 +140,7 @@ class Installation:
         return rivals / self.max_awake * (_WAKING_S if quiet else _TURN_S + DEADLINE_S)
 
 
-def chosen(seed: int, with_: Collection[str] = (), without: Collection[str] = ()) -> Installation:
+def chosen(seed: int, with_: Collection[str] = (), without: Collection[str] = ()) -> Plan:
     """The installation of a seed. Features and incidents can be forced on or off, which changes no other choice."""
 
     def dice(name: str) -> random.Random:
@@ -162,10 +162,10 @@ def chosen(seed: int, with_: Collection[str] = (), without: Collection[str] = ()
             sizes["time_limit_s"] += sizes["round_trip_ms"] / 5
     possible = (name for name, each in INCIDENTS.items() if each.fits(features))
     incidents = tuple(name for name in possible if is_on(name, 0.6))
-    return Installation(seed, tuple(features), incidents, is_on("commands_wake", 0.5), **sizes)
+    return Plan(seed, tuple(features), incidents, is_on("commands_wake", 0.5), **sizes)
 
 
-def pairs_missing(installations: Iterable[Installation]) -> list[tuple[str, str]]:
+def pairs_missing(plans: Iterable[Plan]) -> list[tuple[str, str]]:
     """The pairs of features that none of them had together."""
-    had = {pair for each in installations for pair in combinations(each.features, 2)}
+    had = {pair for each in plans for pair in combinations(each.features, 2)}
     return [pair for pair in combinations(FEATURES, 2) if pair not in had and pair != REFUSED]

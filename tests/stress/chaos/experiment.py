@@ -1,4 +1,4 @@
-"""Sets up an installation: its servers, poolers, databases, receiver and replicas."""
+"""Sets up what a plan says: servers, poolers, databases, the receiver and the replicas."""
 
 import asyncio
 import contextlib
@@ -15,20 +15,22 @@ from psycopg.conninfo import make_conninfo
 
 from relay.local.sandbox import Sandbox
 from tests.stress.chaos import settings, stalls
+from tests.stress.chaos.answers import Answers
 from tests.stress.chaos.balancer import Balancer
 from tests.stress.chaos.databases import LISTENER, LOGIN, Member, Server
-from tests.stress.chaos.deployment import Deployment, Runs
-from tests.stress.chaos.installation import DEADLINE_S, Installation
+from tests.stress.chaos.fleet import Fleet, Runs
 from tests.stress.chaos.listing import Listing
 from tests.stress.chaos.liveness import Excuse, Journal
 from tests.stress.chaos.operators import Operators
 from tests.stress.chaos.oracle import Blow
-from tests.stress.chaos.receiver import Receiver
+from tests.stress.chaos.plan import DEADLINE_S, Plan
 from tests.support.configuration import Groups, merged
 from tests.support.distance import distant
+from tests.support.installation import Installation
 from tests.support.pooler import pgbouncer
 from tests.support.ports import free_port
 from tests.support.postgres import Postgres
+from tests.support.receiver import Receiver
 from tests.support.surroundings import new_sandbox
 
 #: After an error, a loop of a replica tries again within 5 s and a half of that.
@@ -40,16 +42,17 @@ _POOLER = f"server_idle_timeout = 2\n[users]\n{LISTENER} = pool_mode=session\n"
 
 
 @dataclass
-class Site:
-    """A running installation. `members` grows when a database joins, and only several have a `listing`."""
+class Experiment:
+    """All that takes part in a run. `members` grows when a database joins, and only several have a `listing`."""
 
+    plan: Plan
     installation: Installation
     servers: list[Server]
     members: list[Member]
     listing: Listing | None
-    receiver: Receiver
+    answers: Answers
     balancer: Balancer
-    fleet: Deployment
+    fleet: Fleet
     operators: Operators
     journal: Journal
 
@@ -61,7 +64,7 @@ class Site:
     def excused(self, server: Server) -> Iterator[None]:
         """The jobs of a server may wait from now until the replicas have had time to connect again."""
         # Each run reads the list anew, so it cannot do without that server.
-        has_list = server is self.servers[0] and self.installation.has("until_idle")
+        has_list = server is self.servers[0] and self.plan.has("until_idle")
         excuses = [Excuse(time.monotonic(), database=each.name) for each in self.served(None if has_list else server)]
         self.journal.excuses += excuses
         try:
@@ -82,60 +85,63 @@ class Site:
 
 
 @contextlib.asynccontextmanager
-async def running(sandbox: Sandbox, installation: Installation) -> AsyncIterator[Site]:
-    """Yields the installation, synced and with its replicas started. Its application has not started."""
+async def running(installation: Installation, folder: Path, plan: Plan) -> AsyncIterator[Experiment]:
+    """Yields the experiment, synced and with its replicas started. Its application has not started."""
     async with contextlib.AsyncExitStack() as stack:
         # In memory, a commit takes `commit_ms` and no more, although it needs fsync for that.
-        new_home = new_sandbox if installation.has("slow_commits") else Sandbox
-        homes = [stack.enter_context(new_home()) for _ in range(3 if installation.has("databases") else 1)]
-        servers = [_server(stack, home, installation) for home in homes]
+        new_home = new_sandbox if plan.has("slow_commits") else Sandbox
+        homes = [stack.enter_context(new_home()) for _ in range(3 if plan.has("databases") else 1)]
+        servers = [_server(stack, home, plan) for home in homes]
         poolers = await stack.enter_async_context(contextlib.AsyncExitStack())
-        await asyncio.gather(*(server.prepare(installation) for server in servers))
-        shaped = settings.shaped(installation)
-        receiver = Receiver(installation.seed, hang_s=1.3 * DEADLINE_S, slow_s=0.6 * DEADLINE_S, shaped=shaped)
-        tls, ca_file = _tls(sandbox.path) if installation.has("https") else (None, None)
-        stack.push_async_callback((await receiver.start(tls)).cleanup)
-        balancer, journal = Balancer(f"{installation.seed}-balancer"), Journal()
+        await asyncio.gather(*(server.prepare(plan) for server in servers))
+        shaped = settings.shaped(plan)
+        answers = Answers(plan.seed, hang_s=1.3 * DEADLINE_S, slow_s=0.6 * DEADLINE_S, shaped=shaped)
+        tls, ca_file = _tls(folder) if plan.has("https") else (None, None)
+        receiver = await stack.enter_async_context(Receiver(answers, tls=tls, cancels=True))
+        balancer, journal = Balancer(f"{plan.seed}-balancer"), Journal()
         stack.push_async_callback((await balancer.start()).cleanup)
         origin = f"{'https' if tls else 'http'}://127.0.0.1:{receiver.port}"
-        make = partial(Member, installation=installation, journal=journal, origin=origin, wake=balancer.wake)
-        listing = Listing(servers, make, journal) if installation.has("databases") else None
+        make = partial(Member, plan=plan, journal=journal, origin=origin, wake=balancer.wake)
+        listing = Listing(servers, make, journal) if plan.has("databases") else None
         if listing is None:
             members = [make("", servers[0])]
             await members[0].create()
             dsn = partial(servers[0].dsn, members[0].dbname)
             where: Groups = {"database": {"dsn": dsn(), "listen_dsn": dsn(LISTENER)}}
         else:
-            await listing.begin(installation.quiet_databases)
+            await listing.begin(plan.quiet_databases)
             members, where = listing.members, {"databases": listing.settings}
         stack.callback(lambda: [each.close() for each in members])
 
-        def groups(**state: bool) -> Groups:
-            return merged(settings.groups(installation, origin, ca_file, **state), where)
+        def groups(**state: object) -> Groups:
+            return merged(settings.groups(plan, origin, ca_file, **state), where)
 
-        fleet = (Runs if installation.has("until_idle") else Deployment)(sandbox, installation, groups, balancer.port)
-        stack.callback(fleet.kill_all)
+        kind = Runs if plan.has("until_idle") else Fleet
+        fleet = kind(installation, plan, groups, balancer.port, folder / "commands.txt")
+        stack.push_async_callback(fleet.close)
         balancer.ready = fleet.ready
-        await fleet.sync()
+        await installation.succeed("sync")
         for name in fleet.names:
             await fleet.start(name)
         stack.callback(asyncio.create_task(stalls.watch(fleet.pids, journal.stalls)).cancel)
-        operators = Operators(fleet, journal, commands_wake=installation.commands_wake)
-        site = Site(installation, servers, members, listing, receiver, balancer, fleet, operators, journal)
-        for home, server in zip(homes, servers, strict=True) if installation.has("pooler") else ():
-            stack.callback(asyncio.create_task(_restart_pooler(site, poolers, home, server)).cancel)
-        yield site
+        operators = Operators(fleet, journal, commands_wake=plan.commands_wake)
+        experiment = Experiment(
+            plan, installation, servers, members, listing, answers, balancer, fleet, operators, journal
+        )
+        for home, server in zip(homes, servers, strict=True) if plan.has("pooler") else ():
+            stack.callback(asyncio.create_task(_restart_pooler(experiment, poolers, home, server)).cancel)
+        yield experiment
 
 
-def _server(stack: contextlib.AsyncExitStack, home: Sandbox, installation: Installation) -> Server:
+def _server(stack: contextlib.AsyncExitStack, home: Sandbox, plan: Plan) -> Server:
     # PostgreSQL ignores commit_delay without fsync.
-    slow = {"fsync": "on", "commit_delay": str(1000 * installation.commit_ms), "commit_siblings": "0"}
-    options = (_SERVER | slow) if installation.has("slow_commits") else _SERVER
+    slow = {"fsync": "on", "commit_delay": str(1000 * plan.commit_ms), "commit_siblings": "0"}
+    options = (_SERVER | slow) if plan.has("slow_commits") else _SERVER
     postgres = stack.enter_context(Postgres(home, tcp=True, options=options))
-    round_trip_ms = installation.round_trip_ms if installation.has("distance") else 0
+    round_trip_ms = plan.round_trip_ms if plan.has("distance") else 0
     far_port = stack.enter_context(distant(home, postgres.port, round_trip_ms))
-    server = Server(postgres, free_port() if installation.has("pooler") else far_port, far_port)
-    if installation.has("pooler"):
+    server = Server(postgres, free_port() if plan.has("pooler") else far_port, far_port)
+    if plan.has("pooler"):
         _start_pooler(stack, home, server)
     return server
 
@@ -145,7 +151,9 @@ def _start_pooler(stack: contextlib.AsyncExitStack, home: Sandbox, server: Serve
     stack.enter_context(pgbouncer(home, far, (LOGIN, LISTENER), further=_POOLER, port=server.port))
 
 
-async def _restart_pooler(site: Site, stack: contextlib.AsyncExitStack, home: Sandbox, server: Server) -> None:
+async def _restart_pooler(
+    experiment: Experiment, stack: contextlib.AsyncExitStack, home: Sandbox, server: Server
+) -> None:
     """PgBouncer 1.18 can crash when a client gives up a cancel request, which then counts as an outage."""
     while True:
         began = datetime.now(UTC)
@@ -154,8 +162,8 @@ async def _restart_pooler(site: Site, stack: contextlib.AsyncExitStack, home: Sa
             (await asyncio.open_connection("127.0.0.1", server.port))[1].close()
         except ConnectionRefusedError:
             print("the pooler has crashed, and is started again")
-            with site.excused(server):
-                async with site.outage(server, since=began):
+            with experiment.excused(server):
+                async with experiment.outage(server, since=began):
                     await asyncio.to_thread(_start_pooler, stack, home, server)
 
 

@@ -9,44 +9,37 @@ from contextlib import ExitStack
 import pytest
 import trustme
 
+from tests.stress.chaos.answers import Answers
 from tests.stress.chaos.incidents import INCIDENTS
-from tests.stress.chaos.receiver import Arrival, Receiver
+from tests.support.receiver import Receiver
+from tests.support.waiting import eventually
 
 pytestmark = pytest.mark.linux
 
 Connect = Callable[[], Awaitable[socket.socket]]
 
 
-class Hanging(Receiver):
-    def __init__(self) -> None:
-        super().__init__(seed=1, hang_s=3_600)
-        self.broken["hanging"] = INCIDENTS["hanging"], None
-        self.arrived = asyncio.Queue[Arrival]()
-
-    def began(self, arrival: Arrival) -> None:
-        self.arrived.put_nowait(arrival)
+@pytest.fixture
+def hanging() -> Answers:
+    answers = Answers(seed=1, hang_s=3_600)
+    answers.broken["hanging"] = INCIDENTS["hanging"], None
+    return answers
 
 
 @pytest.fixture
-def hanging() -> Hanging:
-    return Hanging()
-
-
-@pytest.fixture
-async def connect(hanging: Hanging) -> AsyncIterator[Connect]:
+async def connect(hanging: Answers) -> AsyncIterator[Connect]:
     """The sockets block, so the receiver stands still while the test uses them. Over TLS it notices a close latest."""
     authority, server, client = trustme.CA(), ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER), ssl.create_default_context()
     authority.issue_cert("127.0.0.1").configure_cert(server)
     authority.configure_trust(client)
-    runner = await hanging.start(server)
 
     def connected() -> socket.socket:
-        plain = socket.create_connection(("127.0.0.1", hanging.port))
+        plain = socket.create_connection(("127.0.0.1", receiver.port))
         return sockets.enter_context(client.wrap_socket(plain, server_hostname="127.0.0.1"))
 
-    with ExitStack() as sockets:
-        yield lambda: asyncio.to_thread(connected)
-    await runner.cleanup()
+    async with Receiver(hanging, tls=server, cancels=True) as receiver:
+        with ExitStack() as sockets:
+            yield lambda: asyncio.to_thread(connected)
 
 
 def request(job: int) -> bytes:
@@ -58,13 +51,13 @@ def request(job: int) -> bytes:
 
 @pytest.mark.parametrize("gives_up", [True, False], ids=["given up", "still awaited"])
 async def test_a_request_is_open_when_the_next_one_begins_unless_its_sender_has_closed_the_connection(
-    hanging: Hanging, connect: Connect, *, gives_up: bool
+    hanging: Answers, connect: Connect, *, gives_up: bool
 ) -> None:
     first, second = await connect(), await connect()
     first.sendall(request(1))
-    earlier = await hanging.arrived.get()
+    [earlier] = await eventually(lambda: hanging.arrivals)
     if gives_up:
         first.close()
     second.sendall(request(2))
-    later = await hanging.arrived.get()
+    [later] = await eventually(lambda: hanging.arrivals[1:])
     assert earlier.was_open_at(later.began_s) is not gives_up

@@ -1,0 +1,116 @@
+"""The chaos run: a seed chooses an installation, and the faults that it meets under load.
+
+docs/design/evidence.md says what a run does, and what its oracles demand.
+"""
+
+import asyncio
+import gc
+import json
+import shutil
+import time
+from collections.abc import Callable, Iterator, Sequence
+from pathlib import Path
+
+import pytest
+
+from relay.local.sandbox import Sandbox
+from tests.stress.chaos.experiment import running
+from tests.stress.chaos.incidents import INCIDENTS
+from tests.stress.chaos.oracle import Verdict
+from tests.stress.chaos.plan import FEATURES, REFUSED, Plan, chosen, pairs_missing
+from tests.stress.chaos.run import run
+from tests.stress.chaos.watchdog import watchdog
+from tests.support.installation import Installation
+
+_PLANS = pytest.StashKey[list[Plan]]()
+_SHOWN = 20
+# Besides its random faults, a run takes two or three minutes.
+_HANGS_AFTER_S = 600
+
+
+def pytest_addoption(parser: pytest.Parser) -> None:
+    add = parser.getgroup("chaos").addoption
+    names = {"nargs": "*", "default": [], "choices": [*FEATURES, *INCIDENTS], "metavar": "NAME"}
+    add("--with", help="features and incidents that every run has", **names)
+    add("--without", help="features and incidents that no run has", **names)
+    add("--keep", type=Path, metavar="FOLDER", help="where to keep the files and logs of a run that fails")
+
+
+def pytest_itemcollected(item: pytest.Item) -> None:
+    """A fault can leave a connection of the test's own to the garbage collector, whose warning must not fail a run."""
+    item.add_marker(pytest.mark.filterwarnings("default"))
+
+
+def pytest_terminal_summary(terminalreporter: pytest.TerminalReporter) -> None:
+    """After several runs, says which pairs of features none had."""
+    if len(plans := terminalreporter.config.stash.get(_PLANS, [])) > 1:
+        missing = ", ".join("+".join(pair) for pair in pairs_missing(plans))
+        terminalreporter.write_line(f"pairs of features that no run had: {missing or 'none'}")
+
+
+@pytest.fixture
+def chaos(
+    pytestconfig: pytest.Config, capsys: pytest.CaptureFixture[str], report: Callable[[object], None]
+) -> Callable[..., None]:
+    """Runs a seed with random faults for so many `seconds`, and fails the test unless all oracles are content.
+
+    The command line adds to `with_` and `without`. With `allows_late`, a job that is only late is just reported.
+    """
+
+    def chaos(
+        seed: int,
+        *,
+        seconds: int = 25,
+        with_: Sequence[str] = (),
+        without: Sequence[str] = (),
+        allows_late: bool = False,
+    ) -> None:
+        with_ = [*with_, *pytestconfig.getoption("with")]
+        if set(REFUSED) <= set(with_):
+            pytest.fail(f"--with: the relay refuses {' together with '.join(REFUSED)}; leave one out", pytrace=False)
+        plan = chosen(seed, with_, [*without, *pytestconfig.getoption("without")])
+        pytestconfig.stash.setdefault(_PLANS, []).append(plan)
+        # Nothing is captured, since a run that hangs may be killed before pytest would show what it has printed.
+        with capsys.disabled(), Sandbox() as sandbox:
+            print(f"\nseed {seed}: {json.dumps(plan.as_json())}", flush=True)
+            installation, began_s = Installation(sandbox, sandbox.path, dsn=""), time.monotonic()
+            try:
+                # The loop is this run's own, so that no task outlives it.
+                with asyncio.Runner(loop_factory=asyncio.new_event_loop) as runner:
+                    verdict = runner.run(_verdict(installation, sandbox.path, plan, seconds))
+                report(json.dumps({**verdict.as_json(), "seconds": round(time.monotonic() - began_s)}))
+                _conclude(verdict, report, allows_late=allows_late)
+            except BaseException:
+                if folder := pytestconfig.getoption("keep"):
+                    _keep(installation, sandbox.path, folder / str(seed))
+                raise
+
+    return chaos
+
+
+@pytest.fixture(autouse=True)
+def _garbage_collected() -> Iterator[None]:
+    """Has the warnings of the garbage collector come while they are allowed."""
+    yield
+    gc.collect()
+
+
+async def _verdict(installation: Installation, folder: Path, plan: Plan, seconds: int) -> Verdict:
+    async with watchdog(seconds + _HANGS_AFTER_S, installation), running(installation, folder, plan) as experiment:
+        return await run(experiment, seconds)
+
+
+def _conclude(verdict: Verdict, report: Callable[[object], None], *, allows_late: bool) -> None:
+    lines = [f"NOT HELD: {each}" for each in verdict.faults[:_SHOWN]]
+    lines += [f"LATE: {each}" for each in verdict.delays[:_SHOWN]]
+    if verdict.faults or (verdict.delays and not allows_late):
+        pytest.fail("\n".join(lines), pytrace=False)
+    for line in lines:
+        report(line)
+
+
+def _keep(installation: Installation, source: Path, folder: Path) -> None:
+    # The logs there are pipes.
+    shutil.copytree(source, folder, ignore=shutil.ignore_patterns("*.log"), dirs_exist_ok=True)
+    for name in installation.latest:
+        (folder / f"{name}.log").write_text("".join(each.log for each in installation.replicas if each.name == name))

@@ -1,0 +1,66 @@
+"""Two replicas and a producer that go on through a change of the primary, and what must hold of their jobs."""
+
+from collections.abc import AsyncIterator, Sequence
+from contextlib import asynccontextmanager
+from pathlib import Path
+
+import psycopg
+
+from relay.database.schema.migrate import migrate
+from relay.local.sandbox import Sandbox
+from tests.support import oracle
+from tests.support.installation import Installation, Replica
+from tests.support.receiver import Receiver
+
+ENTITIES = 20
+SLOTS = 8
+INSERT = """
+INSERT INTO outbox.job (topic, destination, entity_key, idempotency_key, payload)
+VALUES ('order.paid', 'shop', %s, %s, '{}')
+"""
+
+
+@asynccontextmanager
+async def running(sandbox: Sandbox, folder: Path, dsn: str, receiver: Receiver) -> AsyncIterator[Sequence[Replica]]:
+    """Two replicas on the empty database at `dsn`, which names both servers. They must run until the end."""
+    await migrate(dsn)
+    async with Installation(sandbox, folder, dsn, fresh=True) as installation:
+        installation.configure(
+            {"shop": {"url": receiver.url(), "max_in_flight": SLOTS}},
+            replica={"lease_s": 10, "drain_s": 9, "termination_grace_s": 20},
+            defaults={"deadline_s": 3},
+        )
+        replicas = await installation.start_two()
+        yield replicas
+        assert all(replica.is_alive for replica in replicas)
+        assert [await replica.stop() for replica in replicas] == [0, 0]
+
+
+async def produce(dsn: str, keys: Sequence[str]) -> list[str]:
+    """Inserts one job after the other, through a failover too; the keys whose commit was acknowledged."""
+    acknowledged: list[str] = []
+    waiting = list(enumerate(keys))
+    while waiting:
+        try:
+            async with await psycopg.AsyncConnection.connect(dsn, autocommit=True, connect_timeout=2) as connection:
+                while waiting:
+                    number, key = waiting.pop(0)
+                    await connection.execute(INSERT, (f"entity-{number % ENTITIES}", key))
+                    acknowledged.append(key)
+        except psycopg.OperationalError:
+            # The last one may be committed or not: nobody was told.
+            continue
+    return acknowledged
+
+
+async def delivered(receiver: Receiver, keys: Sequence[str]) -> None:
+    """Returns when each of `keys` has been answered."""
+    wanted = set(keys)
+    await receiver.wait_until(lambda arrivals: wanted <= {arrival.key for arrival in arrivals}, timeout_s=60)
+
+
+def check_order_and_duplicates(receiver: Receiver) -> None:
+    """A claim or an outcome may not have reached the standby: what was in flight, and what was being written."""
+    requests = oracle.seen(receiver.arrivals)
+    assert oracle.faults(requests) == []
+    assert len(oracle.duplicates(requests)) <= 2 * 2 * SLOTS * 5

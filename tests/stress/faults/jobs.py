@@ -1,0 +1,94 @@
+"""The jobs of replicas that lack something, and what must hold of them all the same."""
+
+import asyncio
+import time
+from dataclasses import dataclass
+
+from aiohttp import web
+
+from tests.stress.chaos.oracle import overlapping_work
+from tests.support import oracle
+from tests.support.configuration import Groups
+from tests.support.installation import Replica
+from tests.support.receiver import Arrival, Receiver
+from tests.support.table import Connection, column, value
+from tests.support.waiting import eventually
+
+LEASE_S, DEADLINE_S, SWEEP_S = 8.0, 2.0, 0.5
+# What a replica has let go of is taken back after its lease: seen by the next sweep, and taken by one 2 s later. It may
+# then need all of its deadline.
+BACK_S = LEASE_S + 2 * SWEEP_S + 2.0 + DEADLINE_S
+SETTINGS: Groups = {
+    "replica": {"lease_s": LEASE_S, "poll_s": 0.2, "drain_s": 8, "termination_grace_s": 18},
+    "retention": {"sweep_s": SWEEP_S},
+    "defaults": {"deadline_s": DEADLINE_S, "retry": {"max_attempts": 200, "base_s": 0.1, "factor": 1, "jitter": 0.5}},
+}
+_INSERT = b"""
+INSERT INTO outbox.job (topic, destination, entity_key, payload)
+SELECT 't', %s, CASE WHEN n %% 2 = 0 THEN 'lane-' || n %% 5 END, to_json(repeat('x', %s)) FROM generate_series(1, %s) n
+RETURNING id
+"""
+_UNDONE = "SELECT count(*) FROM outbox.job WHERE destination = 'shop' AND status <> 'done'"
+_UNANSWERED = "SELECT count(*) FROM outbox.attempt WHERE status IS NULL"
+
+
+async def slow(_: Arrival) -> web.StreamResponse:
+    """Accepts after a moment, so that many requests are out at once."""
+    await asyncio.sleep(0.3)
+    return web.Response(status=204)
+
+
+async def stopped(replica: Replica) -> int:
+    """Sends SIGTERM; the exit code, which must come within 30 s."""
+    return await asyncio.wait_for(replica.stop(), 30)
+
+
+@dataclass
+class Jobs:
+    """The jobs of the destination `shop`."""
+
+    connection: Connection
+    receiver: Receiver
+
+    @property
+    def destinations(self) -> Groups:
+        """For the configuration."""
+        return {"shop": {"url": self.receiver.url()}}
+
+    async def insert(self, jobs: int, *, payload_bytes: int = 10, destination: str = "shop") -> list[int]:
+        """Commits so many jobs, half of them in five lanes; their ids."""
+        rows = await self.connection.execute(_INSERT, [destination, payload_bytes, jobs])
+        return [id_ for [id_] in await rows.fetchall()]
+
+    async def all_done(self, replica: Replica, within_s: float = 90.0) -> None:
+        """Waits until every job is done; the replica must live meanwhile."""
+
+        async def are_done() -> bool:
+            undone = await value(self.connection, _UNDONE)
+            assert replica.is_alive or not undone
+            return not undone
+
+        await eventually(are_done, "all jobs to be done", within_s=within_s, every_s=0.05)
+
+    async def recovers(self, within_s: float = BACK_S) -> str:
+        """Inserts a job, which must be accepted within so many seconds. Returns a line for the report."""
+        since_s = time.monotonic()
+        [job] = await self.insert(1)
+        await self.receiver.wait_until(lambda all_: any(a.status == 204 and a.sequence == job for a in all_), within_s)
+        return f"recovered in {time.monotonic() - since_s:.1f} s (bound {within_s:g} s)"
+
+    async def judged(self) -> str:
+        """Holds what the receiver saw against the table, when all is done. Returns a line for the report.
+
+        Each duplicate needs an attempt without an answer that accounts for it.
+        """
+        jobs = {*await column(self.connection, "SELECT id FROM outbox.job WHERE destination = 'shop'")}
+        requests = oracle.seen(self.receiver.arrivals)
+        assert oracle.lost(requests, jobs) == []
+        assert {each.job for each in requests} <= jobs
+        assert oracle.inversions(requests) == []
+        assert overlapping_work(requests) == []
+        again = sum(each.is_accepted for each in oracle.duplicates(requests))
+        unanswered = await value(self.connection, _UNANSWERED)
+        assert again <= unanswered
+        return f"{len(jobs)} jobs, {again} duplicates (bound {unanswered})"

@@ -1,0 +1,172 @@
+"""The traffic that a fault meets, from two producers through two replicas; and what must hold of it afterwards."""
+
+import asyncio
+import math
+import time
+from collections.abc import AsyncIterator, Mapping
+from contextlib import asynccontextmanager
+from dataclasses import dataclass
+
+from psycopg.conninfo import make_conninfo
+
+from relay.database.schema.migrate import migrate
+from relay.local.sandbox import Sandbox
+from tests.stress.chaos import oracle
+from tests.stress.chaos.answers import Answers
+from tests.stress.chaos.drain import drained
+from tests.stress.chaos.producers import LOCKED, LOOSE, Producer
+from tests.stress.chaos.settings import NOISY, RETRY
+from tests.support.configuration import Groups
+from tests.support.databases import connected, run
+from tests.support.history import RECORD
+from tests.support.installation import SECRET, Installation
+from tests.support.postgres import Postgres
+from tests.support.proxies.silencing import Proxy
+from tests.support.receiver import Receiver
+from tests.support.waiting import eventually
+
+REPLICAS = ["replica-a", "replica-b"]
+PATIENCE_S = 120.0
+DEADLINE_S, LEASE_S = 0.5, 6.0
+STATEMENT_S = 4.0
+# A statement without an answer is given up 2 s after its limit, and once more after 10 s in which it was asked to stop.
+# Then loops look again every 5 s, with jitter upward of a half, and wait up to 2 s for a connection.
+DATABASE_BACK_S = STATEMENT_S + 2.0 + 10.0 + 7.5 + 2.0
+# The times are short, so that much happens during a fault.
+_SETTINGS: Groups = {
+    "database": {"connect_timeout_s": 2, "statement_timeout_s": STATEMENT_S},
+    "replica": {"lease_s": LEASE_S, "poll_s": 0.2, "drain_s": 5.8, "termination_grace_s": 16},
+    "retention": {"sweep_s": 0.5},
+    "defaults": {"deadline_s": DEADLINE_S, "connect_timeout_s": 0.4, "max_in_flight": 16, "retry": RETRY},
+}
+_NEVER_LOGGED = ('loop_crashed"', 'attempt_crashed"', SECRET.removeprefix("whsec_"))
+_PROBE = "INSERT INTO outbox.job (topic, entity_key, idempotency_key, payload) VALUES ('event', %s, %s, '{}')"
+# What may have reached the receiver although the relay knows of no answer.
+_UNANSWERED = "SELECT job_id, attempt, extract(epoch FROM failed_at)::float8 FROM outbox.attempt WHERE status IS NULL"
+
+
+@dataclass
+class Traffic:
+    """`dsn` connects the producers and the oracle to the database, and no fault affects it."""
+
+    dsn: str
+    server: Postgres
+    installation: Installation
+    receiver: Receiver
+    answers: Answers
+    producers: list[Producer]
+    probes: int = 0
+
+    async def flows(self, number: int = 100) -> None:
+        """Returns when so many more requests have arrived."""
+        wanted = len(self.answers.arrivals) + number
+        await eventually(lambda: len(self.answers.arrivals) >= wanted, "more requests", within_s=PATIENCE_S)
+
+    async def says(self, event: str) -> None:
+        """Returns when a replica has logged this event."""
+        await eventually(lambda: self.installation.logged(event), event, within_s=PATIENCE_S)
+
+    async def recovers(self, within_s: float) -> str:
+        """Inserts a job, which both destinations must accept within so many seconds. Returns a line for the report."""
+        self.probes += 1
+        since_s, key = time.monotonic(), f"probe-{self.probes}"
+
+        def is_delivered() -> bool:
+            return {a.destination for a in self.answers.arrivals if a.key == key and a.status == 204} == set(NOISY)
+
+        await run(self.dsn, _PROBE, key, key)
+        await eventually(is_delivered, "a new job to arrive", within_s=round(since_s + within_s - time.monotonic(), 2))
+        return f"recovered in {time.monotonic() - since_s:.1f} s (bound {within_s:g} s)"
+
+    async def judged(self, *, closes_lost: bool = False) -> str:
+        """Stops the producers, waits until nothing moves and asks the oracle. Returns a line for the report.
+
+        With `closes_lost`, the fault may have kept the receiver from hearing that a replica gave a request up. Such a
+        request counts as open only until its deadline; see `_close_given_up`.
+        """
+        for producer in self.producers:
+            producer.stopping = True
+        self.answers.calm = True
+        await drained(self.dsn, redrives=True)
+        unanswered = await run(self.dsn, _UNANSWERED)
+        if closes_lost:
+            self._close_given_up(unanswered)
+        healed = len(self.installation.logged("lane_healed"))
+        verdict = oracle.Verdict(seed=0, healed=healed, in_flight_at_kills=len(unanswered))
+        async with connected(self.dsn) as connection:
+            await oracle.judge(connection, self.answers.arrivals, verdict)
+        assert not verdict.faults, "\n".join(verdict.faults[:20])
+        said = [line for line in self.installation.log.splitlines() if any(text in line for text in _NEVER_LOGGED)]
+        assert not said, "\n".join(said)
+        assert all(replica.is_alive for replica in self.installation.replicas), "a replica has ended"
+        return f"{verdict.jobs} jobs, {verdict.duplicates} duplicates (bound {len(unanswered)})"
+
+    def _close_given_up(self, unanswered: list[tuple]) -> None:
+        """Ends each request at its deadline, or when its replica has recorded that it got no answer.
+
+        The record can be the earlier time, since lost packets can delay a request's arrival until its deadline.
+        """
+        to_monotonic_s = time.monotonic() - time.time()
+        for each in self.answers.arrivals:
+            times_s = [at_s + to_monotonic_s for *key, at_s in unanswered if key == [each.sequence, each.attempt]]
+            # A redrive repeats the numbers of attempts.
+            recorded_s = [at_s for at_s in times_s if at_s >= each.began_s]
+            each.closed_s = min(each.closed_s or math.inf, each.began_s + DEADLINE_S, *recorded_s)
+
+
+@asynccontextmanager
+async def flowing(
+    sandbox: Sandbox,
+    server: Postgres,
+    dsn: str,
+    *,
+    host: str = "127.0.0.1",
+    port: int | None = None,
+    receivers: Proxy | None = None,
+    defaults: Mapping[str, str] | None = None,
+) -> AsyncIterator[Traffic]:
+    """Yields the traffic of the empty database at `dsn`.
+
+    The replicas reach it at `host` and `port`, as a role whose sessions begin with the settings `defaults`, and the
+    receiver directly or by the proxy `receivers`.
+    """
+    await _prepare(dsn, defaults or {})
+    of_relay = make_conninfo(dsn, user="relay_faults", host=host, port=port or server.port)
+    installation = Installation(sandbox, sandbox.path, of_relay, fresh=True)
+    answers = Answers(seed=1, hang_s=2 * DEADLINE_S)
+    producers = [Producer(dsn, f"{n}") for n in range(2)]
+    async with Receiver(answers, cancels=True) as receiver, asyncio.TaskGroup() as group:
+        if receivers is not None:
+            receivers.to = receiver.port
+        try:
+            await _start(installation, (receivers or receiver).port)
+            for producer in producers:
+                group.create_task(producer.run())
+            yield Traffic(dsn, server, installation, receiver, answers, producers)
+        finally:
+            for producer in producers:
+                producer.stopping = True
+            print(installation.last_words())  # pytest shows it for a failed test
+            await installation.kill_all()
+
+
+async def _prepare(dsn: str, defaults: Mapping[str, str]) -> None:
+    await migrate(dsn)
+    async with connected(dsn) as connection:
+        await connection.execute(RECORD)
+        await connection.execute(b"CREATE ROLE relay_faults LOGIN IN ROLE outbox_relay")
+        for name, value in defaults.items():
+            await connection.execute(f"ALTER ROLE relay_faults SET {name} = '{value}'".encode())
+        await connection.execute(b"INSERT INTO chaos.entity SELECT unnest(%s::text[])", [LOCKED + LOOSE])
+
+
+async def _start(installation: Installation, port: int) -> None:
+    destinations = {
+        name: {"url": f"http://127.0.0.1:{port}/{name}", "topics": ["event"], "on_dead": name} for name in NOISY
+    }
+    installation.usual, installation.groups = {}, _SETTINGS
+    installation.configure(destinations)
+    await installation.succeed("sync")
+    for name in REPLICAS:
+        installation.configure_one(name, destinations, defaults={"headers": {"X-Replica": name}})
+    await asyncio.gather(*map(installation.start, REPLICAS))
