@@ -11,17 +11,26 @@ HANGING = "/hanging"
 class Arrivals:
     """An async context manager. `at_s` has when each job (by its id) arrived first, by the monotonic clock.
 
-    What is sent to HANGING is never answered while `hang` is set, and is counted in `hung`.
+    What is sent to HANGING while `hang` is set is counted in `hung`, and is not answered until `release`.
     """
 
     def __init__(self) -> None:
         self.at_s: dict[int, float] = {}
         self.hang = False
         self.hung = 0
+        self._waiting: list[Sink] = []
 
     def url(self, path: str) -> str:
         """Where `path` is served."""
         return f"http://127.0.0.1:{self._port}{path}"
+
+    def release(self) -> None:
+        """Answers what hangs, and all that follows."""
+        self.hang = False
+        for sink in self._waiting:
+            if not sink.transport.is_closing():
+                sink.transport.write(ANSWER)
+        self._waiting.clear()
 
     async def __aenter__(self) -> Self:
         self._listening = listening(self._take)
@@ -37,5 +46,6 @@ class Arrivals:
         self.at_s.setdefault(int(header(head, b"relay-sequence")), sink.at_s)
         if self.hang and head.startswith(b"post " + HANGING.encode()):
             self.hung += 1
+            self._waiting.append(sink)
         else:
             sink.transport.write(ANSWER)

@@ -19,8 +19,10 @@ from benchmarks.peers.verbs import Job
 from benchmarks.sides import SLOTS, Side
 from benchmarks.stage import Stage
 from relay.local.sandbox import Sandbox
+from tests.support import oracle
 from tests.support.postgres import Postgres
 from tests.support.sink import ANSWER_WITH_LENGTH, Sink, listening
+from tests.support.waiting import eventually_sync
 
 _PAYLOAD_BYTES = 500
 _AT_ONCE = 1_000
@@ -41,6 +43,7 @@ class Sender:
     clients: Sequence[subprocess.Popen[bytes]]
     load: Callable[[Sequence[Job]], object]
     release: Callable[[], object]
+    is_relay: bool = False
 
 
 #: Starts a sender for the receiver at a URL.
@@ -51,7 +54,7 @@ Start = Callable[[str], AbstractContextManager[Sender]]
 class Turn:
     """Jobs a second, CPU time for each job, and counts of jobs.
 
-    A job is `out_of_order` if it first arrived after a later job of its entity.
+    `inversions` counts what is `out_of_order`.
     """
 
     per_s: float
@@ -98,7 +101,10 @@ def staged(sandbox: Sandbox, postgres: Postgres, side: Side, url: str, slots: in
                 for start in range(0, len(jobs), _AT_ONCE):
                     put(jobs[start : start + _AT_ONCE])
 
-        yield Sender(postgres, connection, side.left, [process], load, lambda: process.send_signal(signal.SIGCONT))
+        def release() -> None:
+            process.send_signal(signal.SIGCONT)
+
+        yield Sender(postgres, connection, side.left, [process], load, release, side.is_relay)
 
 
 def turn(start: Start, jobs: Sequence[Job], *, answer_ms: float, seconds: float) -> Turn:
@@ -124,10 +130,13 @@ def turn(start: Start, jobs: Sequence[Job], *, answer_ms: float, seconds: float)
             meter, end_s = cpu.Meter(sender.postgres, sender.clients), time.monotonic() + seconds
             sender.release()
             # The database is asked only when enough has arrived, since the query counts as the sender's CPU time.
-            while time.monotonic() < end_s and (len(requests) < len(jobs) or _has_jobs(sender)):
-                time.sleep(0.02)
+            eventually_sync(
+                lambda: time.monotonic() >= end_s or (len(requests) >= len(jobs) and not _has_jobs(sender)),
+                within_s=None,
+                every_s=0.02,
+            )
             arrived, spent = requests.copy(), meter.spent()
-        return _judged(jobs, arrived, spent)
+        return _judged(jobs, arrived, spent, is_relay=sender.is_relay)
 
     async def receive() -> Turn:
         async with listening(take) as port:
@@ -140,22 +149,24 @@ def _has_jobs(sender: Sender) -> bool:
     return sender.connection.execute(sender.left.encode()).fetchone() != (0,)
 
 
-def _judged(jobs: Sequence[Job], requests: Sequence[bytes], spent: cpu.Spent) -> Turn:
+def inversions(numbers: Sequence[int], entity_of: Callable[[int], str | None], *, is_relay: bool) -> int:
+    """Counts the requests that came after a later job of their entity. Of a peer, only first arrivals count."""
+    counted = numbers if is_relay else dict.fromkeys(numbers)
+    return len(oracle.inversions(oracle.Request(number, entity_of(number)) for number in counted))
+
+
+def _judged(jobs: Sequence[Job], requests: Sequence[bytes], spent: cpu.Spent, *, is_relay: bool) -> Turn:
     numbers = [int(number) for request in requests for number in _NUMBER.findall(request)]
-    firsts = list(dict.fromkeys(numbers))
-    assert firsts, f"no job arrived in {spent.wall_s:.0f} s"
-    highest: dict[str, int] = {}
-    out_of_order = 0
-    for number in firsts:
-        if entity := jobs[number][1]:
-            highest[entity] = max(number, highest.get(entity, number))
-            out_of_order += number < highest[entity]
+    seen = [oracle.Request(number) for number in numbers]
+    missing = len(oracle.lost(seen, range(len(jobs))))
+    delivered = len(jobs) - missing
+    assert delivered, f"no job arrived in {spent.wall_s:.0f} s"
     return Turn(
-        per_s=len(firsts) / spent.wall_s,
-        client_ms=1000 * spent.client_s / len(firsts),
-        postgres_ms=1000 * spent.postgres_s / len(firsts),
-        missing=len(jobs) - len(firsts),
-        repeated=len(numbers) - len(firsts),
+        per_s=delivered / spent.wall_s,
+        client_ms=1000 * spent.client_s / delivered,
+        postgres_ms=1000 * spent.postgres_s / delivered,
+        missing=missing,
+        repeated=len(oracle.duplicates(seen)),
         unsigned=sum(b"\r\nwebhook-signature:" not in request.lower() for request in requests),
-        out_of_order=out_of_order,
+        out_of_order=inversions(numbers, lambda number: jobs[number][1], is_relay=is_relay),
     )

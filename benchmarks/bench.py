@@ -1,17 +1,18 @@
-"""`make bench`: the relay beside the textbook design, bare loops that only post, and its peers, in one run.
+"""The relay beside the textbook design, bare loops that only post, and its peers, in one run.
 
 CPU seconds come from the operating system, for the client and for PostgreSQL apart: on a machine that others
 use too, time by the clock says little. Read the ratios; the figures belong to the machine they were made on.
-`--quick` does less of each and leaves out what `benchmarks.long` has: large payloads, load, replicas, memory.
+The short form does less of each and leaves out what `benchmarks.long` has: large payloads, load, replicas, memory.
 """
 
-import argparse
-import json
+import asyncio
 import os
 import platform
 from dataclasses import replace
+from typing import Annotated
 
 from benchmarks import deliveries, flat, insert, long, many
+from benchmarks.catalog import Figures
 from benchmarks.compared import FULL, QUICK, compare
 from benchmarks.counter import receiver
 from benchmarks.drains import Drains
@@ -19,45 +20,37 @@ from benchmarks.sides import LEFT_OUT
 from benchmarks.stage import watched
 from relay.local.sandbox import Sandbox
 from tests.support.postgres import Postgres
+from tests.support.scenario import Length
 
 
 def flatness(postgres: Postgres, *, quick: bool) -> dict[str, object]:
     """What a claim touches in a large table, beside a small one."""
     sizes = flat.QUICK if quick else flat.FULL
-    found = flat.flatness(postgres, sizes)
+    found = asyncio.run(flat.flatness(postgres, sizes))
     print(f"\npages a claim of 64 touches, whatever the planner knows, with {sum(sizes.values()):,} jobs in trouble:")
     flat.table(found)
     return {"claim_buffers_flatness": {name: round(large / small, 2) for name, (small, large) in found.items()}}
 
 
-def main() -> None:
-    """Runs everything and prints the tables; the last line is JSON where asked."""
-    parser = argparse.ArgumentParser(description=__doc__)
-    parser.add_argument("--jobs", type=int, default=None, help="of the fastest side; 20,000, or 3,000")
-    parser.add_argument("--quick", action="store_true")
-    parser.add_argument("--json", action="store_true")
-    arguments = parser.parse_args()
-    quick, amounts = arguments.quick, QUICK if arguments.quick else FULL
-    if arguments.jobs:
-        amounts = replace(amounts, jobs=arguments.jobs)
+def measure(*, length: Length, jobs: Annotated[int | None, "of the fastest side; 20,000, or 3,000"] = None) -> Figures:
+    """Runs everything and prints the tables."""
+    quick, amounts = length.is_short, length(QUICK, FULL)
+    if jobs:
+        amounts = replace(amounts, jobs=jobs)
     print(f"{platform.machine()}, {os.cpu_count()} cores, Python {platform.python_version()}, fsync on")
     if LEFT_OUT:
         print(LEFT_OUT)
     with Sandbox() as sandbox, watched(sandbox) as postgres, receiver(0) as url:
         report = compare(sandbox, postgres, url, amounts)
         report |= flatness(postgres, quick=quick)
-        report |= many.crowd(sandbox, postgres, 10 if quick else 30)
+        report |= asyncio.run(many.crowd(sandbox, postgres, length(10, 30)))
         if not quick:
             drains = Drains(sandbox, postgres, url)
             deliveries.table(deliveries.deliveries(drains, amounts.jobs // 4, 4096, pairs=3, rounds=1), 4096)
             report |= long.beside(sandbox, postgres, drains, amounts.jobs, long.SECONDS)
-    report |= insert.report()
+    report |= insert.measure()
     if not quick:
         long.alone(long.SECONDS)
-        report |= long.older()
-    if arguments.json:
-        print(json.dumps(report))
-
-
-if __name__ == "__main__":
-    main()
+        older = report[f"postgresql_{long.OLDER}"] = long.older()
+        report["faults"] += older.pop("faults")
+    return report

@@ -4,8 +4,7 @@ import math
 import time
 from dataclasses import dataclass
 
-from benchmarks.jobs import NAME
-from benchmarks.rig import Rig
+from benchmarks.jobs import NAME, connect, empty, row
 from relay.database.connection.pool import Database
 from relay.engine.claim.search import WIDEST
 from relay.model.delivery import Settlement
@@ -19,7 +18,7 @@ _INSERT = b"""
 INSERT INTO outbox.job (topic, destination, entity_key, payload)
 SELECT 't', 'bench', CASE WHEN n %% %s = 0 THEN 'other-' || n ELSE 'hot' END, '{}' FROM generate_series(1, %s) n
 """
-_LEFT = "SELECT count(*) FROM outbox.job WHERE status = 'pending'"
+_PENDING = "SELECT count(*) FROM outbox.job WHERE status = 'pending'"
 
 
 @dataclass(frozen=True)
@@ -43,16 +42,16 @@ async def _deliver_others(slots: SlotClaimer, store: Store) -> int:
     return len(others)
 
 
-async def put_aside(rig: Rig, jobs: int) -> Burst:
+async def put_aside(dsn: str, jobs: int) -> Burst:
     """Inserts `jobs` in one transaction and claims until all others are delivered and the burst is put aside."""
     rounds, others, spent_s = 0, 0, 0.0
-    with rig.connect() as connection:
-        rig.empty(connection)
+    with connect(dsn) as connection:
+        empty(connection)
         connection.execute(_INSERT, (EVERY, jobs))
-        async with Database(rig.dsn, name="burst") as database:
+        async with Database(dsn, name="burst") as database:
             store = Store(database, locked_by="burst", lease_s=600.0)
             slots = SlotClaimer(store, NAME, free=SLOTS)
-            while rig.row(connection, _LEFT) != (0,):
+            while row(connection, _PENDING) != (0,):
                 started_s = time.monotonic()
                 await slots.claimer.step()
                 spent_s += time.monotonic() - started_s

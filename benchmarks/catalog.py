@@ -49,6 +49,7 @@ BENCHMARKS = {
     "profile": Benchmark("where the CPU time of a replica goes"),
     "bench": Benchmark("the relay beside bare loops, the textbook queue and the peers, with all that follow"),
     "deliveries": Benchmark("the cost of a delivery, beside bare loops, the textbook queue and the peers"),
+    "race": Benchmark("deliveries a second of the relay and of a peer, by turns"),
     "life": Benchmark("what INSERT, delivery and deletion of a job cost PostgreSQL"),
     "idle": Benchmark("the time from commit to receiver on an idle system"),
     "trickle": Benchmark("the cost of a job that shares no statement with another"),

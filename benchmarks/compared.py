@@ -52,6 +52,7 @@ def compare(sandbox: Sandbox, postgres: Postgres, url: str, amounts: Amounts) ->
         **quiet,
         "hot_per_s": columns["hot_per_s"],
         "vs_best_peer": _vs_best_peer(columns),
+        "faults": deliveries.faults(found) + hot.faults(entities),
     }
     if amounts.race:
         fastest = max(PEERS, key=lambda peer: columns["jobs_per_s"][peer.system])

@@ -51,8 +51,9 @@ def process_s(pid: int) -> float:
 def tree_s(pid: int) -> float:
     """User and system time of a process, of its children, and of the children it has already waited for."""
     waited_for = Path(f"/proc/{pid}/stat").read_text().rpartition(")")[2].split()[13:15]
-    return sum(map(process_s, (pid, *_children(pid)))) + sum(map(int, waited_for)) / _TICKS_PER_S
+    return sum(map(process_s, (pid, *children(pid)))) + sum(map(int, waited_for)) / _TICKS_PER_S
 
 
-def _children(pid: int) -> list[int]:
+def children(pid: int) -> list[int]:
+    """The ids of the children of a process."""
     return [int(child) for child in Path(f"/proc/{pid}/task/{pid}/children").read_text().split()]

@@ -1,16 +1,30 @@
-"""The relay beside bare loops, the textbook design and its peers: the table, and the ratios that gate.py reads."""
+"""The relay beside bare loops, the textbook design and its peers: a table, and ratios."""
 
 import itertools
 import statistics
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import asdict, dataclass
 
-from benchmarks.alone import chosen
+from benchmarks.catalog import Figures
 from benchmarks.counter import receiver
 from benchmarks.drains import Drained, Drains
-from benchmarks.sides import LEAN_TEXTBOOK, ONE_A_LANE, PEERS, RELAY, SLOTS, TEXTBOOK, TWENTY_LANES, Side
+from benchmarks.sides import (
+    LEAN_TEXTBOOK,
+    ONE_A_LANE,
+    PEERS,
+    RELAY,
+    SLOTS,
+    TEXTBOOK,
+    TWENTY_LANES,
+    Side,
+    named,
+    systems,
+)
+from benchmarks.stage import Major, watched
+from relay.local.sandbox import Sandbox
 
 OTHERS = (ONE_A_LANE, TWENTY_LANES, TEXTBOOK, LEAN_TEXTBOOK, *PEERS)
+_SYSTEMS = systems(OTHERS)
 
 # A slow side needs fewer jobs for as many seconds of CPU time.
 SHARES = {
@@ -132,12 +146,16 @@ def columns(found: Deliveries) -> dict[str, Mapping[str, float]]:
     }
 
 
-def main() -> None:
-    """Prints the table of the sides that the command line names, beside the bare loops."""
-    with chosen(__doc__, OTHERS, jobs=3_000) as (sandbox, postgres, sides, jobs), receiver(0) as url:
-        drains = Drains(sandbox, postgres, url)
-        table(deliveries(drains, int(jobs), 500, pairs=3, rounds=1, others=sides), 500)
+def faults(found: Deliveries) -> list[str]:
+    """A sentence for each side that has delivered a job twice, although nothing was killed."""
+    return [
+        f"{each.side} made {each.duplicates} deliveries twice" for each in found.by_side.values() if each.duplicates
+    ]
 
 
-if __name__ == "__main__":
-    main()
+def measure(*, only: Sequence[str] = _SYSTEMS, postgres: Major = "embedded", jobs: int = 3_000) -> Figures:
+    """Prints the table of these sides, beside the bare loops."""
+    with Sandbox() as sandbox, watched(sandbox, major=postgres) as server, receiver(0) as url:
+        found = deliveries(Drains(sandbox, server, url), jobs, 500, pairs=3, rounds=1, others=named(OTHERS, only))
+    table(found, 500)
+    return {**{name: asdict(each) for name, each in found.by_side.items()}, "faults": faults(found)}

@@ -16,6 +16,7 @@ import psycopg
 
 from benchmarks import cpu
 from benchmarks.counter import arrived, counted
+from benchmarks.jobs import row
 from benchmarks.peers import runtimes
 from benchmarks.sides import SLOTS, Side
 from benchmarks.stage import ENVIRONMENT, WARM_UP, Stage
@@ -23,6 +24,7 @@ from benchmarks.tls import Chain
 from relay.local.sandbox import Sandbox
 from tests.support.postgres import Postgres
 from tests.support.program import ROOT
+from tests.support.waiting import eventually_sync
 
 # An update or a delete leaves a dead version behind.
 _DEAD = "SELECT coalesce(sum(n_tup_upd + n_tup_del), 0)::bigint FROM pg_stat_user_tables"
@@ -122,24 +124,23 @@ class Drains:
 
     def _all_arrived(self, side: Side, jobs: int, process: subprocess.Popen[bytes]) -> tuple[int, int]:
         """Waits for the receiver, not for the database, which would count as the side's; requests and keys."""
-        while (counts := arrived(self.url))[1] < jobs:
+
+        def counts() -> tuple[int, int] | None:
+            requests, keys = arrived(self.url)
+            if keys >= jobs:
+                return requests, keys
             assert process.poll() is None, f"{side.name} ended early"
-            time.sleep(0.05)
-        return counts
+            return None
+
+        return eventually_sync(counts, within_s=None, every_s=0.05)
 
 
 def sessions_ended(connection: psycopg.Connection) -> None:
     """Returns when the database has no other session."""
-    while _row(connection, _CLIENTS) != (0,):
-        time.sleep(0.02)
+    eventually_sync(lambda: row(connection, _CLIENTS) == (0,), "the end of the other sessions")
 
 
 def _dead_rows(connection: psycopg.Connection) -> int:
     """Waits until all other sessions have ended; returns the row versions that they have left behind."""
     sessions_ended(connection)
-    return _row(connection, _DEAD)[0]
-
-
-def _row(connection: psycopg.Connection, query: str) -> tuple[int, ...]:
-    [row] = connection.execute(query.encode()).fetchall()
-    return row
+    return row(connection, _DEAD)[0]

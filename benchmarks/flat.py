@@ -1,18 +1,15 @@
 """Whether a claim costs more where a table is large or in trouble: pages touched, by EXPLAIN (ANALYZE, BUFFERS).
 
-The situations are those of `tests/support/engine/claim_cost.py`, at the sizes given here; and a plain
-backlog.
-`make measure NAME=backlog` has a backlog of 10 million, beside the rest.
+The situations are those of `tests/support/engine/claim_cost.py`, at the sizes given here, and a plain backlog.
 """
 
-import argparse
-import asyncio
-import sys
 from collections.abc import Mapping
+from typing import Annotated
 
 import psycopg
 
-from relay.database.schema.migrate import migrate
+from benchmarks.catalog import Figures
+from benchmarks.installed import migrated
 from relay.local.sandbox import Sandbox
 from tests.support.engine import claim_cost as claims
 from tests.support.engine.jobs import ranges
@@ -29,15 +26,14 @@ FULL = {
     "refused": 100_000,
     "churned": 500_000,
 }
-MOST = claims.MOST_RATIO
 BACKLOG = "a backlog"
+OPTIONS = {"max_wal_size": "8GB"}
 
 
-def _costs(postgres: Postgres, name: str, sizes: Mapping[str, int]) -> dict[str, int]:
+async def _costs(postgres: Postgres, name: str, sizes: Mapping[str, int]) -> dict[str, int]:
     """Pages of each situation's dearest claim, whatever the planner knows of the table."""
-    dsn = postgres.create_database(name)
-    asyncio.run(migrate(dsn))
-    found = asyncio.run(claims.costs(dsn, sizes))
+    dsn = await migrated(postgres, name)
+    found = await claims.costs(dsn, sizes)
     planner = Planner(dsn)
     found |= claims.measure(planner, BACKLOG, ranges("broken"))
     planner.close()
@@ -51,9 +47,9 @@ def _costs(postgres: Postgres, name: str, sizes: Mapping[str, int]) -> dict[str,
     return dearest
 
 
-def flatness(postgres: Postgres, sizes: Mapping[str, int]) -> dict[str, tuple[int, int]]:
+async def flatness(postgres: Postgres, sizes: Mapping[str, int]) -> dict[str, tuple[int, int]]:
     """Of each situation the pages in a small table, and at these sizes."""
-    small, large = _costs(postgres, "flat_small", SMALL), _costs(postgres, "flat_large", sizes)
+    small, large = await _costs(postgres, "flat_small", SMALL), await _costs(postgres, "flat_large", sizes)
     return {situation: (small[situation], pages) for situation, pages in large.items()}
 
 
@@ -64,17 +60,10 @@ def table(found: Mapping[str, tuple[int, int]]) -> None:
         print(f"{situation:56}{small:7}{large:7}{large / small:7.2f}", flush=True)
 
 
-def main() -> int:
-    """Prints the table; the exit code is 1 where a claim costs too much more."""
-    parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
-    parser.add_argument("--jobs", type=int, default=10_000_000)
-    jobs = parser.parse_args().jobs
-    with Sandbox() as sandbox, Postgres(sandbox, tcp=True, options={"max_wal_size": "8GB"}) as postgres:
-        found = flatness(postgres, {**QUICK, "broken": jobs})
+async def measure(*, jobs: Annotated[int, "of the backlog"] = 10_000_000) -> Figures:
+    """Prints the table."""
+    with Sandbox() as sandbox, Postgres(sandbox, tcp=True, options=OPTIONS) as postgres:
+        found = await flatness(postgres, {**QUICK, "broken": jobs})
     print(f"pages a claim of 64 touches, with a backlog of {jobs:,}:")
     table(found)
-    return int(any(large > MOST * small for small, large in found.values()))
-
-
-if __name__ == "__main__":
-    sys.exit(main())
+    return {"pages": found}

@@ -1,20 +1,22 @@
 """One hot entity, whose jobs run one after the other, beside 2,000 others with a job each."""
 
 import asyncio
-import itertools
 import json
 import signal
 from collections.abc import Sequence
-from dataclasses import dataclass, replace
+from dataclasses import asdict, dataclass, replace
 
-from benchmarks.alone import alone
+from benchmarks.backlog import inversions
+from benchmarks.catalog import Figures
 from benchmarks.peers.verbs import Job
-from benchmarks.running import Running
-from benchmarks.sides import PEERS, RELAY
+from benchmarks.running import Running, one_by_one
+from benchmarks.sides import PEERS, RELAY, named, systems
+from benchmarks.stage import Major
 
 OTHERS = 2_000
 #: The relay, and the peers that have entity keys.
 SIDES = tuple(replace(side, lanes="each") for side in (RELAY, *PEERS) if side.keys)
+_SYSTEMS = systems(SIDES)
 _SETTLES_S = 1.0
 _MOST_PER_S = 2_000  # no side does more
 _AT_ONCE = 1_000
@@ -44,7 +46,7 @@ async def hot(side: Running, seconds: float) -> Hot:
     await asyncio.sleep(seconds)
     arrived, cost = side.arrived(), spending()
     numbers = [number for number in (json.loads(each.body) for each in arrived) if number is not None]
-    out_of_order = sum(later < earlier for earlier, later in itertools.pairwise(numbers))
+    out_of_order = inversions(numbers, lambda _: "hot", is_relay=side.stage.side.is_relay)
     postgres_ms = 1000 * cost.postgres_s / max(1, len(arrived))
     return Hot(side.stage.side.system, len(numbers) / seconds, postgres_ms, out_of_order)
 
@@ -56,6 +58,12 @@ def _jobs(number: int) -> list[Job]:
     return [job for _, job in sorted(hot + others)]
 
 
+def faults(found: Sequence[Hot]) -> list[str]:
+    """A sentence if the relay has not kept the order."""
+    ours = (each for each in found if each.side == RELAY.system and each.out_of_order)
+    return [f"the relay sent {each.out_of_order} jobs of the hot entity out of order" for each in ours]
+
+
 def table(found: Sequence[Hot]) -> None:
     """Prints a row for each side."""
     print(f"\none hot entity beside {OTHERS:,} others:\n{'':24}{'jobs/s':>8}{'PG ms':>8}{'out of order':>14}")
@@ -63,5 +71,8 @@ def table(found: Sequence[Hot]) -> None:
         print(f"{each.side:24}{each.per_s:8.0f}{each.postgres_ms:8.2f}{each.out_of_order:14}", flush=True)
 
 
-if __name__ == "__main__":
-    alone(__doc__, hot, table, sides=SIDES, seconds=10)
+async def measure(*, only: Sequence[str] = _SYSTEMS, postgres: Major = "embedded", seconds: float = 10) -> Figures:
+    """Prints a row for each side."""
+    found = await one_by_one(named(SIDES, only), postgres, lambda side: hot(side, seconds))
+    table(found)
+    return {**{each.side: asdict(each) for each in found}, "faults": faults(found)}

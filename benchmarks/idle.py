@@ -6,9 +6,13 @@ import statistics
 from collections.abc import Sequence
 from dataclasses import dataclass
 
-from benchmarks.alone import alone
-from benchmarks.running import Running
+from benchmarks.catalog import Figures
+from benchmarks.running import Running, one_by_one
+from benchmarks.sides import PEERS, RELAY, named, systems
+from benchmarks.stage import Major
 
+SIDES = (RELAY, *PEERS)
+_SYSTEMS = systems(SIDES)
 PROBE = ('"probe"', None)
 _PAUSE_S = (0.02, 0.1)
 _UNCOUNTED = 5
@@ -31,10 +35,10 @@ class Latency:
         return statistics.median(self.ms)
 
 
-async def latency(side: Running, probes: float) -> Latency:
+async def latency(side: Running, probes: int) -> Latency:
     """Commits one job at a time, each at a random time after the one before has arrived."""
     rng, took_ms = random.Random(1), []
-    for _ in range(_UNCOUNTED + int(probes)):
+    for _ in range(_UNCOUNTED + probes):
         await asyncio.sleep(rng.uniform(*_PAUSE_S))
         committed_s = await side.put([PROBE])
         took_ms.append(1000 * ((await side.arrivals.get()).at_s - committed_s))
@@ -49,5 +53,8 @@ def table(found: Sequence[Latency]) -> None:
         print(f"{each.side:24}{each.median:8.2f}{each.percentile(90):8.2f}{each.percentile(99):8.2f}", flush=True)
 
 
-if __name__ == "__main__":
-    alone(__doc__, latency, table, probes=1_000)
+async def measure(*, only: Sequence[str] = _SYSTEMS, postgres: Major = "embedded", probes: int = 1_000) -> Figures:
+    """Prints a row for each side."""
+    found = await one_by_one(named(SIDES, only), postgres, lambda side: latency(side, probes))
+    table(found)
+    return {each.side: {"p50_ms": each.median, "p99_ms": each.percentile(99)} for each in found}

@@ -1,4 +1,4 @@
-"""What an INSERT costs the producer's backend in CPU time. Exit code 1 if it costs more than its limit.
+"""What an INSERT costs the producer's backend in CPU time.
 
 A row with a commit of its own is compared with a row of the textbook queue's table. Many rows in one statement are
 compared with the same statement at schema 32. No replica runs, so no row sends a NOTIFY, as beside a busy replica.
@@ -6,14 +6,12 @@ compared with the same statement at schema 32. No replica runs, so no row sends 
 Other work on the machine changes CPU times too. So the two sides of a ratio take turns of a few milliseconds on one
 core, and a figure is the median of the turns' ratios.
 
-The limits are for a producer that uses psycopg. The rows `schema_32` show the same measurement before the INSERT was
-tuned. The rows `libpq` show the worst case: a client that does nothing between its INSERTs leaves the textbook's
+The producer uses psycopg. The rows `schema_32` show the same measurement before the INSERT was tuned.
+The rows `libpq` show the worst case: a client that does nothing between its INSERTs leaves the textbook's
 small one in the processor's caches.
 """
 
-import argparse
 import asyncio
-import json
 import os
 import statistics
 import sys
@@ -26,8 +24,10 @@ from itertools import count
 import psycopg
 from psycopg import pq
 
-from benchmarks import cpu, gate, textbook
+from benchmarks import cpu, textbook
+from benchmarks.catalog import Figures
 from benchmarks.jobs import PAYLOAD
+from benchmarks.stage import Major
 from relay.database.schema.migrate import migrate
 from relay.database.schema.migration import migrations
 from relay.local.sandbox import Sandbox
@@ -251,32 +251,12 @@ def _table(title: str, other: str, found: Mapping[str, Cost]) -> dict[str, float
     return {name: round(cost.ratio, 2) for name, cost in found.items()}
 
 
-def report(turns: int = TURNS, major: str = "embedded") -> dict[str, object]:
-    """Measures, prints the tables, and returns the figures for the last line."""
-    rows, batches = costs(turns, major)
+def measure(*, turns: int = TURNS, postgres: Major = "embedded") -> Figures:
+    """Prints the tables."""
+    if turns < 1:
+        sys.exit("--turns must be at least 1")
+    rows, batches = costs(turns, postgres)
     return {
         "insert_vs_textbook": _table("a commit for each row", "textbook", rows),
         "batch_vs_schema_32": _table("many rows in one statement", "schema 32", batches),
     }
-
-
-def main() -> int:
-    """Measures and judges; the exit code."""
-    parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
-    parser.add_argument("--turns", type=int, default=TURNS, help=f"{TURNS} by default")
-    parser.add_argument("--postgres", default="embedded", metavar="MAJOR", help="another version than the demo's")
-    parser.add_argument("--json", action="store_true")
-    arguments = parser.parse_args()
-    if arguments.turns < 1:
-        parser.error("--turns must be at least 1")
-    figures = report(arguments.turns, arguments.postgres)
-    faults = gate.above(figures, gate.INSERT_CEILINGS)
-    for fault in faults:
-        print(f"insert: {fault}", file=sys.stderr)
-    if arguments.json:
-        print(json.dumps(figures))
-    return 1 if faults else 0
-
-
-if __name__ == "__main__":
-    sys.exit(main())

@@ -8,13 +8,16 @@ from dataclasses import dataclass
 import psycopg
 
 from benchmarks.bare import with_sender
-from benchmarks.jobs import NAME
-from benchmarks.rig import Rig
+from benchmarks.counter import receiver
+from benchmarks.installed import drained, serving
+from benchmarks.jobs import NAME, connect, empty, row
 from relay.database.connection.pool import Database
 from relay.engine.dispatch.dispatcher import CHAIN_LIMIT
 from relay.model.claim import Range
 from relay.model.delivery import Settlement
 from tests.support.engine.store import Store
+from tests.support.installation import Installation
+from tests.support.waiting import eventually
 
 HOT_SLOTS = 8
 HELD_FOLLOWERS = 500
@@ -56,55 +59,51 @@ class Waits:
         return statistics.quantiles(self.ms, n=20)[-1]
 
 
-def _probe(rig: Rig, connection: psycopg.Connection, probes: int) -> None:
+async def _probe(connection: psycopg.Connection, probes: int) -> None:
     for n in range(probes):
         connection.execute(_INSERT, (f"fresh-{n}", 1))
-        time.sleep(_PROBE_EVERY_S)
+        await asyncio.sleep(_PROBE_EVERY_S)
     left = "SELECT count(*) FROM outbox.job WHERE entity_key LIKE 'fresh-%' AND status <> 'done'"
-    while rig.row(connection, left) != (0,):
-        time.sleep(0.02)
+    await eventually(lambda: row(connection, left) == (0,), "the jobs of the fresh entities")
 
 
 def _waits(connection: psycopg.Connection) -> Waits:
-    ms = [row[0] for row in connection.execute(_WAITED).fetchall()]
-    before = [row[0] for row in connection.execute(_BEFORE).fetchall()]
+    ms = [each for (each,) in connection.execute(_WAITED)]
+    before = [each for (each,) in connection.execute(_BEFORE)]
     return Waits(ms, before)
 
 
-def beside_a_held_lane(rig: Rig, seconds: float, *, held: bool) -> Waits:
+async def beside_a_held_lane(installation: Installation, seconds: float, *, held: bool) -> Waits:
     """Fresh entities' waits while somebody holds the head of a lane with followers, or nobody does."""
-    with rig.receiver(0) as url, rig.connect() as connection:
-        rig.empty(connection)
-        with rig.relay(url, slots=64), psycopg.connect(rig.dsn) as foreign:
+    with receiver(0) as url, connect(installation.dsn) as connection, psycopg.connect(installation.dsn) as foreign:
+        empty(connection)
+        async with serving(installation, {NAME: {"url": url, "max_in_flight": 64}}) as replica:
             if held:
                 connection.execute(_HELD_HEAD)
                 foreign.execute(b"SELECT FROM outbox.job WHERE entity_key = 'held' FOR UPDATE")
                 connection.execute(_INSERT, ("held", HELD_FOLLOWERS))
-                running = rig.row(
-                    connection, "SELECT count(*) FROM outbox.job WHERE entity_key = 'held' AND claims > 0"
-                )
+                running = row(connection, "SELECT count(*) FROM outbox.job WHERE entity_key = 'held' AND claims > 0")
                 assert running == (0,), "the lane went on before it could be held"
-            _probe(rig, connection, int(seconds / _PROBE_EVERY_S))
+            await _probe(connection, int(seconds / _PROBE_EVERY_S))
             waits = _waits(connection)
             foreign.rollback()
-            rig.drained(connection)
+            await drained(connection, replica)
     return waits
 
 
-def beside_hot_lanes(rig: Rig, probes: int, *, lanes: int) -> Waits:
+async def beside_hot_lanes(installation: Installation, probes: int, *, lanes: int) -> Waits:
     """Fresh entities' waits while so many lanes never run out of jobs, on HOT_SLOTS slots."""
-    with rig.receiver(5) as url, rig.connect() as connection:
-        rig.empty(connection)
+    with receiver(5) as url, connect(installation.dsn) as connection:
+        empty(connection)
         for n in range(lanes):
             connection.execute(_INSERT, (f"hot-{n}", 30 * probes))
-        with rig.relay(url, slots=HOT_SLOTS):
+        async with serving(installation, {NAME: {"url": url, "max_in_flight": HOT_SLOTS}}):
             # Not the bursts themselves are meant, but lanes that always have a next job.
             aside = "SELECT count(*) <= %s FROM outbox.job WHERE status = 'pending'"
-            while rig.row(connection, aside, lanes) == (False,):
-                time.sleep(0.02)
-            _probe(rig, connection, probes)
+            await eventually(lambda: row(connection, aside, lanes)[0], "the bursts to be put aside")
+            await _probe(connection, probes)
             busy = "SELECT count(DISTINCT entity_key) FROM outbox.job WHERE status <> 'done'"
-            assert rig.row(connection, busy) == (lanes,), "a hot lane ran out of jobs"
+            assert row(connection, busy) == (lanes,), "a hot lane ran out of jobs"
             return _waits(connection)
 
 
@@ -127,12 +126,12 @@ class Hot:
         return 1000 / (self.http_ms + self.settle_ms)
 
 
-async def _settle_ms(rig: Rig, connection: psycopg.Connection, jobs: int) -> float:
+async def _settle_ms(dsn: str, connection: psycopg.Connection, jobs: int) -> float:
     """The median of one settle that starts the lane's next job."""
-    rig.empty(connection)
+    empty(connection)
     connection.execute(_INSERT, ("hot", jobs + 1))
     took = []
-    async with Database(rig.dsn, name="hot") as database:
+    async with Database(dsn, name="hot") as database:
         store = Store(database, locked_by="hot", lease_s=600.0)
         [job] = (await store.claim([Range(NAME, 1, 1, 4096)], payload_bytes=1 << 30)).jobs
         for _ in range(jobs):
@@ -142,17 +141,17 @@ async def _settle_ms(rig: Rig, connection: psycopg.Connection, jobs: int) -> flo
     return statistics.median(took)
 
 
-def one_hot_entity(rig: Rig, delay_ms: float, jobs: int) -> Hot:
+async def one_hot_entity(installation: Installation, delay_ms: float, jobs: int) -> Hot:
     """Delivers `jobs` of one entity, after measuring the two halves of each."""
-    with rig.receiver(delay_ms) as url, rig.connect() as connection:
+    with receiver(delay_ms) as url, connect(installation.dsn) as connection:
         started_s = time.monotonic()
-        asyncio.run(with_sender(url, jobs, 1, b"{}"))
+        await with_sender(url, jobs, 1, b"{}")
         http_ms = 1000 * (time.monotonic() - started_s) / jobs
-        settle_ms = asyncio.run(_settle_ms(rig, connection, min(jobs, 300)))
-        rig.empty(connection)
+        settle_ms = await _settle_ms(installation.dsn, connection, min(jobs, 300))
+        empty(connection)
         connection.execute(_INSERT, ("hot", jobs))
-        with rig.relay(url, slots=64):
-            rig.drained(connection)
+        async with serving(installation, {NAME: {"url": url, "max_in_flight": 64}}) as replica:
+            await drained(connection, replica)
         took = "SELECT extract(epoch FROM max(finished_at) - min(finished_at))::float8 FROM outbox.job"
-        [took_s] = rig.row(connection, took)
+        [took_s] = row(connection, took)
     return Hot(delay_ms, (jobs - 1) / took_s, http_ms, settle_ms)

@@ -1,4 +1,4 @@
-"""`python -m benchmarks.libraries`: what the relay gains by names that its libraries do not document.
+"""What the relay gains by names that its libraries do not document.
 
 The sides of a comparison take turns, and the median of the turns counts. Only this process's CPU time is measured.
 """
@@ -17,6 +17,7 @@ import uvloop
 from psycopg.rows import namedtuple_row
 from starlette.applications import Starlette
 
+from benchmarks.catalog import Figures
 from benchmarks.stage import OPTIONS, watched
 from relay.database.connection.exchange import Exchange
 from relay.database.connection.faults import UNAVAILABLE
@@ -44,7 +45,8 @@ async def cpu_us(run: Callable[[Statements], Awaitable[object]], statements: Sta
     return (time.process_time() - began_s) / ROUND_TRIPS * 1e6
 
 
-async def round_trips(dsn: str) -> None:
+async def round_trips(dsn: str) -> dict[str, dict[str, float]]:
+    found = {}
     connect = psycopg.AsyncConnection.connect
     async with (
         await connect(dsn, autocommit=True, prepare_threshold=None) as ours,
@@ -59,11 +61,13 @@ async def round_trips(dsn: str) -> None:
         sides = {"Exchange": Exchange(ours, prepare=True).run, "cursors": by_cursors}
         for name, statements in WORK.items():
             turns = [[await cpu_us(run, statements) for run in sides.values()] for _ in range(TURNS)]
-            medians = map(statistics.median, zip(*turns, strict=True))
-            print(f"{name}:", ", ".join(f"{side} {us:.0f} µs" for side, us in zip(sides, medians, strict=True)))
+            found[name] = dict(zip(sides, map(statistics.median, zip(*turns, strict=True)), strict=True))
+            print(f"{name}:", ", ".join(f"{side} {us:.0f} µs" for side, us in found[name].items()))
+    return found
 
 
-async def silent_clients() -> None:
+async def silent_clients() -> dict[str, int]:
+    found = {}
     servers = {
         "uvicorn": serve([], host="127.0.0.1", port=0),
         "the portal": serve_portal(Starlette(), host="127.0.0.1", port=0, connections=LIMIT, request_s=60),
@@ -72,13 +76,14 @@ async def silent_clients() -> None:
         async with server as port:
             clients = [await asyncio.open_connection("127.0.0.1", port) for _ in range(CLIENTS)]
             await asyncio.sleep(2)
-            kept = sum(not (reader.at_eof() or reader.exception()) for reader, _ in clients)
+            kept = found[name] = sum(not (reader.at_eof() or reader.exception()) for reader, _ in clients)
             print(f"{name} keeps {kept} of {CLIENTS} silent clients")
             for _, writer in clients:
                 writer.close()
+    return found
 
 
-async def outage() -> None:
+async def outage() -> int:
     warnings: list[logging.LogRecord] = []
     logging.getLogger("psycopg.pool").filters.insert(0, warnings.append)
     with socket.socket() as refusing, contextlib.suppress(TimeoutError):
@@ -89,14 +94,10 @@ async def outage() -> None:
                 with contextlib.suppress(*UNAVAILABLE):
                     await pool.transact(("now", {}))
     print(f"psycopg_pool warns {len(warnings)} times in an outage of {OUTAGE_S} s")
+    return len(warnings)
 
 
-def main() -> None:
+def measure() -> Figures:
     with Sandbox() as sandbox, watched(sandbox, options=OPTIONS) as postgres:
-        uvloop.run(round_trips(postgres.dsn("postgres")))
-    uvloop.run(silent_clients())
-    uvloop.run(outage())
-
-
-if __name__ == "__main__":
-    main()
+        cpu = uvloop.run(round_trips(postgres.dsn("postgres")))
+    return {"cpu_us": cpu, "silent_clients": uvloop.run(silent_clients()), "warnings": uvloop.run(outage())}

@@ -13,18 +13,19 @@ from typing import NamedTuple
 import psycopg
 
 from benchmarks import cpu
-from benchmarks.alone import chosen
+from benchmarks.catalog import Figures
 from benchmarks.counter import receiver
 from benchmarks.deliveries import SHARES
 from benchmarks.drains import Drains, sessions_ended
 from benchmarks.jobs import PAYLOAD
 from benchmarks.peers.verbs import Job
-from benchmarks.sides import ONE_A_LANE, PEERS, RELAY, SLOTS, Side
-from benchmarks.stage import WARM_UP, Stage, without_autovacuum
+from benchmarks.sides import ONE_A_LANE, PEERS, RELAY, SLOTS, Side, named, systems
+from benchmarks.stage import WARM_UP, Major, Stage, watched, without_autovacuum
 from relay.local.sandbox import Sandbox
 from tests.support.postgres import Postgres
 
 SIDES = (RELAY, ONE_A_LANE, *PEERS)
+_SYSTEMS = systems(SIDES)
 _TURNS = 15
 _INSERTS_A_TURN = 30
 _WAL = b"SELECT pg_wal_lsn_diff(pg_current_wal_insert_lsn(), '0/0')::bigint"
@@ -135,11 +136,9 @@ def columns(found: Mapping[str, Life]) -> dict[str, Mapping[str, float]]:
     }
 
 
-def main() -> None:
-    """Prints the table of the sides that the command line names."""
-    with chosen(__doc__, SIDES, jobs=10_000) as (sandbox, postgres, sides, jobs), receiver(0) as url:
-        table(lives(sandbox, postgres, url, int(jobs), 1, sides))
-
-
-if __name__ == "__main__":
-    main()
+def measure(*, only: Sequence[str] = _SYSTEMS, postgres: Major = "embedded", jobs: int = 10_000) -> Figures:
+    """Prints the table of these sides."""
+    with Sandbox() as sandbox, watched(sandbox, major=postgres) as server, receiver(0) as url:
+        found = lives(sandbox, server, url, jobs, 1, named(SIDES, only))
+    table(found)
+    return {name: life.whole._asdict() for name, life in found.items()}

@@ -16,6 +16,7 @@ from benchmarks.stage import Stage
 from relay.local.sandbox import Sandbox
 from tests.support.pooler import pgbouncer
 from tests.support.postgres import Postgres
+from tests.support.waiting import eventually
 
 SHARES = (0.25, 0.5, 0.75)
 _TICK_S = 0.01
@@ -42,8 +43,7 @@ class Loaded:
 async def _most_per_s(arrivals: Arrivals, connection: psycopg.AsyncConnection, jobs: int) -> float:
     arrivals.at_s.clear()
     await connection.execute(_INSERT, (jobs,))
-    while len(arrivals.at_s) < jobs:
-        await asyncio.sleep(_TICK_S)
+    await eventually(lambda: len(arrivals.at_s) >= jobs, within_s=None, every_s=_TICK_S)
     at_s = sorted(arrivals.at_s.values())
     return jobs / (at_s[-1] - at_s[0])
 
@@ -60,8 +60,7 @@ async def _ms(
             committed_s |= dict.fromkeys((row[0] for row in rows), time.monotonic())
             inserted += due
         await asyncio.sleep(_TICK_S)
-    while not committed_s.keys() <= arrivals.at_s.keys():
-        await asyncio.sleep(_TICK_S)
+    await eventually(lambda: committed_s.keys() <= arrivals.at_s.keys(), within_s=None, every_s=_TICK_S)
     # One event loop sees both: a request can be read before the answer to the commit that caused it.
     return sorted(max(0.0, 1000 * (arrivals.at_s[job] - at_s)) for job, at_s in committed_s.items())
 

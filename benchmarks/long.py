@@ -1,9 +1,12 @@
-"""The tables of the long form, each printed as soon as it is measured. As a command, those for sizing."""
+"""The tables of the long form, each printed as soon as it is measured. The benchmark `sizing` has some of them."""
 
-import argparse
+import asyncio
+from collections.abc import Sequence
 from dataclasses import replace
+from typing import Annotated
 
 from benchmarks import load, many, producers, replicas, size, workers
+from benchmarks.catalog import Figures
 from benchmarks.compared import QUICK, compare
 from benchmarks.counter import receiver
 from benchmarks.drains import Drains
@@ -65,32 +68,30 @@ def beside(sandbox: Sandbox, postgres: Postgres, drains: Drains, jobs: int, seco
     report = old_backlog(drains, jobs)
     under_load(sandbox, postgres, seconds)
     report |= slow_receivers(sandbox, postgres, seconds)
-    many.table(many.many(sandbox, postgres, seconds))
+    many.table(asyncio.run(many.many(sandbox, postgres, seconds)))
     memory(sandbox, postgres)
     return report
 
 
 def alone(seconds: float) -> None:
     """What starts servers of its own."""
-    producers.table(producers.notify())
+    producers.table(asyncio.run(producers.notify()))
     workers.table(workers.workers(seconds))
     replicas.table(seconds)
 
 
-def older() -> dict[str, object]:
+def older() -> Figures:
     """The relay beside its peers on an older PostgreSQL, with the amounts of the short form and the race."""
     print(f"\n\nPostgreSQL {OLDER}")
     with Sandbox() as sandbox, watched(sandbox, major=OLDER) as postgres, receiver(0) as url:
-        return {f"postgresql_{OLDER}": compare(sandbox, postgres, url, replace(QUICK, race=True))}
+        return compare(sandbox, postgres, url, replace(QUICK, race=True))
 
 
-def main() -> None:
-    """Prints the tables that have no command of their own."""
-    parser = argparse.ArgumentParser(description=__doc__)
-    parser.add_argument("--only", choices=("slow", "batches", "memory", "load"))
-    parser.add_argument("--seconds", type=float, default=SECONDS, help="of each row")
-    arguments = parser.parse_args()
-    seconds = arguments.seconds
+def measure(
+    *, only: Sequence[str] = ("slow", "batches", "memory", "load"), seconds: Annotated[float, "of each row"] = SECONDS
+) -> Figures:
+    """Prints the tables that are no benchmark of their own. Only `slow` has figures beside its table."""
+    figures: Figures = {}
     with Sandbox() as sandbox, watched(sandbox) as postgres:
         parts = {
             "slow": lambda: slow_receivers(sandbox, postgres, seconds),
@@ -98,9 +99,6 @@ def main() -> None:
             "memory": lambda: memory(sandbox, postgres),
             "load": lambda: under_load(sandbox, postgres, seconds),
         }
-        for name in [arguments.only] if arguments.only else parts:
-            parts[name]()
-
-
-if __name__ == "__main__":
-    main()
+        for name in only:
+            figures |= parts[name]() or {}
+    return figures

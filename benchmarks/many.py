@@ -4,26 +4,28 @@ A replica that is told by NOTIFY which destination has a job claims from that on
 due jobs of any, which is what the pages and the CPU time of an idle second are for. A scrape is one of `/metrics`.
 """
 
-import argparse
+import asyncio
 import contextlib
 import statistics
-import subprocess
-import time
 import urllib.error
 import urllib.request
 from collections.abc import Sequence
-from dataclasses import dataclass
+from dataclasses import asdict, dataclass
+from typing import Annotated
 
 import psycopg
 
 from benchmarks import cpu
+from benchmarks.catalog import Figures
 from benchmarks.counter import receiver
-from benchmarks.jobs import NAME
-from benchmarks.rig import Rig
+from benchmarks.installed import drained, installed_on, serving
+from benchmarks.jobs import NAME, connect, empty, row
 from benchmarks.stage import watched
 from relay.local.sandbox import Sandbox
+from tests.support.installation import Installation, Replica
 from tests.support.ports import free_port
 from tests.support.postgres import Postgres
+from tests.support.waiting import eventually
 
 DESTINATIONS = (1, 20, 1_000, 5_000)
 FEW, MOST = 10, 5_000
@@ -31,7 +33,7 @@ _SCRAPES = 5
 PROBES = 21
 _POLLS_QUICKLY_S = 3.0  # before it is idle
 # A replica that uses less of a core is at rest; one that never does is measured after a minute.
-_AT_REST_SHARE, _AT_REST_LOOKS = 0.05, 30
+_AT_REST_SHARE, _AT_REST_WITHIN_S = 0.05, 60
 _LOOKS = """
 SELECT coalesce(sum(s.calls), 0)::bigint, coalesce(sum(s.shared_blks_hit + s.shared_blks_read), 0)::bigint
   FROM pg_stat_statements s
@@ -40,7 +42,6 @@ SELECT coalesce(sum(s.calls), 0)::bigint, coalesce(sum(s.shared_blks_hit + s.sha
    AND s.query NOT LIKE '%pg_stat_statements%'
 """
 _INSERT = b"INSERT INTO outbox.job (topic, destination, payload) VALUES ('t', 'bench', '{}')"
-_UNDONE = "SELECT count(*) FROM outbox.job WHERE status <> 'done'"
 
 
 @dataclass(frozen=True)
@@ -57,35 +58,35 @@ class Many:
     scrape_ms: float
 
 
-def _looks(rig: Rig, connection: psycopg.Connection) -> tuple[int, int]:
-    calls, pages = rig.row(connection, _LOOKS)
+def _looks(connection: psycopg.Connection) -> tuple[int, int]:
+    calls, pages = row(connection, _LOOKS)
     return calls, pages
 
 
-def _many(postgres: Postgres, rig: Rig, destinations: int, seconds: float, probes: int) -> Many:
+async def _many(postgres: Postgres, installation: Installation, destinations: int, seconds: float, probes: int) -> Many:
     assert postgres.pid is not None
-    with receiver(0) as url, rig.connect() as connection:
-        rig.empty(connection)
+    with receiver(0) as url, connect(installation.dsn) as connection:
+        empty(connection)
         named = {NAME: {"url": url}, **{f"other-{n}": {"url": url} for n in range(destinations - 1)}}
         port = free_port()
-        with rig.replica(named, web={"port": port}) as replica:
-            _ready(port)
-            _at_rest(postgres, replica)
-            calls, pages = _looks(rig, connection)
-            meter = cpu.Meter(postgres, [replica])
-            time.sleep(seconds)
+        async with serving(installation, named, web={"port": port}) as replica:
+            await eventually(lambda: _is_ready(port), "/readyz", within_s=None, every_s=0.05)
+            await _at_rest(postgres, replica)
+            calls, pages = _looks(connection)
+            meter = cpu.Meter(postgres, [replica.process])
+            await asyncio.sleep(seconds)
             spent = meter.spent()
-            now_calls, now_pages = _looks(rig, connection)
-            scraping = cpu.Meter(postgres, [replica])
+            now_calls, now_pages = _looks(connection)
+            scraping = cpu.Meter(postgres, [replica.process])
             for _ in range(_SCRAPES):
                 _get(port, "/metrics")
             scrape_ms = 1000 * scraping.spent().client_s / _SCRAPES
         pages_a_job = None
         if probes:
             # Polled rarely, so that hardly a job meets a look at all of them.
-            with rig.replica(named, replica={"poll_s": 60}):
-                _quiet(rig, connection)
-                pages_a_job = statistics.median(_pages_a_job(rig, connection) for _ in range(probes))
+            async with serving(installation, named, replica={"poll_s": 60}) as replica:
+                await _quiet(connection)
+                pages_a_job = statistics.median([await _pages_a_job(connection, replica) for _ in range(probes)])
     return Many(
         destinations,
         (now_calls - calls) / seconds,
@@ -102,41 +103,47 @@ def _get(port: int, path: str) -> None:
         answer.read()
 
 
-def _ready(port: int) -> None:
-    """Returns when the replica claims."""
-    while True:
-        with contextlib.suppress(urllib.error.URLError, ConnectionError):
-            return _get(port, "/readyz")
-        time.sleep(0.05)
+def _is_ready(port: int) -> bool:
+    """Whether the replica claims."""
+    with contextlib.suppress(urllib.error.URLError, ConnectionError):
+        _get(port, "/readyz")
+        return True
+    return False
 
 
-def _at_rest(postgres: Postgres, replica: subprocess.Popen[bytes]) -> None:
+async def _at_rest(postgres: Postgres, replica: Replica) -> None:
     """Returns when a replica has asked for each destination once, and looked at its configuration again."""
-    time.sleep(_POLLS_QUICKLY_S)
-    for _ in range(_AT_REST_LOOKS):
-        meter = cpu.Meter(postgres, [replica])
-        time.sleep(2)
-        if meter.spent().client_s < 2 * _AT_REST_SHARE:
-            return
+
+    async def rests() -> bool:
+        meter = cpu.Meter(postgres, [replica.process])
+        await asyncio.sleep(2)
+        return meter.spent().client_s < 2 * _AT_REST_SHARE
+
+    await asyncio.sleep(_POLLS_QUICKLY_S)
+    with contextlib.suppress(TimeoutError):
+        await eventually(rests, within_s=_AT_REST_WITHIN_S, every_s=0)
 
 
-def _quiet(rig: Rig, connection: psycopg.Connection) -> None:
+async def _quiet(connection: psycopg.Connection) -> None:
     """Returns when the replica has not looked for two seconds: it looks ever more rarely."""
-    before = None
-    while before != (before := _looks(rig, connection)):
-        time.sleep(2)
+
+    async def is_quiet() -> bool:
+        before = _looks(connection)
+        await asyncio.sleep(2)
+        return _looks(connection) == before
+
+    await eventually(is_quiet, within_s=None, every_s=0)
 
 
-def _pages_a_job(rig: Rig, connection: psycopg.Connection) -> int:
+async def _pages_a_job(connection: psycopg.Connection, replica: Replica) -> int:
     """Pages of what looked from a job's INSERT until it is delivered and recorded."""
-    _, before = _looks(rig, connection)
+    _, before = _looks(connection)
     connection.execute(_INSERT)
-    while rig.row(connection, _UNDONE) != (0,):
-        time.sleep(0.01)
-    return _looks(rig, connection)[1] - before
+    await drained(connection, replica, every_s=0.01)
+    return _looks(connection)[1] - before
 
 
-def many(
+async def many(
     sandbox: Sandbox,
     postgres: Postgres,
     seconds: float,
@@ -145,13 +152,13 @@ def many(
     probes: int = PROBES,
 ) -> list[Many]:
     """Each number of destinations; the pages for one job are the median of so many."""
-    rig = Rig(sandbox, postgres, "_".join(["many", *map(str, numbers)]))
-    return [_many(postgres, rig, destinations, seconds, probes) for destinations in numbers]
+    async with installed_on(sandbox, postgres, "_".join(["many", *map(str, numbers)])) as installation:
+        return [await _many(postgres, installation, destinations, seconds, probes) for destinations in numbers]
 
 
-def crowd(sandbox: Sandbox, postgres: Postgres, seconds: float) -> dict[str, object]:
+async def crowd(sandbox: Sandbox, postgres: Postgres, seconds: float) -> dict[str, object]:
     """How much more an idle replica and a scrape cost with 5,000 destinations than with 10."""
-    few, most = found = many(sandbox, postgres, seconds, (FEW, MOST), probes=0)
+    few, most = found = await many(sandbox, postgres, seconds, (FEW, MOST), probes=0)
     table(found)
     # A clock tick is the least that the operating system tells.
     tick_ms = 10 / seconds
@@ -177,14 +184,9 @@ def table(found: Sequence[Many]) -> None:
         )
 
 
-def main() -> None:
+async def measure(*, seconds: Annotated[float, "of each idle time"] = 10.0) -> Figures:
     """Prints the table."""
-    parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
-    parser.add_argument("--seconds", type=float, default=10.0, help="of each idle time")
-    seconds = parser.parse_args().seconds
     with Sandbox() as sandbox, watched(sandbox) as postgres:
-        table(many(sandbox, postgres, seconds))
-
-
-if __name__ == "__main__":
-    main()
+        found = await many(sandbox, postgres, seconds)
+    table(found)
+    return {"rows": [asdict(each) for each in found]}

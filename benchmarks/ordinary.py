@@ -1,23 +1,24 @@
 """The relay with default settings beside graphile-worker, with a distant database, slow commits and a slow receiver.
 
 A proxy adds the distance, and `commit_delay` the time of a commit. Both sides have 64 requests in flight, and take
-turns on the same backlog. A turn ends after some seconds, since a peer can be too slow to finish it. The exit code is 1
-if the relay has sent a job out of order.
+turns on the same backlog. A turn ends after some seconds, since a peer can be too slow to finish it. The run fails if
+the relay has sent a job out of order. The short form has one turn with a twentieth of the jobs.
 """
 
-import argparse
 import json
 import statistics
 import sys
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from dataclasses import asdict, dataclass, replace
 from functools import partial
 
 from benchmarks.backlog import Sender, Turn, numbered, staged, summary, turn
+from benchmarks.catalog import Figures
 from benchmarks.sides import LEFT_OUT, PEERS, RELAY, SLOTS, Side
 from benchmarks.stage import OPTIONS, watched
 from tests.support.distance import distant
+from tests.support.scenario import Length
 from tests.support.surroundings import new_sandbox
 
 COMMIT_MS, ANSWER_MS = 4, 10
@@ -106,25 +107,15 @@ def compared(name: str, peer: Side, *, quick: bool) -> tuple[dict[str, object], 
     return report, not found[RELAY.system].out_of_order
 
 
-def main() -> int:
-    """Measures each case, and returns the exit code."""
-    parser = argparse.ArgumentParser(description=__doc__)
-    parser.add_argument("--quick", action="store_true", help="one turn with a twentieth of the jobs")
-    parser.add_argument("--json", action="store_true", help="end with a line of JSON")
-    parser.add_argument("--only", choices=CASES)
-    arguments = parser.parse_args()
+def measure(*, length: Length, only: Sequence[str] = tuple(CASES)) -> Figures:
+    """Measures each case."""
     if LEFT_OUT:
         sys.exit(f"nothing can be compared {LEFT_OUT}")
     [peer] = (each for each in PEERS if each.name == "graphile-worker")
     print(f"commits take {COMMIT_MS} ms, and the receiver {ANSWER_MS} ms")
-    ok, report = True, {}
-    for name in [arguments.only] if arguments.only else CASES:
-        report[name], in_order = compared(name, peer, quick=arguments.quick)
-        ok &= in_order
-    if arguments.json:
-        print(json.dumps({"ok": ok, **report}))
-    return int(not ok)
-
-
-if __name__ == "__main__":
-    sys.exit(main())
+    report, faults = {}, []
+    for name in only:
+        report[name], in_order = compared(name, peer, quick=length.is_short)
+        if not in_order:
+            faults.append(f"{name}: the relay sent jobs out of order")
+    return {**report, "faults": faults}

@@ -1,22 +1,20 @@
-"""How much of the database each page reads, with 2 million jobs or `--jobs 50000000`; PostgreSQL counts.
+"""How much of the database each page of the dashboard reads, as PostgreSQL counts it.
 
-Not part of the core suite: filling the table takes half a minute, or half an hour and 20 GB for 50 million.
+Filling the table takes half a minute, or half an hour and 20 GB with `--jobs 50000000`.
 """
 
-import argparse
 import asyncio
-import sys
 
-import psycopg
-
-from relay.database.schema.migrate import migrate
+from benchmarks.catalog import Figures
+from benchmarks.installed import migrated
 from relay.local.sandbox import Sandbox
+from tests.support.databases import run
 from tests.support.engine.backlog import fill
 from tests.support.postgres import Postgres
 from tests.support.surroundings import OPTIONS
+from tests.support.waiting import eventually
 from tests.support.web.dashboard import TOKENS, log_in, site
 
-MOST = 20_000
 REQUESTS = 8
 PATHS = {
     "overview": "/admin/",
@@ -47,6 +45,7 @@ PATHS = {
     "API: a dead job": "/admin/api/v1/jobs/{dead}",
 }
 _BUFFERS = "SELECT blks_hit + blks_read FROM pg_stat_database WHERE datname = current_database()"
+_ENDED = "SELECT count(*) = 0 FROM pg_stat_activity WHERE application_name = 'relay web'"
 _IDS = {
     "dead": "SELECT min(id) FROM outbox.job WHERE status = 'dead'",
     "last": "SELECT id FROM outbox.job WHERE status = 'pending' AND destination = 'plain' ORDER BY run_at DESC LIMIT 1",
@@ -76,38 +75,26 @@ async def _buffers(dsn: str, path: str) -> float:
         for _ in range(REQUESTS):
             answer = await browser.get(path, headers={"Authorization": f"Bearer {TOKENS['admin']}"}, timeout=60)
             assert answer.status_code in {200, 409}, answer.text
-    while await _one(dsn, "SELECT count(*) FROM pg_stat_activity WHERE application_name = 'relay web'"):
-        await asyncio.sleep(0.01)
+    await eventually(lambda: _one(dsn, _ENDED), "the end of the dashboard's sessions", every_s=0.01)
     return (await _one(dsn, _BUFFERS) - before) / REQUESTS
 
 
 async def _one(dsn: str, query: str) -> int:
-    async with await psycopg.AsyncConnection.connect(dsn, autocommit=True) as connection:
-        cursor = await connection.execute(query.encode())
-        row = await cursor.fetchone()
-        assert row is not None
-        return int(row[0])
+    [[found]] = await run(dsn, query)
+    return int(found)
 
 
-async def _main(dsn: str, jobs: int) -> int:
-    await migrate(dsn)
-    await asyncio.to_thread(fill, dsn, jobs // 14)
-    async with await psycopg.AsyncConnection.connect(dsn, autocommit=True) as connection:
-        await connection.execute(_TRAFFIC.encode())
-    ids = {name: await _one(dsn, query) for name, query in _IDS.items()}
-    jobs = await _one(dsn, "SELECT count(*) FROM outbox.job")
-    print(f"{jobs:,} jobs; at most {MOST:,} buffers a page")
-    worst = 0.0
-    for name, path in PATHS.items():
-        buffers = await _buffers(dsn, path.format(**ids))
-        worst = max(worst, buffers)
-        print(f"{name:34} {buffers:9,.0f}{'  TOO MANY' if buffers > MOST else ''}")
-    return worst > MOST
-
-
-if __name__ == "__main__":
-    parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
-    parser.add_argument("--jobs", type=int, default=2_000_000)
-    arguments = parser.parse_args()
+async def measure(*, jobs: int = 2_000_000) -> Figures:
+    """Prints the buffers of each page."""
     with Sandbox() as sandbox, Postgres(sandbox, options=OPTIONS, tcp=True) as postgres:
-        sys.exit(asyncio.run(_main(postgres.create_database("pages"), arguments.jobs)))
+        dsn = await migrated(postgres, "pages")
+        await asyncio.to_thread(fill, dsn, jobs // 14)
+        await run(dsn, _TRAFFIC)
+        ids = {name: await _one(dsn, query) for name, query in _IDS.items()}
+        filled = await _one(dsn, "SELECT count(*) FROM outbox.job")
+        print(f"buffers of a page, with {filled:,} jobs")
+        buffers = {}
+        for name, path in PATHS.items():
+            buffers[name] = await _buffers(dsn, path.format(**ids))
+            print(f"{name:34} {buffers[name]:9,.0f}")
+    return {"buffers": buffers}

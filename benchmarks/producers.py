@@ -3,26 +3,27 @@
 The measurement `producers` has NOTIFY beside a live replica, and `lanes` has strict order.
 """
 
-import argparse
 import random
 import statistics
 import threading
 import time
 from collections.abc import Callable, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor, wait
-from contextlib import ExitStack
+from contextlib import AsyncExitStack
 from dataclasses import dataclass
 from itertools import product
-from typing import NamedTuple
+from typing import Annotated, NamedTuple
 
 import psycopg
 
 from benchmarks import cpu
+from benchmarks.catalog import Figures
 from benchmarks.counter import receiver
-from benchmarks.jobs import NAME, PAYLOAD
+from benchmarks.installed import drained, installed_on, serving
+from benchmarks.jobs import NAME, PAYLOAD, connect, empty, row
 from benchmarks.ours import BY_TOPIC
-from benchmarks.rig import Rig
 from relay.local.sandbox import Sandbox
+from tests.support.installation import Replica
 from tests.support.postgres import Postgres
 
 PRODUCERS = 8
@@ -61,12 +62,12 @@ class Commits(NamedTuple):
     p50_ms: float
 
 
-def _produce_us(rig: Rig, statement: bytes, producers: int, rows: int, *, same: bool, durable: bool) -> float:
+def _produce_us(dsn: str, statement: bytes, producers: int, rows: int, *, same: bool, durable: bool) -> float:
     """Wall time a row, all producers together."""
     line = threading.Barrier(producers + 1)
 
     def produce(n: int) -> None:
-        with psycopg.connect(rig.dsn, autocommit=True, prepare_threshold=1) as connection:
+        with psycopg.connect(dsn, autocommit=True, prepare_threshold=1) as connection:
             connection.execute(b"SET synchronous_commit = on" if durable else b"SET synchronous_commit = off")
             line.wait()
             for k in range(rows):
@@ -85,16 +86,16 @@ def _produce_us(rig: Rig, statement: bytes, producers: int, rows: int, *, same: 
     return 1e6 * took_s / (rows * producers)
 
 
-def strict_order(rig: Rig, rows: int) -> list[Enqueue]:
+def strict_order(dsn: str, rows: int) -> list[Enqueue]:
     """One and several producers, of one entity and of as many as rows, waiting for the disk or not."""
     found = []
-    with rig.connect() as connection:
+    with connect(dsn) as connection:
         for producers, durable, same in product((1, PRODUCERS), (False, True), (False, True)):
-            rig.empty(connection)
+            empty(connection)
             # By turns: what else this machine does, it does to both.
             turns = [
                 [
-                    _produce_us(rig, statement, producers, rows // producers, same=same, durable=durable)
+                    _produce_us(dsn, statement, producers, rows // producers, same=same, durable=durable)
                     for statement in (_PLAIN, _ORDERED)
                 ]
                 for _ in range(_TURNS)
@@ -126,8 +127,8 @@ def _paced(
         return [ms for each in producing for ms in each.result()]
 
 
-def _turn(
-    rig: Rig, watcher: psycopg.Connection, connections: Sequence[psycopg.Connection], per_s: int, seconds: float
+async def _turn(
+    replica: Replica, watcher: psycopg.Connection, connections: Sequence[psycopg.Connection], per_s: int, seconds: float
 ) -> Commits:
     """Measures once the replica has set the idle flag for this rate, and waits until it has delivered everything."""
 
@@ -137,27 +138,32 @@ def _turn(
     _paced(connections, per_s, _SETTLING_S, lambda: None)
     raised: list[bool] = []
     before_s = backends_s()
-    took_ms = _paced(connections, per_s, seconds, lambda: raised.append(rig.row(watcher, _RAISED)[0]))
+    took_ms = _paced(connections, per_s, seconds, lambda: raised.append(row(watcher, _RAISED)[0]))
     cpu_ms = 1000 * (backends_s() - before_s) / len(took_ms)
-    rig.drained(watcher)
+    await drained(watcher, replica)
     return Commits(len(took_ms) / seconds, statistics.mean(raised), cpu_ms, statistics.median(took_ms))
 
 
-def notify(seconds: float = 2.0, turns: int = 5) -> dict[int, dict[bool, list[Commits]]]:
+async def notify(seconds: float = 2.0, turns: int = 5) -> dict[int, dict[bool, list[Commits]]]:
     """For each rate, alternating turns with `replica.notify` on and off. Each has a database and a replica."""
     found: dict[int, dict[bool, list[Commits]]] = {per_s: {True: [], False: []} for per_s in RATES_PER_S}
-    with Sandbox() as sandbox, Postgres(sandbox, tcp=True) as postgres, receiver(0) as url, ExitStack() as stack:
-        sides = {}
-        for is_on in (True, False):
-            rig = Rig(sandbox, postgres, f"notify_{is_on}".lower())
-            stack.enter_context(rig.replica({NAME: {"url": url, "topics": ["bench"]}}, replica={"notify": is_on}))
-            watcher, *connections = (stack.enter_context(rig.connect()) for _ in range(1 + NOTIFYING_PRODUCERS))
-            for connection in connections * _WARM_UP_ROWS:
-                connection.execute(BY_TOPIC, (PAYLOAD, None))
-            sides[is_on] = rig, watcher, connections
-        for per_s, turn in product(RATES_PER_S, range(turns)):
-            for is_on in (True, False) if turn % 2 else (False, True):
-                found[per_s][is_on].append(_turn(*sides[is_on], per_s, seconds))
+    with Sandbox() as sandbox, Postgres(sandbox, tcp=True) as postgres, receiver(0) as url:
+        async with AsyncExitStack() as stack:
+            sides, destinations = {}, {NAME: {"url": url, "topics": ["bench"]}}
+            for is_on in (True, False):
+                installation = await stack.enter_async_context(installed_on(sandbox, postgres, f"notify_{is_on:d}"))
+                replica = await stack.enter_async_context(
+                    serving(installation, destinations, replica={"notify": is_on})
+                )
+                watcher, *connections = (
+                    stack.enter_context(connect(installation.dsn)) for _ in range(1 + NOTIFYING_PRODUCERS)
+                )
+                for connection in connections * _WARM_UP_ROWS:
+                    connection.execute(BY_TOPIC, (PAYLOAD, None))
+                sides[is_on] = replica, watcher, connections
+            for per_s, turn in product(RATES_PER_S, range(turns)):
+                for is_on in (True, False) if turn % 2 else (False, True):
+                    found[per_s][is_on].append(await _turn(*sides[is_on], per_s, seconds))
     return found
 
 
@@ -175,14 +181,14 @@ def table(found: Mapping[int, Mapping[bool, Sequence[Commits]]]) -> None:
             print(f"{'':12}adds {statistics.median(added):.3f} to {name} ({min(added):.3f} to {max(added):.3f})")
 
 
-def main() -> None:
+async def measure(*, seconds: Annotated[float, "of each turn"] = 2.0, turns: int = 5) -> Figures:
     """Prints what NOTIFY costs."""
-    parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
-    parser.add_argument("--seconds", type=float, default=2.0, help="of each turn")
-    parser.add_argument("--turns", type=int, default=5)
-    arguments = parser.parse_args()
-    table(notify(arguments.seconds, arguments.turns))
-
-
-if __name__ == "__main__":
-    main()
+    found = await notify(seconds, turns)
+    table(found)
+    rows = [
+        {"offered_per_s": per_s, "notify": is_on, **each._asdict()}
+        for per_s, sides in found.items()
+        for is_on, commits in sides.items()
+        for each in commits
+    ]
+    return {"turns": rows}

@@ -1,17 +1,18 @@
-"""`python -m benchmarks.profile [--lanes 20|each] [--jobs 5000]`: where the CPU time of a replica goes.
+"""Where the CPU time of a replica goes.
 
 cProfile by CPU time, from the moment a backlog is let go until it is delivered. It makes every call dearer, small
 ones most, so read the shares and not the times. What is built in counts for the module that calls it; a coroutine
 that goes on after a wait counts as called again.
 """
 
-import argparse
 import pstats
 import signal
 from collections import Counter
 from dataclasses import replace
 from pathlib import Path
+from typing import Annotated
 
+from benchmarks.catalog import Figures
 from benchmarks.counter import receiver
 from benchmarks.sides import RELAY
 from benchmarks.stage import Stage, watched
@@ -66,23 +67,18 @@ def profile(lanes: str, jobs: int) -> pstats.Stats:
         return pstats.Stats(str(path))
 
 
-def main() -> None:
+def measure(
+    *, lanes: Annotated[str | None, "how many entities; each: one a job; without: no order"] = None, jobs: int = 5_000
+) -> Figures:
     """Prints the shares of each part, and the functions that take longest."""
-    parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
-    parser.add_argument("--lanes", default="", help="how many entities; each: one a job; without: no order")
-    parser.add_argument("--jobs", type=int, default=5_000)
-    arguments = parser.parse_args()
-    stats = profile(arguments.lanes, arguments.jobs)
+    stats = profile(lanes or "", jobs)
     seconds = shares(stats)
-    print(f"\n{arguments.jobs:,} jobs, {arguments.lanes or 'no'} lanes: {seconds.total():.2f} s of CPU time, profiled")
+    print(f"\n{jobs:,} jobs, {lanes or 'no'} lanes: {seconds.total():.2f} s of CPU time, profiled")
     for name, spent_s in seconds.most_common():
-        print(f"  {name:30}{spent_s / seconds.total():6.0%}{1e6 * spent_s / arguments.jobs:8.0f} µs a job")
+        print(f"  {name:30}{spent_s / seconds.total():6.0%}{1e6 * spent_s / jobs:8.0f} µs a job")
     print("\nfunctions by their own time:")
     own = sorted(stats.stats.items(), key=lambda each: -each[1][2])[:_TOP]  # type: ignore[attr-defined]
     for (path, line, name), (_, calls, own_s, _, _) in own:
         where = f"{Path(*Path(path).parts[-2:])}:{line}" if path != "~" else ""
-        print(f"  {own_s / seconds.total():6.1%}{calls / arguments.jobs:8.2f} calls a job  {name} {where}")
-
-
-if __name__ == "__main__":
-    main()
+        print(f"  {own_s / seconds.total():6.1%}{calls / jobs:8.2f} calls a job  {name} {where}")
+    return {"cpu_s": dict(seconds)}

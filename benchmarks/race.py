@@ -2,16 +2,19 @@
 
 import statistics
 from collections.abc import Sequence
-from dataclasses import dataclass
+from dataclasses import asdict, dataclass
 
-from benchmarks.alone import chosen
+from benchmarks.catalog import Figures
 from benchmarks.counter import receiver
 from benchmarks.deliveries import paired
 from benchmarks.drains import Drains
-from benchmarks.sides import PEERS, RELAY, Side
+from benchmarks.sides import PEERS, RELAY, Side, named, systems
+from benchmarks.stage import Major, watched
+from relay.local.sandbox import Sandbox
 
 JOBS = 20_000
 TURNS = 9
+_SYSTEMS = systems(PEERS)
 
 
 @dataclass(frozen=True)
@@ -50,12 +53,7 @@ def race(drains: Drains, peer: Side, jobs: int = JOBS, turns: int = TURNS) -> Ra
     return found
 
 
-def main() -> None:
-    """Races the peers that the command line names."""
-    with chosen(__doc__, PEERS, jobs=JOBS) as (sandbox, postgres, peers, jobs), receiver(0) as url:
-        for peer in peers:
-            race(Drains(sandbox, postgres, url), peer, int(jobs))
-
-
-if __name__ == "__main__":
-    main()
+def measure(*, only: Sequence[str] = _SYSTEMS, postgres: Major = "embedded", jobs: int = JOBS) -> Figures:
+    """Races these peers."""
+    with Sandbox() as sandbox, watched(sandbox, major=postgres) as server, receiver(0) as url:
+        return {peer.system: asdict(race(Drains(sandbox, server, url), peer, jobs)) for peer in named(PEERS, only)}

@@ -1,18 +1,17 @@
 """How many more pages a job costs for each earlier job of its entity, while vacuum is held back.
 
-`python -m benchmarks.recurring`. In each round, 100 entities get one job each, and one job of each is delivered. The
-last quarter of the rounds is compared with the second. The statements are the relay's, but no replica runs, so the
-counts do not depend on the machine. Claims start behind the dead entries of the due index, as a replica's do.
+In each round, 100 entities get one job each, and one job of each is delivered. The last quarter of the rounds is
+compared with the second. The statements are the relay's, but no replica runs, so the counts do not depend on the
+machine. Claims start behind the dead entries of the due index, as a replica's do.
 """
 
-import asyncio
-import sys
 from dataclasses import dataclass
 
 import psycopg
 
-from benchmarks.jobs import NAME, PAYLOAD
-from benchmarks.rig import Rig
+from benchmarks.catalog import Figures
+from benchmarks.installed import migrated
+from benchmarks.jobs import NAME, PAYLOAD, empty
 from benchmarks.stage import watched
 from relay.database.connection.pool import Database
 from relay.engine.dispatch.dispatcher import CHAIN_LIMIT
@@ -36,18 +35,17 @@ SELECT coalesce(sum(s.shared_blks_hit + s.shared_blks_read), 0)::bigint
 
 @dataclass(frozen=True)
 class Case:
-    """How many jobs wait in each lane, whether a settle may start the next one, and the most that the cost may grow."""
+    """How many jobs wait in each lane, and whether a settle may start the next one."""
 
     name: str
     backlog: int
     chains: bool
-    most: float
 
 
 CASES = (
-    Case("no backlog", 0, chains=True, most=3.5),
-    Case("a backlog", 3, chains=True, most=4.0),
-    Case("a backlog, and no slot to chain", 3, chains=False, most=6.5),
+    Case("no backlog", 0, chains=True),
+    Case("a backlog", 3, chains=True),
+    Case("a backlog, and no slot to chain", 3, chains=False),
 )
 
 
@@ -78,28 +76,20 @@ async def pages(dsn: str, case: Case, *, held: bool) -> list[float]:
             return found
 
 
-def main() -> int:
-    """Prints a row for each case; the exit code is 1 if a cost grows faster than it may."""
+async def measure() -> Figures:
+    """Prints a row for each case."""
     print(f"\npages for each job of {ENTITIES} recurring entities, in four times {QUARTER} rounds:")
     print(f"{'':34}{'no snapshot':>12}{'first':>8}{'second':>8}{'third':>8}{'fourth':>8}{'for each earlier job':>22}")
-    faults = []
+    growths = {}
     with Sandbox() as sandbox, watched(sandbox) as postgres:
-        rig = Rig(sandbox, postgres)
+        dsn = await migrated(postgres, "recurring")
         for case in CASES:
             runs = []
             for held in (False, True):
-                with psycopg.connect(rig.dsn, autocommit=True, user="watcher") as connection:
-                    rig.empty(connection)
-                runs.append(asyncio.run(pages(rig.dsn, case, held=held)))
+                with psycopg.connect(dsn, autocommit=True, user="watcher") as connection:
+                    empty(connection)
+                runs.append(await pages(dsn, case, held=held))
             free, quarters = runs
-            growth = (quarters[3] - quarters[1]) / (2 * QUARTER)
+            growth = growths[case.name] = (quarters[3] - quarters[1]) / (2 * QUARTER)
             print(f"{case.name:34}{free[3]:12.1f}{''.join(f'{each:8.0f}' for each in quarters)}{growth:22.2f}")
-            if growth > case.most:
-                faults.append(f"{case.name}: {growth:.2f} pages for each earlier job, more than {case.most}")
-    for fault in faults:
-        print(f"recurring: {fault}", file=sys.stderr)
-    return int(bool(faults))
-
-
-if __name__ == "__main__":
-    sys.exit(main())
+    return {"pages_for_each_earlier_job": growths}

@@ -1,27 +1,27 @@
 """How deliveries grow with replicas, each of which is limited by its own slots, and what a job costs PostgreSQL.
 
-    python -m benchmarks.replicas [--seconds 20]
-
 The slots are few, so that all replicas, PostgreSQL and the receiver together leave the machine idle time.
 """
 
-import argparse
 import contextlib
-import json
 import signal
 import time
 from dataclasses import asdict, dataclass
 
 from benchmarks import cpu
+from benchmarks.catalog import Figures
 from benchmarks.counter import arrived, receiver
+from benchmarks.jobs import row
 from benchmarks.sides import ONE_A_LANE
 from benchmarks.stage import Stage, watched
 from relay.local.sandbox import Sandbox
+from tests.support.waiting import eventually_sync
 
 REPLICAS = (1, 2, 4, 8)
 SLOTS = 16
 ANSWER_S = 0.1
 _SETTLES_S = 2.0
+_STARTED = "SELECT count(*) FROM outbox.replica"
 
 
 @dataclass(frozen=True)
@@ -39,8 +39,7 @@ def scaled(replicas: int, seconds: float) -> Scaled:
         stage = Stage(sandbox, postgres, ONE_A_LANE)
         with stage.connect() as connection, contextlib.ExitStack() as stack:
             processes = [stack.enter_context(stage.running(url, SLOTS)) for _ in range(replicas)]
-            while connection.execute("SELECT count(*) FROM outbox.replica").fetchone() != (replicas,):
-                time.sleep(0.05)
+            eventually_sync(lambda: row(connection, _STARTED) == (replicas,), "the start of all replicas", every_s=0.05)
             for process in processes:
                 process.send_signal(signal.SIGSTOP)
             stage.insert(int(replicas * SLOTS / ANSWER_S * (_SETTLES_S + seconds + 1)), 500)
@@ -66,7 +65,6 @@ def table(seconds: float) -> dict[int, Scaled]:
     return found
 
 
-if __name__ == "__main__":
-    parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
-    parser.add_argument("--seconds", type=float, default=20)
-    print(json.dumps({number: asdict(each) for number, each in table(parser.parse_args().seconds).items()}))
+def measure(*, seconds: float = 20) -> Figures:
+    """Prints the table."""
+    return {str(number): asdict(each) for number, each in table(seconds).items()}

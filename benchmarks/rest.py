@@ -3,11 +3,15 @@
 import asyncio
 import time
 from collections.abc import Sequence
-from dataclasses import dataclass
+from dataclasses import asdict, dataclass
 
-from benchmarks.alone import alone
-from benchmarks.running import Running
+from benchmarks.catalog import Figures
+from benchmarks.running import Running, one_by_one
+from benchmarks.sides import PEERS, RELAY, named, systems
+from benchmarks.stage import Major
 
+SIDES = (RELAY, *PEERS)
+_SYSTEMS = systems(SIDES)
 _POLLS_QUICKLY_S = 2.0  # before it is idle
 
 
@@ -42,5 +46,8 @@ def table(found: Sequence[Rest]) -> None:
         print(f"{each.side:24}{each.statements:12.0f}{each.client_ms:11.0f}{each.postgres_ms:7.0f}", flush=True)
 
 
-if __name__ == "__main__":
-    alone(__doc__, rest, table, seconds=60)
+async def measure(*, only: Sequence[str] = _SYSTEMS, postgres: Major = "embedded", seconds: float = 60) -> Figures:
+    """Prints a row for each side."""
+    found = await one_by_one(named(SIDES, only), postgres, lambda side: rest(side, seconds))
+    table(found)
+    return {each.side: asdict(each) for each in found}

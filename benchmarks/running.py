@@ -13,7 +13,7 @@ import psycopg
 from benchmarks import cpu
 from benchmarks.peers.verbs import Job
 from benchmarks.sides import SLOTS, Side
-from benchmarks.stage import Stage, Used
+from benchmarks.stage import Stage, Used, watched
 from benchmarks.tls import Chain
 from relay.local.sandbox import Sandbox
 from tests.support.postgres import Postgres
@@ -96,6 +96,16 @@ async def running(
                 started = Running(postgres, stage, process, connection, arrivals, put_aside)
                 started.arrived()
                 yield started
+
+
+async def one_by_one(sides: Sequence[Side], major: str, measure: Callable[[Running], Awaitable[_T]]) -> list[_T]:
+    """Measures one side after the other while it runs, on a new server of this version."""
+    found = []
+    with Sandbox() as sandbox, watched(sandbox, major=major) as postgres:
+        for side in sides:
+            async with running(sandbox, postgres, side) as started:
+                found.append(await measure(started))
+    return found
 
 
 @contextlib.asynccontextmanager

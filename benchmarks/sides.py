@@ -1,7 +1,7 @@
 """The systems that deliver jobs: the relay, the textbook design, and peers."""
 
 import sys
-from collections.abc import Mapping
+from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from pathlib import Path
 
@@ -44,6 +44,11 @@ class Side:
     def system(self) -> str:
         """The name of the system, which several sides may share."""
         return self.name.partition(",")[0]
+
+    @property
+    def is_relay(self) -> bool:
+        """Whether it is the relay, of this checkout or another."""
+        return self.file == "ours.py"
 
     def trusting(self, chain: Chain | None) -> "Side":
         """The same side, which trusts the root of `chain` if there is one."""
@@ -94,3 +99,13 @@ _PEERS = (
 )
 PEERS = tuple(peer for peer in _PEERS if runtimes.has_npm() or not peer.file.endswith(".mjs"))
 LEFT_OUT = "" if runtimes.has_npm() else "without graphile-worker and pg-boss: there is no npm to install Node.js with"
+
+
+def systems(sides: Sequence[Side]) -> tuple[str, ...]:
+    """The names by which `--only` chooses among these sides."""
+    return tuple(dict.fromkeys(side.system for side in sides))
+
+
+def named(sides: Sequence[Side], only: Collection[str]) -> list[Side]:
+    """The sides of these systems."""
+    return [side for side in sides if side.system in only]

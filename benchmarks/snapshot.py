@@ -1,32 +1,27 @@
 """Sends a snapshot of a large table to a receiver, kills the command on the way, and continues it.
 
-Prints one line of JSON. Exit code 1 if a row has no job or several, if more jobs waited than the backlog allows, or if
-the command or its session at the server needs a fifth more memory than for a table of 1,000 rows.
+The run fails if a row has no job, or several.
 """
 
-import argparse
-import json
 import re
-import subprocess
-import sys
 import time
 from contextlib import suppress
 from dataclasses import dataclass
 from pathlib import Path
+from pprint import pp
 
 import psycopg
 
-from benchmarks.counter import arrived
-from benchmarks.jobs import NAME
-from benchmarks.rig import Rig
-from benchmarks.stage import ENVIRONMENT
-from relay.local.sandbox import Sandbox
-from relay.operator.captures.snapshot import BACKLOG
-from tests.support.postgres import Postgres
+from benchmarks.catalog import Figures
+from benchmarks.counter import arrived, receiver
+from benchmarks.installed import installed, serving
+from benchmarks.jobs import NAME, connect, row
+from tests.support.installation import Installation
+from tests.support.program import environment_with
+from tests.support.waiting import eventually
 
 _FEW = 1_000
 _KILLS = (0.25, 0.5, 0.75)
-_GROWTH = 1.2
 _TABLE = """
 CREATE TABLE {name} (id bigint PRIMARY KEY, status text, note text);
 INSERT INTO {name} SELECT n, 'paid', repeat('x', 200) FROM generate_series(1, {rows}) n;
@@ -60,50 +55,49 @@ def _kib(pid: int, field: str) -> int:
     return 0
 
 
-def send(rig: Rig, connection: psycopg.Connection, table: str, peaks: Peaks, kill_at: float | None = None) -> None:
+async def send(
+    installation: Installation, connection: psycopg.Connection, table: str, peaks: Peaks, kill_at: float | None = None
+) -> None:
     """Runs the command to its end, or kills it when the snapshot has sent `kill_at` rows."""
-    command = [sys.executable, "-m", "relay", "capture", "snapshot", table, "--user", "shop"]
-    with subprocess.Popen(command, env={**ENVIRONMENT, "RELAY_DATABASE_DSN": rig.dsn}, stdout=sys.stderr) as process:
-        try:
-            while process.poll() is None:
-                sent, waiting, sessions = rig.row(connection, _LOOK, table)
-                peaks.command = max(peaks.command, _kib(process.pid, "VmHWM"))
-                peaks.session = max(peaks.session, 0, *(_kib(pid, "RssAnon") for pid in sessions))
-                peaks.backlog = max(peaks.backlog, waiting)
-                if kill_at is not None and sent >= kill_at:
-                    return
-                time.sleep(0.05)
-            assert process.returncode == 0
-            assert kill_at is None, "the snapshot ended before it could be killed: pass more rows"
-        finally:
-            process.kill()
+    command = await installation.spawn("snapshot", ("capture", "snapshot", table, "--user", "shop"))
+
+    def is_over() -> bool:
+        if not command.is_alive:
+            return True
+        sent, waiting, sessions = row(connection, _LOOK, table)
+        peaks.command = max(peaks.command, _kib(command.process.pid, "VmHWM"))
+        peaks.session = max(peaks.session, 0, *(_kib(pid, "RssAnon") for pid in sessions))
+        peaks.backlog = max(peaks.backlog, waiting)
+        return kill_at is not None and sent >= kill_at
+
+    await eventually(is_over, within_s=None, every_s=0.05)
+    if command.is_alive:
+        await command.kill()
+    else:
+        assert await command.ended() == 0, command.log
+        assert kill_at is None, "the snapshot ended before it could be killed: pass more rows"
+    command.stray.clear()  # the command prints text
 
 
-def main() -> int:
-    """Returns the exit code."""
-    parser = argparse.ArgumentParser(description=__doc__)
-    parser.add_argument("--rows", type=int, default=1_000_000)
-    rows = parser.parse_args().rows
+async def measure(*, rows: int = 1_000_000) -> Figures:
+    """Prints the figures, beside those of a table of 1,000 rows."""
     few, many = Peaks(), Peaks()
-    with Sandbox() as sandbox, Postgres(sandbox, tcp=True) as postgres:
-        rig = Rig(sandbox, postgres)
-        with (
-            rig.connect() as connection,
-            rig.receiver(0) as url,
-            rig.replica({NAME: {"url": url, "topics": ["few.*", "many.*"], "max_in_flight": 64}}),
-        ):
-            assert rig.row(connection, _SUBSCRIBED) == (1,)
-            connection.execute("CREATE ROLE shop LOGIN IN ROLE outbox_producer")
-            for name, size in (("few", _FEW), ("many", rows)):
-                connection.execute(_TABLE.format(name=name, rows=size).encode())
-            send(rig, connection, "few", few)
-            began_s = time.monotonic()
-            for kill_at in (*(share * rows for share in _KILLS), None):
-                send(rig, connection, "many", many, kill_at)
-            jobs, keys = rig.row(connection, _JOBS)
-            while arrived(url)[1] < jobs + _FEW:
-                time.sleep(0.2)
-            took_s = time.monotonic() - began_s
+    async with installed() as installation:
+        with connect(installation.dsn) as connection, receiver(0) as url:
+            async with serving(installation, {NAME: {"url": url, "topics": ["few.*", "many.*"], "max_in_flight": 64}}):
+                assert row(connection, _SUBSCRIBED) == (1,)
+                connection.execute("CREATE ROLE shop LOGIN IN ROLE outbox_producer")
+                for name, size in (("few", _FEW), ("many", rows)):
+                    connection.execute(_TABLE.format(name=name, rows=size).encode())
+                # The table's owner runs the command, and has no configuration file.
+                installation.environment = environment_with(RELAY_DATABASE_DSN=installation.dsn)
+                await send(installation, connection, "few", few)
+                began_s = time.monotonic()
+                for kill_at in (*(share * rows for share in _KILLS), None):
+                    await send(installation, connection, "many", many, kill_at)
+                jobs, keys = row(connection, _JOBS)
+                await eventually(lambda: arrived(url)[1] >= jobs + _FEW, within_s=None, every_s=0.2)
+                took_s = time.monotonic() - began_s
     figures = {
         "rows": rows,
         "kills": len(_KILLS),
@@ -116,12 +110,5 @@ def main() -> int:
         "session_mib": round(many.session / 1024, 1),
         "session_mib_for_1000_rows": round(few.session / 1024, 1),
     }
-    print(json.dumps(figures))
-    # A session has a few MiB, and two steps do not fill its caches.
-    bounded = 0 < many.command <= _GROWTH * few.command and 0 < many.session <= _GROWTH * few.session + 4096
-    # A replica returns claimed jobs that it cannot start, so those can come on top.
-    return 0 if jobs == keys == rows and bounded and many.backlog <= _GROWTH * BACKLOG else 1
-
-
-if __name__ == "__main__":
-    sys.exit(main())
+    pp(figures)
+    return {**figures, "faults": [] if jobs == keys == rows else [f"{rows} rows became {jobs} jobs of {keys} entities"]}

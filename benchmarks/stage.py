@@ -11,15 +11,18 @@ from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import contextmanager, suppress
 from dataclasses import dataclass
 from pathlib import Path
+from typing import Annotated
 
 import psycopg
 
+from benchmarks import cpu
 from benchmarks.peers.verbs import Job
 from benchmarks.sides import SLOTS, Side
 from relay.local.sandbox import Sandbox
 from tests.support import majors
 from tests.support.postgres import Postgres
 from tests.support.program import ROOT
+from tests.support.waiting import eventually_sync
 
 ENVIRONMENT = {
     # The relay refuses a variable with its prefix that names no setting.
@@ -45,6 +48,7 @@ SELECT coalesce(sum(s.calls), 0)::bigint, coalesce(sum(s.calls) FILTER (WHERE s.
  WHERE s.dbid = (SELECT d.oid FROM pg_database d WHERE d.datname = current_database())
    AND s.userid = 'postgres'::regrole AND s.query NOT LIKE 'SELECT %% FROM ONLY %%'
 """
+Major = Annotated[str, "a major version of PostgreSQL, or the demo's"]
 WARM_UP = 4  # jobs for each slot
 _JOBS_AT_ONCE, _BYTES_AT_ONCE = 1_000, 16 << 20
 
@@ -124,8 +128,8 @@ class Stage:
 
     def used(self, connection: psycopg.Connection) -> Used:
         """Returns the counts until now."""
-        [row] = connection.execute(_USED, (self.side.claim,)).fetchall()
-        return Used(*row)
+        [counts] = connection.execute(_USED, (self.side.claim,)).fetchall()
+        return Used(*counts)
 
     @contextmanager
     def running(self, url: str, slots: int = SLOTS, *, warm_up: int = WARM_UP) -> Iterator[subprocess.Popen[bytes]]:
@@ -147,9 +151,14 @@ class Stage:
 
     def drained(self, connection: psycopg.Connection, process: subprocess.Popen[bytes]) -> None:
         """Returns when every job is delivered and recorded."""
-        while connection.execute(self.side.left.encode()).fetchone() != (0,):
+
+        def is_drained() -> bool:
+            if connection.execute(self.side.left.encode()).fetchone() == (0,):
+                return True
             assert process.poll() is None, f"{self.side.name} ended early: {self._log.read_text()[-2000:]}"
-            time.sleep(0.02)
+            return False
+
+        eventually_sync(is_drained, within_s=None, every_s=0.02)
 
 
 @contextmanager
@@ -173,7 +182,7 @@ def watched(
             connection.execute("CREATE EXTENSION pg_stat_statements")
         if core is not None:
             assert postgres.pid is not None
-            for child in (postgres.pid, *_children(postgres.pid)):
+            for child in (postgres.pid, *cpu.children(postgres.pid)):
                 with suppress(ProcessLookupError):  # one may have ended meanwhile
                     os.sched_setaffinity(child, {core})  # those that come later inherit it
         yield postgres
@@ -190,7 +199,3 @@ def without_autovacuum(connection: psycopg.Connection) -> Iterator[None]:
     finally:
         connection.execute("ALTER SYSTEM RESET autovacuum")
         connection.execute("SELECT pg_reload_conf()")
-
-
-def _children(pid: int) -> list[int]:
-    return [int(child) for child in Path(f"/proc/{pid}/task/{pid}/children").read_text().split()]

@@ -1,24 +1,19 @@
-"""How punctual timers are beside a million future ones, and how a burst fires. The replica has default settings.
+"""How punctual timers are beside a million future ones, and how a burst fires. The replica has default settings."""
 
-The exit code is 1 if a timer has fired more than 2 s after its time and more than 6 s after its commit.
-"""
-
-import argparse
-import json
+import asyncio
 import random
 import statistics
-import subprocess
-import sys
-import time
 from itertools import pairwise
+from pprint import pp
 
 import psycopg
 
-from benchmarks.jobs import NAME, PAYLOAD
-from benchmarks.rig import Rig
-from benchmarks.stage import ENVIRONMENT
-from relay.local.sandbox import Sandbox
-from tests.support.postgres import Postgres
+from benchmarks.catalog import Figures
+from benchmarks.counter import receiver
+from benchmarks.installed import drained, installed, serving
+from benchmarks.jobs import NAME, PAYLOAD, connect, row
+from tests.support.installation import Installation
+from tests.support.waiting import eventually
 
 _SCHEDULE = """
 SELECT max(outbox.schedule(%s, n::text, now() + %s * interval '1 s', %s::json, destination => 'bench'))
@@ -41,47 +36,44 @@ _HAS_DUE = "SELECT min(run_at) <= now() FROM outbox.timer WHERE failed_at IS NUL
 _FIRINGS = b"SELECT DISTINCT created_at FROM outbox.job WHERE topic = 'burst' ORDER BY 1"
 
 
-def pages_so_far(rig: Rig) -> int:
+async def pages_so_far(dsn: str) -> int:
     """Returns how many pages of the timers have been read. A session reports them when it ends."""
-    with rig.connect() as connection:
-        while not rig.row(connection, _ALONE)[0]:
-            time.sleep(0.1)
-        return rig.row(connection, _PAGES)[0]
+    with connect(dsn) as connection:
+        await eventually(lambda: row(connection, _ALONE)[0], "the end of the other sessions", every_s=0.1)
+        return row(connection, _PAGES)[0]
 
 
-def pages_of_other_work(rig: Rig, url: str) -> int:
+async def pages_of_other_work(installation: Installation, url: str) -> int:
     """Returns the pages of the timers that a replica's start, 1,000 deliveries and `relay status` read together."""
-    before = pages_so_far(rig)
-    with rig.connect() as connection, rig.replica({NAME: {"url": url}}) as replica:
-        connection.execute(_JOBS)
-        rig.drained(connection)
-        status = [*list(replica.args)[:-1], "status"]
-        subprocess.run(status, env=ENVIRONMENT, stdout=subprocess.DEVNULL, check=True)
-    return pages_so_far(rig) - before
+    before = await pages_so_far(installation.dsn)
+    with connect(installation.dsn) as connection:
+        async with serving(installation, {NAME: {"url": url}}) as replica:
+            connection.execute(_JOBS)
+            await drained(connection, replica)
+            await installation.succeed("status")
+    return await pages_so_far(installation.dsn) - before
 
 
-def delay_s(rig: Rig, connection: psycopg.Connection, topic: str, in_s: float) -> float:
+async def delay_s(connection: psycopg.Connection, topic: str, in_s: float) -> float:
     """Sets one timer, and returns how long after its time it has fired."""
-    (run_at,) = rig.row(connection, _SCHEDULE, topic, in_s, PAYLOAD, 1)
-    while (fired_at := rig.row(connection, _FIRED_AT, topic)[0]) is None:
-        time.sleep(0.1)
+    (run_at,) = row(connection, _SCHEDULE, topic, in_s, PAYLOAD, 1)
+    fired_at = await eventually(lambda: row(connection, _FIRED_AT, topic)[0], f"the timer {topic}", every_s=0.1)
     return (fired_at - run_at).total_seconds()
 
 
-def delays_s(rig: Rig, connection: psycopg.Connection, in_s: float, samples: int) -> dict[str, float]:
+async def delays_s(connection: psycopg.Connection, in_s: float, samples: int) -> dict[str, float]:
     """Sets one timer at a time, at random points between two heartbeats, so that no timer helps another."""
     rng, found = random.Random(0), []
     for number in range(samples):
-        time.sleep(rng.uniform(0.0, 5.0) if number else 0.0)
-        found.append(delay_s(rig, connection, f"in-{in_s}-{number}", in_s))
+        await asyncio.sleep(rng.uniform(0.0, 5.0) if number else 0.0)
+        found.append(await delay_s(connection, f"in-{in_s}-{number}", in_s))
     return {"median_s": round(statistics.median(found), 3), "worst_s": round(max(found), 3)}
 
 
-def burst(rig: Rig, connection: psycopg.Connection, timers: int) -> dict[str, float]:
+async def together(connection: psycopg.Connection, timers: int) -> dict[str, float]:
     """Fires timers that are due together, while the replica delivers their jobs."""
-    rig.row(connection, _SCHEDULE, "burst", 0, PAYLOAD, timers)
-    while rig.row(connection, _HAS_DUE)[0]:
-        time.sleep(0.5)
+    row(connection, _SCHEDULE, "burst", 0, PAYLOAD, timers)
+    await eventually(lambda: not row(connection, _HAS_DUE)[0], within_s=None, every_s=0.5)
     began = [at for (at,) in connection.execute(_FIRINGS)]
     gaps_ms = [1000 * (second - first).total_seconds() for first, second in pairwise(began)]
     return {
@@ -92,28 +84,19 @@ def burst(rig: Rig, connection: psycopg.Connection, timers: int) -> dict[str, fl
     }
 
 
-def main() -> int:
-    """Prints the figures as one line of JSON. Returns the exit code."""
-    parser = argparse.ArgumentParser(description=__doc__)
-    parser.add_argument("--future", type=int, default=1_000_000)
-    parser.add_argument("--burst", type=int, default=100_000)
-    parser.add_argument("--samples", type=int, default=10)
-    arguments = parser.parse_args()
-    with Sandbox() as sandbox, Postgres(sandbox, tcp=True) as postgres:
-        rig = Rig(sandbox, postgres)
-        with rig.connect() as connection:
-            connection.execute(_FUTURE, [arguments.future])
+async def measure(*, future: int = 1_000_000, burst: int = 100_000, samples: int = 10) -> Figures:
+    """Prints the figures."""
+    figures: Figures = {"future": future, "burst": burst, "samples": samples}
+    async with installed() as installation:
+        with connect(installation.dsn) as connection:
+            connection.execute(_FUTURE, [future])
             connection.execute("VACUUM (ANALYZE) outbox.timer")
-        with rig.receiver(0) as url:
-            pages = pages_of_other_work(rig, url)
-            with rig.connect() as connection, rig.replica({NAME: {"url": url}}):
-                at_once, later = (delays_s(rig, connection, in_s, arguments.samples) for in_s in (0, 6))
-                print(f"pages: {pages}; due at the commit: {at_once}; due later: {later}", file=sys.stderr)
-                fired = burst(rig, connection, arguments.burst)
-    figures = {"pages_of_other_work": pages, "due_at_commit": at_once, "due_in_6_s": later, "due_together": fired}
-    print(json.dumps(vars(arguments) | figures))
-    return 0 if at_once["worst_s"] <= 6 and later["worst_s"] <= 2 else 1
-
-
-if __name__ == "__main__":
-    sys.exit(main())
+        with receiver(0) as url:
+            figures["pages_of_other_work"] = await pages_of_other_work(installation, url)
+            with connect(installation.dsn) as connection:
+                async with serving(installation, {NAME: {"url": url}}):
+                    figures["due_at_commit"] = await delays_s(connection, 0, samples)
+                    figures["due_in_6_s"] = await delays_s(connection, 6, samples)
+                    figures["due_together"] = await together(connection, burst)
+    pp(figures)
+    return figures

@@ -1,34 +1,27 @@
 """What tracing costs: deliveries per CPU second of one replica with it off, at 1 % and at 100 %, side by side.
 
-    python -m benchmarks.tracing [--rounds 9] [--jobs 10000]
-
 Every job has a producer's context; at 1 % one in a hundred is sampled. In each round the three take turns, and their
 ratios are taken within the round, so that what the machine does besides hits all of them. The CPU time is that of the
 replica's process, its exporter included, until it has ended and exported everything.
 """
 
-import argparse
-import json
 import resource
 import statistics
-import subprocess
-import time
 from collections.abc import Mapping
 
 import psycopg
 
 from benchmarks import cpu
-from benchmarks.counter import arrived
-from benchmarks.jobs import NAME
-from benchmarks.rig import Rig
-from benchmarks.stage import ENVIRONMENT
-from relay.local.sandbox import Sandbox
-from tests.support.postgres import Postgres
+from benchmarks.catalog import Figures
+from benchmarks.counter import arrived, receiver
+from benchmarks.installed import drained, installed, serving
+from benchmarks.jobs import NAME, connect, empty
+from tests.support.installation import Installation
+from tests.support.waiting import eventually
 
 SHARES = {"off": 1.0, "1 %": 0.01, "100 %": 1.0}
 SLOTS = 64
 WARM_UP = 600  # more than the SDK's batch of 512 spans
-_LEFT = b"SELECT count(*) FROM outbox.job WHERE status <> 'done'"
 _INSERT = b"""
 INSERT INTO outbox.job (topic, destination, payload, traceparent)
 SELECT 'bench', 'bench', to_json(repeat('x', 498)),
@@ -39,12 +32,10 @@ SELECT 'bench', 'bench', to_json(repeat('x', 498)),
 
 
 def variables(side: str, collector: str) -> Mapping[str, str]:
-    """The environment of a replica: without OpenTelemetry's variables, or exporting that share."""
-    clean = {name: value for name, value in ENVIRONMENT.items() if not name.startswith("OTEL_")}
+    """OpenTelemetry's variables for a replica that exports that share."""
     if side == "off":
-        return clean
+        return {}
     return {
-        **clean,
         "OTEL_EXPORTER_OTLP_TRACES_ENDPOINT": collector,
         "OTEL_METRICS_EXPORTER": "none",
         "OTEL_TRACES_SAMPLER": "parentbased_traceidratio",
@@ -52,19 +43,25 @@ def variables(side: str, collector: str) -> Mapping[str, str]:
     }
 
 
-def deliveries_per_cpu_s(
-    rig: Rig, connection: psycopg.Connection, url: str, side: str, jobs: int, collector: str
+async def deliveries_per_cpu_s(
+    installation: Installation, connection: psycopg.Connection, url: str, side: str, jobs: int, collector: str
 ) -> float:
     """One replica delivers so many jobs to `url`."""
-    rig.empty(connection)
+    empty(connection)
     destinations = {NAME: {"url": url, "max_in_flight": SLOTS}}
-    with rig.replica(destinations, variables(side, collector), log={"level": "warning"}) as replica:
+    installation.environment = {
+        **{name: value for name, value in installation.environment.items() if not name.startswith("OTEL_")},
+        **variables(side, collector),
+    }
+    async with serving(installation, destinations, log={"level": "warning"}) as replica:
         # What comes first opens connections, and the first batch that is full imports what exports it.
-        _deliver(connection, replica, WARM_UP, share=1.0)
-        while side != "off" and not arrived(collector, forget=True)[0]:
-            time.sleep(0.05)
-        before_s = _ended_children_s() + cpu.process_s(replica.pid)
-        _deliver(connection, replica, jobs, share=SHARES[side])
+        connection.execute(_INSERT, {"share": 1.0, "jobs": WARM_UP})
+        await drained(connection, replica)
+        if side != "off":
+            await eventually(lambda: arrived(collector, forget=True)[0], "the first spans", every_s=0.05)
+        before_s = _ended_children_s() + cpu.process_s(replica.process.pid)
+        connection.execute(_INSERT, {"share": SHARES[side], "jobs": jobs})
+        await drained(connection, replica)
     return jobs / (_ended_children_s() - before_s)
 
 
@@ -74,39 +71,20 @@ def _ended_children_s() -> float:
     return usage.ru_utime + usage.ru_stime
 
 
-def _deliver(connection: psycopg.Connection, replica: subprocess.Popen[bytes], jobs: int, *, share: float) -> None:
-    connection.execute(_INSERT, {"share": share, "jobs": jobs})
-    while connection.execute(_LEFT).fetchone() != (0,):
-        assert replica.poll() is None, "the replica ended early"
-        time.sleep(0.05)
-
-
-def rounds(rig: Rig, url: str, collector: str, *, number: int, jobs: int) -> dict[str, list[float]]:
-    """Deliveries per CPU second of each side in each round; the sides begin in turn."""
+async def measure(*, rounds: int = 9, jobs: int = 10_000) -> Figures:
+    """Prints the table. The sides begin a round in turn."""
     found: dict[str, list[float]] = {side: [] for side in SHARES}
     order = list(SHARES)
-    with rig.connect() as connection:
-        for _ in range(number):
-            for side in order:
-                found[side].append(deliveries_per_cpu_s(rig, connection, url, side, jobs, collector))
-            order = [*order[1:], order[0]]
-    return found
+    async with installed() as installation:
+        with receiver(0) as url, receiver(0) as collector, connect(installation.dsn) as connection:
+            for _ in range(rounds):
+                for side in order:
+                    found[side].append(await deliveries_per_cpu_s(installation, connection, url, side, jobs, collector))
+                order = [*order[1:], order[0]]
+    return report(found, jobs)
 
 
-def main() -> None:
-    """Prints the table; the last line is JSON."""
-    parser = argparse.ArgumentParser(description=__doc__)
-    parser.add_argument("--rounds", type=int, default=9)
-    parser.add_argument("--jobs", type=int, default=10_000)
-    arguments = parser.parse_args()
-    with Sandbox() as sandbox, Postgres(sandbox, tcp=True) as postgres:
-        rig = Rig(sandbox, postgres)
-        with rig.receiver(0) as url, rig.receiver(0) as collector:
-            found = rounds(rig, url, collector, number=arguments.rounds, jobs=arguments.jobs)
-    report(found, arguments.jobs)
-
-
-def report(found: Mapping[str, list[float]], jobs: int) -> None:
+def report(found: Mapping[str, list[float]], jobs: int) -> Figures:
     """The medians, and of the ratios within each round the median, least and most."""
     print(f"\n{len(found['off'])} paired rounds of {jobs} jobs, {SLOTS} in flight\n")
     print(f"{'tracing':10}{'deliveries per CPU s':>22}{'of off':>9}{'least':>8}{'most':>8}")
@@ -118,8 +96,4 @@ def report(found: Mapping[str, list[float]], jobs: int) -> None:
         name = side.removesuffix(" %")
         figures[f"deliveries_per_cpu_s_{name}"] = round(median)
         figures[f"ratio_{name}"] = round(ratio, 3)
-    print(json.dumps(figures))
-
-
-if __name__ == "__main__":
-    main()
+    return figures

@@ -3,12 +3,11 @@
 pgbench inserts the jobs. The relay's have entity keys, and graphile-worker's have no order. Each side has a server of
 its own, and they take turns. CPU times and statements are for one job, and are the medians of the turns. The latency is
 from the start of the INSERT to the receiver, so it includes the producer's commit; its percentiles are of all turns.
+The short form has one turn of a second.
 """
 
-import argparse
 import asyncio
 import contextlib
-import json
 import re
 import statistics
 import sys
@@ -16,11 +15,14 @@ import time
 from collections.abc import AsyncIterator, Mapping, Sequence
 from dataclasses import asdict, dataclass, replace
 from pathlib import Path
+from typing import Annotated
 
+from benchmarks.catalog import Figures
 from benchmarks.idle import Latency
 from benchmarks.running import Running, in_thread, running
 from benchmarks.sides import LEFT_OUT, PEERS, RELAY, Side
 from benchmarks.stage import OPTIONS, watched, without_autovacuum
+from tests.support.scenario import Length
 from tests.support.surroundings import new_sandbox
 
 RATES_PER_S, COMMITS_MS = (20, 100, 500), (0, 4)
@@ -43,7 +45,7 @@ _HEAD = (
 
 
 @dataclass(frozen=True)
-class Figures:
+class Turn:
     """What a job costs. `per_s` is the rate that arrived, which is too low if the producers or the sender lag."""
 
     per_s: float
@@ -89,7 +91,7 @@ async def producing(side: Running, rate_per_s: int) -> AsyncIterator[None]:
     await asyncio.to_thread(side.stage.drained, side.connection, side.process)
 
 
-async def turn(side: Running, rate_per_s: int, seconds: float) -> Figures:
+async def turn(side: Running, rate_per_s: int, seconds: float) -> Turn:
     """Measures for `seconds`, after a warm-up."""
     async with producing(side, rate_per_s):
         await asyncio.sleep(_WARM_UP_S)
@@ -101,13 +103,13 @@ async def turn(side: Running, rate_per_s: int, seconds: float) -> Figures:
     assert arrivals, f"no job of {side.stage.side.name} arrived in {seconds:g} s"
     epoch_s, jobs = time.time() - time.monotonic(), len(arrivals)
     latencies_ms = [1000 * (epoch_s + at_s - float(_INSERTED.findall(body)[0])) for at_s, body in arrivals]
-    return Figures(
+    return Turn(
         jobs / seconds, 1000 * cost.client_s / jobs, 1000 * cost.postgres_s / jobs, 1000 * cost.inserting_s / jobs,
         cost.used.statements / jobs, latencies_ms,
     )  # fmt: skip
 
 
-def summary(side: Side, turns: Sequence[Figures]) -> dict[str, float]:
+def summary(side: Side, turns: Sequence[Turn]) -> dict[str, float]:
     """The medians of the turns, and the percentiles of all their latencies."""
     figures = [asdict(each) for each in turns]
     latency = Latency(side.name, sorted(ms for each in figures for ms in each.pop("latencies_ms")))
@@ -141,30 +143,22 @@ async def compared(
     return report
 
 
-def main() -> None:
+def measure(
+    *,
+    length: Length,
+    only: Sequence[str] = tuple(map(str, RATES_PER_S)),
+    commit_ms: Annotated[int | None, "only commits that take so long"] = None,
+    against: Annotated[Path | None, "compare with the relay of this checkout, and not with the peer"] = None,
+) -> Figures:
     """Prints a table in Markdown."""
-    parser = argparse.ArgumentParser(description=__doc__)
-    parser.add_argument("--quick", action="store_true", help="one turn of a second")
-    parser.add_argument("--json", action="store_true", help="end with a line of JSON")
-    parser.add_argument("--only", type=int, metavar="RATE", help="only so many jobs per second")
-    parser.add_argument("--commit-ms", type=int, help="only commits that take so long")
-    parser.add_argument(
-        "--against", type=Path, metavar="CHECKOUT", help="compare with the relay of a checkout, and not with the peer"
-    )
-    arguments = parser.parse_args()
-    if arguments.against:
-        other = replace(RELAY, name="other relay", root=arguments.against.resolve())
+    if against:
+        other = replace(RELAY, name="other relay", root=against.resolve())
     elif LEFT_OUT:
         sys.exit(f"nothing can be compared {LEFT_OUT}")
     else:
         [other] = (each for each in PEERS if each.name == "graphile-worker")
     print(_HEAD, "|---" * (_HEAD.count("|") - 1) + "|", sep="\n")
-    rates_per_s, report = [arguments.only] if arguments.only else RATES_PER_S, []
-    for commit_ms in COMMITS_MS if arguments.commit_ms is None else [arguments.commit_ms]:
-        report += asyncio.run(compared([RELAY, other], commit_ms, rates_per_s, quick=arguments.quick))
-    if arguments.json:
-        print(json.dumps({"rows": report}))
-
-
-if __name__ == "__main__":
-    main()
+    rates_per_s, report = list(map(int, only)), []
+    for each_ms in COMMITS_MS if commit_ms is None else [commit_ms]:
+        report += asyncio.run(compared([RELAY, other], each_ms, rates_per_s, quick=length.is_short))
+    return {"rows": report}

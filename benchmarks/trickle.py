@@ -3,13 +3,16 @@
 import asyncio
 import time
 from collections.abc import Sequence
-from dataclasses import dataclass
+from dataclasses import asdict, dataclass
 
-from benchmarks.alone import alone
+from benchmarks.catalog import Figures
 from benchmarks.idle import PROBE
-from benchmarks.running import Running
-from benchmarks.stage import without_autovacuum
+from benchmarks.running import Running, one_by_one
+from benchmarks.sides import PEERS, RELAY, named, systems
+from benchmarks.stage import Major, without_autovacuum
 
+SIDES = (RELAY, *PEERS)
+_SYSTEMS = systems(SIDES)
 RATE_PER_S = 5
 _WARM_UP_S = 1.0
 
@@ -62,5 +65,8 @@ def table(found: Sequence[Trickle]) -> None:
               f"{each.statements:12.1f}{each.claims:8.1f}", flush=True)  # fmt: skip
 
 
-if __name__ == "__main__":
-    alone(__doc__, trickle, table, seconds=20)
+async def measure(*, only: Sequence[str] = _SYSTEMS, postgres: Major = "embedded", seconds: float = 20) -> Figures:
+    """Prints a row for each side."""
+    found = await one_by_one(named(SIDES, only), postgres, lambda side: trickle(side, seconds))
+    table(found)
+    return {each.side: asdict(each) for each in found}

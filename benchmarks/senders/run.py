@@ -1,22 +1,23 @@
 """The relay beside two outboxes that send HTTP themselves: pgrelay, and the extension ulak.
 
 RELAY_TEST_ULAK names the folder with the programs of a PostgreSQL that has ulak; all three then run on that build.
-The exit code is 1 if a job did not arrive in time, or if the relay or ulak sent one unsigned or out of order. pgrelay
-offers neither signatures nor order.
+The run fails if a job did not arrive in time, or if the relay or ulak sent one unsigned or out of order. pgrelay
+offers neither signatures nor order. The short form has one turn with a tenth of the jobs.
 """
 
-import argparse
 import functools
-import json
 import os
 import sys
+from collections.abc import Sequence
 from dataclasses import asdict, dataclass
 from pathlib import Path
 
 from benchmarks.backlog import Start, Turn, numbered, summary, turn
+from benchmarks.catalog import Figures
 from benchmarks.peers import runtimes
 from benchmarks.senders import sides
 from benchmarks.sides import SLOTS
+from tests.support.scenario import Length
 
 _TURNS = 3
 _LONGEST_TURN_S = 30
@@ -78,31 +79,21 @@ def table(case: str, found: dict[str, Turn]) -> None:
         )
 
 
-def main() -> int:
-    """Measures each case, and returns the exit code."""
-    parser = argparse.ArgumentParser(description=__doc__)
-    parser.add_argument("--quick", action="store_true", help="one turn with a tenth of the jobs")
-    parser.add_argument("--json", action="store_true", help="end with a line of JSON")
-    parser.add_argument("--only", choices=CASES)
-    arguments = parser.parse_args()
+def measure(*, length: Length, only: Sequence[str] = tuple(CASES)) -> Figures:
+    """Measures each case."""
     ulak = Path(folder) if (folder := os.environ.get("RELAY_TEST_ULAK")) else None
     if not ulak:
         print("skipping ulak: set RELAY_TEST_ULAK to the folder with the programs of a PostgreSQL that has it")
     elif not (ulak / "postgres").exists():
-        parser.error(f"RELAY_TEST_ULAK names {ulak}, which has no program `postgres`; name PostgreSQL's folder `bin`")
+        sys.exit(f"RELAY_TEST_ULAK names {ulak}, which has no program `postgres`; name PostgreSQL's folder `bin`")
     if not runtimes.pgrelay_python():
         print("skipping pgrelay: it needs Python 3.12 or 3.13")
-    ok, report = True, {}
-    for name in [arguments.only] if arguments.only else CASES:
-        found = compared(CASES[name], ulak, quick=arguments.quick)
+    report, faults = {}, []
+    for name in only:
+        found = compared(CASES[name], ulak, quick=length.is_short)
         table(name, found)
         report[name] = {side: asdict(each) for side, each in found.items()}
-        ok &= not any(each.missing for each in found.values())
-        ok &= not any(each.unsigned or each.out_of_order for side, each in found.items() if side != "pgrelay")
-    if arguments.json:
-        print(json.dumps({"ok": ok, **report}))
-    return int(not ok)
-
-
-if __name__ == "__main__":
-    sys.exit(main())
+        for side, counts in report[name].items():
+            demanded = ("missing",) if side == "pgrelay" else ("missing", "unsigned", "out_of_order")
+            faults += [f"{name}, {side}: {what} is {counts[what]}" for what in demanded if counts[what]]
+    return {**report, "faults": faults}

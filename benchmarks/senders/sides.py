@@ -1,7 +1,6 @@
 """How each of the three senders is started and tuned. Each turn has a new server, of the same build for all."""
 
 import functools
-import time
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from dataclasses import replace
@@ -11,12 +10,14 @@ import psycopg
 from psycopg.types.json import Jsonb
 
 from benchmarks.backlog import Sender, numbered, staged
+from benchmarks.jobs import row
 from benchmarks.peers import runtimes
 from benchmarks.peers.verbs import Job
 from benchmarks.sides import RELAY, SLOTS, Side
 from benchmarks.stage import ENVIRONMENT, OPTIONS, WARM_UP, Stage, watched
 from relay.local.sandbox import Sandbox
 from tests.support.postgres import Postgres
+from tests.support.waiting import eventually_sync
 
 # No statements are counted, since that would cost the senders with many statements more than the others.
 _OPTIONS = {name: value for name, value in OPTIONS.items() if "pg_stat_statements" not in name + value}
@@ -87,10 +88,7 @@ def ulak(binaries: Path | None, url: str) -> Iterator[Sender]:
 
         load(numbered(WARM_UP * SLOTS, 0))
         release()
-        give_up_s = time.monotonic() + 60
-        while connection.execute(_ULAK_LEFT).fetchone() != (0,):
-            assert time.monotonic() < give_up_s, "ulak has not delivered its first jobs in a minute"
-            time.sleep(0.05)
+        eventually_sync(lambda: row(connection, _ULAK_LEFT) == (0,), "ulak's first deliveries", every_s=0.05)
         yield Sender(postgres, connection, _ULAK_LEFT, [], load, release)
 
 

@@ -1,0 +1,43 @@
+"""The pages of a claim hardly depend on what else the table holds."""
+
+from collections.abc import Callable, Mapping
+
+import pytest
+
+from benchmarks import flat, kept, recurring
+from relay.local.sandbox import Sandbox
+from tests.support.engine.claim_cost import MOST_RATIO
+from tests.support.postgres import Postgres
+from tests.support.scenario import Length
+
+
+@pytest.mark.parametrize(
+    "sizes",
+    [
+        pytest.param(flat.QUICK, id="160,000 jobs in trouble"),
+        pytest.param(flat.FULL, id="millions in trouble", marks=pytest.mark.long),
+        pytest.param({**flat.QUICK, "broken": 10_000_000}, id="10 million due", marks=pytest.mark.long),
+    ],
+)
+async def test_a_claim_costs_at_most_1_5_times_its_cost_when_small(sizes: Mapping[str, int], report: Callable) -> None:
+    with Sandbox() as sandbox, Postgres(sandbox, tcp=True, options=flat.OPTIONS) as postgres:
+        pages = await flat.flatness(postgres, sizes)
+    ratios = {situation: large / small for situation, (small, large) in pages.items()}
+    report(f"at most {max(ratios.values()):.2f} times the pages")
+    assert {situation: ratio for situation, ratio in ratios.items() if ratio > MOST_RATIO} == {}
+
+
+async def test_delivered_jobs_and_their_deletion_add_few_pages_to_a_claim(length: Length, report: Callable) -> None:
+    costs = (await kept.measure(jobs=length(100_000, 2_000_000)))["claim"]
+    pages = {name: cost["pages"] for name, cost in costs.items()}
+    report(pages)
+    assert pages["kept"] <= 1.25 * pages["none"]
+    assert pages["deleted meanwhile"] <= 1.25 * pages["kept"]
+
+
+async def test_an_earlier_job_of_the_entity_costs_few_pages_while_vacuum_is_held_back(report: Callable) -> None:
+    pages = (await recurring.measure())["pages_for_each_earlier_job"]
+    report(pages)
+    assert pages["no backlog"] <= 3.5
+    assert pages["a backlog"] <= 4.0
+    assert pages["a backlog, and no slot to chain"] <= 6.5

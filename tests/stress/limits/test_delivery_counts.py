@@ -1,0 +1,64 @@
+"""What a replica with default settings asks of the database: for a backlog, for a trickle, and without jobs."""
+
+from collections.abc import AsyncIterator, Callable, Iterator
+
+import pytest
+
+from benchmarks.counter import receiver
+from benchmarks.drains import Drains
+from benchmarks.rest import rest
+from benchmarks.running import Running, running
+from benchmarks.sides import ONE_A_LANE, RELAY
+from benchmarks.stage import watched
+from benchmarks.trickle import trickle
+from relay.local.sandbox import Sandbox
+from tests.support.baseline import BASELINE
+from tests.support.postgres import Postgres
+from tests.support.scenario import Length
+
+
+@pytest.fixture(scope="module")
+def counting() -> Iterator[tuple[Sandbox, Postgres]]:
+    """A server that waits for the disk, and counts statements."""
+    with Sandbox() as sandbox, watched(sandbox) as postgres:
+        yield sandbox, postgres
+
+
+@pytest.fixture
+async def relay(counting: tuple[Sandbox, Postgres]) -> AsyncIterator[Running]:
+    async with running(*counting, RELAY) as started:
+        yield started
+
+
+def test_a_job_of_a_backlog_costs_little_more_than_its_baseline(
+    counting: tuple[Sandbox, Postgres], length: Length, report: Callable
+) -> None:
+    jobs = length(3_000, 20_000)
+    with receiver(0) as url:
+        unordered, ordered = (Drains(*counting, url).deliveries(side, jobs, 500) for side in (RELAY, ONE_A_LANE))
+    counts = {
+        "wal_bytes.unordered": unordered.wal_bytes / jobs,
+        "wal_bytes.ordered": ordered.wal_bytes / jobs,
+        "buffers_per_job": unordered.buffers / jobs,
+        "dead_tuples_per_job": unordered.dead_per_job,
+        "statements_per_job": unordered.statements / jobs,
+    }
+    report(counts)
+    assert (unordered.duplicates, ordered.duplicates) == (0, 0)
+    assert [name for name, (usual, times) in BASELINE.items() if not 0 < counts[name] <= times * usual] == []
+
+
+async def test_a_job_of_a_trickle_takes_few_statements(relay: Running, length: Length, report: Callable) -> None:
+    each = await trickle(relay, length(5, 20))
+    report(each)
+    # Usually 2.4 and 1.0.
+    assert each.statements <= 4
+    assert each.claims <= 2.5
+
+
+async def test_an_idle_replica_sends_at_most_70_statements_a_minute(relay: Running, report: Callable) -> None:
+    await trickle(relay, 5)  # the statements of its start are not meant
+    minute = await rest(relay, 60)
+    report(minute)
+    # Usually 54. One more sample of the gauges is 15 statements.
+    assert 0 < minute.statements <= 70

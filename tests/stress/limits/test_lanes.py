@@ -1,0 +1,52 @@
+"""An entity with very many jobs takes few claims and requests. Neither it nor a locked one holds up other entities."""
+
+from collections.abc import AsyncIterator, Callable
+
+import pytest
+
+from benchmarks import lanes, latest
+from benchmarks.installed import installed
+from benchmarks.latency import DELIVERIES_BOUND
+from tests.support.installation import Installation
+from tests.support.scenario import Length
+
+
+@pytest.fixture
+async def durable() -> AsyncIterator[Installation]:
+    """An installation with default settings, on a server that waits for the disk."""
+    async with installed() as installation:
+        yield installation
+
+
+async def test_a_burst_is_put_aside_in_few_claims(durable: Installation, length: Length, report: Callable) -> None:
+    figures = await lanes.put_aside(durable, length)
+    report(figures)
+    assert figures["burst_others_undelivered"] == 0
+    # The last claim may see that nothing is left.
+    assert figures["burst_claims"] <= figures["burst_claims_bound"] + 2
+
+
+@pytest.mark.timed
+async def test_a_locked_lane_delays_others_at_most_fivefold(
+    durable: Installation, length: Length, report: Callable
+) -> None:
+    figures = await lanes.held_lane(durable, length)
+    report(figures)
+    assert figures["held_lane_ratio"] <= 5
+
+
+@pytest.mark.timed
+async def test_a_fresh_entity_waits_for_few_deliveries_of_busy_ones(
+    durable: Installation, length: Length, report: Callable
+) -> None:
+    figures = await lanes.hot_lanes(durable, length)
+    report(figures)
+    assert figures["hot_lanes_deliveries_before"] <= 1.5 * DELIVERIES_BOUND
+
+
+async def test_latest_only_drains_a_backlog_with_about_one_request_for_each_entity(
+    durable: Installation, length: Length, report: Callable
+) -> None:
+    figures = await latest.drain(durable, 1_000, length(100, 1_000), latest_only=["price"])
+    report(figures)
+    assert 1_000 <= figures["requests"] <= 1_100

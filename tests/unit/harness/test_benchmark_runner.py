@@ -1,0 +1,92 @@
+"""`python -m benchmarks` finds a benchmark by its name, gives it its options, and says whether its result was right."""
+
+import importlib.util
+import json
+import re
+import sys
+from collections.abc import Callable, Sequence
+from types import ModuleType
+from typing import Annotated
+
+import pytest
+
+from benchmarks.__main__ import main
+from benchmarks.catalog import BENCHMARKS, TESTS, Benchmark, Figures
+from tests.support.pages import ROOT
+from tests.support.scenario import Length
+
+Captured = pytest.CaptureFixture[str]
+
+
+async def _echo(
+    *,
+    length: Length,
+    only: Sequence[str] = ("warm", "cold"),
+    lost_jobs: Annotated[int, "to report"] = 0,
+    seconds: float | None = None,
+) -> Figures:
+    return {"options": [length.name, only, seconds], "faults": [f"job {job} is lost" for job in range(lost_jobs)]}
+
+
+@pytest.fixture
+def echo(monkeypatch: pytest.MonkeyPatch, capsys: Captured) -> Callable[..., tuple[int, list[str]]]:
+    """Runs a benchmark that returns its options. The result is the exit code and the lines of the output."""
+    module = ModuleType("benchmarks.echo")
+    module.measure = _echo
+    monkeypatch.setitem(sys.modules, module.__name__, module)
+    monkeypatch.setitem(BENCHMARKS, "echo", Benchmark("its options"))
+    return lambda *options: (main(["echo", *options]), capsys.readouterr().out.splitlines())
+
+
+def test_without_a_name_each_benchmark_is_listed(capsys: Captured) -> None:
+    assert main([]) == 0
+    assert [line.split()[0] for line in capsys.readouterr().out.splitlines()[1:]] == list(BENCHMARKS)
+
+
+@pytest.mark.parametrize(
+    ("words", "error"),
+    [
+        (["lane"], "no benchmark is named 'lane'; choose from: ordinary, "),
+        (["sample"], "sample is a test now: .venv/bin/pytest tests/stress/limits/"),
+        (["echo", "--seed", "1"], "unrecognized arguments: --seed 1"),
+        (["echo", "--only", "hot"], "invalid choice: 'hot'"),
+    ],
+)
+@pytest.mark.usefixtures("echo")
+def test_a_mistake_is_named(words: list[str], error: str, capsys: Captured) -> None:
+    with pytest.raises(SystemExit, match="2"):
+        main(words)
+    assert error in capsys.readouterr().err
+
+
+@pytest.mark.parametrize(
+    ("options", "given"),
+    [
+        ([], ["long", ["warm", "cold"], None]),
+        (["--length", "short", "--only", "cold", "--seconds", "1.5"], ["short", ["cold"], 1.5]),
+    ],
+)
+def test_the_parameters_of_a_benchmark_are_its_options(echo: Callable, options: list[str], given: list[object]) -> None:
+    code, [line] = echo(*options, "--json")
+    assert (code, json.loads(line)) == (0, {"ok": True, "options": given, "faults": []})
+
+
+def test_a_wrong_result_fails_the_run(echo: Callable) -> None:
+    code, [sentence, line] = echo("--lost-jobs", "1", "--json")
+    assert (code, sentence, json.loads(line)["ok"]) == (1, "FAILED: job 0 is lost", False)
+
+
+def test_each_benchmark_has_its_module() -> None:
+    modules = [each.module_of(name) for name, each in BENCHMARKS.items()]
+    assert [module for module in modules if importlib.util.find_spec(module) is None] == []
+
+
+def test_each_successor_of_a_benchmark_exists() -> None:
+    assert [arguments for arguments in TESTS.values() if not (ROOT / arguments.split()[0]).exists()] == []
+
+
+def test_each_benchmark_that_a_page_names_exists() -> None:
+    pages = [*ROOT.glob("*.md"), *ROOT.glob("docs/**/*.md")]
+    named = {name for page in pages for name in re.findall(r"make measure\s+NAME=([\w-]+)", page.read_text())}
+    assert named
+    assert named <= {*BENCHMARKS, *TESTS}
