@@ -9,7 +9,6 @@ one turn of each side.
 import asyncio
 import re
 import statistics
-import tempfile
 from collections.abc import AsyncIterator, Mapping, Sequence
 from contextlib import AsyncExitStack, asynccontextmanager
 from dataclasses import dataclass
@@ -19,6 +18,7 @@ from typing import Annotated
 
 from benchmarks.catalog import Figures
 from benchmarks.counter import receiver
+from benchmarks.installed import deployed
 from relay.database.schema.migrate import migrate
 from relay.local.sandbox import Sandbox
 from tests.support import configuration
@@ -102,9 +102,7 @@ async def _replicas(
         served = dict(dsns)
         if case.is_pooled:
             served[configuration.SINGLE] = stack.enter_context(pgbouncer(sandbox, first))
-        folder = Path(tempfile.mkdtemp(dir=sandbox.path))
-        installation = await stack.enter_async_context(Installation(sandbox, folder, first, fresh=True))
-        installation.usual = {}
+        installation = await stack.enter_async_context(deployed(sandbox, first))
         installation.environment["ENDPOINT_KEY"] = endpoints.KEY
         _configure(installation, case, served, url, notify=notify)
         await installation.succeed("sync")

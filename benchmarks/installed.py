@@ -1,8 +1,10 @@
-"""The kit's installation as a benchmark needs it: default settings, real interpreters, and a log of errors only."""
+"""The installation that a benchmark measures."""
 
 import sys
+import tempfile
 from collections.abc import AsyncIterator, Mapping
 from contextlib import asynccontextmanager
+from pathlib import Path
 
 import psycopg
 
@@ -11,9 +13,18 @@ from relay.database.schema.migrate import migrate
 from relay.local.sandbox import Sandbox
 from tests.support.installation import Installation, Replica
 from tests.support.postgres import Postgres
+from tests.support.releases import installation_of
 from tests.support.waiting import eventually
 
 _SESSIONS = "SELECT count(*) FROM pg_stat_activity WHERE application_name LIKE 'relay %' AND datname = current_catalog"
+
+
+def deployed(sandbox: Sandbox, dsn: str = "", *, release: str | None = None) -> Installation:
+    """This tree or the commit of a `release`, as a user runs it: with default settings, and in real interpreters."""
+    folder = Path(tempfile.mkdtemp(dir=sandbox.path))
+    made = installation_of(release, sandbox, folder, dsn) if release else Installation(sandbox, folder, dsn, fresh=True)
+    made.usual = {}
+    return made
 
 
 async def migrated(postgres: Postgres, database: str) -> str:
@@ -25,10 +36,8 @@ async def migrated(postgres: Postgres, database: str) -> str:
 
 @asynccontextmanager
 async def installed_on(sandbox: Sandbox, postgres: Postgres, database: str) -> AsyncIterator[Installation]:
-    """An installation with a new database on this server."""
-    folder = sandbox.path / f"installation-{database}"
-    folder.mkdir()
-    async with Installation(sandbox, folder, await migrated(postgres, database), fresh=True) as installation:
+    """An installation with a new database on this server. Its replicas log only errors."""
+    async with deployed(sandbox, await migrated(postgres, database)) as installation:
         installation.usual = {"log": {"level": "error"}}
         yield installation
 
@@ -36,7 +45,7 @@ async def installed_on(sandbox: Sandbox, postgres: Postgres, database: str) -> A
 @asynccontextmanager
 async def installed(options: Mapping[str, str] | None = None) -> AsyncIterator[Installation]:
     """An installation on a server of its own, which waits for the disk unless `options` say otherwise."""
-    with Sandbox() as sandbox, Postgres(sandbox, tcp=True, options=options or {}) as postgres:
+    with Sandbox() as sandbox, Postgres(sandbox, tcp=True, options=options) as postgres:
         async with installed_on(sandbox, postgres, "bench") as installation:
             yield installation
 

@@ -12,7 +12,7 @@ from psycopg.conninfo import make_conninfo
 
 from benchmarks.databases.ledger import DatabaseLedger
 from benchmarks.databases.plan import SLOTS
-from benchmarks.deployed import deployed
+from benchmarks.installed import deployed
 from benchmarks.jobs import NAME
 from benchmarks.ledger import Job
 from relay.local.sandbox import Sandbox

@@ -16,7 +16,7 @@ from psycopg.conninfo import make_conninfo
 
 from benchmarks.databases.ledger import DatabaseLedger
 from benchmarks.databases.plan import SLOTS
-from benchmarks.deployed import deployed
+from benchmarks.installed import deployed
 from benchmarks.jobs import NAME
 from benchmarks.ledger import Job
 from benchmarks.sleep.plan import POOL_SIZE, REPLICAS, SLEEP_AFTER_S, Plan

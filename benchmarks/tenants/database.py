@@ -7,7 +7,7 @@ from itertools import count
 
 from psycopg import AsyncConnection
 
-from benchmarks.deployed import deployed
+from benchmarks.installed import deployed
 from benchmarks.ledger import Job
 from benchmarks.tenants.ledger import TenantLedger, job_at, secret_of
 from benchmarks.tenants.receivers import Receivers
