@@ -1,0 +1,36 @@
+# Targets that the pages of earlier releases name. Each prints its successor and fails, so that no script takes it for a
+# check that has passed.
+PYTEST := .venv/bin/pytest
+
+SCENARIOS := capacity capture chaos crowd failover faults fleet fuzz harmless histories incident replay rollout soak
+$(SCENARIOS): SUCCESSOR = $(PYTEST) tests/stress/$@ [--seed N] [--length long]
+
+SHIPPED := browser cluster
+$(SHIPPED): SUCCESSOR = $(PYTEST) tests/release/$@ [--length long]
+
+PARTS := bare identity matrix model pooled test-long test-timed versions
+$(PARTS): SUCCESSOR = make nightly ONLY=$(patsubst test-%,%,$@)
+
+BENCHMARKS := backlog commits databases hanging https kept lanes latest pages portal-pages profile rate retain sleep \
+	snapshot tenants tracing
+$(BENCHMARKS): SUCCESSOR = make measure NAME=$@
+
+GENERATORS := recording screenshots surfaces
+$(GENERATORS): SUCCESSOR = make generate ONLY=$@
+
+OTHERS := bodies catalog chart-test docs held help-all identity-cost image-test package-test producers receivers \
+	resources sample transport troubles
+catalog docs: SUCCESSOR = make generate
+chart-test image-test package-test: SUCCESSOR = $(PYTEST) tests/release/$(@:-test=)
+producers receivers: SUCCESSOR = $(PYTEST) tests/release/languages
+resources: SUCCESSOR = $(PYTEST) tests/stress/faults
+sample: SUCCESSOR = $(PYTEST) tests/stress/limits -k sample
+held: SUCCESSOR = make measure NAME=recurring
+identity-cost: SUCCESSOR = make measure NAME=identity
+bodies transport troubles: SUCCESSOR = make measure
+help-all: SUCCESSOR = make help
+
+FORMER := $(SCENARIOS) $(SHIPPED) $(PARTS) $(BENCHMARKS) $(GENERATORS) $(OTHERS)
+.PHONY: $(FORMER)
+$(FORMER):
+	@echo 'make $@ has been replaced by: $(SUCCESSOR)' >&2; exit 2
