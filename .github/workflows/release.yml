@@ -1,4 +1,4 @@
-# Publishes a tag such as v1.0.0. CONTRIBUTING.md has the steps before it, and what the repository must have set up.
+# Publishes a tag such as v1.0.0. docs/contribute/recipes.md has the steps before it, and the set-up that it needs.
 name: Release
 
 on:

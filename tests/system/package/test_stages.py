@@ -1,4 +1,4 @@
-"""The stages of `.ci/run`, `make nightly` and `make extended`, tried with small commands."""
+"""The stages of `.ci/run` and `make nightly`, tried with small commands."""
 
 import os
 import re

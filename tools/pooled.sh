@@ -1,0 +1,15 @@
+#!/usr/bin/env bash
+# Runs the tests of replicas and of their statements through a pooler in transaction mode.
+set -euo pipefail
+cd "$(dirname "$0")/.."
+
+through() { # POOLER ARGUMENT...
+    RELAY_TEST_POOLER=$1 .venv/bin/pytest -n 4 -m 'not timed' "${@:2}"
+}
+
+# PgBouncer, with a LISTEN that bypasses it.
+through listen tests/promises tests/system/runtime \
+    tests/integration/{database,engine,discards,replay,databases,maintenance} --ignore tests/integration/engine/loops
+# PgBouncer alone. The tests of statements hear no NOTIFY anyway, so they are not repeated.
+through poll tests/promises tests/system/runtime
+through pgpool tests/promises/test_5_byte_for_byte.py tests/system/runtime/test_delivery.py tests/integration/engine/test_settle.py
