@@ -161,4 +161,5 @@ nav:
   - Maintain:
       - ARCHITECTURE.md
       - CONTRIBUTING.md
+      - docs/contribute/
       - docs/design/
