@@ -22,7 +22,7 @@ SHORT_PATH = (
 )
 GENERATED = tuple(f"docs/reference/{name}.md" for name in ("cli", "configuration", "log", "metrics"))
 # charts/relay/README.md is generated.
-OUTSIDE = ("*.md", ".github/*.md", "schema/*.md", "producers/*/*.md", "receivers/*/*.md")
+OUTSIDE = ("*.md", ".github/*.md", "schema/*.md", "tests/*.md", "producers/*/*.md", "receivers/*/*.md")
 
 
 @dataclass(frozen=True)

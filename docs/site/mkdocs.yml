@@ -161,5 +161,6 @@ nav:
   - Maintain:
       - ARCHITECTURE.md
       - CONTRIBUTING.md
-      - docs/contribute/
+      - RECIPES.md
+      - tests/README.md
       - docs/design/

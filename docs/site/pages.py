@@ -10,7 +10,7 @@ from mkdocs.structure.files import File, Files
 
 ROOT = Path(__file__).parents[2]
 PATTERNS = ("*.md", "docs/**/*.md", "docs/images/*", "schema/*.md", "schema/*.sql", "charts/*/*.md",
-            "charts/*/rules/*", "charts/*/dashboards/*", "relay/engine/__init__.py")  # fmt: skip
+            "charts/*/rules/*", "tests/*.md", "charts/*/dashboards/*", "relay/engine/__init__.py")  # fmt: skip
 
 
 def on_config(config: MkDocsConfig) -> MkDocsConfig:
