@@ -106,7 +106,7 @@ async def running(
                 installation.usual = {}
                 installation.configure(_each(urls), **groups)
                 limited = f"ulimit -Sn 1024 && ulimit -Hn {hard_limit} && exec"
-                replica = await installation.spawn(shell=limited)  # noqa: S604 - our own command
+                replica = await installation.spawn(shell=limited)
                 await replica.event("replica_started")
                 yield Traffic(destinations, connection, arrivals, replica)
 
