@@ -1,13 +1,8 @@
 """Runs `relay` as an operator does: in its own process, with a configuration file and a real database."""
 
-import json
 import os
-import pty
-import re
-from collections.abc import AsyncIterator, Awaitable, Callable, Coroutine, Sequence
-from dataclasses import dataclass
+from collections.abc import AsyncIterator
 from pathlib import Path
-from typing import Any
 
 import psycopg
 import pytest
@@ -17,51 +12,10 @@ from relay.database.connection.pool import Database
 from relay.engine.fleet.store import Fleet
 from relay.model.destination import Destination
 from relay.model.served import ServedDestinations
+from tests.integration.cli.jobs import Insert
+from tests.integration.cli.running import CONFIGURATION, SECRETS, Relay, Result
 from tests.support.command import run_relay as run_command
-from tests.support.table import Connection, rows
-
-# `run_relay` fails if `relay` prints one of these.
-SECRETS = {"SIGNING": "whsec_" + "c2VjcmV0" * 4, "BEARER": "Bearer hunter2-bearer"}
-
-CONFIGURATION = """
-destinations:
-  billing:
-    url: http://127.0.0.1:9/hook?token=hunter2-url
-    topics: [order.paid]
-    secrets: [{env: SIGNING}]
-    headers: {Authorization: {env: BEARER}}
-    retry: {max_attempts: 12}
-  search:
-    url: http://127.0.0.1:9/events
-    topics: ["*"]
-    signed: false
-    on_dead: skip
-    key_suffix: search
-"""
-
-
-@dataclass(frozen=True)
-class Result:
-    """The exit code and the output of a process."""
-
-    code: int
-    out: str
-    err: str
-
-    @property
-    def json(self) -> Any:
-        """The only line on standard output, parsed as JSON."""
-        [line] = self.out.splitlines()
-        return json.loads(line)
-
-    @property
-    def lines(self) -> list[Any]:
-        """Every line on standard output, parsed as JSON."""
-        return [json.loads(line) for line in self.out.splitlines()]
-
-
-Relay = Callable[..., Coroutine[Any, Any, Result]]
-Insert = Callable[..., Awaitable[int]]
+from tests.support.table import Connection
 
 
 @pytest.fixture
@@ -70,11 +24,6 @@ def configured(tmp_path: Path) -> Path:
     file = tmp_path / "relay.yaml"
     file.write_text(CONFIGURATION)
     return file
-
-
-def configure(file: Path, old: str = "", new: str = "", more: str = "") -> None:
-    """Writes the default configuration with `old` replaced by `new`, and `more` appended."""
-    file.write_text((CONFIGURATION.replace(old, new) if old else CONFIGURATION) + more)
 
 
 @pytest.fixture
@@ -104,17 +53,6 @@ def relay(run_relay: Relay, configured: Path, database: str) -> Relay:
     return run
 
 
-async def run_and_answer(answer: str, *arguments: str, database: str, configured: Path) -> tuple[int | None, str, str]:
-    """Runs `relay` on a terminal and answers its question; returns the exit code, stdout and stderr."""
-    ours, theirs = pty.openpty()
-    variables = {"PATH": os.environ["PATH"], "RELAY_DATABASE_DSN": database, "RELAY_CONFIG": str(configured)}
-    os.write(ours, f"{answer}\n".encode())
-    result = await run_command(arguments, SECRETS | variables, configured.parent, stdin=theirs)
-    os.close(ours)
-    os.close(theirs)
-    return result
-
-
 @pytest.fixture
 def insert(connection: Connection) -> Insert:
     """Inserts a job and returns its id. `columns` are then set to SQL expressions, such as `run_at="now()"`."""
@@ -140,38 +78,6 @@ def insert(connection: Connection) -> Insert:
     return insert_job
 
 
-RUNNING = {"status": "'running'", "claims": "1", "attempts": "1", "locked_by": "'r1-0badcafe 1f'",
-           "locked_until": "now() + interval '45 s'"}  # fmt: skip
-DEAD = {"status": "'dead'", "claims": "12", "attempts": "12", "finished_at": "'2026-01-02 03:04:05+00'"}
-DONE = {"status": "'done'", "claims": "2", "attempts": "2", "finished_at": "'2026-01-02 03:04:05+00'",
-        "holds_lane": "false"}  # fmt: skip
-
-
-TRACE = "4bf92f3577b34da6a3ce929d0e0e4736"
-
-
-async def fail(connection: Connection, job_id: int, detail: str, *, claim: int = 1, response: bytes = b"") -> None:
-    """Records a failed attempt of a job."""
-    await connection.execute(
-        "INSERT INTO outbox.attempt (job_id, claim, attempt, replica, error_class, detail, status, duration_s,"
-        " response, trace_id) VALUES (%s, %s, %s, 'r1-0badcafe', 'status', %s, 503, 0.25, %s, %s)",
-        (job_id, claim, claim, detail, response, TRACE),
-    )
-
-
-async def status_of(connection: Connection, *ids: int) -> list[str]:
-    """Returns the statuses of these jobs, ordered by id."""
-    found = await rows(connection, "SELECT status FROM outbox.job WHERE id = ANY (%s) ORDER BY id", list(ids))
-    return [row[0] for row in found]
-
-
-def expected_report(operation: str, **numbers: object) -> dict[str, object]:
-    """Returns the JSON report of a redrive, discard or cancellation, with 0 for every number that is not given."""
-    counts = ("matched", "changed", "marked", "refused", "overtaken", "left", "past_expiry", "timers")
-    zeros = dict.fromkeys(counts, 0)
-    return {"verb": operation, "dry_run": False, **zeros, "destinations": {}, "reasons": [], **numbers}
-
-
 @pytest.fixture
 async def replica(database: str, _beats: None) -> AsyncIterator[str]:
     """The name of a live replica of billing and search, which started 90 min ago."""
@@ -181,17 +87,3 @@ async def replica(database: str, _beats: None) -> AsyncIterator[str]:
         async with await psycopg.AsyncConnection.connect(database, autocommit=True) as connection:
             await connection.execute("UPDATE outbox.replica SET started_at = started_at - interval '90 min'")
         yield "r1-0badcafe"
-
-
-def words(lines: Sequence[str], first: str) -> list[str]:
-    """Returns the words of the only line that begins with `first`."""
-    [line] = [line for line in lines if line.startswith(first)]
-    return line.split()
-
-
-def cells(text: str, first: str, head: str = "DESTINATION") -> dict[str, str]:
-    """Returns by column the row that begins with the cell `first`, in the table whose first column is `head`."""
-    [table] = [each for each in text.split("\n\n") if each.startswith(f"{head}  ")]
-    names, *others = (re.split("  +", line) for line in table.splitlines())
-    [row] = [each for each in others if each[0] == first]
-    return dict(zip(names, row, strict=False))

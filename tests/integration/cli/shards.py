@@ -9,7 +9,7 @@ import psycopg
 import pytest
 from psycopg.conninfo import conninfo_to_dict, make_conninfo
 
-from tests.integration.cli.conftest import CONFIGURATION, SECRETS, Relay, Result
+from tests.integration.cli.running import CONFIGURATION, SECRETS, Relay, Result
 from tests.support.configuration import referred, serving
 from tests.support.databases import copy_of
 from tests.support.endpoints.installation import KEY, SECTION

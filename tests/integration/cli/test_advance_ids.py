@@ -9,7 +9,8 @@ import pytest
 
 import outbox_receiver
 from relay.database.statements import SQL
-from tests.integration.cli.conftest import Insert, Relay
+from tests.integration.cli.jobs import Insert
+from tests.integration.cli.running import Relay
 from tests.support.pages import snippet
 from tests.support.table import Connection, rows
 from tests.support.waiting import eventually

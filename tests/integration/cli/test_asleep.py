@@ -4,7 +4,9 @@ from pathlib import Path
 
 import pytest
 
-from tests.integration.cli.conftest import Insert, Relay, Result, cells, configure
+from tests.integration.cli.jobs import Insert
+from tests.integration.cli.output import cells, found
+from tests.integration.cli.running import Relay, configure
 from tests.integration.cli.shards import VISIT, Shards, _second, dsns, query, shards
 from tests.support.databases import dbname
 from tests.support.table import Connection
@@ -14,10 +16,6 @@ __all__ = ["_second", "dsns", "shards"]  # fixtures
 AUDIT = "  audit: {url: 'http://127.0.0.1:9/audit', topics: ['*'], signed: false}\n"
 WAITS = "waits for the next visit, or a wake request"
 STOPPED_S = 631
-
-
-def found(result: Result, subject: str) -> list[tuple[str, str]]:
-    return [(each["level"], each["sentence"]) for each in result.lines if each["subject"] == subject]
 
 
 async def test_status_says_that_it_sleeps_and_when_it_was_seen(relay: Relay, connection: Connection, insert: Insert):

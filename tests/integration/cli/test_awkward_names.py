@@ -2,7 +2,7 @@
 
 import pytest
 
-from tests.integration.cli.conftest import Relay
+from tests.integration.cli.running import Relay
 from tests.integration.cli.shards import Shards, _second, add_job, dsns, query, shards
 from tests.support.schema.captured import Shop, shop, shop_dsn
 

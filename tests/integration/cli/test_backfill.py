@@ -5,7 +5,8 @@ import re
 import pytest
 
 from relay.database.statements import SQL
-from tests.integration.cli.conftest import DONE, Insert, Relay
+from tests.integration.cli.jobs import DONE, Insert
+from tests.integration.cli.running import Relay
 from tests.support.table import Connection, rows
 
 

@@ -19,7 +19,9 @@ from relay.operator.status.snapshot import DestinationStatus, status
 from relay.operator.status.traffic import traffic
 from relay.telemetry.tally import Tally
 from relay.web.admin import chart
-from tests.integration.cli.conftest import DEAD, DONE, RUNNING, Insert, Relay, cells, fail
+from tests.integration.cli.jobs import DEAD, DONE, RUNNING, Insert, fail
+from tests.integration.cli.output import cells
+from tests.integration.cli.running import Relay
 from tests.support.table import Connection, rows
 
 YESTERDAY = "now() - interval '1 d'"

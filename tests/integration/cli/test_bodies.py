@@ -10,7 +10,7 @@ from relay.database.connection.pool import Database
 from relay.database.statements import SQL
 from relay.operator.jobs.selection import Selection
 from relay.operator.trials.request_trial import try_requests
-from tests.integration.cli.conftest import DEAD
+from tests.integration.cli.jobs import DEAD
 from tests.support.databases import run
 from tests.support.table import rows
 

@@ -5,42 +5,20 @@ import shlex
 from typing import get_args, get_type_hints
 
 import pytest
-from psycopg.conninfo import conninfo_to_dict, make_conninfo
+from psycopg.conninfo import conninfo_to_dict
 
 from relay.config import load
 from relay.model.captures import CaptureProblem
-from tests.integration.cli.conftest import SECRETS, Relay
+from tests.integration.cli.captures import OWNER, RESET, run
+from tests.integration.cli.running import Relay
 from tests.integration.cli.shards import Shards, _second, dsns, query, shards
-from tests.integration.schema.test_capture_tools import SWAP
+from tests.integration.schema.captures import SWAP
 from tests.support.pages import inline_code, snippet, table, text
 from tests.support.schema.captured import Shop, one, shop, shop_dsn
 
-__all__ = ["_second", "dsns", "shards", "shop", "shop_dsn"]  # fixtures
+__all__ = ["_second", "dsns", "run", "shards", "shop", "shop_dsn"]  # fixtures
 
 PAGE = "docs/operate/captures.md"
-OWNER = ("--user", "capture_owner")
-RESET = """
-TRUNCATE outbox.destination, outbox.snapshot, outbox.topic;
-INSERT INTO outbox.destination (name, topics) VALUES ('search', '{*}'), ('billing', '{order.paid}');
-DO $$ BEGIN
-    EXECUTE format('ALTER ROLE capture_owner IN DATABASE %I SET search_path = app', current_database());
-    IF to_regrole('capture_reader') IS NULL THEN
-        CREATE ROLE capture_reader LOGIN IN ROLE outbox_reader;
-    END IF;
-END $$
-"""
-
-
-@pytest.fixture
-def run(run_relay: Relay, configured, shop: Shop) -> Relay:
-    """Runs `relay` on the shop, where `search` subscribes to every topic."""
-    shop.admin.execute(RESET)
-
-    async def run(*arguments, user=None):
-        dsn = make_conninfo(shop.dsn, user=user)
-        return await run_relay(*arguments, RELAY_DATABASE_DSN=dsn, RELAY_CONFIG=str(configured), **SECRETS)
-
-    return run
 
 
 async def findings(run: Relay):

@@ -7,16 +7,14 @@ import signal
 import psycopg
 import pytest
 
-from tests.integration.cli.conftest import SECRETS, Relay
-from tests.integration.cli.test_capture import OWNER, run
+from tests.integration.cli.captures import DELIVER, SNAPSHOT, fill, run
+from tests.integration.cli.running import SECRETS, Relay
 from tests.support.command import start_relay
 from tests.support.schema.captured import Shop, one, shop, shop_dsn
 from tests.support.waiting import eventually
 
 __all__ = ["run", "shop", "shop_dsn"]  # fixtures
 
-SNAPSHOT = ("capture", "snapshot", "orders", *OWNER)
-DELIVER = "UPDATE outbox.job SET status = 'done', holds_lane = false, claims = 1, finished_at = now()"
 PARTITIONED = """
 DROP TABLE orders;
 CREATE TABLE orders (id int, region text, v int, PRIMARY KEY (region, id)) PARTITION BY LIST (region);
@@ -31,11 +29,6 @@ CREATE FUNCTION app.wait() RETURNS trigger LANGUAGE plpgsql
     AS 'BEGIN PERFORM pg_advisory_xact_lock(1); RETURN NULL; END';
 CREATE TRIGGER wait AFTER INSERT ON outbox.job FOR EACH ROW EXECUTE FUNCTION app.wait()
 """
-
-
-def fill(shop: Shop, rows: int) -> None:
-    shop.owner.execute("INSERT INTO orders (status) SELECT 'old' FROM generate_series(1, %s)", (rows,))
-    shop.owner.execute("SELECT outbox.capture('orders')")
 
 
 def ids(shop: Shop) -> list[int]:

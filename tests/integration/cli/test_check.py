@@ -12,7 +12,7 @@ import pytest
 from psycopg import sql
 
 from relay.local.sandbox import Sandbox
-from tests.integration.cli.conftest import SECRETS, Relay, Result, configure
+from tests.integration.cli.running import SECRETS, Relay, Result, configure
 from tests.support.pooler import pgbouncer
 from tests.support.table import Connection, rows
 

@@ -4,7 +4,7 @@ import json
 
 import pytest
 
-from tests.integration.cli.conftest import Result, configure
+from tests.integration.cli.running import Result, configure
 from tests.integration.cli.shards import AWAY, Shards, _second, add_job, dsns, shards
 from tests.support.databases import dbname
 

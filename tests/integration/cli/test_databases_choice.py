@@ -4,9 +4,9 @@ import click
 import pytest
 
 from relay.cli.main import main
-from tests.integration.cli.conftest import Relay
+from tests.integration.cli.running import Relay
 from tests.integration.cli.shards import AWAY, Shards, _second, add_job, dsns, query, shards
-from tests.integration.cli.test_manual import commands
+from tests.integration.cli.verbs import commands
 from tests.support.databases import dbname
 from tests.support.pages import inline_code, table
 

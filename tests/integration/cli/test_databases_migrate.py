@@ -7,7 +7,7 @@ import psycopg
 from psycopg.conninfo import make_conninfo
 
 from relay.local.sandbox import Sandbox
-from tests.integration.cli.conftest import Result
+from tests.integration.cli.running import Result
 from tests.integration.cli.shards import Shards, query, shards
 from tests.support.majors import binaries
 from tests.support.postgres import Postgres

@@ -4,7 +4,8 @@ import asyncio
 import json
 import signal
 
-from tests.integration.cli.conftest import SECRETS, cells
+from tests.integration.cli.output import cells
+from tests.integration.cli.running import SECRETS
 from tests.integration.cli.shards import AWAY, Shards, _second, add_job, dsns, query, shards
 from tests.support.command import start_relay
 from tests.support.databases import silent_server

@@ -9,7 +9,8 @@ import pytest_asyncio
 from relay.database.connection.pool import Database
 from relay.operator.bulk.dead_letters import DeadLetters
 from relay.operator.jobs.selection import Selection
-from tests.integration.cli.conftest import DEAD, DONE, Insert, Relay, fail
+from tests.integration.cli.jobs import DEAD, DONE, Insert, fail
+from tests.integration.cli.running import Relay
 from tests.support.table import Connection, rows
 
 SKIPPED = {**DEAD, "holds_lane": "false"}

@@ -2,7 +2,8 @@
 
 from relay.database.connection.pool import Database
 from relay.maintenance.deletion import retain_attempts
-from tests.integration.cli.conftest import DEAD, DONE, Insert, Relay, fail, status_of
+from tests.integration.cli.jobs import DEAD, DONE, Insert, fail, status_of
+from tests.integration.cli.running import Relay
 from tests.support.table import Connection, rows
 
 FREE = {**DEAD, "holds_lane": "false"}

@@ -11,17 +11,8 @@ from relay.database.connection.pool import Database
 from relay.database.statements import SQL
 from relay.operator.bulk.dead_letters import DeadLetters
 from relay.operator.jobs.selection import Selection
-from tests.integration.cli.conftest import (
-    DEAD,
-    DONE,
-    RUNNING,
-    Insert,
-    Relay,
-    expected_report,
-    fail,
-    run_and_answer,
-    status_of,
-)
+from tests.integration.cli.jobs import DEAD, DONE, RUNNING, Insert, fail, status_of
+from tests.integration.cli.output import expected_report
 from tests.integration.cli.races import (
     CHANGING_HOLDER,
     NO_LOCK,
@@ -30,6 +21,7 @@ from tests.integration.cli.races import (
     pause_discards,
     settle_without_commit,
 )
+from tests.integration.cli.running import Relay, run_and_answer
 from tests.support.table import Connection, rows
 from tests.support.waiting import PATIENCE_S, eventually
 

@@ -12,7 +12,7 @@ from relay.database.connection.pool import Database
 from relay.local.sandbox import Sandbox
 from relay.operator.bulk.dead_letters import DeadLetters
 from relay.operator.jobs.selection import Selection
-from tests.integration.cli.conftest import Insert
+from tests.integration.cli.jobs import Insert
 from tests.support.installation import Installation
 from tests.support.receiver import Arrival, Receiver
 from tests.support.table import Connection, rows

@@ -2,7 +2,7 @@
 
 import pytest
 
-from tests.integration.cli.conftest import Relay
+from tests.integration.cli.running import Relay
 from tests.support.engine.fleets import disagree
 from tests.support.table import Connection, rows
 from tests.support.waiting import eventually

@@ -9,7 +9,8 @@ from psycopg.conninfo import make_conninfo
 
 from relay.database.statements import SQL
 from relay.model.fleet import ALIVE_S
-from tests.integration.cli.conftest import DONE, Insert, Relay, Result
+from tests.integration.cli.jobs import DONE, Insert
+from tests.integration.cli.running import Relay, Result
 from tests.integration.cli.shards import VISIT
 from tests.support.table import Connection, rows
 

@@ -18,7 +18,7 @@ from relay.operator.bulk.erasure import Erasure
 from relay.operator.bulk.retries import Retries
 from relay.operator.jobs.selection import Selection
 from relay.operator.operations.report import Report
-from tests.integration.cli.test_search import INDEX
+from tests.integration.cli.jobs import ENTITY_INDEX
 from tests.support.table import Connection
 
 # Every kind of job at two destinations, in an order of ids that no index has.
@@ -81,7 +81,7 @@ async def test_with_the_documented_index_an_erasure_reads_only_its_entity(
     database: str, connection: Connection, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr("relay.operator.bulk.erasure._WIDTH", 10)
-    await connection.execute(INDEX.encode())
+    await connection.execute(ENTITY_INDEX.encode())
     async with Watched(database, name="test", pool_size=1) as pool:
         pool.sent = Counter()
         report = await Erasure(pool, actor="Ada").erase(Selection(entity_key="ada"), discard=True, why="asked")

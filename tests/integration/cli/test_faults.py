@@ -14,7 +14,7 @@ from psycopg.conninfo import make_conninfo
 from relay.database.connection.faults import UNAVAILABLE, explained
 from relay.database.connection.pool import Database
 from relay.errors import DatabaseUnavailableError, SchemaError
-from tests.integration.cli.conftest import SECRETS, Relay, configure
+from tests.integration.cli.running import SECRETS, Relay, configure
 from tests.support.table import Connection
 
 NEEDS_DATABASE = [

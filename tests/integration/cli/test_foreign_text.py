@@ -1,6 +1,7 @@
 """Text of producers, receivers and operators cannot steer a terminal, in text or in JSON."""
 
-from tests.integration.cli.conftest import DEAD, Insert, Relay, fail
+from tests.integration.cli.jobs import DEAD, Insert, fail
+from tests.integration.cli.running import Relay
 from tests.support.table import Connection
 
 # A control sequence introducer, a right-to-left override, a line separator, and a delete.

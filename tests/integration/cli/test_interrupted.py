@@ -8,8 +8,9 @@ from pathlib import Path
 import psycopg
 import pytest
 
-from tests.integration.cli.conftest import SECRETS, Insert, Relay
+from tests.integration.cli.jobs import Insert
 from tests.integration.cli.races import blocks_another
+from tests.integration.cli.running import SECRETS, Relay
 from tests.support.command import Started, start_relay
 from tests.support.table import Connection, rows
 from tests.support.waiting import eventually

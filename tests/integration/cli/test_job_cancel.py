@@ -13,8 +13,9 @@ from relay.database.connection.pool import Database
 from relay.database.statements import SQL
 from relay.errors import LaneContentionError
 from relay.operator.jobs.single import Jobs
-from tests.integration.cli.conftest import DEAD, DONE, RUNNING, Insert, Relay, fail, status_of
+from tests.integration.cli.jobs import DEAD, DONE, RUNNING, Insert, fail, status_of
 from tests.integration.cli.races import CHANGING_HOLDER, blocks_another, settle, settle_lanes
+from tests.integration.cli.running import Relay
 from tests.support.table import Connection, rows
 from tests.support.waiting import eventually
 

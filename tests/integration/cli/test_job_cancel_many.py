@@ -1,25 +1,15 @@
 """`relay job cancel` with filters: which jobs it cancels, and what happens to their lanes."""
 
 from pathlib import Path
-from typing import Any
 
 import pytest
 
-from relay.database.connection.pool import Database
-from relay.database.row import Row
-from relay.database.statements import Parameters
 from relay.operator.bulk.cancellation import WaitingJobs
 from relay.operator.jobs.selection import Selection
-from tests.integration.cli.conftest import (
-    DEAD,
-    DONE,
-    RUNNING,
-    Insert,
-    Relay,
-    expected_report,
-    run_and_answer,
-    status_of,
-)
+from tests.integration.cli.jobs import DEAD, DONE, RUNNING, Insert, status_of
+from tests.integration.cli.output import expected_report
+from tests.integration.cli.running import Relay, run_and_answer
+from tests.integration.paging import SmallPages
 from tests.support.table import Connection, rows
 
 BLOCKED = {"status": "'blocked'"}
@@ -79,14 +69,6 @@ async def test_a_job_is_cancelled_if_every_filter_matches(
     names = {id_: kind for kind, id_ in jobs.items()}
     expected = "bca" if "--limit" in arguments else kinds
     assert {names[row[0]] for row in cancelled} == set(expected)
-
-
-class SmallPages(Database):
-    """Reads two rows per statement wherever a statement has a width."""
-
-    async def transact(self, *statements: tuple[str, Parameters], **options: Any) -> list[list[Row]]:
-        narrowed = [(name, {**given, "width": 2} if "width" in given else given) for name, given in statements]
-        return await super().transact(*narrowed, **options)
 
 
 async def test_paging_with_small_pages_misses_no_job(connection: Connection, database: str) -> None:

@@ -7,21 +7,10 @@ from typing import get_args
 import psycopg
 import pytest
 
-from relay.database.statements import Parameters
-from tests.integration.database.test_plans import named_indexes
-from tests.support.engine.plan import Mode, Planner, Statistics, buffers, indexes, nodes, scanned
+from tests.integration.plans.cancel import PLANS
+from tests.support.engine.plan import Mode, Planner, Statistics, buffers, indexes, named_indexes, nodes, scanned
 from tests.support.postgres import Postgres
 
-FILTERS: Parameters = dict.fromkeys(("destination", "tenant", "topic", "entity_key", "since", "until"))
-AUDIT: Parameters = {"verb": "cancel", "actor": "test", "why": None}
-PLANS: dict[str, tuple[str, Parameters, str]] = {
-    "running": ("count_running", {**FILTERS, "destination": "billing", "cap": 1000}, "job_running"),
-    "discard": (
-        "discard",
-        {"ids": [*range(1, 101)], "destinations": ["billing"] * 100, "statuses": ["pending"], **AUDIT},
-        "job_pkey",
-    ),
-}  # fmt: skip
 # Pages for each of 100 jobs, as in tests/integration/cli/test_dead_plans.py.
 MOST = 100 * 60
 

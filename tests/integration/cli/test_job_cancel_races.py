@@ -11,7 +11,7 @@ from relay.database.statements import SQL
 from relay.operator.bulk.cancellation import WaitingJobs
 from relay.operator.jobs.selection import Selection
 from relay.operator.jobs.single import Jobs
-from tests.integration.cli.conftest import RUNNING, Insert, status_of
+from tests.integration.cli.jobs import RUNNING, Insert, status_of
 from tests.integration.cli.races import NO_LOCK, blocks_another, is_waiting, pause_discards, settle_without_commit
 from tests.support.table import Connection, rows
 from tests.support.waiting import eventually

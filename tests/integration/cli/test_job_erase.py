@@ -3,8 +3,9 @@
 from relay.database.connection.pool import Database
 from relay.operator.bulk.erasure import Erasure
 from relay.operator.jobs.selection import Selection
-from tests.integration.cli.conftest import DEAD, DONE, RUNNING, Insert, Relay, fail, status_of
-from tests.integration.cli.test_job_cancel_many import SmallPages
+from tests.integration.cli.jobs import DEAD, DONE, RUNNING, Insert, fail, status_of
+from tests.integration.cli.running import Relay
+from tests.integration.paging import SmallPages
 from tests.support.table import Connection, rows
 
 ADA = {"entity_key": "ada@example.com", "payload": '"ada@example.com"'}

@@ -3,7 +3,7 @@
 import base64
 import json
 import re
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator
 from contextlib import closing
 from datetime import timedelta
 from functools import partial
@@ -13,15 +13,14 @@ import psycopg
 import pytest
 
 from relay.database.connection.pool import Database
-from relay.database.statements import Parameters
 from relay.operator.jobs import listing
 from relay.operator.jobs.listing import STATUSES, list_jobs, parse_cursor
-from relay.operator.jobs.selection import IndexPosition, Selection
-from tests.integration.cli.conftest import DEAD, DONE, RUNNING, Insert, Relay, fail
-from tests.integration.cli.test_dead_plans import NOTHING
-from tests.integration.cli.test_job_cancel_many import SmallPages
-from tests.integration.database.test_plans import named_indexes
-from tests.support.engine.plan import Mode, Planner, Statistics, buffers, indexes, nodes, scanned
+from relay.operator.jobs.selection import Selection
+from tests.integration.cli.jobs import DEAD, DONE, RUNNING, Insert, fail
+from tests.integration.cli.running import Relay
+from tests.integration.paging import SmallPages
+from tests.integration.plans.lists import INDEX, PLANS
+from tests.support.engine.plan import Mode, Planner, Statistics, buffers, indexes, named_indexes, nodes, scanned
 from tests.support.postgres import Postgres
 from tests.support.table import Connection
 
@@ -175,22 +174,6 @@ async def test_a_time_range_is_found_without_reading_what_lies_outside(database:
         oldest = await list_jobs(pool, selection, most=2, sort="oldest")
     assert [each.id for each in newest.jobs] == expected[:-3:-1]
     assert [each.id for each in oldest.jobs] == expected[:2]
-
-
-FILTERS: Parameters = {**NOTHING, "status": None, "due": None, "by_end": False, "counting": False, "ids": [],
-                       "by_tenant": False, "without_endpoints": False, "most": 100, "width": 100}  # fmt: skip
-START = {"newest": 2**62}
-INDEX = {"newest": "job_pkey", "oldest": "job_pkey", "due": "job_due", "lanes": "job_lane", "dead": "job_dead",
-         "unrouted": "job_unrouted", "running": "job_running", "ids": "job_pkey"}  # fmt: skip
-PLANS: Mapping[str, tuple[str, Parameters]] = {
-    walk: ("jobs", {**FILTERS, "walk": walk, **IndexPosition(START.get(walk, 0), "", "")._asdict(),
-                    "ids": [*range(1, 101)] if walk == "ids" else []})
-    for walk in INDEX
-} | {
-    "count": ("copy_facts", {"cap": 100}),
-    "time": ("id_at", {"at": "2026-01-01"}),
-    "tail": ("tail", {"since": "2026-01-01", "destination": None, "entity_key": None, "width": 100}),
-}  # fmt: skip
 
 
 @pytest.fixture(scope="module")

@@ -7,8 +7,10 @@ import pytest
 from relay.database.connection.pool import Database
 from relay.operator.bulk.retries import Retries
 from relay.operator.jobs.selection import Selection
-from tests.integration.cli.conftest import DEAD, RUNNING, Insert, Relay, expected_report, fail
-from tests.integration.cli.test_job_cancel_many import SmallPages
+from tests.integration.cli.jobs import DEAD, RUNNING, Insert, fail
+from tests.integration.cli.output import expected_report
+from tests.integration.cli.running import Relay
+from tests.integration.paging import SmallPages
 from tests.support.table import Connection, rows
 
 BACKOFF = {"attempts": "3", "claims": "4", "run_at": "now() + interval '5 h'"}

@@ -2,7 +2,8 @@
 
 from base64 import b64encode
 
-from tests.integration.cli.conftest import DEAD, DONE, RUNNING, TRACE, Insert, Relay, fail
+from tests.integration.cli.jobs import DEAD, DONE, RUNNING, TRACE, Insert, fail
+from tests.integration.cli.running import Relay
 from tests.support.table import Connection
 
 

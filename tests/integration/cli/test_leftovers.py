@@ -6,7 +6,7 @@ import re
 import psycopg
 import pytest
 
-from tests.integration.cli.conftest import Relay
+from tests.integration.cli.running import Relay
 from tests.support.table import Connection, rows, until
 
 INVALID = "SELECT indexrelid::regclass::text FROM pg_index WHERE NOT indisvalid ORDER BY 1"

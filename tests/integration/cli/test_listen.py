@@ -11,7 +11,7 @@ import click
 import pytest
 
 from relay.cli.main import main
-from tests.integration.cli.conftest import SECRETS, Relay
+from tests.integration.cli.running import SECRETS, Relay
 
 
 @pytest.mark.parametrize(

@@ -9,12 +9,10 @@ from relay.operator.bulk.erasure import Erasure
 from relay.operator.jobs.listing import count_jobs, list_jobs, parse_cursor
 from relay.operator.jobs.selection import Selection
 from relay.operator.replay.replays import Replays
-from tests.integration.cli.conftest import Relay
-from tests.integration.cli.test_job_cancel_many import SmallPages
+from tests.integration.cli.running import Relay
+from tests.integration.paging import BEGAN, SmallPages
 from tests.support.table import Connection, rows
 
-# How many hours ago the transaction of each job began, by id. The long ones are 7, 8, 12 and 16.
-BEGAN = [20, 19, 18, 17, 16, 15, 30, 30, 14, 13, 12, 17, 11, 10, 9, 17, 8, 7]
 FILL = """
     INSERT INTO outbox.job (destination, topic, payload, status, holds_lane, claims, created_at, finished_at)
     SELECT 'billing', 'order.paid', '{}', 'done', false, 1, now() - hours * interval '1 h',

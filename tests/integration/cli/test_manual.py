@@ -7,18 +7,9 @@ import click
 import pytest
 
 from relay.cli import main
-from tests.integration.cli.conftest import CONFIGURATION, Relay
+from tests.integration.cli.running import CONFIGURATION, Relay
+from tests.integration.cli.verbs import commands
 from tools.generators.manual import PAGE, manual
-
-
-def commands(group: click.Group, above: str = "relay") -> dict[str, click.Command]:
-    found: dict[str, click.Command] = {}
-    for name, command in group.commands.items():
-        if isinstance(command, click.Group):
-            found |= commands(command, f"{above} {name}")
-        else:
-            found[f"{above} {name}"] = command
-    return found
 
 
 def test_the_manual_is_up_to_date() -> None:

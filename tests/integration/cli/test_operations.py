@@ -3,7 +3,8 @@
 from pathlib import Path
 
 from relay.cli.runner import actor
-from tests.integration.cli.conftest import DEAD, Insert, Relay, configure
+from tests.integration.cli.jobs import DEAD, Insert
+from tests.integration.cli.running import Relay, configure
 from tests.support.table import Connection, rows
 
 

@@ -5,7 +5,8 @@ import re
 import pytest
 from aiohttp import web
 
-from tests.integration.cli.conftest import Insert, Relay
+from tests.integration.cli.jobs import Insert
+from tests.integration.cli.running import Relay
 from tests.support.installation import Installation
 from tests.support.receiver import Arrival, Receiver
 from tests.support.table import Connection, rows

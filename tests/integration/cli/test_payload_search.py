@@ -6,7 +6,8 @@ from relay.database.connection.pool import Database
 from relay.operator.jobs import listing
 from relay.operator.jobs.listing import list_jobs, parse_cursor
 from relay.operator.jobs.selection import Selection
-from tests.integration.cli.conftest import Insert, Relay
+from tests.integration.cli.jobs import Insert
+from tests.integration.cli.running import Relay
 
 
 async def test_jobs_are_found_by_a_json_path(relay: Relay, insert: Insert) -> None:

@@ -10,7 +10,7 @@ import pytest
 from aiohttp import web
 from standardwebhooks import Webhook
 
-from tests.integration.cli.conftest import SECRETS, Relay, configure
+from tests.integration.cli.running import SECRETS, Relay, configure
 from tests.integration.cli.shards import Shards, _second, dsns, shards
 from tests.support.receiver import Arrival, Receiver, status
 from tests.support.table import Connection, rows

@@ -9,8 +9,8 @@ import pytest
 from click.shell_completion import ShellComplete
 
 from relay.cli.main import main
-from tests.integration.cli.conftest import Relay
-from tests.integration.cli.test_manual import commands
+from tests.integration.cli.running import Relay
+from tests.integration.cli.verbs import commands
 from tests.support.program import environment_with
 
 _RELAY = "from relay.__main__ import main; main()"

@@ -2,7 +2,8 @@
 
 import pytest
 
-from tests.integration.cli.conftest import DEAD, DONE, Insert, Relay
+from tests.integration.cli.jobs import DEAD, DONE, Insert
+from tests.integration.cli.running import Relay
 
 DAY = ("--destination", "billing", "--since", "2026-01-02", "--until", "2026-01-02")
 SENTENCE = "from 2026-01-02 00:00:00Z to 2026-01-02 23:59:59Z"

@@ -3,7 +3,7 @@
 import pytest
 
 from relay import __version__
-from tests.integration.cli.conftest import DEAD
+from tests.integration.cli.jobs import DEAD
 from tests.support.receiver import status
 from tests.support.table import rows
 

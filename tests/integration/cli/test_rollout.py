@@ -5,7 +5,7 @@ import json
 from collections import Counter
 from pathlib import Path
 
-from tests.integration.cli.conftest import CONFIGURATION, Relay
+from tests.integration.cli.running import CONFIGURATION, Relay
 from tests.support.installation import Installation
 from tests.support.receiver import Receiver
 from tests.support.table import Connection, rows

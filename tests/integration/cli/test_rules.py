@@ -6,7 +6,8 @@ from relay.cli.job_output import attempt_text
 from relay.database.connection.pool import Database
 from relay.model.fleet import ALIVE_S
 from relay.operator.jobs.tail import newest
-from tests.integration.cli.conftest import DEAD, DONE, Insert, Relay, configure, fail, status_of
+from tests.integration.cli.jobs import DEAD, DONE, Insert, fail, status_of
+from tests.integration.cli.running import Relay, configure
 from tests.support.table import Connection, rows
 
 ENDED = {"status": "'discarded'", "holds_lane": "false", "finished_at": "'2026-01-02 03:04:05+00'"}

@@ -1,6 +1,5 @@
 """A search goes on to its end, and finds what exists."""
 
-import re
 from collections.abc import AsyncIterator
 
 import pytest
@@ -10,11 +9,10 @@ from relay.operator.jobs import listing
 from relay.operator.jobs.listing import JobPage, count_jobs, list_jobs, parse_cursor
 from relay.operator.jobs.search import search
 from relay.operator.jobs.selection import Selection
-from tests.integration.cli.conftest import DEAD, DONE, RUNNING, Insert, Relay
-from tests.support.pages import ROOT
+from tests.integration.cli.jobs import DEAD, DONE, ENTITY_INDEX, RUNNING, Insert
+from tests.integration.cli.running import Relay
 from tests.support.table import Connection
 
-[INDEX] = re.findall(r"CREATE INDEX CONCURRENTLY job_entity[^;]+", (ROOT / "docs/operate/jobs.md").read_text())
 ORDER = Selection(entity_key="order-42")
 
 
@@ -76,7 +74,7 @@ async def test_the_open_jobs_of_an_entity_are_counted_among_any_number_of_others
 async def test_with_the_documented_index_each_page_has_a_job_of_the_entity(
     pool: Database, order: list[int], connection: Connection, sort: str
 ) -> None:
-    await connection.execute(INDEX.encode())
+    await connection.execute(ENTITY_INDEX.encode())
     first = await list_jobs(pool, ORDER, most=3, sort=sort)
     rest = await list_jobs(pool, ORDER, most=3, sort=sort, after=parse_cursor(str(first.cursor)))
     assert (ids_of(first) + ids_of(rest), rest.cursor) == (sorted(order, reverse=sort == "newest"), None)
@@ -109,7 +107,7 @@ async def test_a_running_job_is_found_behind_more_than_a_page_of_others(
 
 
 async def test_the_check_accepts_the_documented_index(relay: Relay, connection: Connection) -> None:
-    await connection.execute(INDEX.encode())
+    await connection.execute(ENTITY_INDEX.encode())
     checked = await relay("check", "--schema")
     assert "schema" in checked.out
     assert "job_entity" not in checked.out + checked.err

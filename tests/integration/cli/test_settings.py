@@ -12,7 +12,7 @@ from psycopg.rows import TupleRow
 
 from relay.database.connection.pool import Database
 from relay.local.sandbox import Sandbox
-from tests.integration.cli.conftest import SECRETS, Relay, Result
+from tests.integration.cli.running import SECRETS, Relay, Result
 from tests.support.engine.jobs import claim, dead, done, settled_ids
 from tests.support.engine.store import Store
 from tests.support.majors import binaries

@@ -12,7 +12,8 @@ from typing import BinaryIO
 
 import pytest
 
-from tests.integration.cli.conftest import SECRETS, Insert, Relay, Result
+from tests.integration.cli.jobs import Insert
+from tests.integration.cli.running import SECRETS, Relay, Result
 from tests.support.command import run_relay
 from tests.support.table import Connection
 

@@ -5,7 +5,9 @@ import time
 import pytest
 
 from relay import __version__
-from tests.integration.cli.conftest import DEAD, RUNNING, TRACE, Insert, Relay, cells
+from tests.integration.cli.jobs import DEAD, RUNNING, TRACE, Insert
+from tests.integration.cli.output import cells
+from tests.integration.cli.running import Relay
 from tests.support.table import Connection
 
 LANES = "LONGEST-WAITING ENTITIES"

@@ -9,7 +9,9 @@ from relay.cli.status_output import status_text
 from relay.database.connection.pool import Database
 from relay.operator.findings.facts import Expected
 from relay.operator.findings.reading import examine
-from tests.integration.cli.conftest import DEAD, DONE, Insert, Relay, cells, configure
+from tests.integration.cli.jobs import DEAD, DONE, Insert
+from tests.integration.cli.output import cells
+from tests.integration.cli.running import Relay, configure
 from tests.support.table import Connection
 
 pytestmark = pytest.mark.usefixtures("replica")

@@ -7,7 +7,8 @@ from pathlib import Path
 import psycopg
 import pytest
 
-from tests.integration.cli.conftest import DEAD, RUNNING, Insert, Relay, configure
+from tests.integration.cli.jobs import DEAD, RUNNING, Insert
+from tests.integration.cli.running import Relay, configure
 from tests.support.table import Connection, rows
 
 REGISTRY = "SELECT name, topics, on_dead, generation, retired_at IS NOT NULL FROM outbox.destination ORDER BY name"

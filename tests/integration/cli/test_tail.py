@@ -6,7 +6,8 @@ import signal
 import sys
 from pathlib import Path
 
-from tests.integration.cli.conftest import DONE, SECRETS, Insert, fail
+from tests.integration.cli.jobs import DONE, Insert, fail
+from tests.integration.cli.running import SECRETS
 from tests.support.table import Connection
 
 # The first read finds these, whenever it comes.

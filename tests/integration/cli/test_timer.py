@@ -3,7 +3,7 @@
 import pytest
 
 from relay.operator.timers import WIDTH
-from tests.integration.cli.conftest import run_and_answer
+from tests.integration.cli.running import run_and_answer
 from tests.integration.cli.shards import _second, dsns, query, shards
 from tests.support.schema.rows import connected
 from tests.support.table import column, rows

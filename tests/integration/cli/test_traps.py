@@ -4,7 +4,7 @@ import json
 
 import pytest
 
-from tests.integration.cli.conftest import configure
+from tests.integration.cli.running import configure
 from tests.support.databases import run
 
 AMOUNT = {"path": "$.amount", "gt": 100}

@@ -4,7 +4,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.integration.cli.conftest import Relay, Result, configure
+from tests.integration.cli.running import Relay, Result, configure
 from tests.support.table import Connection
 
 AUDIT = "  audit: {url: 'http://127.0.0.1:9/audit', topics: ['*'], signed: false}\n"

@@ -8,8 +8,8 @@ from pathlib import Path
 import psycopg
 import pytest
 
-from tests.integration.cli.conftest import SECRETS
 from tests.integration.cli.races import blocks_another
+from tests.integration.cli.running import SECRETS
 from tests.support.command import Started, start_relay
 from tests.support.table import Connection
 from tests.support.waiting import eventually

@@ -8,11 +8,11 @@ from aiohttp import web
 
 from relay.web import server
 from relay.web.databases import wake
-from tests.integration.cli.conftest import DEAD, DONE, SECRETS, Insert, Relay
+from tests.integration.cli.captures import DELIVER, RESET, SNAPSHOT, fill
+from tests.integration.cli.jobs import DEAD, DONE, Insert
+from tests.integration.cli.output import found
+from tests.integration.cli.running import SECRETS, Relay
 from tests.integration.cli.shards import Shards, _second, dsns, shards
-from tests.integration.cli.test_asleep import found
-from tests.integration.cli.test_capture import RESET
-from tests.integration.cli.test_capture_snapshot import DELIVER, SNAPSHOT, fill
 from tests.support.cases import long_except
 from tests.support.ports import free_port
 from tests.support.receiver import Receiver, status

@@ -5,7 +5,8 @@ import shlex
 
 import pytest
 
-from tests.integration.cli.conftest import DEAD, DONE, Insert, Relay
+from tests.integration.cli.jobs import DEAD, DONE, Insert
+from tests.integration.cli.running import Relay
 
 RETRYING = {"claims": "1", "attempts": "1", "run_at": "now() + interval '1 h'"}
 

@@ -5,7 +5,7 @@ import asyncio
 import pytest
 
 from relay.database.connection.pool import Database
-from tests.integration.database.test_lender import SESSIONS, SIZE, all_sessions, one_session
+from tests.integration.database.sessions import SESSIONS, SIZE, all_sessions, one_session
 from tests.support.engine.jobs import Jobs
 
 LOOPS = 6

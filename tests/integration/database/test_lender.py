@@ -1,7 +1,6 @@
 """Which connection of the pool runs a statement."""
 
 import asyncio
-import contextlib
 
 import psycopg
 import pytest
@@ -12,24 +11,10 @@ from relay.database.connection.lender import Lender
 from relay.database.connection.login import Connection, Login
 from relay.database.connection.pool import Database
 from relay.database.statements import SQL
+from tests.integration.database.sessions import SESSIONS, SIZE, all_sessions, one_session
 from tests.support.engine.jobs import Jobs
 
-SIZE = 4
-SESSIONS = "SELECT ARRAY(SELECT pid FROM pg_stat_activity WHERE application_name = 'lent')"
 TERMINATE = "SELECT count(pg_terminate_backend(pid, 10000)) FROM pg_stat_activity WHERE application_name = 'lent'"
-
-
-async def one_session(pool: Database) -> int:
-    """Runs a statement. Returns the process id of its session."""
-    [[(pid, _)]] = await pool.transact(("session", {}))
-    return int(pid)
-
-
-async def all_sessions(pool: Database) -> set[int]:
-    """Uses all connections at once. Returns the process ids of their sessions."""
-    async with contextlib.AsyncExitStack() as stack:
-        transactions = [await stack.enter_async_context(pool.transaction()) for _ in range(SIZE)]
-        return {pid for each in transactions for pid, _ in await each.fetch("session", {})}
 
 
 async def test_consecutive_statements_use_one_connection(database: str) -> None:

@@ -1,11 +1,7 @@
 """No statement scans a whole table or costs more in a larger one, whatever the planner's statistics are."""
 
-import json
-import re
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Iterator
 from contextlib import closing
-from dataclasses import dataclass
-from datetime import UTC, datetime
 from functools import cache
 from typing import get_args
 
@@ -13,323 +9,19 @@ import psycopg
 import pytest
 
 from relay.database.statements import Parameters
-from relay.engine.claim.store import claim_parameters
-from relay.engine.early.plan import Position
-from relay.engine.early.store import page_parameters
-from relay.engine.lanes.locking import lane_parameters
-from relay.engine.leases.store import policy_parameters
-from relay.engine.owner import token_parameters
-from relay.engine.settle.store import discard_parameters, discarded_parameters, failure_parameters, outcome_parameters
-from relay.model.claim import Range
-from relay.model.delivery import Job, Settlement
-from relay.model.discard import Discard
-from relay.operator.findings.facts import Expected
-from relay.operator.findings.reading import may_have_findings
-from relay.operator.jobs.selection import Selection
+from tests.integration.plans.engine import CASES, COUNTS, SEARCHES, Case
 from tests.support.engine.backlog import fill, fill_unseen, freeze
-from tests.support.engine.jobs import LEASE_S, dead, done, ranges, retry, statement, webhook
-from tests.support.engine.plan import Mode, Planner, Statistics, buffers, indexes, nodes, scanned
+from tests.support.engine.plan import Mode, Planner, Statistics, buffers, indexes, named_indexes, nodes, scanned
 from tests.support.postgres import Postgres
 
 pytestmark = pytest.mark.rest
 
 MANY, FEW = 30_000, 200
 UNSEEN = 20_000
-DESTINATIONS = ("plain", "lanes", "backoff", "hot", "flight", "expired", "dead")
-SCAN: Parameters = {
-    "replay_id": None, "destination": "plain", "topic": None, "entity_key": None, "refused": [], "left": None,
-    "after": datetime(2000, 1, 1, tzinfo=UTC), "until": datetime(2100, 1, 1, tzinfo=UTC), "width": 64,
-    "max_age_s": None,
-}  # fmt: skip
-MERGE: Parameters = {"destination": "plain", "actor": "test", "after": 0, "up_to": 2**62, "width": 64}
-LANES: Parameters = {"destinations": list(DESTINATIONS), "walk": 16, "first_ids": None, "late_ids": [1]}
-NAMED: Parameters = {"destinations": list(DESTINATIONS), "failing_ids": [1], "death_ids": [1], "lease_ids": [1]}
-EARLIER: Parameters = {
-    "destinations": ["plain"], "priorities": [1], "retries": [False], "after_run_at": [None], "after_id": [0],
-}  # fmt: skip
-RULES: Parameters = {"destination": "plain", "max_age_s": 60.0, "width": 64}
-LEASE: Parameters = {"locked_by": "first", "lease_s": LEASE_S}
-VISIT: Parameters = {
-    "name": "r",
-    "version": "1",
-    "every_s": 300.0,
-    "skipping": list(DESTINATIONS),
-    "endpoints": True,
-    "sifts": True,
-    "tidy_s": 3_600.0,
-    "findings": None,
-}
-NONE_HELD: Parameters = {**VISIT, "held": [], "held_retries": []}
-ALL_HELD: Parameters = {**VISIT, "held": list(DESTINATIONS), "held_retries": list(DESTINATIONS)}
 modes = pytest.mark.parametrize("mode", get_args(Mode))
 knowledge = pytest.mark.parametrize("statistics", get_args(Statistics))
 
 
-@dataclass(frozen=True)
-class Case:
-    """One statement in one situation, with its parameters for a table of any size."""
-
-    statement: str
-    parameters: Callable[[Planner], Parameters]
-    # The allowed pages for the large table are 1.5 times those for a small table, plus this.
-    extra: int = 60
-
-
-# For a statement that writes 64 rows. The indexes of the large table have one more level, and earlier tests left dead
-# row versions. A scan would touch thousands of pages.
-WRITES = 640
-
-
-def claim(*asked: Range) -> Case:
-    """Returns a claim of 64 jobs."""
-    parameters = {**claim_parameters(asked, narrow=False), **LEASE, "payload_bytes": 1 << 28}
-    return Case("claim", lambda _: parameters, WRITES)
-
-
-def in_flight(planner: Planner, destination: str) -> list[Job]:
-    """Returns the 64 running jobs of a destination."""
-    found = planner.fetch(
-        "SELECT id, destination, topic, entity_key, idempotency_key, attempts, claims, locked_by FROM outbox.job"
-        " WHERE status = 'running' AND destination = %s ORDER BY id",
-        destination,
-    )
-    return [
-        Job(id_, destination, topic, entity_key, key, "", b"", {}, attempts, claims, locked_by=locked_by)
-        for id_, destination, topic, entity_key, key, attempts, claims, locked_by in found
-    ]
-
-
-def settle(destination: str, outcomes: Sequence[Callable[[Job], Settlement]], *, keep_done: bool = True) -> Case:
-    """Returns a settle of 64 jobs."""
-
-    def parameters(planner: Planner) -> Parameters:
-        batch = [outcomes[job.id % len(outcomes)](job) for job in in_flight(planner, destination)]
-        written = outcome_parameters(batch, keep_done=keep_done)
-        return {**written, **failure_parameters(batch), "replica": "first"}
-
-    return Case("settle", parameters, WRITES)
-
-
-def settle_lanes(*, chain: bool) -> Case:
-    """Returns the second statement of a settle, for 64 lanes."""
-
-    def parameters(planner: Planner) -> Parameters:
-        touched = {(job.destination, str(job.entity_key)): chain for job in in_flight(planner, "flight")}
-        return {**lane_parameters(touched), **LEASE}
-
-    return Case("settle_lanes", parameters, WRITES)
-
-
-def in_backoff(planner: Planner) -> Parameters:
-    """Returns the parameters for early tries of 32 holders of lanes."""
-    found = planner.fetch(
-        "SELECT id, claims FROM outbox.job WHERE destination = 'backoff' AND status = 'pending' ORDER BY id LIMIT 32"
-    )
-    ids, claims = [id_ for id_, _ in found], [claims for _, claims in found]
-    return {"destination": "backoff", "ids": ids, "claims": claims, "jobs": 32, **LEASE}
-
-
-def leases(planner: Planner) -> Parameters:
-    """Returns the parameters for 64 leases."""
-    jobs = in_flight(planner, "plain")
-    return {**token_parameters([job.token for job in jobs]), "lease_s": LEASE_S}
-
-
-def expired(planner: Planner) -> Parameters:
-    """Returns the parameters for the 16 expired leases."""
-    found = planner.fetch("SELECT id, claims, locked_by FROM outbox.job WHERE destination = 'expired' ORDER BY id")
-    policy = policy_parameters([webhook(name) for name in DESTINATIONS])
-    tokens = [(id_, claims, locked_by) for id_, claims, locked_by in found]
-    return {**token_parameters(tokens), **policy, "lease_s": LEASE_S}
-
-
-def dead_letters(planner: Planner) -> Parameters:
-    """Returns the parameters for 16 dead jobs that block their lane."""
-    found = planner.fetch("SELECT id FROM outbox.job WHERE status = 'dead' AND holds_lane ORDER BY id LIMIT 16")
-    ids = [row[0] for row in found]
-    return {"ids": ids, "holding_ids": ids, "age_s": 0.0}
-
-
-def one_of_each(planner: Planner) -> Parameters:
-    """Returns the parameters for one job of each destination and status."""
-    found = planner.fetch("SELECT min(id) FROM outbox.job GROUP BY destination, status ORDER BY 1")
-    return {"ids": [row[0] for row in found], "cap": 10, "response_bytes": 100}
-
-
-def open_breakers(planner: Planner) -> Parameters:
-    """Also records a visit, since the statement reads no job without one."""
-    planner.fetch(
-        """INSERT INTO outbox.visit (seen_by, version, every_s, destinations, endpoints)
-           VALUES ('r', '1', 300, '{}', false) ON CONFLICT DO NOTHING RETURNING true"""
-    )
-    return {"breakers": json.dumps({name: ["open", 1] for name in DESTINATIONS}), "soon_s": 1.0}
-
-
-def one_blocked(planner: Planner) -> Parameters:
-    """Returns the parameters for the last of very many blocked jobs in one lane."""
-    found = planner.fetch("SELECT max(id) FROM outbox.job WHERE destination = 'hot' AND status = 'blocked'")
-    return {"id": found[0][0] or 0}
-
-
-def discard_one(planner: Planner) -> Parameters:
-    """Returns the parameters for cancelling that job."""
-    cancel = {"verb": "cancel", "statuses": ["pending", "blocked", "unrouted", "dead"], "actor": "test", "why": None}
-    return {"ids": [one_blocked(planner)["id"]], "destinations": ["hot"], **cancel}
-
-
-def superseded(planner: Planner) -> list[Settlement]:
-    """Returns the discards of 64 running jobs, each in favour of the blocked job behind it."""
-    return [
-        Settlement(job, "discarded", discard=Discard(job.id, "flight", job.entity_key, "superseded", job.id + 64))
-        for job in in_flight(planner, "flight")
-    ]
-
-
-def behind_superseded(planner: Planner) -> Parameters:
-    """Returns the parameters for discarding the blocked jobs behind those."""
-    return discard_parameters([Discard(s.job.id + 64, "flight", None, "superseded", 1) for s in superseded(planner)])
-
-
-def look_ahead(planner: Planner) -> Parameters:
-    """Returns the parameters for a look at the last jobs of one hot lane."""
-    last = one_blocked(planner)["id"]
-    return {"destination": "hot", "ids": [last], "entity_keys": ["hot"], "from_ids": [last - 100], "width": 64}
-
-
-def given(name: str, parameters: Parameters, *, extra: int = 60) -> Case:
-    """Returns a statement whose parameters do not depend on the table."""
-    return Case(name, lambda _: parameters, extra)
-
-
-CASES = {
-    "claim, no entity": claim(*ranges("plain")),
-    "claim, 64 lanes": claim(*ranges("lanes")),
-    "claim, one hot lane": claim(*ranges("hot")),
-    "claim, lanes in backoff": claim(*ranges("backoff")),
-    "claim, lanes behind dead jobs": claim(*ranges("dead")),
-    "claim, one slot": claim(*ranges("plain", free=1, width=1)),
-    "claim, nothing due": claim(*ranges("flight")),
-    "claim, every destination": claim(*(r for name in DESTINATIONS for r in ranges(name, free=10, width=10))),
-    "claim_few": given("claim_few", {"destination": "plain", "width": 4, **LEASE}, extra=160),
-    "claim_few, lanes": given("claim_few", {"destination": "lanes", "width": 4, **LEASE}, extra=160),
-    "claim_few, one hot lane": given("claim_few", {"destination": "hot", "width": 4, **LEASE}, extra=160),
-    "early_candidates": given("early_candidates", page_parameters(webhook("backoff"), Position(), 64), extra=WRITES),
-    "claim_early": Case("claim_early", in_backoff, WRITES),
-    "total_left": given("total_left", {"names": list(DESTINATIONS), "totals": [10] * len(DESTINATIONS)}),
-    "first_due": given("first_due", {"known": ["dead"]}),
-    "newest_due": given("newest_due", {"limit": 64}, extra=WRITES),
-    "last_due": given("last_due", {"destinations": ["plain"], "retries": [True], "within_s": [1e9]}),
-    "producers": given("producers", {"after_id": 0}),
-    "settle, no entity": settle("plain", (done, retry)),
-    "settle, lanes": settle("flight", (done, lambda job: dead(job, blocks=True))),
-    "settle_lanes, chained": settle_lanes(chain=True),
-    "settle_lanes, queued": settle_lanes(chain=False),
-    "settle_lanes, one hot lane": given("settle_lanes", {**lane_parameters({("hot", "hot"): True}), **LEASE}),
-    "renew": Case("renew", leases, WRITES),
-    # In a small table the 64 rows are on few pages of the primary key.
-    "lost_leases": Case("lost_leases", leases, extra=256),
-    "expired_leases": given("expired_leases", {"destinations": list(DESTINATIONS), "limit": 200}),
-    "unread": given("unread", {"locked_by": ["one 1"]}),
-    "reclaim": Case("reclaim", expired, WRITES),
-    "stranded": given(
-        "stranded", {"after_destination": "flight", "after_entity_key": "", "limit": 64, "endpoints": False}
-    ),
-    "blocking_dead": given("blocking_dead", {"destinations": ["dead"], "limit": 10}),
-    "blocking_dead, none": given("blocking_dead", {"destinations": ["skipped"], "limit": 10}),
-    "unblock_lanes": Case("unblock_lanes", dead_letters, WRITES),
-    "settle, delivered ones deleted": settle("plain", (done, retry), keep_done=False),
-    "blocked_events": given(
-        "blocked_events",
-        {"destinations": ["dead"], "blocked_after_s": [0.0], "after_destination": "", "after_id": 0, "limit": 10},
-    ),
-    "dead_events": Case("dead_events", lambda planner: {**dead_letters(planner), "required": True}),
-    "retain_jobs": given("retain_jobs", {"age_s": 86_400.0, "limit": 10, "after": None}),
-    "replay_scan": given("replay_scan", SCAN),
-    "replay_scan, added": given("replay_scan", {**SCAN, "replay_id": 1}),
-    "oldest_done": given("oldest_done", {}),
-    "replay_next": given("replay_next", {"after": 0, "cap": 64}),
-    "replay_due": given("replay_due", {"id": 1, "width": 64, "ahead_s": 0.0, "hold_s": 60.0, "rate_per_s": 100.0}),
-    "replay_release": Case("replay_release", dead_letters),
-    "replay_close": given(
-        "replay_close",
-        {"id": 1, "after_due": True, "after_entity_key": "", "after_id": 0, "width": 64, "stopping": False},
-    ),
-    "replay_restore": given("replay_restore", {"replay_id": 1, "entity_keys": ["e1"], "ids": [1]}),
-    "retain_own": given(
-        "retain_own", {"destinations": ["plain"], "age_s": 86_400.0, "limit": 10, "after": None}, extra=40
-    ),
-    "retain_attempts": given("retain_attempts", {"age_s": 86_400.0, "limit": 10, "after": None}),
-    "old_dead": given("old_dead", {"age_s": 0.0, "limit": 10}),
-    "retain_dead": Case("retain_dead", dead_letters, WRITES),
-    # For a person, and planned by the random sample of ANALYZE: 300 to 1,100 pages were measured.
-    "status": given("status", {"cap": 10, "running": True, "marked": False, "complete": False}, extra=2_000),
-    "lanes": given("lanes", {**LANES, "show": 10, "cap": 10, "retired": True}, extra=100),
-    "unrouted": given("unrouted", {"cap": 10}),
-    "id_after": given("id_after", {"after_id": 0, "width": 64}),
-    "finding_jobs": given("finding_jobs", {**NAMED, "running": True}, extra=400),
-    "finding_topics": given("finding_topics", {"destinations": ["backoff"], "least": 3}, extra=400),
-    "last_deliveries": given("last_deliveries", {"destinations": list(DESTINATIONS)}, extra=200),
-    "late_endpoint": given("late_endpoint", {"late_s": 300.0}),
-    "finding_outbox": given("finding_outbox", {}),
-    "may_have_findings": given(*may_have_findings(Expected({}, 0)), extra=100),
-    "table_use": given("table_use", {"vacuumed_at": SCAN["after"]}),
-    "sampled_jobs": given("sampled_jobs", {}, extra=200),
-    "route_later": given("route_later", {}),
-    "route_skipped": given("route_skipped", {"width": 64}),
-    "capture_omitted": given("capture_omitted", {"jobs": 64, "topics": ["orders.created"]}),
-    "newest_keys": given("newest_keys", {"most": 64, "destinations": ["shop"]}),
-    # The sequence of the large table is behind, so the 1,000 highest jobs are read.
-    "overtaking_jobs": given("overtaking_jobs", {}, extra=200),
-    "newest_jobs": given("newest_jobs", {"jobs": 64}),
-    "impossible_jobs": given("impossible_jobs", {"first": 1, "last": 64}),
-    "heartbeat": given(
-        "heartbeat", {"name": "r", "state": "{}", "fingerprint": None, "fingerprints": None, "idle": False}
-    ),
-    "visit": given("visit", {**VISIT, "destinations": list(DESTINATIONS)}),
-    "visit_work": given("visit_work", {**NONE_HELD, "destinations": list(DESTINATIONS)}),
-    "visit_work, all held": given("visit_work", {**ALL_HELD, "destinations": list(DESTINATIONS)}),
-    "visit_work, nothing due": given("visit_work", {**NONE_HELD, "destinations": ["elsewhere"]}),
-    "visit_breakers": Case("visit_breakers", open_breakers),
-    "route_failed": given("route_failed", {"width": 64, "actor": "test"}),
-    "merge_note": given("merge_note", {**MERGE, "routed_since": SCAN["after"]}),
-    # Without statistics, it may look up the subscribers for each of the 64 jobs.
-    "merge_missing": given("merge_missing", MERGE, extra=256),
-    "merge_history": given("merge_history", {"destination": "new", "source": "plain"}),
-    "merge_move": given("merge_move", {**MERGE, "before": 2**62}),
-    "merge_undo": given("merge_undo", MERGE),
-    "capture_faults": given("capture_faults", {"destination": "plain", "cap": 64}),
-    "sequences": given("sequences", {}),
-    "show": Case("show", one_of_each),
-    "body": Case("body", one_of_each),
-    "attempts": Case("attempts", one_of_each),
-    "last_responses": Case("last_responses", one_of_each),
-    "payload_matches": Case("payload_matches", lambda planner: {**one_of_each(planner), "path": "$.a == 1"}),
-    "erase_attempts": Case("erase_attempts", one_of_each),
-    "lane_of": Case("lane_of", one_blocked),
-    "discard": Case("discard", discard_one),
-    "operations": given("operations", {"destination": None, "job_id": None, "limit": 10}),
-    "operations, of a job": given("operations", {"destination": None, "job_id": 7, "limit": 10}),
-    "operations, of a destination": given("operations", {"destination": "dead", "job_id": None, "limit": 10}),
-    "settle_discarded": Case("settle_discarded", lambda p: discarded_parameters(superseded(p)), WRITES),
-    "discard_waiting": Case("discard_waiting", behind_superseded, WRITES),
-    "look_ahead": Case("look_ahead", look_ahead),
-    "scan_lanes": given(
-        "scan_lanes", {**RULES, "destination": "lanes", "from_entity_key": "e19", "from_id": 0, "latest_only": ["t"]}
-    ),
-    "scan_unordered": given(
-        "scan_unordered",
-        {**RULES, "after_priority": 1, "after_retry": False, "after_run_at": "-infinity", "after_id": 0},
-    ),
-    "check_expiry": given("check_expiry", {"width": 64}, extra=WRITES),
-    "payloads": Case("payloads", lambda planner: {**one_of_each(planner), "max_bytes": 1 << 20}),
-    "sample": given("sample", {}),
-    "sampled lanes": given("lanes", {**LANES, "show": None, "cap": 2, "retired": False}, extra=100),
-    "era": given("era", {}),
-    "first_pending": given("first_pending", {"served": list(DESTINATIONS), "since_s": 0.0, **EARLIER}, extra=120),
-    "unfinished": Case("unfinished", lambda planner: {**one_of_each(planner), "after": 2**40, "limit": 64}),
-    "unfinished, new ones": given("unfinished", {"ids": [], "after": 0, "limit": 10}),
-    "still_expired": Case("still_expired", expired),
-}
 every_case = pytest.mark.parametrize("name", CASES)
 
 
@@ -380,13 +72,6 @@ def cost(planner: Planner, case: Case, mode: Mode, statistics: Statistics) -> in
     return touched
 
 
-def named_indexes(name: str) -> set[str]:
-    """Returns the indexes that the header of a statement names."""
-    header = re.search(r"^-- index(.*\n(?:--  .*\n)*)", statement(name).decode(), re.MULTILINE)
-    assert header, f"{name}.sql does not say which indexes it uses"
-    return set(re.findall(r"\w+_\w+", header[1]))
-
-
 @every_case
 @modes
 @knowledge
@@ -433,22 +118,6 @@ def test_a_full_pass_reads_the_indexes_of_unfinished_jobs(large: Planner, mode: 
     assert (indexes(plan), scanned(plan)) == (named_indexes("unfinished_ids"), set())
 
 
-SELECTED: Parameters = {
-    **Selection().filters,
-    **dict.fromkeys(("error", "limit", "after_id", "up_to")),
-    "max_ages_s": "{}",
-    "kind": "waiting",
-    "by_id": False,
-}
-COUNTS: dict[str, Parameters] = {
-    "backlog_count": {"most": 10**7, "in_lanes": 10**5, "busy_from": 100},
-    "count_selected": SELECTED,
-    "count_selected, with a limit": {**SELECTED, "limit": 100_000},
-    "count_selected, retries": {**SELECTED, "kind": "retrying"},
-    "count_selected, dead": {**SELECTED, "kind": "dead"},
-}
-
-
 @pytest.mark.parametrize("name", COUNTS)
 @knowledge
 def test_a_count_reads_each_page_of_the_table_at_most_once(large: Planner, name: str, statistics: Statistics) -> None:
@@ -459,13 +128,6 @@ def test_a_count_reads_each_page_of_the_table_at_most_once(large: Planner, name:
     assert "job" not in scanned(plan)
     assert "job_pkey" not in {node.get("Index Name") for node in nodes(plan) if node["Actual Loops"]}
     assert buffers(plan) <= pages
-
-
-SEARCHES: dict[str, Parameters] = {
-    "find": {"key": "nobody has it", "cap": 10, "most": 10},
-    "entity_jobs": {"entity_key": "e19", "walk": "newest", "after_id": 2**62, "width": 10, "finished": False},
-    "dead_groups": {**Selection().filters, "error": None, "most": 10},
-}
 
 
 @pytest.mark.parametrize("name", SEARCHES)

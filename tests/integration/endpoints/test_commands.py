@@ -1,26 +1,12 @@
 """`relay endpoint`, as an operator runs it."""
 
-import json
-from typing import Any
-
 from relay.endpoints.scope import Scope
+from tests.integration.endpoints.commands import result, said
 from tests.support.endpoints.installation import SECTION
 from tests.support.endpoints.rows import DEAD, URL, added, job
 from tests.support.installation import Installation
 from tests.support.receiver import Receiver
 from tests.support.table import Connection, rows
-
-
-async def said(installation: Installation, line: str, *more: str, code: int = 0) -> str:
-    done = await installation.command(*line.split(), *more)
-    assert done.code == code, done.error
-    return done.output + done.error
-
-
-async def result(installation: Installation, line: str, *more: str) -> Any:
-    done = await installation.command(*line.split(), *more, "--json")
-    assert done.code == 0, done.error
-    return json.loads(done.output)
 
 
 async def test_credentials_come_from_references_and_are_printed_only_on_request(installation: Installation) -> None:

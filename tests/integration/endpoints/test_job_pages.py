@@ -9,7 +9,7 @@ import pytest
 
 from relay.endpoints.scope import Scope
 from relay.operator.endpoints import changes
-from tests.integration.endpoints.test_commands import result
+from tests.integration.endpoints.commands import result
 from tests.support.endpoints.policy import POLICY
 from tests.support.endpoints.rows import DEAD, added, job
 from tests.support.installation import Installation

@@ -12,8 +12,7 @@ from relay.endpoints.scope import Scope
 from relay.errors import AllowanceError, NotFoundError, RelayError
 from relay.operator.endpoints import changes, history, resending
 from relay.operator.endpoints.history import JobFilter
-from tests.integration.cli.test_job_cancel_many import SmallPages
-from tests.integration.cli.test_long_transactions import BEGAN
+from tests.integration.paging import BEGAN, SmallPages
 from tests.support.endpoints.rows import BLOCKING, DEAD, DONE, added, failed, job, with_policy
 from tests.support.table import Connection, rows
 

@@ -3,7 +3,7 @@
 import pytest
 
 from relay.endpoints.scope import Scope
-from tests.integration.endpoints.test_retrying import keeper
+from tests.integration.endpoints.failing import keeper
 from tests.support.endpoints.rows import added, job
 from tests.support.table import Connection, rows
 

@@ -10,7 +10,7 @@ import pytest
 from relay.database.schema.migrate import migrate
 from relay.database.statements import Parameters
 from relay.operator.jobs.selection import IndexPosition
-from tests.integration.cli.test_job_list import FILTERS
+from tests.integration.plans.lists import FILTERS
 from tests.support.engine.plan import Mode, Plan, Planner, Statistics, buffers, nodes, scanned
 from tests.support.postgres import Postgres
 

@@ -19,9 +19,9 @@ from relay.operator.bulk.retries import Retries
 from relay.operator.endpoints import changes
 from relay.operator.jobs.listing import WIDTH, count_jobs, list_jobs, parse_cursor
 from relay.operator.jobs.selection import Selection
-from tests.integration.cli.test_job_cancel_many import SmallPages
-from tests.integration.endpoints.test_commands import said
-from tests.integration.web.test_counts import listed, tabs
+from tests.integration.endpoints.commands import said
+from tests.integration.paging import SmallPages
+from tests.integration.web.pages import listed, tabs
 from tests.support.endpoints.installation import SECTION
 from tests.support.endpoints.policy import POLICY
 from tests.support.endpoints.rows import DEAD, DONE, added, failed, job

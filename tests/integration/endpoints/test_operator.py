@@ -10,7 +10,7 @@ from relay.operator.destinations.registry import Destinations
 from relay.operator.endpoints import changes, oversight
 from relay.operator.jobs.selection import WIDTH, Selection
 from relay.operator.jobs.single import Jobs
-from tests.integration.endpoints.test_commands import said
+from tests.integration.endpoints.commands import said
 from tests.support.endpoints.installation import SECTION
 from tests.support.endpoints.policy import POLICY
 from tests.support.endpoints.rows import DEAD, added, job

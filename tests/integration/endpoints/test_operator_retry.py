@@ -8,7 +8,7 @@ from relay.endpoints.scope import Scope
 from relay.operator.bulk.retries import Retries
 from relay.operator.endpoints import changes
 from relay.operator.jobs.selection import Selection
-from tests.integration.endpoints.test_probes import PROBING, is_sent_to
+from tests.integration.endpoints.failing import PROBING, is_sent_to
 from tests.support.endpoints.policy import POLICY
 from tests.support.endpoints.rows import BACKING_OFF, added, job
 from tests.support.table import Connection, rows

@@ -15,8 +15,8 @@ from relay.operator.status.snapshot import status
 from relay.operator.status.traffic import traffic
 from relay.telemetry.tally import Tally
 from relay.web.admin import chart
-from tests.integration.cli.conftest import cells
-from tests.integration.endpoints.test_commands import result, said
+from tests.integration.cli.output import cells
+from tests.integration.endpoints.commands import result, said
 from tests.support.endpoints.outage import LINE, STATES, many_fail, outage
 from tests.support.endpoints.policy import POLICY
 from tests.support.endpoints.rows import DEAD, job

@@ -8,10 +8,10 @@ from relay.endpoints.scope import Scope
 from relay.errors import AllowanceError
 from relay.operator.endpoints import changes, trial
 from relay.operator.endpoints.changes import Fields
+from tests.integration.endpoints.failing import PROBING, is_sent_to
 from tests.support.endpoints.rows import URL, added, job, with_policy
 from tests.support.table import Connection, rows
 
-PROBING = "UPDATE outbox.endpoint SET failing_since = now(), probing = true, probe_at = '2200-01-01Z'"
 GONE = "UPDATE outbox.endpoint SET failing_since = now(), probing = false, state = 'disabled', state_by = 'relay'"
 Change = Callable[[Scope, str], Awaitable[object]]
 
@@ -27,13 +27,6 @@ async def save_headers(scope: Scope, name: str) -> None:
 async def pause_and_resume(scope: Scope, name: str) -> None:
     await changes.pause(scope, name)
     await changes.resume(scope, name)
-
-
-async def is_sent_to(scope: Scope, name: str) -> bool:
-    """Whether a replica that looks for the endpoint now gets it."""
-    wanted = {"names": [name], "key_ids": scope.keyring.ids, "probes": 0, "lease_s": 60}
-    [loaded] = await scope.database.transact(("endpoint_load", wanted))
-    return bool(loaded)
 
 
 @pytest.mark.parametrize(

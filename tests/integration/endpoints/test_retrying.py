@@ -1,48 +1,24 @@
 """A retry, or another URL or header, ends the waits of an endpoint within the tenant's allowance."""
 
-import random
-
 import pytest
 
-from relay.config.sections import RetentionSection
-from relay.discards.store import Discards
 from relay.endpoints import backlog
-from relay.endpoints.maintenance import EndpointKeeper
 from relay.endpoints.scope import Scope
 from relay.errors import AllowanceError, RelayError
 from relay.operator.endpoints import changes, retrying, viewing
 from relay.operator.endpoints.changes import Fields
 from relay.operator.endpoints.retrying import Retried
 from relay.operator.endpoints.saving import Saving
-from tests.integration.endpoints.test_probes import PROBING, is_sent_to
+from tests.integration.endpoints.failing import BACK_OFF, NEW_URL, PROBING, do_chores, fill, is_sent_to, keeper
 from tests.support.endpoints.rows import BACKING_OFF, BLOCKING, DONE, URL, added, job, with_policy
 from tests.support.table import Connection, rows
 
-NEW_URL = "http://127.0.0.1:9/repaired"
-BACK_OFF = "UPDATE outbox.job SET attempts = 3, claims = 3, run_at = now() + interval '6 h'"
 USED = "SELECT used FROM outbox.tenant_allowance"
 
 
 async def due(connection: Connection) -> list[int]:
     query = "SELECT id FROM outbox.job WHERE status = 'pending' AND run_at <= now() ORDER BY id"
     return [job_id for (job_id,) in await rows(connection, query)]
-
-
-async def fill(connection: Connection, jobs: int) -> None:
-    insert = "INSERT INTO outbox.job (tenant, topic, payload) SELECT 'acme', 'order.paid', '{}'"
-    await connection.execute(f"{insert} FROM generate_series(1, %s)".encode(), (jobs,))
-    await connection.execute(BACK_OFF)
-
-
-def keeper(scope: Scope) -> EndpointKeeper:
-    """The part of a replica that does chores."""
-    discards = Discards(scope.database, on_discarded=lambda _: None)
-    return EndpointKeeper(scope.database, discards, scope.policy, RetentionSection, actor="r1", rng=random.Random(1))
-
-
-async def do_chores(replica: EndpointKeeper) -> None:
-    while await replica.do_chores() == 0:
-        pass
 
 
 async def test_a_retry_moves_only_the_times_of_its_endpoints_failed_jobs(

@@ -9,7 +9,7 @@ import psycopg
 import pytest
 
 from relay.endpoints.scope import Scope
-from tests.integration.endpoints.test_commands import result, said
+from tests.integration.endpoints.commands import result, said
 from tests.support.endpoints.installation import KEY
 from tests.support.endpoints.outage import LINE, STATES, outage
 from tests.support.endpoints.policy import POLICY

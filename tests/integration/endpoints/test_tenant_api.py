@@ -13,7 +13,7 @@ from relay.endpoints.scope import Scope
 from relay.web.admin.access import Access, SignOn
 from relay.web.admin.app import mount
 from relay.web.admin.service import AdminService
-from tests.integration.web.test_api import DOCUMENT, conforms
+from tests.integration.web.documents import DOCUMENT, conforms
 from tests.support.endpoints.policy import POLICY, policy
 from tests.support.endpoints.rows import BLOCKING, URL, added, failed, job, stored
 from tests.support.receiver import Receiver

@@ -5,7 +5,7 @@ from datetime import timedelta
 from relay.endpoints import backlog
 from relay.endpoints.scope import Scope
 from relay.operator.endpoints import changes, resending, retrying
-from tests.integration.endpoints.test_retrying import NEW_URL, do_chores, fill, keeper
+from tests.integration.endpoints.failing import NEW_URL, do_chores, fill, keeper
 from tests.support.endpoints.rows import BACKING_OFF, DEAD, added, job
 from tests.support.table import Connection
 from tests.support.wakes import Wakes

@@ -5,7 +5,7 @@ import re
 import pytest
 
 from relay.operator.endpoints import changes
-from tests.integration.endpoints.test_probes import PROBING
+from tests.integration.endpoints.failing import PROBING
 from tests.support.endpoints.rows import BACKING_OFF, BLOCKING, DEAD, DONE, added, failed, job
 from tests.support.web.portal import event, text
 

@@ -1,12 +1,11 @@
 """A new destination gets every event of another one exactly once, in order, while producers go on."""
 
 import asyncio
-from collections.abc import AsyncIterator, Awaitable, Callable
-from contextlib import AsyncExitStack, suppress
+from collections.abc import Awaitable, Callable
+from contextlib import suppress
 from datetime import UTC, datetime, timedelta
 from typing import Any
 
-import psycopg
 import pytest
 from psycopg import IsolationLevel
 
@@ -22,19 +21,10 @@ from relay.operator.jobs.single import Jobs as SingleJobs
 from relay.operator.progress import LastProgress
 from relay.operator.replay.backfill import Backfiller
 from relay.operator.replay.replays import Plan, Replays
+from tests.integration.replay.producers import CONTENT, ENQUEUE, Begin, DeadError
 from tests.support.engine.jobs import Jobs, claim, dead, done
 from tests.support.engine.store import Store
 from tests.support.table import Connection
-
-ENQUEUE = b"SELECT outbox.enqueue_ordered('t', %s, to_json(%s::text))"
-# What a destination has of each entity, in the order in which it is delivered.
-CONTENT = """
-SELECT jsonb_object_agg(e.entity_key, e.events)
-  FROM (SELECT entity_key, array_agg(payload::text ORDER BY id) AS events
-          FROM outbox.job
-         WHERE destination = %s
-         GROUP BY entity_key) e
-"""
 
 
 class Backfilling:
@@ -72,23 +62,6 @@ async def backfilling(
     monkeypatch.setattr("relay.operator.replay.backfill_steps._PATIENCE_S", -1)
     await connection.execute("INSERT INTO outbox.destination (name, topics) VALUES ('m', '{t}')")
     return Backfilling(await open_database("backfilling"), request.param)
-
-
-Begin = Callable[..., Awaitable[Connection]]
-
-
-@pytest.fixture
-async def begin(database: str) -> AsyncIterator[Begin]:
-    """Opens a transaction of a producer that has taken its snapshot."""
-    async with AsyncExitStack() as stack:
-
-        async def open_(level: IsolationLevel = IsolationLevel.READ_COMMITTED) -> Connection:
-            producer = await stack.enter_async_context(await psycopg.AsyncConnection.connect(database))
-            await producer.set_isolation_level(level)
-            await producer.execute("SELECT count(*) FROM outbox.destination")
-            return producer
-
-        yield open_
 
 
 async def test_every_event_arrives_once_and_in_order_whenever_its_transaction_ends(
@@ -172,10 +145,6 @@ async def test_a_job_that_is_discarded_at_the_source_meanwhile_keeps_its_place(
     await blind.commit()
     assert await task == 3
     assert await jobs.value(CONTENT, backfilling.name) == {"e": ['"1"', '"2"', '"3"']}
-
-
-class DeadError(Exception):
-    """The process has ended."""
 
 
 async def test_a_backfill_that_dies_after_every_step_ends_the_same(

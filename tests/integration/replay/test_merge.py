@@ -19,7 +19,7 @@ from relay.operator.jobs.selection import Selection
 from relay.operator.replay.backfill import Backfiller
 from relay.operator.replay.replays import Replays
 from relay.replay.backfills import Backfill, all_backfills
-from tests.integration.replay.test_backfill import CONTENT, ENQUEUE, Begin, DeadError, begin  # noqa: F401 - a fixture
+from tests.integration.replay.producers import CONTENT, ENQUEUE, Begin, DeadError
 from tests.support.engine.jobs import Jobs, claim, dead, done, retry
 from tests.support.engine.store import Store
 
@@ -192,7 +192,7 @@ async def test_a_request_in_flight_is_awaited_and_counts_as_sent(merging: Mergin
     assert await merging.deliver() == {"e": ["e1!", "e3"]}
 
 
-async def test_every_event_arrives_once_whenever_its_transaction_ends(merging: Merging, begin: Begin) -> None:  # noqa: F811
+async def test_every_event_arrives_once_whenever_its_transaction_ends(merging: Merging, begin: Begin) -> None:
     async def waits_for(producer: Any) -> None:
         while f"pid {producer.info.backend_pid}, " not in await merging.said.get():
             pass

@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.integration.schema.test_capture_tools import problems, warnings
+from tests.integration.schema.captures import problems, warnings
 from tests.support.schema.captured import Shop, one
 
 pytestmark = pytest.mark.rest

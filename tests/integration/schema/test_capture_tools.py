@@ -8,12 +8,12 @@ import pytest
 from psycopg import errors
 from psycopg.conninfo import conninfo_to_dict
 
-from relay.captures.listing import list_captures
 from relay.database.connection.pool import Database
 from relay.database.schema.migrate import migrate
 from relay.database.schema.migration import migrations
 from relay.operator.findings.facts import Expected
 from relay.operator.findings.reading import may_have_findings
+from tests.integration.schema.captures import SWAP, problems, warnings
 from tests.support.majors import binaries
 from tests.support.postgres import Postgres
 from tests.support.schema.captured import PARTITIONED, Shop, one
@@ -21,29 +21,12 @@ from tests.support.schema.restored import program, restore
 from tests.support.surroundings import MAJOR, OPTIONS, new_sandbox
 
 CAPTURE = "SELECT outbox.capture('orders');"
-SWAP = """
-CREATE TABLE fresh (LIKE orders INCLUDING ALL); INSERT INTO fresh TABLE orders;
-ALTER TABLE orders RENAME TO retired; ALTER TABLE fresh RENAME TO orders
-"""
 UNDER = """
 CREATE TABLE {parent} (LIKE {child} INCLUDING ALL) PARTITION BY RANGE (id);
 ALTER TABLE {parent} ATTACH PARTITION {child} FOR VALUES FROM (0) TO (100);
 CREATE TABLE later PARTITION OF {parent} DEFAULT
 """
 MODES = "SELECT string_agg(DISTINCT tgenabled::text, '') FROM pg_trigger WHERE tgname ~ '^outbox_capture_'"
-
-
-async def problems(dsn: str) -> dict[str, str]:
-    async with Database(dsn, name="test") as database:
-        listed = await list_captures(database)
-    return {p.kind: p.sentence for each in listed.captures for p in each.problems if p.kind != "no_subscriber"}
-
-
-def warnings(session: psycopg.Connection, statement: str) -> list[str]:
-    said = []
-    session.add_notice_handler(lambda notice: said.append(notice.message_primary))
-    session.execute(statement)
-    return said
 
 
 def follow_hint(shop: Shop, statement: str) -> None:

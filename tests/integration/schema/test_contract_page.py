@@ -5,7 +5,7 @@ import re
 import psycopg
 import pytest
 
-from tests.integration.schema.test_roles import WRITABLE
+from tests.integration.schema.privileges import WRITABLE
 from tests.support.pages import table
 from tests.support.repository import ROOT
 from tests.support.table import Connection, rows

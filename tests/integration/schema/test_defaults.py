@@ -3,7 +3,7 @@
 import pytest
 from psycopg import errors
 
-from tests.integration.schema.test_roles import WRITABLE
+from tests.integration.schema.privileges import WRITABLE
 from tests.support.schema.rows import insert, subscribe
 from tests.support.table import column, value
 

@@ -11,8 +11,8 @@ from relay.database.schema.diff import diff_schema
 from relay.database.schema.migrate import migrate
 from relay.database.schema.migration import migrations
 from relay.errors import SchemaError
+from tests.integration.schema.migrating import both_ways, with_another_tool, with_the_command
 from tests.integration.schema.steps import following
-from tests.integration.schema.test_migrate_locks import both_ways, with_another_tool, with_the_command
 from tests.support.pages import ROOT
 from tests.support.schema.dependents import CALLS, TABLES, USER, assert_dependents_work, create_dependents
 from tests.support.schema.restored import program, restore

@@ -11,8 +11,8 @@ from relay.database.schema.migrate import migrate
 from relay.database.schema.migration import migrations
 from relay.local.sandbox import Sandbox
 from relay.model.fleet import ALIVE_S
+from tests.integration.schema.privileges import accepted, refused
 from tests.integration.schema.tenants import add, call, publish, until_blocked, write_catalogue
-from tests.integration.schema.test_roles import accepted, refused
 from tests.support.beats import beating
 from tests.support.endpoints.installation import KEY, SECTION, enable
 from tests.support.installation import Installation

@@ -12,7 +12,7 @@ from relay.database.schema.migrate import migrate
 from relay.database.schema.migration import migrations
 from relay.database.schema.upgrade import CREATE_SCHEMA, CREATE_TABLE, script
 from relay.errors import SchemaError
-from tests.integration.schema.test_packaging import relay
+from tests.integration.schema.migrating import relay
 from tests.support.postgres import Postgres
 from tests.support.schema.rows import connected
 from tests.support.table import Connection, column, value

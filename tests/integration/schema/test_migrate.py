@@ -14,6 +14,7 @@ from relay.database.schema.migration import migrations
 from relay.database.statements import SQL
 from relay.errors import DatabaseUnavailableError, SchemaError
 from tests.integration.schema.catalog import catalog
+from tests.integration.schema.migrating import CONCURRENT
 from tests.integration.schema.steps import NAMES, following
 from tests.support.postgres import Postgres
 from tests.support.schema.rows import connected, insert
@@ -103,13 +104,6 @@ async def test_the_idle_session_with_the_migration_lock_is_kept(new_database: st
         await connection.execute(f"ALTER DATABASE {name} SET idle_in_transaction_session_timeout = '50ms'".encode())
     wanted = following("SELECT pg_sleep(0.3);")
     assert await migrate(new_database, wanted) == [migration.name for migration in wanted]
-
-
-CONCURRENT = """\
--- a half-built index is of no use
-DROP INDEX CONCURRENTLY IF EXISTS outbox.job_topic;
-CREATE INDEX CONCURRENTLY job_topic ON outbox.job (topic);
-"""
 
 
 async def test_an_index_is_built_concurrently_while_others_wait(copy: str, monkeypatch: pytest.MonkeyPatch) -> None:

@@ -8,6 +8,7 @@ import pytest
 from relay.database.schema.migrate import compare, migrate
 from relay.database.schema.migration import migrations
 from relay.database.schema.upgrade import script, tables_to_lock
+from tests.integration.schema.migrating import both_ways
 from tests.integration.schema.steps import NAMES, following
 from tests.support.schema.rows import connected, insert, subscribe
 from tests.support.table import column, rows, value
@@ -23,18 +24,8 @@ CLOSED_TO_ALL = f"{CLOSED_TO_WRITERS} AND l.mode = 'AccessExclusiveLock'"
 WAITS_FOR = "SELECT count(*) > 0 FROM pg_locks WHERE relation = %s::regclass AND NOT granted"
 
 
-async def with_the_command(dsn):
-    await migrate(dsn)
-
-
-async def with_another_tool(dsn):
-    async with await psycopg.AsyncConnection.connect(dsn) as connection:
-        await connection.execute(script(await value(connection, "SELECT max(version) FROM outbox.migration")).encode())
-
-
 LOCK_TIMEOUT = "SELECT set_config('lock_timeout', %s, false)"
 patient_and_timed = pytest.mark.parametrize("lock_timeout", ["30s", pytest.param("1s", marks=pytest.mark.timed)])
-both_ways = pytest.mark.parametrize("upgrade", [with_the_command, with_another_tool])
 
 
 async def test_every_table_that_a_migration_closes_to_writers_is_locked_in_advance(new_database):

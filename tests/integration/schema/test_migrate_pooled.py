@@ -9,8 +9,8 @@ from relay.database.schema.migration import migrations
 from relay.errors import DatabaseUnavailableError
 from relay.local.sandbox import Sandbox
 from tests.integration.schema.catalog import catalog
+from tests.integration.schema.migrating import CONCURRENT
 from tests.integration.schema.steps import NAMES, following
-from tests.integration.schema.test_migrate import CONCURRENT
 from tests.support.pooler import TWO_SESSIONS, left_behind, pgbouncer
 from tests.support.schema.rows import connected
 from tests.support.table import column, value

@@ -10,8 +10,7 @@ from relay.database.schema.migrate import migrate
 from relay.database.schema.migration import migrations
 from relay.database.schema.upgrade import script
 from tests.integration.schema.catalog import catalog
-from tests.integration.schema.test_packaging import relay
-from tests.integration.schema.test_sql_output import psql
+from tests.integration.schema.migrating import psql, relay
 from tests.support.endpoints.installation import enable
 from tests.support.installation import Installation
 from tests.support.postgres import Postgres

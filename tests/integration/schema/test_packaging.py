@@ -1,14 +1,13 @@
 """The package contains the schema, and the command line applies it."""
 
 import json
-import os
 import subprocess
 import sys
 import zipfile
 from pathlib import Path
 
 from relay.database.schema.migration import migrations
-from tests.support.command import completed
+from tests.integration.schema.migrating import relay
 from tests.support.repository import ROOT
 from tools.generators.catalog import CATALOG
 
@@ -18,12 +17,6 @@ from relay.database.schema.diff import differences
 from relay.database.schema.migration import migrations
 print(json.dumps([relay.__file__, [each.checksum for each in migrations()], len(differences([]))]))
 """
-
-
-def relay(dsn: str, *arguments: str) -> subprocess.CompletedProcess[str]:
-    """Runs the command line in a separate process."""
-    environment = {"PATH": os.environ["PATH"], "RELAY_DATABASE_DSN": dsn}
-    return completed(arguments, environment)
 
 
 def test_a_checkout_finds_the_files_beside_the_package() -> None:

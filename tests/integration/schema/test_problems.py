@@ -14,7 +14,7 @@ from relay.database.statements import SQL
 from relay.operator.findings.facts import Expected
 from relay.operator.findings.reading import may_have_findings
 from relay.operator.restore.advance_ids import advance_ids
-from tests.integration.schema.test_packaging import relay
+from tests.integration.schema.migrating import relay
 from tests.support.postgres import Postgres
 from tests.support.schema.rows import connected, insert
 from tests.support.table import Connection

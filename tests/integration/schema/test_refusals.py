@@ -11,8 +11,8 @@ from relay.database.schema.migrate import compare, migrate
 from relay.database.schema.migration import migrations
 from relay.errors import DatabaseUnavailableError
 from relay.local.sandbox import Sandbox
+from tests.integration.schema.migrating import relay
 from tests.integration.schema.steps import NAMES, following
-from tests.integration.schema.test_packaging import relay
 from tests.support.cases import long_except
 from tests.support.command import start_relay
 from tests.support.pooler import pgbouncer

@@ -9,8 +9,8 @@ from psycopg import sql
 from relay.database.schema.migrate import compare, migrate
 from relay.database.schema.migration import migrations
 from tests.integration.schema.catalog import catalog
+from tests.integration.schema.migrating import relay
 from tests.integration.schema.steps import NAMES
-from tests.integration.schema.test_packaging import relay
 from tests.support.postgres import Postgres
 from tests.support.schema.restored import dump, program, restore
 from tests.support.schema.rows import connected, insert, subscribe

@@ -1,21 +1,15 @@
 """What each role may do. Everything else is refused."""
 
-from collections.abc import Sequence
-
-from psycopg import errors, sql
+from psycopg import sql
 from psycopg.conninfo import make_conninfo
 
 from relay.database.connection.pool import Database
 from relay.engine.fleet.store import Fleet
 from relay.model.served import ServedDestinations
 from relay.operator.destinations.registry import Destinations
+from tests.integration.schema.privileges import accepted, refused
 from tests.support.schema.rows import insert
 from tests.support.table import Connection, column, value
-
-WRITABLE = {
-    "topic", "destination", "entity_key", "payload", "body", "content_type", "headers", "idempotency_key", "run_at",
-    "priority", "max_attempts", "traceparent", "tracestate", "expires_at", "tenant",
-}  # fmt: skip
 
 EVERYBODY_REFUSED = [
     "TRUNCATE outbox.job",
@@ -110,20 +104,6 @@ REPLICA_REFUSED = [
     "DELETE FROM outbox.operation",
     "DELETE FROM outbox.sample",
 ]
-
-
-async def refused(connection: Connection, statement: str | sql.Composed) -> bool:
-    """Returns whether PostgreSQL refuses a statement for lack of privileges."""
-    try:
-        await connection.execute(statement.encode() if isinstance(statement, str) else statement)
-    except errors.InsufficientPrivilege:
-        return True
-    return False
-
-
-async def accepted(connection: Connection, statements: Sequence[str]) -> list[str]:
-    """Returns the statements that are not refused."""
-    return [statement for statement in statements if not await refused(connection, statement)]
 
 
 async def allowed(owner: Connection, connection: Connection, statement: str) -> set[str]:

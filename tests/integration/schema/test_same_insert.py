@@ -21,7 +21,7 @@ from tests.integration.schema.inserts import (
     generate,
     run,
 )
-from tests.integration.schema.test_input import REFUSED
+from tests.integration.schema.refused import REFUSED
 
 _DRAW = random.Random(34)
 CASES = [generate(_DRAW) for _ in range(300)]

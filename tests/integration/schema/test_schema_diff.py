@@ -8,7 +8,7 @@ from psycopg import AsyncConnection
 from relay.database.connection.pool import Database
 from relay.database.schema.diff import diff_schema, differences
 from relay.database.statements import SQL
-from tests.integration.schema.test_packaging import relay
+from tests.integration.schema.migrating import relay
 from tests.support.postgres import Postgres
 from tests.support.schema.rows import connected
 from tests.support.table import Connection

@@ -15,8 +15,8 @@ from sqlalchemy import MetaData, create_engine, text
 
 from relay.database.schema.migrate import compare, migrate
 from relay.database.schema.migration import migrations
-from relay.local.postgres import find_binaries
 from tests.integration.schema.catalog import catalog
+from tests.integration.schema.migrating import psql
 from tests.integration.schema.steps import NAMES
 from tests.support.command import completed
 from tests.support.majors import ONLY_STANDARD_STRINGS
@@ -35,12 +35,6 @@ def script(*arguments: str) -> subprocess.CompletedProcess[str]:
 def everything() -> str:
     """The complete script."""
     return script().stdout
-
-
-def psql(dsn: str, sql: str) -> subprocess.CompletedProcess[str]:
-    """Applies a script in one transaction."""
-    command = [str(find_binaries() / "psql"), "-X", "-q", "-1", "-v", "ON_ERROR_STOP=1", "-d", dsn]
-    return subprocess.run(command, input=sql, capture_output=True, text=True, check=False)
 
 
 async def assert_as_migrated(dsn: str, copy: str) -> None:

@@ -8,8 +8,8 @@ import pytest
 from psycopg import sql
 
 from tests.integration.schema.inserts import SETUP, breaking_rules, generate
-from tests.integration.schema.test_input import REFUSED
-from tests.integration.schema.test_roles import WRITABLE
+from tests.integration.schema.privileges import WRITABLE
+from tests.integration.schema.refused import REFUSED
 
 USUAL = {"topic": "order.paid", "payload": "{}"}
 RESERVED = "job_topic_does_not_begin_with_relay"

@@ -6,7 +6,7 @@ import psycopg
 import pytest
 
 from tests.integration.schema.inserts import RELAYS, SETUP, Case, run
-from tests.integration.schema.test_input import REFUSED
+from tests.integration.schema.refused import REFUSED
 
 USUAL = {"topic": "order.paid", "payload": "{}"}
 TEXTS = {"topic": 255, "idempotency_key": 255, "destination": 63, "entity_key": 512, "tenant": 255}

@@ -2,9 +2,8 @@
 
 import socket
 from collections.abc import AsyncIterator
-from dataclasses import dataclass, replace
+from dataclasses import replace
 
-import httpx
 import psycopg
 import pytest
 
@@ -13,29 +12,11 @@ from relay.database.schema.migrate import migrate
 from relay.endpoints.scope import Scope
 from relay.operator.endpoints.catalogue import sync_catalogue
 from relay.web.admin.guard import COOKIE
+from tests.integration.text.world import POLICY, World
 from tests.support.beats import beating
-from tests.support.endpoints.policy import policy
 from tests.support.postgres import Postgres
-from tests.support.table import Connection
 from tests.support.web import dashboard, portal
 from tests.support.web.seed import seed
-
-POLICY = policy(max_per_tenant=100, tests_per_hour=1_000, resends_per_hour=1_000)
-
-
-@dataclass(frozen=True)
-class World:
-    """`admin` has a session and the bearer token. `url` leads to a port of this process that refuses connections."""
-
-    dsn: str
-    connection: Connection
-    scope: Scope
-    url: str
-    dashboard: dashboard.Site
-    admin: httpx.AsyncClient
-    cookie: str
-    form_token: str
-    portal: portal.Site
 
 
 @pytest.fixture(scope="session")

@@ -11,7 +11,7 @@ import pytest
 from relay.database.statements import SQL
 from relay.local.sandbox import Sandbox
 from relay.web.admin.guard import FORM_TOKEN
-from tests.integration.text.conftest import World
+from tests.integration.text.world import World
 from tests.support.endpoints.installation import KEY, SECTION
 from tests.support.endpoints.rows import added
 from tests.support.installation import Installation

@@ -18,7 +18,7 @@ from relay.web.admin.params import FILTERS, JOB_FILTERS
 from relay.web.admin.service import AdminService
 from relay.web.portal.app import Portal
 from relay.web.portal.guard import COOKIE
-from tests.integration.text.conftest import POLICY, World
+from tests.integration.text.world import POLICY, World
 from tests.support.endpoints.rows import BLOCKING, added, job
 from tests.support.web import portal
 from tests.support.web.dashboard import TOKENS

@@ -2,6 +2,10 @@
 
 from typing import Any
 
+from jsonschema import Draft202012Validator
+
+from relay.web.admin.openapi import document
+
 
 def closed(node: Any) -> Any:
     """Returns a part of the document in which objects allow only their properties, and codes only their examples."""
@@ -13,3 +17,26 @@ def closed(node: Any) -> Any:
     if found.get("type") == "object" and "properties" in found:
         return {"additionalProperties": False, **found}
     return {**found, "enum": found["examples"]} if "examples" in found else found
+
+
+DOCUMENT = document()
+_CLOSED = closed(DOCUMENT["components"])
+
+
+def conforms(method: str, path: str, status: int, content: Any) -> None:
+    """Raises ValidationError unless the document describes this response."""
+    [template] = [each for each in DOCUMENT["paths"] if _fits(each, path)]
+    operation = DOCUMENT["paths"][template][method.lower()]
+    responses = operation["responses"]
+    response = responses.get(str(status)) or DOCUMENT["components"]["responses"]["Refused"]
+    schema = {**response["content"]["application/json"]["schema"], "components": _CLOSED}
+    Draft202012Validator(schema).validate(content)
+
+
+def _fits(template: str, path: str) -> bool:
+    ours, theirs = template.split("/"), path.split("/")
+    return (
+        len(ours) == len(theirs)
+        and all(one == other or one.startswith("{") for one, other in zip(ours, theirs, strict=True))
+        and (template == path or path not in DOCUMENT["paths"])
+    )

@@ -6,18 +6,13 @@ from typing import Any
 
 import httpx
 import pytest
-from jsonschema import Draft202012Validator  # type: ignore[import-untyped]
 from openapi_spec_validator import OpenAPIV31SpecValidator
 
-from relay.web.admin.openapi import document
-from tests.integration.web.documents import closed
+from tests.integration.web.documents import DOCUMENT, conforms
 from tests.support.table import Connection, one
 from tests.support.web.dashboard import TOKENS, Site
 from tests.support.web.routes import API, is_for_endpoints
 from tests.support.web.seed import MARKUP, Seeded, record_traffic
-
-DOCUMENT = document()
-_CLOSED = closed(DOCUMENT["components"])
 
 
 @pytest.fixture
@@ -32,25 +27,6 @@ async def program(dashboard: Site) -> AsyncIterator[httpx.AsyncClient]:
     async with dashboard.program(TOKENS["admin"]) as program:
         program.event_hooks["response"] = [validate]
         yield program
-
-
-def conforms(method: str, path: str, status: int, content: Any) -> None:
-    """Raises ValidationError unless the document describes this response."""
-    [template] = [each for each in DOCUMENT["paths"] if _fits(each, path)]
-    operation = DOCUMENT["paths"][template][method.lower()]
-    responses = operation["responses"]
-    response = responses.get(str(status)) or DOCUMENT["components"]["responses"]["Refused"]
-    schema = {**response["content"]["application/json"]["schema"], "components": _CLOSED}
-    Draft202012Validator(schema).validate(content)
-
-
-def _fits(template: str, path: str) -> bool:
-    ours, theirs = template.split("/"), path.split("/")
-    return (
-        len(ours) == len(theirs)
-        and all(one == other or one.startswith("{") for one, other in zip(ours, theirs, strict=True))
-        and (template == path or path not in DOCUMENT["paths"])
-    )
 
 
 def test_the_document_is_openapi_3_1() -> None:

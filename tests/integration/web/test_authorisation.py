@@ -1,7 +1,7 @@
 """Every route, requested without a token, with a wrong one, and with each role."""
 
 from collections.abc import AsyncIterator
-from typing import Any, cast
+from typing import cast
 
 import httpx
 import pytest
@@ -9,7 +9,8 @@ import pytest
 from relay.web.admin.access import SignOn
 from relay.web.admin.app import mount
 from relay.web.admin.service import AdminService
-from tests.support.table import Connection, one
+from tests.integration.web.audit import operations
+from tests.support.table import Connection
 from tests.support.web.dashboard import TOKENS, Site, form_token, site
 from tests.support.web.routes import API, EMPTY_BODY, FORMS, LOOK, Asked, all_routes, is_for_endpoints
 from tests.support.web.seed import Seeded
@@ -49,11 +50,6 @@ def test_these_tables_list_exactly_the_existing_routes() -> None:
     found = list(all_routes([mount(cast("AdminService", Somewhere()), TOKENS, SignOn())]))
     found = [(method, path) for method, path in found if not is_for_endpoints(path)]
     assert sorted(found) == sorted((each.method, each.path) for each in (*LOOK, *FORMS, *OPEN, *API))
-
-
-async def operations(connection: Connection) -> Any:
-    """Returns the number of entries in the audit log."""
-    return (await one(connection, "SELECT count(*) FROM outbox.operation"))[0]
 
 
 @pytest.mark.parametrize("asked", API, ids=name)

@@ -8,25 +8,12 @@ import httpx
 from relay.operator.jobs.listing import COUNTED
 from relay.text.counts import counted
 from relay.web.admin.service import OFFERED
+from tests.integration.web.pages import _ROW, _TAB, listed, tabs
 from tests.support.table import Connection, rows
 from tests.support.web.seed import Seeded
 
 # The text of such a link begins with its count. A link to one job has its id instead, and a rate has a decimal point.
 _COUNT = re.compile(r'<a href="(/admin/(?:jobs|dead)\?[^"]+)">(\d+)(?: [^<]*)?</a>')
-_TAB = re.compile(r'<a href="([^"]+)"[^>]*>(\w+) <span class="count">([^<]+)</span>')
-_ROW = re.compile(r'scope="row"><a href="/admin/jobs/(\d+)"')
-
-
-async def listed(browser: httpx.AsyncClient, link: str) -> list[int]:
-    """Returns the ids of the jobs on the page that a link leads to, and on the pages after it."""
-    page = (await browser.get(html.unescape(link))).raise_for_status().text
-    following = re.search(r'rel="next" href="([^"]+)"', page)
-    return [*map(int, _ROW.findall(page)), *(await listed(browser, following[1]) if following else ())]
-
-
-async def tabs(browser: httpx.AsyncClient, query: str) -> dict[str, str]:
-    """Returns the counts of the tabs that have one."""
-    return {name: count for _, name, count in _TAB.findall((await browser.get(f"/admin/jobs?{query}")).text)}
 
 
 async def test_every_count_leads_to_as_many_jobs(

@@ -8,7 +8,7 @@ from jsonschema import Draft202012Validator
 
 from relay.telemetry.tally import Tally
 from relay.web.admin.local import MINUTES, LocalState, Minute
-from tests.integration.web.test_api import DOCUMENT
+from tests.integration.web.documents import DOCUMENT
 from tests.support.table import one
 from tests.support.web.dashboard import TOKENS
 from tests.support.web.seed import record_traffic

@@ -2,8 +2,8 @@
 
 import httpx
 
-from tests.integration.web.test_api import DOCUMENT
-from tests.integration.web.test_authorisation import operations
+from tests.integration.web.audit import operations
+from tests.integration.web.documents import DOCUMENT
 from tests.support.table import Connection, one
 from tests.support.web.dashboard import TOKENS, Site
 from tests.support.web.routes import API, EMPTY_BODY, LOOK

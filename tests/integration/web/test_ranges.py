@@ -3,7 +3,7 @@
 import httpx
 import pytest
 
-from tests.integration.web.test_api import conforms
+from tests.integration.web.documents import conforms
 from tests.support.table import Connection
 from tests.support.web.dashboard import TOKENS, Site
 

@@ -1,26 +1,14 @@
 """The remedy of a finding is the button or the link that does it."""
 
-import html
-import re
-
 import httpx
 import pytest
 
 from relay.text.commands import shell_word
 from relay.text.sentences import Code
 from relay.web.admin.remedies import Action, remedy_parts
+from tests.integration.web.pages import buttons, remedies
 from tests.support.table import Connection, one
 from tests.support.web.seed import Seeded
-
-
-async def remedies(browser: httpx.AsyncClient, path: str = "/admin/") -> str:
-    """Returns the HTML of all remedies on a page."""
-    return "".join(re.findall(r'<div class="remedy">(.*?)</div>', (await browser.get(path)).text, re.DOTALL))
-
-
-def buttons(text: str) -> list[str]:
-    """Returns the addresses of the buttons."""
-    return [html.unescape(each) for each in re.findall(r'class="button" href="([^"]+)"', text)]
 
 
 @pytest.mark.usefixtures("seeded")

@@ -7,7 +7,7 @@ import pytest
 
 from relay.operator.jobs import listing
 from relay.web.admin import service
-from tests.integration.web.test_counts import listed
+from tests.integration.web.pages import listed
 from tests.support.table import Connection
 from tests.support.web.dashboard import TOKENS
 

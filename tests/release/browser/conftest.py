@@ -2,38 +2,16 @@
 
 import asyncio
 import contextlib
-import os
-from collections.abc import AsyncIterator, Callable
-from typing import Any
+from collections.abc import AsyncIterator
 
 import pytest
-from playwright.async_api import Browser, BrowserType, Page, async_playwright
+from playwright.async_api import Browser, Page, async_playwright
 
 from tests.release.browser.axe import axe
-from tests.support import outside
 from tests.support.table import Connection
+from tests.support.web.chromium import Open, launched, log_in
 from tests.support.web.dashboard import TOKENS, Site, site
 from tests.support.web.seed import Seeded, record_traffic, seed
-
-# In CI, Chromium runs as root and without a GPU. It must connect only to the dashboard.
-FLAGS = [
-    "--no-sandbox",
-    "--disable-gpu",
-    "--disable-background-networking",
-    "--disable-component-update",
-    "--disable-sync",
-    "--no-first-run",
-]
-
-Open = Callable[..., contextlib.AbstractAsyncContextManager[Page]]
-
-
-@contextlib.asynccontextmanager
-async def launched(kind: BrowserType, **options: Any) -> AsyncIterator[Browser]:
-    """Runs the machine's Chromium, with these further options of Playwright."""
-    path = os.environ.get("CHROMIUM") or outside.program("chromium")
-    async with await kind.launch(executable_path=path, args=FLAGS, **options) as browser:
-        yield browser
 
 
 @pytest.fixture(scope="session")
@@ -94,12 +72,3 @@ def window(chromium: Browser, dashboard: Site) -> Open:
         assert [fault for fault in faults if expected not in fault] == []
 
     return opened
-
-
-async def log_in(page: Page, token: str, name: str = "Ada") -> None:
-    """Logs in through the form."""
-    await page.goto("/admin/")
-    await page.get_by_label("Token").fill(token)
-    await page.get_by_label("Your name").fill(name)
-    await page.get_by_role("button", name="Log in").click()
-    await page.get_by_role("heading", name="Overview").wait_for()

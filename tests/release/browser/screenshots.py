@@ -2,9 +2,9 @@
 
 from playwright.async_api import Page
 
-from tests.release.browser.conftest import Open
 from tests.support.repository import ROOT
 from tests.support.table import Connection
+from tests.support.web.chromium import Open
 from tests.support.web.seed import Seeded
 
 IMAGES = ROOT / "docs" / "images"

@@ -7,7 +7,7 @@ from playwright.async_api import Page, expect
 from psycopg.conninfo import make_conninfo
 
 from tests.release.browser.axe import in_each_window, violations
-from tests.release.browser.conftest import Open
+from tests.support.web.chromium import Open
 from tests.support.web.dashboard import TOKENS, Site, site_of
 from tests.support.web.seed import Seeded
 

@@ -6,13 +6,13 @@ import pytest
 from playwright.async_api import Browser, expect
 
 from tests.release.browser.axe import in_each_window, violations
-from tests.release.browser.conftest import Open, log_in
 from tests.support.endpoints.fixtures import acme, database
 from tests.support.endpoints.outage import outage
 from tests.support.endpoints.policy import POLICY
 from tests.support.endpoints.rows import BLOCKING, added, job
 from tests.support.ports import free_port
 from tests.support.table import Connection
+from tests.support.web.chromium import Open, log_in
 from tests.support.web.dashboard import TOKENS, Site, site
 from tests.support.web.portal import site as portal_site
 

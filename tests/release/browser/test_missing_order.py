@@ -4,23 +4,21 @@ from collections.abc import AsyncIterator
 from dataclasses import replace
 
 import pytest
-from playwright.async_api import Page, expect
+from playwright.async_api import expect
 
 from relay.endpoints.scope import Scope
 from tests.release.browser.axe import violations
-from tests.release.browser.conftest import Open
+from tests.release.browser.search import OVERHANG, find
 from tests.support.endpoints.fixtures import acme, database, globex
 from tests.support.endpoints.policy import POLICY
 from tests.support.endpoints.rows import BACKING_OFF, DEAD, DONE, added, failed, job
 from tests.support.table import Connection, rows
+from tests.support.web.chromium import Open
 from tests.support.web.dashboard import Site, site
 
 __all__ = ["acme", "database", "globex"]
 
 ERROR = "answered 503 Service Unavailable: upstream connect error or disconnect/reset before headers"
-# The number of pixels by which the page or its table is wider than its frame.
-OVERHANG = """Math.max(...[document.documentElement, ...document.querySelectorAll(".table")]
-                          .map((each) => each.scrollWidth - each.clientWidth))"""
 # The parts of topics, between two dots, that take more than one line.
 BROKEN_WORDS = """[...document.querySelectorAll("[data-label=Topic] div")]
     .flatMap((each) => [...each.childNodes])
@@ -70,11 +68,6 @@ async def lost(acme: Scope, globex: Scope, connection: Connection) -> int:
         state["topic"] = "'subscription.payment_failed'"
         await job(connection, "globex", state, entity_key="globex/0b9f6a52-7c1e-4d3a-9f55-2e8c41d7a6b0")
     return dead[0]
-
-
-async def find(page: Page, text: str) -> None:
-    await page.get_by_role("search", name="Jobs").get_by_role("textbox").fill(text)
-    await page.keyboard.press("Enter")
 
 
 async def test_a_missing_order_is_found_from_its_customer_and_sent_again(

@@ -8,9 +8,9 @@ from playwright.async_api import Page, Route, expect
 
 from relay.operator.jobs import listing
 from tests.release.browser.axe import violations
-from tests.release.browser.conftest import Open
-from tests.release.browser.test_missing_order import OVERHANG, find
+from tests.release.browser.search import OVERHANG, find
 from tests.support.table import Connection
+from tests.support.web.chromium import Open
 
 # The first page examines 10 jobs, and each further request 200. So order 42 is found by the second and the fifth.
 HISTORY = """

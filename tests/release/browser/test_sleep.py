@@ -5,8 +5,8 @@ from collections.abc import AsyncIterator
 import pytest
 from playwright.async_api import expect
 
-from tests.release.browser.conftest import Open
 from tests.support.samples import ASLEEP, AWAKE
+from tests.support.web.chromium import Open
 from tests.support.web.dashboard import Site, site_of
 from tests.support.web.known import Known
 from tests.support.web.seed import Seeded

@@ -9,8 +9,8 @@ import pytest
 from playwright.async_api import Page, expect
 
 from tests.release.browser.axe import in_each_window, violations
-from tests.release.browser.conftest import Open
 from tests.support.table import Connection, one
+from tests.support.web.chromium import Open
 from tests.support.web.seed import MARKUP, TRACE_ID, Seeded
 
 PATHS = ["/", "/dead", "/operations", "/destinations/billing?period=7d", "/destinations/shipping",

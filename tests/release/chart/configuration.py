@@ -37,3 +37,15 @@ def environment_of(rendered: list[Manifest], owner: str, root: Path, content: Ma
     text = one(rendered, "ConfigMap", name)["data"][Path(variables["RELAY_CONFIG"]).name]
     (root / "relay.yaml").write_text(text.replace(MOUNT, f"{root}{MOUNT}"))
     return variables | {"RELAY_CONFIG": str(root / "relay.yaml")}
+
+
+# What the Secrets hold; every other key is a text of no meaning.
+CONTENT = {
+    "relay-database": "postgresql://relay:secret@db.example/app",
+    "relay-billing": "whsec_" + "QUJD" * 8,
+    "relay-chat": "https://chat.example/hooks/secret",
+    "relay-proxy": "http://proxy.example:3128",
+    "owner": "postgresql://owner@db.example/app",
+    **{name: f"host={name}" for name in ("db-north", "db-north-direct", "db-south", "db-control")},
+    **{name: f"host={name}" for name in ("owner-north", "owner-tenants")},
+}

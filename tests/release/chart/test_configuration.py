@@ -9,21 +9,10 @@ from relay.config import load
 from relay.errors import ConfigError
 from relay.model.body import NO_BODY
 from relay.model.destination import RequestForm
-from tests.release.chart.configuration import MOUNT, settings_of
+from tests.release.chart.configuration import CONTENT, MOUNT, settings_of
 from tests.release.chart.pod import specs
 from tests.support.chart.helm import Engine, Helm4, RefusedError
 from tests.support.chart.matrix import BILLING, DATABASE, MATRIX
-
-# What the Secrets hold; every other key is a text of no meaning.
-CONTENT = {
-    "relay-database": "postgresql://relay:secret@db.example/app",
-    "relay-billing": "whsec_" + "QUJD" * 8,
-    "relay-chat": "https://chat.example/hooks/secret",
-    "relay-proxy": "http://proxy.example:3128",
-    "owner": "postgresql://owner@db.example/app",
-    **{name: f"host={name}" for name in ("db-north", "db-north-direct", "db-south", "db-control")},
-    **{name: f"host={name}" for name in ("owner-north", "owner-tenants")},
-}
 
 
 @pytest.mark.parametrize("row", MATRIX)

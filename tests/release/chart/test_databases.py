@@ -10,10 +10,9 @@ import psycopg
 import pytest
 
 from relay.config.databases import section as databases
-from tests.release.chart.configuration import settings_of
+from tests.release.chart.configuration import CONTENT, settings_of
 from tests.release.chart.pod import specs
-from tests.release.chart.test_configuration import CONTENT
-from tests.release.chart.test_upgraded import RELEASED
+from tests.release.chart.values import RELEASED
 from tests.support.chart.helm import CHART, Engine, Helm4
 from tests.support.chart.matrix import MATRIX
 

@@ -5,9 +5,8 @@ from pathlib import Path
 
 import pytest
 
-from tests.release.chart.configuration import settings_of
+from tests.release.chart.configuration import CONTENT, settings_of
 from tests.release.chart.pod import one
-from tests.release.chart.test_configuration import CONTENT
 from tests.support.chart.helm import Engine, Helm4, RefusedError
 from tests.support.chart.matrix import DATABASE, ENDPOINTS, Values
 from tests.support.endpoints.installation import KEY

@@ -5,10 +5,9 @@ from pathlib import Path
 
 import pytest
 
-from tests.release.chart.configuration import environment_of
+from tests.release.chart.configuration import CONTENT, environment_of
 from tests.release.chart.pod import specs
-from tests.release.chart.test_configuration import CONTENT
-from tests.release.chart.test_sleep import TOKEN, WITH_PORTAL
+from tests.release.chart.values import TOKEN, WITH_PORTAL
 from tests.support.chart.helm import Helm4
 from tests.support.chart.matrix import DATABASE
 from tests.support.releases import installed

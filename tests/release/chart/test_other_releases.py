@@ -9,7 +9,7 @@ from pathlib import Path
 import psycopg
 import pytest
 
-from tests.release.chart.test_served import prepare
+from tests.release.chart.served import prepare
 from tests.support.chart.helm import CHART, ROOT
 from tests.support.git import git
 from tests.support.releases import installed

@@ -4,9 +4,8 @@ from pathlib import Path
 
 import pytest
 
-from tests.release.chart.configuration import settings_of
+from tests.release.chart.configuration import CONTENT, settings_of
 from tests.release.chart.pod import one, specs
-from tests.release.chart.test_configuration import CONTENT
 from tests.support.chart.helm import Engine, Helm4, RefusedError
 from tests.support.chart.matrix import DATABASE, MATRIX
 

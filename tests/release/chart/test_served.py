@@ -7,13 +7,9 @@ import sys
 import psycopg
 import pytest
 
+from tests.release.chart.served import prepare
 from tests.support.chart.helm import CHART
 from tests.support.ports import free_port
-
-REPLICA = """
-INSERT INTO outbox.replica (name, version, started_at, seen_at, destinations)
-VALUES ('r1', '0', now(), now(), %s)
-"""
 
 
 @pytest.fixture
@@ -29,13 +25,6 @@ def hook(tmp_path):
         return subprocess.run(argv, env=environment, capture_output=True, text=True, check=True).stdout.splitlines()
 
     return run
-
-
-def prepare(dsn, *, registered, served):
-    with psycopg.connect(dsn) as connection:
-        connection.execute("INSERT INTO outbox.destination (name) SELECT unnest(%s::text[])", [registered])
-        connection.execute("INSERT INTO outbox.destination (name, retired_at) VALUES ('retired', now())")
-        connection.execute(REPLICA, [served])
 
 
 def test_it_says_that_every_destination_is_served(hook, database):

@@ -8,21 +8,15 @@ from pathlib import Path
 
 import psycopg
 import pytest
-import yaml
 
-from tests.release.chart.configuration import settings_of
+from tests.release.chart.configuration import CONTENT, settings_of
 from tests.release.chart.pod import one, specs
-from tests.release.chart.test_configuration import CONTENT
+from tests.release.chart.values import TOKEN, VALUES, WITH_PORTAL
 from tests.support.chart.helm import CHART, Engine, Helm4
-from tests.support.chart.matrix import MATRIX
 from tests.support.configuration import merged
-from tests.support.pages import snippet
 from tests.support.receiver import Receiver, status
 
-VALUES = yaml.safe_load(snippet("docs/deploy/chart-examples.md", "values sleep"))
-WITH_PORTAL = MATRIX["portal"] | {"config": merged(MATRIX["portal"]["config"], VALUES["config"])}
 OWN_ADDRESS = {"config": merged(WITH_PORTAL["config"], {"web": {"wake_url": "https://own.example"}})}
-TOKEN = "a-token-that-wakes-and-opens-nothing-else"
 
 
 def test_the_replicas_get_the_wake_token_from_its_secret(tmp_path: Path) -> None:

@@ -7,10 +7,10 @@ import pytest
 import yaml
 
 from tests.release.chart.pod import one
+from tests.release.chart.values import RELEASED
 from tests.support.chart.helm import CHART, Engine
 from tests.support.chart.matrix import BACKLOG, DATABASE, MATRIX
 
-RELEASED = Path(__file__).with_name("values-c051702.yaml")
 PERCENT = "targetCPUUtilizationPercentage"
 
 

@@ -16,14 +16,13 @@ from psycopg.conninfo import conninfo_to_dict
 
 from relay.database.schema.migrate import compare, migrate
 from relay.database.schema.upgrade import script
+from tests.release.languages.go import GO_CACHE
 from tests.support.manual.producers import TRACEPARENT, assert_created
 from tests.support.npm import modules
 from tests.support.pages import blocks, snippet
-from tests.support.repository import ROOT
 
 DRIVERS = Path(__file__).parent / "producers"
 JDBC = "/usr/share/java/postgresql.jar"
-GO_CACHE = ROOT / ".cache" / "go"
 
 
 def page(folder: Path, name: str, language: str, *files: str) -> None:

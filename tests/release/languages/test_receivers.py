@@ -14,7 +14,7 @@ from pathlib import Path
 import pytest
 
 from relay.local.sandbox import Sandbox
-from tests.release.languages.test_producers import GO_CACHE
+from tests.release.languages.go import GO_CACHE
 from tests.support.installation import Installation
 from tests.support.manual.receivers import Program, check, page
 from tests.support.npm import modules

@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.release.languages.test_producers import GO_CACHE
+from tests.release.languages.go import GO_CACHE
 from tests.support.pages import blocks
 from tests.support.receiver import Receiver, status
 

@@ -105,3 +105,10 @@ def indexes(plan: Plan) -> set[str]:
 def buffers(plan: Plan) -> int:
     """Returns the number of pages that the execution touched."""
     return int(plan["Shared Hit Blocks"]) + int(plan["Shared Read Blocks"])
+
+
+def named_indexes(name: str) -> set[str]:
+    """Returns the indexes that the header of a statement names."""
+    header = re.search(r"^-- index(.*\n(?:--  .*\n)*)", statement(name).decode(), re.MULTILINE)
+    assert header, f"{name}.sql does not say which indexes it uses"
+    return set(re.findall(r"\w+_\w+", header[1]))

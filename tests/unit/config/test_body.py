@@ -12,12 +12,7 @@ from relay.rules.requests.body import shaped
 from relay.slices import at_once
 from tests.support.manual.wire import JOB
 from tests.support.pages import inline_code, snippet, text
-
-HEAD = "destinations:\n  chat:\n    url: https://chat.example/\n    signed: false\n    requests:\n      a.*:\n"
-
-
-def entry(*lines):
-    return HEAD + "".join(f"        {line}\n" for line in lines)
+from tests.unit.config.texts import entry
 
 
 @pytest.mark.parametrize(

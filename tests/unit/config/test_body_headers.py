@@ -4,7 +4,7 @@ import pytest
 
 from relay.config import warnings
 from tests.support.loading import Load
-from tests.unit.config.test_body import entry
+from tests.unit.config.texts import entry
 
 
 @pytest.mark.parametrize(

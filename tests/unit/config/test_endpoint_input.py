@@ -8,7 +8,7 @@ from relay.endpoints.input import checked_filter, checked_headers, checked_secre
 from relay.errors import InvalidFieldError
 from relay.model.endpoints import EndpointPolicy
 from tests.support.loading import Load
-from tests.unit.config.test_endpoints import policy_of
+from tests.unit.config.texts import policy_of
 
 
 @pytest.fixture

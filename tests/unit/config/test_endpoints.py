@@ -6,18 +6,10 @@ import pytest
 
 from relay.config import warnings
 from relay.errors import ConfigError
-from relay.model.endpoints import CatalogueTopic, EndpointPolicy
+from relay.model.endpoints import CatalogueTopic
 from tests.support.endpoints.installation import KEY
 from tests.support.loading import Load
-
-SMALLEST = {"keys": [{"env": "KEY"}], "topics": {"order.paid": {}}}
-
-
-def policy_of(loaded: Load, section: dict[str, object], key: str = KEY, **groups: object) -> EndpointPolicy:
-    """Returns the policy of the smallest section with these keys."""
-    policy = loaded(json.dumps({"endpoints": SMALLEST | section, **groups}), KEY=key).resolved_endpoints()
-    assert policy is not None
-    return policy
+from tests.unit.config.texts import SMALLEST, policy_of
 
 
 def test_without_the_section_there_is_no_policy(loaded: Load) -> None:

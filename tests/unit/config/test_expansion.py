@@ -6,7 +6,7 @@ from pathlib import Path
 import pytest
 
 from tests.support.loading import Load, Refused
-from tests.unit.config.test_body import entry
+from tests.unit.config.texts import entry
 
 
 def repeated(value: str, levels: int) -> str:

@@ -5,7 +5,7 @@ import pytest
 from relay.config import warnings
 from relay.config.filter_text import read_filter
 from tests.support.loading import Load
-from tests.unit.config.test_body import HEAD, entry
+from tests.unit.config.texts import HEAD, entry
 
 
 def in_body(*lines: str) -> str:

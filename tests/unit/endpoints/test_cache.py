@@ -5,22 +5,15 @@ from dataclasses import replace
 import pytest
 
 from relay.config import load
-from relay.config.endpoints.keyring import Keyring
 from relay.endpoints.cache import EndpointCache
-from relay.model.endpoints import FORBIDDEN, Credentials, SigningSecret, StoredEndpoint
+from relay.model.endpoints import FORBIDDEN
 from relay.model.served import ServedDestinations
 from tests.support.configuration import write
 from tests.support.endpoints.installation import KEY
-from tests.support.installation import SECRET
 from tests.support.manual.wire import JOB
+from tests.unit.endpoints.stored import KEYRING, stored
 
-KEYRING = Keyring([bytes(32)])
 OWN_JOB = replace(JOB, destination="ep.1", tenant="acme", endpoint_version=1)
-
-
-def stored(name: str = "ep.1", url: str = "https://acme.invalid/") -> StoredEndpoint:
-    sealed = KEYRING.seal(name, "acme", Credentials(url, (), (SigningSecret(SECRET),)))
-    return StoredEndpoint(name, "acme", 1, "skip", None, *sealed)
 
 
 @pytest.fixture

@@ -9,7 +9,7 @@ from relay.model.endpoints import Credentials, SigningSecret
 from relay.rules.requests.signing import hmac_headers
 from tests.support.endpoints.policy import policy
 from tests.support.installation import SECRET
-from tests.unit.endpoints.test_cache import stored
+from tests.unit.endpoints.stored import stored
 
 NEW = "whsec_" + "REVG" * 8
 

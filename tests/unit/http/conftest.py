@@ -10,9 +10,7 @@ from relay.http.sender import Sender
 from relay.model.delivery import Result
 from relay.model.destination import Destination, Httpx
 from tests.support.clock import stopped_clock
-
-#: How long a test waits for a connection to close. After IDLE_S, it would be closed for being idle.
-CLOSE_S = transport.IDLE_S - 5
+from tests.unit.http.resolver import names  # noqa: F401 - a fixture
 
 
 @pytest.fixture(autouse=True)

@@ -9,7 +9,7 @@ import pytest
 from relay.http.sender import Sender
 from relay.model.delivery import Answer
 from tests.support.receiver import HEADERS, OK, UNSENDABLE, Connection, answering, receiving
-from tests.unit.http.conftest import CLOSE_S
+from tests.unit.http.closing import CLOSE_S
 
 
 async def answer(sender: Sender, *segments: bytes) -> Answer:

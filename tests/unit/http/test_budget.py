@@ -21,9 +21,8 @@ from relay.http.sender import Sender
 from relay.model.delivery import Answer
 from relay.model.destination import OAuth2
 from tests.support.receiver import HEADERS, keep_answering, receiving
-from tests.unit.http.test_names import Names, names, send
+from tests.unit.http.resolver import Names, send
 
-__all__ = ["names"]
 PATIENCE_S = 30
 
 

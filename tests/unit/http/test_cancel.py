@@ -15,7 +15,7 @@ from relay.model.delivery import Answer
 from relay.model.destination import Tls
 from tests.support.authority import Authority
 from tests.support.receiver import HEADERS, OK, UNSENDABLE, Connection, keep_answering, receiving
-from tests.unit.http.conftest import CLOSE_S
+from tests.unit.http.closing import CLOSE_S
 
 
 def sockets() -> int:

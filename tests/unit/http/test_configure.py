@@ -13,7 +13,7 @@ from relay.model.delivery import Answer, Fault
 from relay.model.destination import Destination, Tls
 from tests.support.authority import Authority
 from tests.support.receiver import HEADERS, OK, Connection, Receiver, keep_answering, receiving
-from tests.unit.http.conftest import CLOSE_S
+from tests.unit.http.closing import CLOSE_S
 
 
 def trusting(receiver: Receiver, file: str) -> Destination:

@@ -10,7 +10,7 @@ import pytest
 from relay.http.sender import Sender
 from relay.model.delivery import Answer, ErrorClass, Fault, Result
 from tests.support.receiver import HEADERS, OK, Connection, Receiver, keep_answering, receiving
-from tests.unit.http.conftest import CLOSE_S
+from tests.unit.http.closing import CLOSE_S
 
 
 async def send(sender: Sender, receiver: Receiver, **settings: object) -> Result:

@@ -10,7 +10,7 @@ from relay.http.sender import Sender
 from relay.model.delivery import ErrorClass, Fault
 from tests.support.ports import free_port
 from tests.support.receiver import HEADERS, UNSENDABLE, Connection, Handler, Receiver, answering, receiving
-from tests.unit.http.conftest import CLOSE_S
+from tests.unit.http.closing import CLOSE_S
 
 
 async def fault(sender: Sender, handler: Handler, body: bytes = b"{}", **settings: object) -> Fault:

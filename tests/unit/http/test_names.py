@@ -4,53 +4,16 @@ import asyncio
 import gc
 import socket
 import threading
-from collections.abc import Iterator
-from typing import Any
 
 import pytest
 
 from relay.http.connections import dial, resolver
 from relay.http.sender import Sender
-from relay.model.delivery import Answer, ErrorClass, Fault, Result
+from relay.model.delivery import Answer, ErrorClass, Fault
 from relay.model.destination import Destination
 from tests.support.ports import one_port, port_of
-from tests.support.receiver import HEADERS, Connection, Handler, Receiver, keep_answering, receiving, serving
-
-
-class Names:
-    """Replaces the operating system's resolver for `*.test`; `hangs.*.test` hangs until `released` is set."""
-
-    def __init__(self, monkeypatch: pytest.MonkeyPatch) -> None:
-        self.asked: list[str] = []
-        self.answers: dict[str, list[str]] = {}
-        self.released = threading.Event()
-        self._original = socket.getaddrinfo
-        monkeypatch.setattr(socket, "getaddrinfo", self._resolve)
-
-    def _resolve(self, host: Any, *arguments: Any, **options: Any) -> Any:
-        name = host.decode() if isinstance(host, bytes) else str(host)
-        if not name.endswith(".test"):
-            return self._original(host, *arguments, **options)
-        self.asked.append(name)
-        if name.startswith("hangs."):
-            self.released.wait(120)
-        addresses = self.answers.get(name, ["127.0.0.1"])
-        if not addresses:
-            raise socket.gaierror(socket.EAI_AGAIN, "Temporary failure in name resolution")
-        return [entry for each in addresses for entry in self._original(each, *arguments, **options)]
-
-
-@pytest.fixture
-def names(monkeypatch: pytest.MonkeyPatch) -> Iterator[Names]:
-    """The resolver of the test."""
-    built = Names(monkeypatch)
-    yield built
-    built.released.set()
-
-
-async def send(sender: Sender, receiver: Receiver, host: str, **settings: object) -> Result:
-    destination = receiver.destination(url=f"http://{host}:{receiver.port}/", **settings)
-    return await sender.send(destination, HEADERS, b"{}")
+from tests.support.receiver import HEADERS, Connection, Handler, keep_answering, receiving, serving
+from tests.unit.http.resolver import Names, send
 
 
 async def test_concurrent_connections_share_one_look_up(sender: Sender, names: Names) -> None:

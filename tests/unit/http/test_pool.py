@@ -8,7 +8,7 @@ from relay.http import transport
 from relay.http.sender import Sender
 from relay.model.delivery import Answer, Result
 from tests.support.receiver import HEADERS, OK, Connection, Receiver, keep_answering, receiving
-from tests.unit.http.conftest import CLOSE_S
+from tests.unit.http.closing import CLOSE_S
 
 
 async def send(sender: Sender, receiver: Receiver) -> Result:

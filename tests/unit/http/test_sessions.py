@@ -19,7 +19,7 @@ from tests.support import clock
 from tests.support.authority import Authority
 from tests.support.handshakes import answer_and_close
 from tests.support.receiver import HEADERS, Connection, Receiver, receiving
-from tests.unit.http.test_tls import VERSIONS, client_wanted, send
+from tests.unit.http.tls import VERSIONS, client_wanted, send
 
 skip_time = clock.skip_time
 

@@ -14,20 +14,16 @@ import pytest
 
 from relay.http.sender import Sender
 from relay.http.tls_context import why_slow
-from relay.model.delivery import Answer, ErrorClass, Fault, Result
+from relay.model.delivery import Answer, ErrorClass, Fault
 from relay.model.destination import Tls
 from tests.support.authority import Authority
 from tests.support.receiver import HEADERS, OK, UNSENDABLE, Connection, Receiver, blocking, keep_answering, receiving
+from tests.unit.http.tls import VERSIONS, client_wanted, send
 
 
 @pytest.fixture
 def authority(tmp_path: Path) -> Authority:
     return Authority(tmp_path)
-
-
-async def send(sender: Sender, receiver: Receiver, tls: Tls, host: str = "localhost") -> Result:
-    destination = receiver.destination(url=f"https://{host}:{receiver.port}/", tls=tls)
-    return await sender.send(destination, HEADERS, b"{}")
 
 
 async def fault(sender: Sender, server: ssl.SSLContext, tls: Tls, host: str = "localhost") -> str:
@@ -130,17 +126,6 @@ async def refused(sender: Sender, server: ssl.SSLContext, tls: Tls) -> str:
     assert isinstance(result, Fault)
     assert result.error_class is ErrorClass.TLS
     return result.detail
-
-
-VERSIONS = [ssl.TLSVersion.TLSv1_2, ssl.TLSVersion.TLSv1_3]
-
-
-def client_wanted(authority: Authority, version: ssl.TLSVersion) -> ssl.SSLContext:
-    server = authority.server("localhost")
-    server.maximum_version = version
-    server.verify_mode = ssl.CERT_REQUIRED
-    authority.ca.configure_trust(server)
-    return server
 
 
 @pytest.mark.parametrize("version", VERSIONS)

@@ -2,90 +2,21 @@
 
 import asyncio
 import math
-import random
 import time
-from collections.abc import Callable
 from dataclasses import asdict, dataclass, field, fields, replace
 from typing import Any
 
 import pytest
 
 from relay.config.cross_checks import LEASE_MARGIN_S
-from relay.engine.dispatch.budgets import PayloadBudget, SharedSlots
-from relay.engine.dispatch.dispatcher import Dispatcher, Source
+from relay.engine.dispatch.dispatcher import Dispatcher
 from relay.engine.dispatch.queue import DestinationQueue
-from relay.engine.flow.fair_slots import FairSlots
 from relay.engine.flow.fleet_rate_limit import Share
 from relay.model.claim import Capacity
 from relay.model.delivery import AttemptResult, Job, Settlement
-from relay.model.destination import Destination
-from relay.model.served import ServedDestinations
+from tests.integration.engine.loops.attempts import SHOP, Harness
 from tests.support.clock import stopped_clock
-from tests.support.engine.stage import LEASE_S, job
-
-SHOP = Destination("shop", "http://127.0.0.1/", max_in_flight=3)
-
-
-@dataclass
-class Harness:
-    """A dispatcher whose attempts end when the test says so."""
-
-    destination: Destination = SHOP
-    remaining_s: float = LEASE_S
-    connection_budget: int = 1_000
-    running: dict[int, asyncio.Future[AttemptResult]] = field(default_factory=dict)
-    most_running: int = 0
-    settled: list[Settlement] = field(default_factory=list)
-    woken: list[str] = field(default_factory=list)
-    looked_at: list[Job] = field(default_factory=list)
-
-    async def deliver(self, each: Job, _destination: Destination) -> AttemptResult:
-        """Makes one attempt."""
-        ending: asyncio.Future[AttemptResult] = asyncio.get_running_loop().create_future()
-        self.running[each.id] = ending
-        self.most_running = max(self.most_running, len(self.running))
-        try:
-            return await ending
-        finally:
-            self.running.pop(each.id, None)
-
-    def dispatcher(self, group: asyncio.TaskGroup) -> Dispatcher:
-        """Returns a dispatcher that has its tasks in `group`."""
-        self.served = ServedDestinations([self.destination])
-        dispatcher = Dispatcher(
-            self.served,
-            group=group,
-            wake=self.woken.append,
-            slots=SharedSlots(FairSlots(self.connection_budget)),
-            payloads=PayloadBudget(1 << 30),
-            rng=random.Random(1),
-            new_queue=DestinationQueue,
-        )
-        dispatcher.sources[""] = Source(
-            deliver=self.deliver,
-            settle=self.settled.append,
-            remaining_s=lambda _job: self.remaining_s,
-            look_ahead=lambda each, _destination: self.looked_at.append(each),
-        )
-        return dispatcher
-
-    async def until(self, condition: Callable[[], bool]) -> None:
-        """Lets the tasks run until the condition is true."""
-        async with asyncio.timeout(30):
-            while not condition():
-                await asyncio.sleep(0)
-
-    async def end(self, each: Job, *, retry_after_s: float | None = None, holds_lane: bool = False) -> Settlement:
-        """Ends an attempt as done, as dead or with a Retry-After. Returns its settlement."""
-        await self.until(lambda: each.id in self.running)
-        before = len(self.settled)
-        if retry_after_s is None:
-            ended = AttemptResult(Settlement(each, "dead" if holds_lane else "done", holds_lane=holds_lane), "success")
-        else:
-            ended = AttemptResult(Settlement(each, "pending", delay_s=retry_after_s), "failure", retry_after_s)
-        self.running[each.id].set_result(ended)
-        await self.until(lambda: len(self.settled) > before)
-        return next(s for s in self.settled[before:] if s.job.id == each.id)
+from tests.support.engine.stage import job
 
 
 def released(harness: Harness, delay_s: float = 0.0) -> list[int]:

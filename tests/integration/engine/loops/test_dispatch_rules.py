@@ -8,7 +8,7 @@ from relay.engine.dispatch.dispatcher import CHAIN_LIMIT
 from relay.engine.flow.fair_slots import Account
 from relay.model.discard import Discard
 from relay.rules.matching.filter_syntax import parse_filter
-from tests.integration.engine.loops.test_dispatch import SHOP, Harness
+from tests.integration.engine.loops.attempts import SHOP, Harness
 from tests.support.engine.stage import job
 
 # No body of these jobs passes it.

@@ -4,39 +4,42 @@ A replica is scraped twice, and promtool is told that each series goes on as it 
 """
 
 import asyncio
-import json
-import math
 import re
 import subprocess
 import time
-from collections.abc import Callable, Collection, Mapping
-from dataclasses import dataclass, replace
+from collections.abc import Collection, Mapping
+from dataclasses import replace
 from pathlib import Path
-from typing import Any
 
 import pytest
-import yaml
 from aiohttp import web as http
 
 from relay.endpoints.counts import outage
 from relay.telemetry.instruments import INSTRUMENTS
 from relay.telemetry.prometheus import name_of
+from tests.integration.telemetry.metrics.promtool import (
+    MINUTES,
+    RELAY,
+    RULES,
+    Course,
+    alerting,
+    alerts,
+    all_panels,
+    course,
+    finds,
+    firing,
+    input_series,
+)
 from tests.support.engine.fleets import disagree
 from tests.support.installation import Installation
-from tests.support.pages import ROOT, inline_code, table
+from tests.support.pages import inline_code, table
 from tests.support.receiver import Arrival, Receiver, status
 from tests.support.samples import EMPTY_CENSUS
 from tests.support.table import Connection
-from tests.support.telemetry.scrape import Scrape, Web
+from tests.support.telemetry.scrape import Web
 
 pytestmark = pytest.mark.needs("promtool")
 
-RULES = ROOT / "charts/relay/rules/relay.yaml"
-DASHBOARD = ROOT / "charts/relay/dashboards/relay.json"
-MINUTES = 60
-NEVER = " ".join(["Inf"] * (MINUTES + 1))
-# How Prometheus tells relays apart: neither label alone does.
-RELAY = {"namespace": "shop", "job": "relay"}
 OTHERS = ({"namespace": "shop", "job": "another"}, {"namespace": "bank", "job": "relay"})
 OF_RELAY = "alertname, namespace, job"
 TROUBLE = {
@@ -54,90 +57,6 @@ TROUBLE = {
 }
 
 
-def alerts() -> dict[str, dict[str, Any]]:
-    """The rules by their names."""
-    [group] = yaml.safe_load(RULES.read_text())["groups"]
-    return {rule["alert"]: rule for rule in group["rules"]}
-
-
-@dataclass(frozen=True)
-class Course:
-    """Two scrapes, and the seconds between them."""
-
-    first: Scrape
-    second: Scrape
-    seconds: float
-
-    def series(self, goes_on: Callable[[str], bool], relay: Mapping[str, str] = RELAY) -> list[dict[str, str]]:
-        """Each series from the second scrape on, a value a minute; at a standstill unless its name `goes_on`.
-
-        `relay` holds the labels by which Prometheus knows the relay.
-        """
-        found = []
-        for (name, labels), value in self.second.series.items():
-            before = self.first.series.get((name, labels), 0.0)
-            growth = (value - before) / self.seconds * 60 if goes_on(name) else 0.0
-            values = NEVER if value == math.inf else f"{value:.6f}{growth:+.6f}x{MINUTES}"
-            found.append(_series(name, {**dict(labels), **relay}, values))
-        return found
-
-    def at_rest(self, relay: Mapping[str, str]) -> list[dict[str, str]]:
-        """A relay with the same destinations, each configured and paused, that has nothing to do and no trouble."""
-        found = [
-            _series(name, {**dict(labels), **relay}, f"{int(name == 'relay_build_info')}x{MINUTES}")
-            for name, labels in self.second.series
-            if name not in ("relay_destination_paused", "relay_slots_limit")
-        ]
-        for destination in {dict(labels).get("destination") for _, labels in self.second.series} - {None}:
-            for name, value in (("relay_destination_paused", 1), ("relay_slots_limit", 64)):
-                found.append(_series(name, {"destination": str(destination), **relay}, f"{value}x{MINUTES}"))
-        return found
-
-
-def _series(name: str, labels: Mapping[str, str], values: str) -> dict[str, str]:
-    text = ", ".join(f'{key}="{each}"' for key, each in sorted({"instance": "one", **labels}.items()))
-    return {"series": f"{name}{{{text}}}", "values": values}
-
-
-async def course(web: Web, enough: Callable[[Scrape], bool], first: Scrape, since_s: float) -> Course:
-    """From `first`, taken at `since_s` (monotonic), to the next scrape that satisfies `enough`."""
-    second = await web.scraped(enough)
-    return Course(first, second, time.monotonic() - since_s)
-
-
-async def finds(folder: Path, series: list[dict[str, str]], expected: Mapping[str, Collection[str]]) -> str:
-    """What promtool has against each expression having, after an hour, 1 for these labels; nothing when it agrees."""
-    file = folder / "test.yaml"
-    test = {
-        "interval": "1m",
-        "input_series": series,
-        "promql_expr_test": [
-            {
-                "expr": expression,
-                "eval_time": f"{MINUTES}m",
-                "exp_samples": [{"labels": each, "value": 1} for each in sorted(labels)],
-            }
-            for expression, labels in expected.items()
-        ],
-    }
-    # JSON is YAML too, and much sooner written.
-    file.write_text(json.dumps({"rule_files": [str(RULES)], "evaluation_interval": "1m", "tests": [test]}))
-    done = await asyncio.to_thread(
-        subprocess.run, ["promtool", "test", "rules", str(file)], capture_output=True, text=True, check=False
-    )
-    return "" if done.returncode == 0 else done.stdout + done.stderr
-
-
-def alerting(among: str = ".+", by: str = "alertname") -> str:
-    """The alerts of these names that fire, by one of their labels."""
-    return f'group by ({by}) (ALERTS{{alertstate="firing", alertname=~"{among}"}})'
-
-
-async def firing(folder: Path, series: list[dict[str, str]], expected: set[str], among: str = ".+") -> str:
-    """What promtool has against `expected` being the alerts that fire after an hour; nothing when it agrees."""
-    return await finds(folder, series, {alerting(among): [f'{{alertname="{name}"}}' for name in expected]})
-
-
 def of_relays(alerts: Collection[str], relays: Collection[Mapping[str, str]]) -> list[str]:
     """These alerts of each of these relays, as `alerting` by OF_RELAY has them."""
     return [
@@ -150,18 +69,6 @@ def of_relays(alerts: Collection[str], relays: Collection[Mapping[str, str]]) ->
 def panels(**chosen: str) -> list[str]:
     """The expressions of the dashboard that have values with a single database."""
     return [each for each in all_panels(**chosen) if "relay_database" not in each]
-
-
-def all_panels(**chosen: str) -> list[str]:
-    """Every expression of the dashboard, with what Grafana puts in the place of its variables."""
-    dashboard = json.loads(DASHBOARD.read_text())
-    values = {
-        each["name"]: chosen.get(each["name"], each.get("allValue", "")) for each in dashboard["templating"]["list"]
-    }
-    found = [target["expr"] for panel in dashboard["panels"] for target in panel.get("targets", [])]
-    for name, value in values.items():
-        found = [each.replace(f"${name}", value) for each in found]
-    return [each.replace("$__rate_interval", "5m") for each in found]
 
 
 def test_promtool_accepts_the_rules() -> None:
@@ -231,12 +138,14 @@ async def test_endpoints_raise_an_alert_only_if_many_fail_at_once(
     tmp_path: Path, active: int, failing: int, tenants: int, newly: int, delivered_per_min: int, *, fires: bool
 ) -> None:
     series = [
-        _series("relay_endpoints", {**RELAY, "state": "active"}, f"{active}x{MINUTES}"),
-        _series("relay_endpoints", {**RELAY, "state": "failing"}, f"{failing}x{MINUTES}"),
-        _series("relay_tenants_failing", RELAY, f"{tenants}x{MINUTES}"),
-        _series("relay_tenants_newly_failing", RELAY, f"{newly}x{MINUTES}"),
-        _series("relay_endpoint_jobs_total", {**RELAY, "outcome": "delivered"}, f"0+{delivered_per_min}x{MINUTES}"),
-        _series("relay_endpoints", {**OTHERS[0], "state": "active"}, f"1000000x{MINUTES}"),
+        input_series("relay_endpoints", {**RELAY, "state": "active"}, f"{active}x{MINUTES}"),
+        input_series("relay_endpoints", {**RELAY, "state": "failing"}, f"{failing}x{MINUTES}"),
+        input_series("relay_tenants_failing", RELAY, f"{tenants}x{MINUTES}"),
+        input_series("relay_tenants_newly_failing", RELAY, f"{newly}x{MINUTES}"),
+        input_series(
+            "relay_endpoint_jobs_total", {**RELAY, "outcome": "delivered"}, f"0+{delivered_per_min}x{MINUTES}"
+        ),
+        input_series("relay_endpoints", {**OTHERS[0], "state": "active"}, f"1000000x{MINUTES}"),
     ]
     expected = of_relays({"RelayEndpointsFailing"}, [RELAY] if fires else [])
     assert await finds(tmp_path, series, {alerting("RelayEndpointsFailing", by=OF_RELAY): expected}) == ""
@@ -372,10 +281,10 @@ async def test_the_alert_names_who_holds_back_vacuum(
     tmp_path: Path, dead_rows: int, held_s: int, transactions: float, *, fires: bool
 ) -> None:
     series = [
-        _series("relay_vacuum_holder", {**RELAY, "holder": "slot old"}, f"{dead_rows}x{MINUTES}"),
-        _series("relay_vacuum_held_seconds", RELAY, f"{held_s}x{MINUTES}"),
-        _series("relay_vacuum_horizon", RELAY, f"{transactions:.0f}x{MINUTES}"),
-        _series("relay_table_dead_rows", RELAY, f"{dead_rows}x{MINUTES}"),
+        input_series("relay_vacuum_holder", {**RELAY, "holder": "slot old"}, f"{dead_rows}x{MINUTES}"),
+        input_series("relay_vacuum_held_seconds", RELAY, f"{held_s}x{MINUTES}"),
+        input_series("relay_vacuum_horizon", RELAY, f"{transactions:.0f}x{MINUTES}"),
+        input_series("relay_table_dead_rows", RELAY, f"{dead_rows}x{MINUTES}"),
     ]
     expected = {alerting("RelayVacuumHeldBack", by="holder"): ['{holder="slot old"}'] if fires else []}
     assert await finds(tmp_path, series, expected) == ""
@@ -426,8 +335,8 @@ async def test_each_alert_names_its_database_and_no_other_hides_it(tmp_path: Pat
 
 @pytest.mark.parametrize("other", OTHERS)
 async def test_a_relay_that_is_absent_is_missed_beside_another(tmp_path: Path, other: dict[str, str]) -> None:
-    here = _series("relay_build_info", other, f"1x{MINUTES}")
-    gone = _series("relay_build_info", RELAY, "1x40 stale")
+    here = input_series("relay_build_info", other, f"1x{MINUTES}")
+    gone = input_series("relay_build_info", RELAY, "1x40 stale")
     expected = of_relays({"RelayReplicaAbsent"}, [RELAY])
     assert await finds(tmp_path, [here, gone], {alerting(by=OF_RELAY): expected}) == ""
 
@@ -438,8 +347,8 @@ async def test_a_relay_that_is_absent_is_missed_beside_another(tmp_path: Path, o
 )
 async def test_the_other_alerts_keep_their_relay_too(tmp_path: Path, name: str) -> None:
     relays = (RELAY, *OTHERS)
-    series = [_series("relay_build_info", each, f"1x{MINUTES}") for each in relays]
-    series += [_series(name, {**each, "loop": "claim"}, f"0+60x{MINUTES}") for each in relays]
+    series = [input_series("relay_build_info", each, f"1x{MINUTES}") for each in relays]
+    series += [input_series(name, {**each, "loop": "claim"}, f"0+60x{MINUTES}") for each in relays]
     expected = [f'{{namespace="{each["namespace"]}", job="{each["job"]}"}}' for each in relays]
     assert await finds(tmp_path, series, {alerting(by="namespace, job"): expected}) == ""
 
@@ -463,7 +372,9 @@ async def test_a_panel_shows_only_what_was_chosen(tmp_path: Path, troubled: Cour
 @pytest.mark.parametrize(("due_s", "alert"), [(0, "RelayBacklogLate"), (3_600, "RelayBacklogOld")])
 async def test_a_late_backlog_makes_one_alert_fire(tmp_path: Path, due_s: int, alert: str) -> None:
     ages_s = {"relay_backlog_lateness_seconds": 3_600, "relay_backlog_age_seconds": due_s}
-    series = [_series(name, {"destination": "shop", **RELAY}, f"{age_s}x{MINUTES}") for name, age_s in ages_s.items()]
+    series = [
+        input_series(name, {"destination": "shop", **RELAY}, f"{age_s}x{MINUTES}") for name, age_s in ages_s.items()
+    ]
     assert await firing(tmp_path, series, {alert}, among="RelayBacklog.+") == ""
 
 

@@ -8,22 +8,14 @@ import pytest
 from aiohttp import web as http
 
 from relay.telemetry import prometheus
-from relay.telemetry.instruments import DISTRIBUTIONS, INSTRUMENTS
 from relay.telemetry.series import Series
 from tests.integration.telemetry.metrics.replica import at_rest
+from tests.integration.telemetry.metrics.series import OF_ONE_DATABASE, prometheus_name
 from tests.support.installation import Installation
 from tests.support.receiver import Arrival, Receiver
 from tests.support.table import Connection, until
 from tests.support.telemetry.scrape import Scrape, Web
 from tests.support.waiting import eventually
-
-OF_ONE_DATABASE = [each for each in (*INSTRUMENTS, *DISTRIBUTIONS) if not each.name.startswith("relay.database")]
-
-
-def prometheus_name(name: str, unit: str, kind: str) -> str:
-    """Returns the name of an instrument in Prometheus."""
-    seconds = "_seconds" if unit == "s" else ""
-    return name.replace(".", "_") + seconds + ("_total" if kind == "counter" else "")
 
 
 async def by_topic(arrival: Arrival) -> http.Response:

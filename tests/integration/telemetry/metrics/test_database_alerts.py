@@ -7,16 +7,16 @@ import pytest
 
 from relay.telemetry.instruments import INSTRUMENTS
 from relay.telemetry.prometheus import name_of
-from tests.integration.telemetry.metrics.test_alerts import (
+from tests.integration.telemetry.metrics.promtool import (
     MINUTES,
     NEVER,
     RELAY,
-    _series,
     alerting,
     alerts,
     all_panels,
     finds,
     firing,
+    input_series,
 )
 
 pytestmark = pytest.mark.needs("promtool")
@@ -27,7 +27,7 @@ OF_A_DATABASE = {name_of(each) for each in INSTRUMENTS if "database" in each.lab
 
 
 def of(name: str, database: str, values: str, **labels: str) -> dict[str, str]:
-    return _series(name, {**RELAY, "database": database, **labels}, values)
+    return input_series(name, {**RELAY, "database": database, **labels}, values)
 
 
 async def test_a_database_is_unread_only_if_no_replica_looks_at_it(tmp_path: Path) -> None:
@@ -53,15 +53,15 @@ async def test_a_database_is_unread_only_if_no_replica_looks_at_it(tmp_path: Pat
 @pytest.mark.parametrize("reason", ["list", "row"])
 async def test_only_a_lasting_fault_of_the_list_makes_its_alert_fire(tmp_path: Path, reason: str) -> None:
     series = [
-        _series("relay_database_list_faults", {**RELAY, "reason": reason}, f"1x{MINUTES}"),
-        _series("relay_database_list_faults", {"job": "brief", "reason": reason}, f"0x{MINUTES - 2} 1 1"),
+        input_series("relay_database_list_faults", {**RELAY, "reason": reason}, f"1x{MINUTES}"),
+        input_series("relay_database_list_faults", {"job": "brief", "reason": reason}, f"0x{MINUTES - 2} 1 1"),
     ]
     expected = {alerting("RelayDatabaseListFaulty", by="job, reason"): [f'{{job="relay", reason="{reason}"}}']}
     assert await finds(tmp_path, series, expected) == ""
 
 
 async def test_a_database_that_left_with_jobs_makes_its_alert_fire(tmp_path: Path) -> None:
-    series = [_series("relay_databases_abandoned_total", RELAY, f"0x{MINUTES - 10} 1x10")]
+    series = [input_series("relay_databases_abandoned_total", RELAY, f"0x{MINUTES - 10} 1x10")]
     assert await firing(tmp_path, series, {"RelayDatabaseLeftUnfinished"}, among="RelayDatabase.*") == ""
 
 

@@ -12,7 +12,7 @@ from relay.telemetry.series import Series
 from relay.telemetry.sources import OutboxSources, Slots
 from relay.telemetry.tally import Gauge
 from tests.integration.telemetry.metrics.replica import at_rest, outbox_at_rest, serving
-from tests.support.telemetry.scrape import Scrape
+from tests.integration.telemetry.metrics.series import scraped
 
 Outboxes = dict[str, OutboxSources | None]
 
@@ -29,10 +29,6 @@ def deliver(outbox: OutboxSources, jobs: int, seconds: float = 0.2) -> None:
     counts.delivered += jobs
     for _ in range(jobs):
         counts.attempt_s.add(seconds)
-
-
-def scraped(series: Series) -> Scrape:
-    return Scrape(prometheus.text(series).decode())
 
 
 def delivered(series: Series) -> dict[str, float]:

@@ -10,7 +10,7 @@ from opentelemetry.proto.collector.metrics.v1.metrics_service_pb2 import ExportM
 from opentelemetry.proto.metrics.v1.metrics_pb2 import Metric
 from opentelemetry.sdk import environment_variables
 
-from tests.integration.telemetry.metrics.test_counts import OF_ONE_DATABASE
+from tests.integration.telemetry.metrics.series import OF_ONE_DATABASE
 from tests.support.installation import Installation
 from tests.support.receiver import Receiver
 from tests.support.table import Connection

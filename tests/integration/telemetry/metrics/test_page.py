@@ -1,7 +1,7 @@
 """docs/reference/metrics.md matches the code."""
 
 from relay.telemetry.instruments import DISTRIBUTIONS, INSTRUMENTS
-from tests.integration.telemetry.metrics.test_counts import prometheus_name
+from tests.integration.telemetry.metrics.series import prometheus_name
 from tests.support.pages import inline_code, table
 
 PAGE = "docs/reference/metrics.md"

@@ -12,7 +12,7 @@ from psycopg.conninfo import make_conninfo
 
 from relay.telemetry.instruments import INSTRUMENTS
 from relay.telemetry.prometheus import name_of
-from tests.integration.telemetry.metrics.test_alerts import Course, alerting, all_panels, finds
+from tests.integration.telemetry.metrics.promtool import Course, alerting, all_panels, finds
 from tests.support.configuration import named
 from tests.support.databases import dbname, insert, run
 from tests.support.installation import Installation

@@ -11,22 +11,20 @@ from relay.model.databases import Rest
 from relay.telemetry.series import Series
 from relay.telemetry.sources import OutboxSources
 from relay.telemetry.tally import Gauge
-from tests.integration.telemetry.metrics.replica import outbox_at_rest, serving
-from tests.integration.telemetry.metrics.test_alerts import (
+from tests.integration.telemetry.metrics.promtool import (
     MINUTES,
     RELAY,
-    Course,
-    _series,
     alerting,
     all_panels,
     finds,
     firing,
+    for_an_hour,
+    input_series,
 )
-from tests.integration.telemetry.metrics.test_database_label import scraped
+from tests.integration.telemetry.metrics.replica import outbox_at_rest, serving
+from tests.integration.telemetry.metrics.series import ASLEEP, LOOKED, SAMPLED, SEEN, by_database, scraped
 from tests.support.telemetry.scrape import Scrape
 
-ASLEEP, SEEN = "relay_database_asleep", "relay_database_seen_age_seconds"
-SAMPLED, LOOKED = "relay_sample_age_seconds", "relay_database_looked_age_seconds"
 SLEEPS, WORKS = Rest(asleep=True, seen_age_s=200, next_visit_s=100), Rest(asleep=False, seen_age_s=1, next_visit_s=300)
 ALWAYS, ZERO = f"1x{MINUTES}", f"0x{MINUTES}"
 PASSING = (
@@ -43,14 +41,6 @@ def sleeping(*sample: Gauge) -> OutboxSources:
 
 def page(outboxes: Mapping[str, OutboxSources | None], rests: Mapping[str, Rest], most: int = 100) -> Scrape:
     return scraped(Series(replace(serving(outboxes), rests=lambda: rests), 500, most))
-
-
-def by_database(scrape: Scrape, metric: str) -> dict[str | None, float]:
-    return {dict(labels).get("database"): value for (name, labels), value in scrape.series.items() if name == metric}
-
-
-def for_an_hour(scrape: Scrape) -> list[dict[str, str]]:
-    return Course(scrape, scrape, 1).series(lambda _: False)
 
 
 def test_without_sleep_both_gauges_are_absent() -> None:
@@ -106,7 +96,7 @@ async def test_a_database_that_may_sleep_is_unread_only_if_the_visits_of_all_rep
         "visited-but-never-woken": [(ALWAYS, failing[1])],
     }
     series = [
-        _series(name, {"job": case, "instance": str(replica), **labels}, values)
+        input_series(name, {"job": case, "instance": str(replica), **labels}, values)
         for case, replicas in cases.items()
         for replica, (seen, overdue) in enumerate(replicas)
         for labels in ({"namespace": "single"}, {"namespace": "several", "database": "north"})
@@ -114,10 +104,10 @@ async def test_a_database_that_may_sleep_is_unread_only_if_the_visits_of_all_rep
         if name != LOOKED or "database" in labels
     ]
     series += [
-        _series(SAMPLED, {"job": "never-sleeps"}, f"600x{MINUTES}"),
-        _series(SAMPLED, {"job": "awake-and-rarely-sampled"}, f"600x{MINUTES}"),
-        _series(ASLEEP, {"job": "awake-and-rarely-sampled"}, ZERO),
-        _series("relay_pool_limit", {"job": "awake-and-rarely-sampled"}, ALWAYS),
+        input_series(SAMPLED, {"job": "never-sleeps"}, f"600x{MINUTES}"),
+        input_series(SAMPLED, {"job": "awake-and-rarely-sampled"}, f"600x{MINUTES}"),
+        input_series(ASLEEP, {"job": "awake-and-rarely-sampled"}, ZERO),
+        input_series("relay_pool_limit", {"job": "awake-and-rarely-sampled"}, ALWAYS),
     ]
     unread = [
         f'{{job="{case}", {labels}}}'
@@ -131,7 +121,7 @@ async def test_a_database_that_may_sleep_is_unread_only_if_the_visits_of_all_rep
 async def test_other_databases_that_have_just_woken_are_not_taken_for_deaf(tmp_path: Path) -> None:
     cases = {"waking": ("(others)", ZERO), "failing": ("(others)", f"0+1x{MINUTES}"), "deaf": ("north", ZERO)}
     series = [
-        _series(name, {"job": case, "database": database}, values)
+        input_series(name, {"job": case, "database": database}, values)
         for case, (database, failures) in cases.items()
         for name, values in (
             (ASLEEP, ZERO),
@@ -139,7 +129,7 @@ async def test_other_databases_that_have_just_woken_are_not_taken_for_deaf(tmp_p
             ("relay_listen_failures_total", failures),
         )
     ]
-    series.append(_series("relay_listen_connected", {"job": "never-sleeps", "database": "(others)"}, ZERO))
+    series.append(input_series("relay_listen_connected", {"job": "never-sleeps", "database": "(others)"}, ZERO))
     expected = [f'{{job="{case}"}}' for case in ("failing", "deaf", "never-sleeps")]
     assert await finds(tmp_path, series, {alerting("RelayPollingOnly", by="job"): expected}) == ""
 
@@ -156,7 +146,7 @@ async def test_a_lane_that_stays_blocked_through_a_sleep_makes_its_alert_fire(tm
     }
     lane = {"destination": "shop", "reason": "dead"}
     series = [
-        _series(name, {**RELAY, **({"database": database} if database else {}), **labels}, values)
+        input_series(name, {**RELAY, **({"database": database} if database else {}), **labels}, values)
         for database, (asleep, blocked) in courses.items()
         for name, labels, values in (
             (ASLEEP, {}, asleep),

@@ -6,8 +6,8 @@ from pathlib import Path
 
 import pytest
 
-from tests.integration.telemetry.metrics.test_alerts import course, firing
-from tests.integration.telemetry.metrics.test_sleep import ASLEEP, SAMPLED, SEEN, by_database, for_an_hour
+from tests.integration.telemetry.metrics.promtool import course, firing, for_an_hour
+from tests.integration.telemetry.metrics.series import ASLEEP, SAMPLED, SEEN, by_database
 from tests.support.configuration import named
 from tests.support.databases import insert, run
 from tests.support.installation import Installation

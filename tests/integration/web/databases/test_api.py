@@ -4,13 +4,12 @@ import asyncio
 from typing import Any
 
 from openapi_spec_validator import OpenAPIV31SpecValidator
-from psycopg import sql
 
 from relay.config.portal_keys import PortalKeys
 from relay.web.admin.openapi import document
-from tests.support.databases import PASSWORD, connected, silent_server
+from tests.integration.web.databases.outboxes import HOOK, contents
+from tests.support.databases import PASSWORD, silent_server
 from tests.support.endpoints.policy import POLICY
-from tests.support.table import rows
 from tests.support.web.dashboard import ENDPOINTS_TOKEN, TOKENS, Site, site_of
 from tests.support.web.routes import API
 
@@ -24,16 +23,6 @@ BODIES: dict[str, dict[str, Any]] = {
     "/jobs/cancel": {"ids": [118]},
     "/jobs/erase": {"ids": [116], "why": "test"},
 }
-HOOK = {"url": "http://127.0.0.1:9/hook"}
-
-
-async def contents(dsn: str) -> list[Any]:
-    """Returns all rows of all tables of an outbox, without the time that the fixture's heartbeat changes."""
-    async with connected(dsn) as connection:
-        tables = await rows(connection, "SELECT tablename FROM pg_tables WHERE schemaname = 'outbox' ORDER BY 1")
-        query = sql.SQL("SELECT (to_jsonb(t) - 'seen_at')::text FROM outbox.{} t ORDER BY 1")
-        queries = [query.format(sql.Identifier(*each)) for each in tables]
-        return [await (await connection.execute(query)).fetchall() for query in queries]
 
 
 async def test_no_route_shows_or_changes_another_database(dashboard: Site, twins: dict[str, str]) -> None:

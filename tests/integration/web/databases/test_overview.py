@@ -2,7 +2,6 @@
 
 import asyncio
 import re
-from typing import Any
 
 import httpx
 import pytest
@@ -12,34 +11,14 @@ from psycopg.conninfo import conninfo_to_dict, make_conninfo
 from relay.web.admin.databases.summary import DatabaseSummary
 from relay.web.admin.databases.survey import Survey
 from relay.web.admin.openapi import document
+from tests.integration.web.databases.outboxes import listed, well
 from tests.integration.web.documents import closed
 from tests.support.databases import PASSWORD, connected, silent_server
 from tests.support.table import Connection, rows, until
 from tests.support.waiting import PATIENCE_S
 from tests.support.web.dashboard import ENDPOINTS_TOKEN, TOKENS, Site, directory_of, form_token, log_in, site_of
 
-_REGISTER = """
-WITH registered AS (INSERT INTO outbox.destination (name, topics) VALUES ('billing', '{a}'), ('search', '{a}'))
-INSERT INTO outbox.replica (name, version, started_at, seen_at, destinations, state)
-VALUES ('relay-0', '1', now(), now(), '{billing,search}', '{}')
-"""
 _PAUSED = "SELECT name, paused_why FROM outbox.destination WHERE name = 'billing' AND paused_at IS NOT NULL"
-
-
-async def well(dsn: str) -> str:
-    """Gives a database the configured destinations and a replica, which needs `_beats`; returns its DSN."""
-    async with connected(dsn) as connection:
-        await connection.execute(_REGISTER)
-    return dsn
-
-
-async def listed(site: Site, until_answered: str | None = None) -> dict[str, Any]:
-    """Returns the entries of the list by name, once it has an answer of this database."""
-    async with site.program(TOKENS["viewer"]) as program, asyncio.timeout(PATIENCE_S):
-        while True:
-            found = {each["name"]: each for each in (await program.get("/admin/api/v1/databases")).json()["databases"]}
-            if until_answered is None or found[until_answered]["backlog"]:
-                return found
 
 
 @pytest.mark.usefixtures("_beats")

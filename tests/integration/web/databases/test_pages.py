@@ -6,8 +6,8 @@ import re
 import httpx
 
 from relay.config.portal_keys import PortalKeys
-from tests.integration.web.databases.test_api import HOOK, contents
-from tests.integration.web.test_remedies import buttons, remedies
+from tests.integration.web.databases.outboxes import HOOK, contents
+from tests.integration.web.pages import buttons, remedies
 from tests.support.endpoints.policy import POLICY
 from tests.support.web.dashboard import TOKENS, Site, form_token, log_in, site_of
 from tests.support.web.routes import FORMS, LOOK

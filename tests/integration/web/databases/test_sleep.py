@@ -14,7 +14,7 @@ from relay.runtime.startup import open_pool
 from relay.telemetry.tally import Gauge
 from relay.web.admin.openapi import document
 from relay.web.admin.templating import REFRESH
-from tests.integration.web.databases.test_overview import listed, well
+from tests.integration.web.databases.outboxes import listed, well
 from tests.integration.web.documents import closed
 from tests.support.databases import silent_server
 from tests.support.samples import ASLEEP, AWAKE

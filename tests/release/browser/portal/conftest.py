@@ -1,17 +1,15 @@
 """The portal in a real replica, and in the tests' own loop with a history to look at."""
 
-import contextlib
 import dataclasses
 from collections.abc import AsyncIterator
-from pathlib import Path
-from typing import Any
 
 import pytest
-from playwright.async_api import Browser, Page, expect
+from playwright.async_api import expect
 
 from relay.endpoints.scope import Scope
 from relay.model.endpoints import CatalogueTopic
 from relay.operator.endpoints.catalogue import sync_catalogue
+from tests.release.browser.portal.customer import BRAND
 from tests.support.endpoints.fixtures import (
     acme,  # noqa: F401 - fixtures
     database,  # noqa: F401 - fixtures
@@ -27,7 +25,6 @@ from tests.support.ports import free_port
 from tests.support.table import Connection
 from tests.support.web.portal import Site, site
 
-BRAND = {"name": "Parcelry", "logo_file": str(Path(__file__).with_name("logo.svg")), "accent": "#0f766e"}
 TOPICS = (
     CatalogueTopic("invoice.sent", "An invoice was sent.", '{"invoice": "2026-0815", "total": "19.99"}'),
     CatalogueTopic("order.paid", "An order was paid.", '{"order_id": 42, "items": [{"sku": "A-7", "count": 2}]}'),
@@ -44,30 +41,6 @@ SELECT j.id, n, n, j.created_at + n * interval '3 min', 'r1', 'status', '422 Unp
 
 # A condition is awaited for as long as an action is.
 expect.set_options(timeout=30_000)
-
-
-@contextlib.asynccontextmanager
-async def tab(chromium: Browser, **options: Any) -> AsyncIterator[Page]:
-    """Opens a window. A script's error, or anything that the Content-Security-Policy blocks, fails the test."""
-    async with await chromium.new_context(
-        viewport={"width": 1280, "height": 800},
-        reduced_motion="reduce",
-        **options,
-    ) as context:
-        page, faults = await context.new_page(), []
-        page.on("console", lambda said: faults.append(said.text) if said.type == "error" else None)
-        page.on("pageerror", lambda error: faults.append(str(error)))
-        yield page
-    assert [fault for fault in faults if "the server responded with a status of 4" not in fault] == []
-
-
-async def enter(page: Page, link: str) -> str:
-    """Opens a link as if it were pasted. Returns the session's address."""
-    await page.goto(link)
-    await page.get_by_role("button", name="Continue").click()
-    await page.get_by_role("heading", name="Endpoints", exact=True).wait_for()
-    await page.wait_for_load_state()
-    return page.url.removesuffix("/")
 
 
 @dataclasses.dataclass

@@ -1,7 +1,7 @@
 """`make screenshots` writes docs/images/portal.png."""
 
-from tests.release.browser.portal.conftest import enter, tab
 from tests.release.browser.screenshots import IMAGES
+from tests.support.web.chromium import enter, tab
 
 
 async def test_an_endpoint_whose_entities_wait(chromium, history):

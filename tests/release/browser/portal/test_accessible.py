@@ -4,8 +4,8 @@ import pytest
 from playwright.async_api import expect
 
 from tests.release.browser.axe import violations
-from tests.release.browser.portal.conftest import enter, tab
 from tests.support.endpoints.rows import URL
+from tests.support.web.chromium import enter, tab
 from tests.support.web.portal import event
 
 OVERFLOW = "document.documentElement.scrollWidth - document.documentElement.clientWidth"

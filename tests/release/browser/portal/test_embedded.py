@@ -5,12 +5,13 @@ import contextlib
 from aiohttp import web
 from playwright.async_api import expect
 
-from tests.release.browser.portal.conftest import BRAND, enter, tab
+from tests.release.browser.portal.customer import BRAND
 from tests.support.endpoints.rows import URL, added
 from tests.support.nginx import nginx
 from tests.support.pages import snippet
 from tests.support.ports import free_port
 from tests.support.receiver import Receiver
+from tests.support.web.chromium import enter, tab
 from tests.support.web.portal import site
 
 IFRAME = snippet("docs/produce/portal.md", "iframe")

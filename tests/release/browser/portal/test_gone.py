@@ -3,13 +3,13 @@
 from playwright.async_api import expect
 
 from relay.operator.endpoints.portal_links import PortalSessions
-from tests.release.browser.portal.conftest import enter, tab
-from tests.release.browser.portal.test_help_yourself import follow, insert, press, settled
+from tests.release.browser.portal.customer import follow, insert, press, settled
 from tests.support.endpoints.installation import enable
 from tests.support.endpoints.rows import added
 from tests.support.ports import free_port
 from tests.support.receiver import accept, status
 from tests.support.table import rows
+from tests.support.web.chromium import enter, tab
 from tests.support.web.portal import KEYS, policy
 
 

@@ -6,11 +6,10 @@ import pytest
 from playwright.async_api import expect
 
 from relay.operator.endpoints import rotation, viewing
-from tests.release.browser.conftest import launched
-from tests.release.browser.portal.conftest import enter, tab
 from tests.support.endpoints.rows import DEAD, URL, added, job
 from tests.support.ports import free_port
 from tests.support.table import rows
+from tests.support.web.chromium import enter, launched, tab
 from tests.support.web.portal import site
 
 TYPO, CORRECT = "http://127.0.0.1:9/hooks/typo", "http://127.0.0.1:9/hooks/orders"

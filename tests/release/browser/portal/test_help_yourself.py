@@ -7,21 +7,18 @@ import subprocess
 from datetime import UTC, datetime, timedelta
 
 import pytest
-from aiohttp import web
 from playwright.async_api import expect
 from standardwebhooks import Webhook
 
 from relay.operator.endpoints.portal_links import PortalSessions
-from tests.release.browser.portal.conftest import enter, tab
+from tests.release.browser.portal.customer import follow, insert, press, refuse, settled
 from tests.support.endpoints.installation import SECTION
 from tests.support.endpoints.rows import added
 from tests.support.installation import SECRET
 from tests.support.ports import free_port
 from tests.support.receiver import accept
-from tests.support.table import rows
+from tests.support.web.chromium import enter, tab
 from tests.support.web.portal import KEYS, policy
-
-INSERT = "INSERT INTO outbox.job (tenant, topic, entity_key, idempotency_key, payload) VALUES ('acme', %s, %s, %s, %s)"
 
 
 @pytest.fixture
@@ -38,38 +35,12 @@ async def page(chromium, installation, acme):
         yield found
 
 
-async def follow(page, name):
-    async with page.expect_navigation():
-        await page.get_by_role("link", name=name, exact=True).first.click()
-
-
-async def press(page, name):
-    async with page.expect_navigation():
-        await page.get_by_role("button", name=name, exact=True).click()
-
-
-async def insert(connection, key, entity="order-1", topic="order.paid", total=100):
-    await connection.execute(INSERT, (topic, entity, key, json.dumps({"total": total})))
-
-
-async def settled(connection, **statuses):
-    """Waits until the events with these keys have these statuses."""
-    while (
-        not dict(await rows(connection, "SELECT idempotency_key, status FROM outbox.job")).items() >= statuses.items()
-    ):
-        await connection.execute("SELECT pg_sleep(0.02)")
-
-
 async def verified_by_node(snippet, secrets, arrival):
     headers = json.dumps({name.lower(): value for name, value in arrival.headers.items()})
     verdicts = f"{json.dumps(secrets)}.map((each) => verified(each, {headers}, Buffer.from({list(arrival.body)})))"
     script = f"{snippet}\nconsole.log(JSON.stringify({verdicts}))"
     node = await asyncio.create_subprocess_exec("node", "--input-type=module", "-e", script, stdout=subprocess.PIPE)
     return json.loads((await node.communicate())[0])
-
-
-async def refuse(_):
-    return web.Response(status=422, text="<b>unknown customer</b>")
 
 
 async def test_from_an_empty_portal_to_a_verified_event_and_back(page, receiver, connection):

@@ -5,8 +5,8 @@ from urllib.parse import parse_qs, urlsplit
 import pytest
 from playwright.async_api import expect
 
-from tests.release.browser.portal.conftest import enter, tab
 from tests.support.endpoints.rows import job
+from tests.support.web.chromium import enter, tab
 from tests.support.web.portal import event
 
 GROUND = "getComputedStyle(document.body).backgroundColor"

@@ -6,13 +6,13 @@ import pytest
 from playwright.async_api import expect
 
 from relay.operator.endpoints.portal_links import PortalSessions
-from tests.release.browser.portal.conftest import enter, tab
-from tests.release.browser.portal.test_help_yourself import follow, insert, press, refuse, settled
+from tests.release.browser.portal.customer import follow, insert, press, refuse, settled
 from tests.support.endpoints.installation import SECTION
 from tests.support.endpoints.rows import added
 from tests.support.ports import free_port
 from tests.support.receiver import accept, status
 from tests.support.table import until
+from tests.support.web.chromium import enter, tab
 from tests.support.web.portal import KEYS, policy
 
 WAITING = "SELECT count(*) = %s FROM outbox.job WHERE status = 'pending' AND run_at > now() + interval '5 h'"

@@ -1,0 +1,31 @@
+"""Reads the tables and the reports that commands print."""
+
+import re
+from collections.abc import Sequence
+
+from tests.integration.cli.running import Result
+
+
+def expected_report(operation: str, **numbers: object) -> dict[str, object]:
+    """Returns the JSON report of a redrive, discard or cancellation, with 0 for every number that is not given."""
+    counts = ("matched", "changed", "marked", "refused", "overtaken", "left", "past_expiry", "timers")
+    zeros = dict.fromkeys(counts, 0)
+    return {"verb": operation, "dry_run": False, **zeros, "destinations": {}, "reasons": [], **numbers}
+
+
+def words(lines: Sequence[str], first: str) -> list[str]:
+    """Returns the words of the only line that begins with `first`."""
+    [line] = [line for line in lines if line.startswith(first)]
+    return line.split()
+
+
+def cells(text: str, first: str, head: str = "DESTINATION") -> dict[str, str]:
+    """Returns by column the row that begins with the cell `first`, in the table whose first column is `head`."""
+    [table] = [each for each in text.split("\n\n") if each.startswith(f"{head}  ")]
+    names, *others = (re.split("  +", line) for line in table.splitlines())
+    [row] = [each for each in others if each[0] == first]
+    return dict(zip(names, row, strict=False))
+
+
+def found(result: Result, subject: str) -> list[tuple[str, str]]:
+    return [(each["level"], each["sentence"]) for each in result.lines if each["subject"] == subject]

@@ -1,0 +1,18 @@
+"""Runs a command that is given as one line."""
+
+import json
+from typing import Any
+
+from tests.support.installation import Installation
+
+
+async def said(installation: Installation, line: str, *more: str, code: int = 0) -> str:
+    done = await installation.command(*line.split(), *more)
+    assert done.code == code, done.error
+    return done.output + done.error
+
+
+async def result(installation: Installation, line: str, *more: str) -> Any:
+    done = await installation.command(*line.split(), *more, "--json")
+    assert done.code == 0, done.error
+    return json.loads(done.output)

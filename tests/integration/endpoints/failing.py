@@ -1,0 +1,39 @@
+"""An endpoint that fails, its jobs in backoff, and the chores that follow its repair."""
+
+import random
+
+from relay.config.sections import RetentionSection
+from relay.discards.store import Discards
+from relay.endpoints.maintenance import EndpointKeeper
+from relay.endpoints.scope import Scope
+from tests.support.table import Connection
+
+PROBING = "UPDATE outbox.endpoint SET failing_since = now(), probing = true, probe_at = '2200-01-01Z'"
+
+
+async def is_sent_to(scope: Scope, name: str) -> bool:
+    """Whether a replica that looks for the endpoint now gets it."""
+    wanted = {"names": [name], "key_ids": scope.keyring.ids, "probes": 0, "lease_s": 60}
+    [loaded] = await scope.database.transact(("endpoint_load", wanted))
+    return bool(loaded)
+
+
+NEW_URL = "http://127.0.0.1:9/repaired"
+BACK_OFF = "UPDATE outbox.job SET attempts = 3, claims = 3, run_at = now() + interval '6 h'"
+
+
+async def fill(connection: Connection, jobs: int) -> None:
+    insert = "INSERT INTO outbox.job (tenant, topic, payload) SELECT 'acme', 'order.paid', '{}'"
+    await connection.execute(f"{insert} FROM generate_series(1, %s)".encode(), (jobs,))
+    await connection.execute(BACK_OFF)
+
+
+def keeper(scope: Scope) -> EndpointKeeper:
+    """The part of a replica that does chores."""
+    discards = Discards(scope.database, on_discarded=lambda _: None)
+    return EndpointKeeper(scope.database, discards, scope.policy, RetentionSection, actor="r1", rng=random.Random(1))
+
+
+async def do_chores(replica: EndpointKeeper) -> None:
+    while await replica.do_chores() == 0:
+        pass

@@ -1,0 +1,14 @@
+"""The statements that cancel many jobs, with the parameters for which their plans are tested."""
+
+from relay.database.statements import Parameters
+
+FILTERS: Parameters = dict.fromkeys(("destination", "tenant", "topic", "entity_key", "since", "until"))
+AUDIT: Parameters = {"verb": "cancel", "actor": "test", "why": None}
+PLANS: dict[str, tuple[str, Parameters, str]] = {
+    "running": ("count_running", {**FILTERS, "destination": "billing", "cap": 1000}, "job_running"),
+    "discard": (
+        "discard",
+        {"ids": [*range(1, 101)], "destinations": ["billing"] * 100, "statuses": ["pending"], **AUDIT},
+        "job_pkey",
+    ),
+}  # fmt: skip

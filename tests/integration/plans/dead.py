@@ -1,0 +1,42 @@
+"""The statements for dead jobs, with the parameters for which their plans are tested."""
+
+from relay.database.statements import Parameters
+
+NOTHING: Parameters = dict.fromkeys(
+    ("destination", "tenant", "topic", "entity_key", "since", "until", "error", "idempotency_key", "discard_reason")
+) | {"exact_error": None}
+LANES = [f"order-{n}" for n in range(100)]
+CASES: dict[str, Parameters] = {
+    "by_id": {"ids": [*range(1, 101)], "max_ages_s": "{}"},
+    "behind": {"ids": [*range(1, 101)], "cap": 1000},
+    "lock_lanes": {"destinations": ["billing"] * 100, "entity_keys": LANES},
+    "discard": {
+        "ids": [*range(1, 101)],
+        "destinations": ["billing"] * 100,
+        "statuses": ["dead"],
+        "verb": "discard",
+        "actor": "test",
+        "why": None,
+    },
+    "redrive": {"ids": [*range(1, 101)], "actor": "test", "why": None, "force": True, "delivered": True},
+    "routable": {"after": 0, "width": 100, "topic": None},
+    "retry_ranges": {"destination": None},
+    "retries": {
+        **NOTHING,
+        "destination": "billing",
+        "priority": 1,
+        "after_run_at": "-infinity",
+        "after_id": 0,
+        "width": 100,
+        "began": "infinity",
+    },
+    "retry": {"ids": [*range(10_201, 10_301)], "actor": "test", "why": None, "reset_attempts": True},
+    "erase": {
+        "ids": [*range(5_201, 5_301)],
+        "destinations": ["billing"] * 100,
+        "discard": True,
+        "actor": "test",
+        "why": None,
+    },
+    "route": {"ids": [*range(101, 201)], "actor": "test", "why": None},
+}

@@ -1,0 +1,123 @@
+"""Evaluates the chart's alerts and panels with promtool, over series that continue a replica's scrapes."""
+
+import asyncio
+import json
+import math
+import subprocess
+import time
+from collections.abc import Callable, Collection, Mapping
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Any
+
+import yaml
+
+from tests.support.pages import ROOT
+from tests.support.telemetry.scrape import Scrape, Web
+
+RULES = ROOT / "charts/relay/rules/relay.yaml"
+DASHBOARD = ROOT / "charts/relay/dashboards/relay.json"
+MINUTES = 60
+NEVER = " ".join(["Inf"] * (MINUTES + 1))
+# How Prometheus tells relays apart: neither label alone does.
+RELAY = {"namespace": "shop", "job": "relay"}
+
+
+def alerts() -> dict[str, dict[str, Any]]:
+    """The rules by their names."""
+    [group] = yaml.safe_load(RULES.read_text())["groups"]
+    return {rule["alert"]: rule for rule in group["rules"]}
+
+
+@dataclass(frozen=True)
+class Course:
+    """Two scrapes, and the seconds between them."""
+
+    first: Scrape
+    second: Scrape
+    seconds: float
+
+    def series(self, goes_on: Callable[[str], bool], relay: Mapping[str, str] = RELAY) -> list[dict[str, str]]:
+        """Each series from the second scrape on, a value a minute; at a standstill unless its name `goes_on`.
+
+        `relay` holds the labels by which Prometheus knows the relay.
+        """
+        found = []
+        for (name, labels), value in self.second.series.items():
+            before = self.first.series.get((name, labels), 0.0)
+            growth = (value - before) / self.seconds * 60 if goes_on(name) else 0.0
+            values = NEVER if value == math.inf else f"{value:.6f}{growth:+.6f}x{MINUTES}"
+            found.append(input_series(name, {**dict(labels), **relay}, values))
+        return found
+
+    def at_rest(self, relay: Mapping[str, str]) -> list[dict[str, str]]:
+        """A relay with the same destinations, each configured and paused, that has nothing to do and no trouble."""
+        found = [
+            input_series(name, {**dict(labels), **relay}, f"{int(name == 'relay_build_info')}x{MINUTES}")
+            for name, labels in self.second.series
+            if name not in ("relay_destination_paused", "relay_slots_limit")
+        ]
+        for destination in {dict(labels).get("destination") for _, labels in self.second.series} - {None}:
+            for name, value in (("relay_destination_paused", 1), ("relay_slots_limit", 64)):
+                found.append(input_series(name, {"destination": str(destination), **relay}, f"{value}x{MINUTES}"))
+        return found
+
+
+def input_series(name: str, labels: Mapping[str, str], values: str) -> dict[str, str]:
+    text = ", ".join(f'{key}="{each}"' for key, each in sorted({"instance": "one", **labels}.items()))
+    return {"series": f"{name}{{{text}}}", "values": values}
+
+
+async def course(web: Web, enough: Callable[[Scrape], bool], first: Scrape, since_s: float) -> Course:
+    """From `first`, taken at `since_s` (monotonic), to the next scrape that satisfies `enough`."""
+    second = await web.scraped(enough)
+    return Course(first, second, time.monotonic() - since_s)
+
+
+async def finds(folder: Path, series: list[dict[str, str]], expected: Mapping[str, Collection[str]]) -> str:
+    """What promtool has against each expression having, after an hour, 1 for these labels; nothing when it agrees."""
+    file = folder / "test.yaml"
+    test = {
+        "interval": "1m",
+        "input_series": series,
+        "promql_expr_test": [
+            {
+                "expr": expression,
+                "eval_time": f"{MINUTES}m",
+                "exp_samples": [{"labels": each, "value": 1} for each in sorted(labels)],
+            }
+            for expression, labels in expected.items()
+        ],
+    }
+    # JSON is YAML too, and much sooner written.
+    file.write_text(json.dumps({"rule_files": [str(RULES)], "evaluation_interval": "1m", "tests": [test]}))
+    done = await asyncio.to_thread(
+        subprocess.run, ["promtool", "test", "rules", str(file)], capture_output=True, text=True, check=False
+    )
+    return "" if done.returncode == 0 else done.stdout + done.stderr
+
+
+def alerting(among: str = ".+", by: str = "alertname") -> str:
+    """The alerts of these names that fire, by one of their labels."""
+    return f'group by ({by}) (ALERTS{{alertstate="firing", alertname=~"{among}"}})'
+
+
+async def firing(folder: Path, series: list[dict[str, str]], expected: set[str], among: str = ".+") -> str:
+    """What promtool has against `expected` being the alerts that fire after an hour; nothing when it agrees."""
+    return await finds(folder, series, {alerting(among): [f'{{alertname="{name}"}}' for name in expected]})
+
+
+def all_panels(**chosen: str) -> list[str]:
+    """Every expression of the dashboard, with what Grafana puts in the place of its variables."""
+    dashboard = json.loads(DASHBOARD.read_text())
+    values = {
+        each["name"]: chosen.get(each["name"], each.get("allValue", "")) for each in dashboard["templating"]["list"]
+    }
+    found = [target["expr"] for panel in dashboard["panels"] for target in panel.get("targets", [])]
+    for name, value in values.items():
+        found = [each.replace(f"${name}", value) for each in found]
+    return [each.replace("$__rate_interval", "5m") for each in found]
+
+
+def for_an_hour(scrape: Scrape) -> list[dict[str, str]]:
+    return Course(scrape, scrape, 1).series(lambda _: False)

@@ -1,0 +1,26 @@
+"""The names of the metrics, and their values in a scrape."""
+
+from relay.telemetry import prometheus
+from relay.telemetry.instruments import DISTRIBUTIONS, INSTRUMENTS
+from relay.telemetry.series import Series
+from tests.support.telemetry.scrape import Scrape
+
+OF_ONE_DATABASE = [each for each in (*INSTRUMENTS, *DISTRIBUTIONS) if not each.name.startswith("relay.database")]
+
+
+def prometheus_name(name: str, unit: str, kind: str) -> str:
+    """Returns the name of an instrument in Prometheus."""
+    seconds = "_seconds" if unit == "s" else ""
+    return name.replace(".", "_") + seconds + ("_total" if kind == "counter" else "")
+
+
+def scraped(series: Series) -> Scrape:
+    return Scrape(prometheus.text(series).decode())
+
+
+ASLEEP, SEEN = "relay_database_asleep", "relay_database_seen_age_seconds"
+SAMPLED, LOOKED = "relay_sample_age_seconds", "relay_database_looked_age_seconds"
+
+
+def by_database(scrape: Scrape, metric: str) -> dict[str | None, float]:
+    return {dict(labels).get("database"): value for (name, labels), value in scrape.series.items() if name == metric}

@@ -1,0 +1,27 @@
+"""What the tests of text share: a database in LATIN1, and the sites that serve it."""
+
+from dataclasses import dataclass
+
+import httpx
+
+from relay.endpoints.scope import Scope
+from tests.support.endpoints.policy import policy
+from tests.support.table import Connection
+from tests.support.web import dashboard, portal
+
+POLICY = policy(max_per_tenant=100, tests_per_hour=1_000, resends_per_hour=1_000)
+
+
+@dataclass(frozen=True)
+class World:
+    """`admin` has a session and the bearer token. `url` leads to a port of this process that refuses connections."""
+
+    dsn: str
+    connection: Connection
+    scope: Scope
+    url: str
+    dashboard: dashboard.Site
+    admin: httpx.AsyncClient
+    cookie: str
+    form_token: str
+    portal: portal.Site

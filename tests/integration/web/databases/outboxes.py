@@ -1,0 +1,45 @@
+"""Prepares the outbox of one of several databases, and reads it directly or through the API."""
+
+import asyncio
+from typing import Any
+
+from psycopg import sql
+
+from tests.support.databases import connected
+from tests.support.table import rows
+from tests.support.waiting import PATIENCE_S
+from tests.support.web.dashboard import TOKENS, Site
+
+HOOK = {"url": "http://127.0.0.1:9/hook"}
+
+
+async def contents(dsn: str) -> list[Any]:
+    """Returns all rows of all tables of an outbox, without the time that the fixture's heartbeat changes."""
+    async with connected(dsn) as connection:
+        tables = await rows(connection, "SELECT tablename FROM pg_tables WHERE schemaname = 'outbox' ORDER BY 1")
+        query = sql.SQL("SELECT (to_jsonb(t) - 'seen_at')::text FROM outbox.{} t ORDER BY 1")
+        queries = [query.format(sql.Identifier(*each)) for each in tables]
+        return [await (await connection.execute(query)).fetchall() for query in queries]
+
+
+_REGISTER = """
+WITH registered AS (INSERT INTO outbox.destination (name, topics) VALUES ('billing', '{a}'), ('search', '{a}'))
+INSERT INTO outbox.replica (name, version, started_at, seen_at, destinations, state)
+VALUES ('relay-0', '1', now(), now(), '{billing,search}', '{}')
+"""
+
+
+async def well(dsn: str) -> str:
+    """Gives a database the configured destinations and a replica, which needs `_beats`; returns its DSN."""
+    async with connected(dsn) as connection:
+        await connection.execute(_REGISTER)
+    return dsn
+
+
+async def listed(site: Site, until_answered: str | None = None) -> dict[str, Any]:
+    """Returns the entries of the list by name, once it has an answer of this database."""
+    async with site.program(TOKENS["viewer"]) as program, asyncio.timeout(PATIENCE_S):
+        while True:
+            found = {each["name"]: each for each in (await program.get("/admin/api/v1/databases")).json()["databases"]}
+            if until_answered is None or found[until_answered]["backlog"]:
+                return found

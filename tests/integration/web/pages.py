@@ -1,0 +1,31 @@
+"""Reads lists, tabs and remedies from the dashboard's HTML."""
+
+import html
+import re
+
+import httpx
+
+_TAB = re.compile(r'<a href="([^"]+)"[^>]*>(\w+) <span class="count">([^<]+)</span>')
+_ROW = re.compile(r'scope="row"><a href="/admin/jobs/(\d+)"')
+
+
+async def listed(browser: httpx.AsyncClient, link: str) -> list[int]:
+    """Returns the ids of the jobs on the page that a link leads to, and on the pages after it."""
+    page = (await browser.get(html.unescape(link))).raise_for_status().text
+    following = re.search(r'rel="next" href="([^"]+)"', page)
+    return [*map(int, _ROW.findall(page)), *(await listed(browser, following[1]) if following else ())]
+
+
+async def tabs(browser: httpx.AsyncClient, query: str) -> dict[str, str]:
+    """Returns the counts of the tabs that have one."""
+    return {name: count for _, name, count in _TAB.findall((await browser.get(f"/admin/jobs?{query}")).text)}
+
+
+async def remedies(browser: httpx.AsyncClient, path: str = "/admin/") -> str:
+    """Returns the HTML of all remedies on a page."""
+    return "".join(re.findall(r'<div class="remedy">(.*?)</div>', (await browser.get(path)).text, re.DOTALL))
+
+
+def buttons(text: str) -> list[str]:
+    """Returns the addresses of the buttons."""
+    return [html.unescape(each) for each in re.findall(r'class="button" href="([^"]+)"', text)]

@@ -1,0 +1,37 @@
+"""What a customer does in the portal, and the events that they find there."""
+
+import json
+from pathlib import Path
+
+from aiohttp import web
+
+from tests.support.table import rows
+
+BRAND = {"name": "Parcelry", "logo_file": str(Path(__file__).with_name("logo.svg")), "accent": "#0f766e"}
+INSERT = "INSERT INTO outbox.job (tenant, topic, entity_key, idempotency_key, payload) VALUES ('acme', %s, %s, %s, %s)"
+
+
+async def follow(page, name):
+    async with page.expect_navigation():
+        await page.get_by_role("link", name=name, exact=True).first.click()
+
+
+async def press(page, name):
+    async with page.expect_navigation():
+        await page.get_by_role("button", name=name, exact=True).click()
+
+
+async def insert(connection, key, entity="order-1", topic="order.paid", total=100):
+    await connection.execute(INSERT, (topic, entity, key, json.dumps({"total": total})))
+
+
+async def settled(connection, **statuses):
+    """Waits until the events with these keys have these statuses."""
+    while (
+        not dict(await rows(connection, "SELECT idempotency_key, status FROM outbox.job")).items() >= statuses.items()
+    ):
+        await connection.execute("SELECT pg_sleep(0.02)")
+
+
+async def refuse(_):
+    return web.Response(status=422, text="<b>unknown customer</b>")

@@ -1,0 +1,15 @@
+"""A database whose replica serves only some of its destinations."""
+
+import psycopg
+
+REPLICA = """
+INSERT INTO outbox.replica (name, version, started_at, seen_at, destinations)
+VALUES ('r1', '0', now(), now(), %s)
+"""
+
+
+def prepare(dsn, *, registered, served):
+    with psycopg.connect(dsn) as connection:
+        connection.execute("INSERT INTO outbox.destination (name) SELECT unnest(%s::text[])", [registered])
+        connection.execute("INSERT INTO outbox.destination (name, retired_at) VALUES ('retired', now())")
+        connection.execute(REPLICA, [served])

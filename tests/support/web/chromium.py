@@ -1,0 +1,62 @@
+"""Drives the dashboard and the portal in the machine's Chromium."""
+
+import contextlib
+import os
+from collections.abc import AsyncIterator, Callable
+from typing import Any
+
+from playwright.async_api import Browser, BrowserType, Page
+
+from tests.support import outside
+
+# In CI, Chromium runs as root and without a GPU. It must connect only to the dashboard.
+FLAGS = [
+    "--no-sandbox",
+    "--disable-gpu",
+    "--disable-background-networking",
+    "--disable-component-update",
+    "--disable-sync",
+    "--no-first-run",
+]
+Open = Callable[..., contextlib.AbstractAsyncContextManager[Page]]
+
+
+@contextlib.asynccontextmanager
+async def launched(kind: BrowserType, **options: Any) -> AsyncIterator[Browser]:
+    """Runs the machine's Chromium, with these further options of Playwright."""
+    path = os.environ.get("CHROMIUM") or outside.program("chromium")
+    async with await kind.launch(executable_path=path, args=FLAGS, **options) as browser:
+        yield browser
+
+
+async def log_in(page: Page, token: str, name: str = "Ada") -> None:
+    """Logs in through the form."""
+    await page.goto("/admin/")
+    await page.get_by_label("Token").fill(token)
+    await page.get_by_label("Your name").fill(name)
+    await page.get_by_role("button", name="Log in").click()
+    await page.get_by_role("heading", name="Overview").wait_for()
+
+
+@contextlib.asynccontextmanager
+async def tab(chromium: Browser, **options: Any) -> AsyncIterator[Page]:
+    """Opens a window. A script's error, or anything that the Content-Security-Policy blocks, fails the test."""
+    async with await chromium.new_context(
+        viewport={"width": 1280, "height": 800},
+        reduced_motion="reduce",
+        **options,
+    ) as context:
+        page, faults = await context.new_page(), []
+        page.on("console", lambda said: faults.append(said.text) if said.type == "error" else None)
+        page.on("pageerror", lambda error: faults.append(str(error)))
+        yield page
+    assert [fault for fault in faults if "the server responded with a status of 4" not in fault] == []
+
+
+async def enter(page: Page, link: str) -> str:
+    """Opens a link as if it were pasted. Returns the session's address."""
+    await page.goto(link)
+    await page.get_by_role("button", name="Continue").click()
+    await page.get_by_role("heading", name="Endpoints", exact=True).wait_for()
+    await page.wait_for_load_state()
+    return page.url.removesuffix("/")
