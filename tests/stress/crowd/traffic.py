@@ -85,7 +85,10 @@ async def running(
     hard_limit: int,
     **groups: Mapping[str, object],
 ) -> AsyncIterator[Traffic]:
-    """Starts a replica with a soft limit of 1,024 files. Each broken destination has `backlog` due jobs by then."""
+    """Starts a replica with a soft limit of 1,024 files. Each broken destination has `backlog` due jobs by then.
+
+    It does not wait for the replica, so that two sides begin at nearly the same time.
+    """
     folder = sandbox.path / f"crowd_{time.monotonic_ns()}"
     folder.mkdir()
     dsn = postgres.create_database(folder.name)
@@ -107,7 +110,6 @@ async def running(
                 installation.configure(_each(urls), **groups)
                 limited = f"ulimit -Sn 1024 && ulimit -Hn {hard_limit} && exec"
                 replica = await installation.spawn(shell=limited)
-                await replica.event("replica_started")
                 yield Traffic(destinations, connection, arrivals, replica)
 
 
