@@ -20,8 +20,9 @@ from relay.model.delivery import Job
 from relay.rules.access import egress
 from relay.rules.requests.headers import headers
 from tests.stress.fuzz.case import NASTY, SECRET, Fuzz, came_to, texts
+from tests.support.repository import ROOT
 
-_EXAMPLE = (Path(__file__).parents[3] / "relay.example.yaml").read_text().replace("{ file: /run", "{ env: H } # {")
+_EXAMPLE = (ROOT / "relay.example.yaml").read_text().replace("{ file: /run", "{ env: H } # {")
 _SIGNING = "whsec_" + "QUJD" * 8
 _ENVIRONMENT = {
     "RELAY_DATABASE_DSN": f"postgresql://u:{SECRET}@h/d",

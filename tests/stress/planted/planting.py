@@ -8,8 +8,9 @@ from pathlib import Path
 
 from relay.local.sandbox import Sandbox
 from tests.stress.planted.faults import Fault
+from tests.support.repository import ROOT
 
-ROOT = Path(__file__).parents[3]
+
 CAUGHT = "caught"
 LAST_LINES = 40
 
