@@ -7,7 +7,7 @@ from pathlib import Path
 from tests.support.git import git
 from tests.support.repository import ROOT
 
-PAGES = sorted([*ROOT.glob("*.md"), *ROOT.glob("docs/**/*.md"), *ROOT.glob("schema/*.md")])
+PAGES = sorted(page for each in ("*.md", "docs/**/*.md", "schema/*.md", "tests/*.md") for page in ROOT.glob(each))
 
 _SNIPPET = r"<!-- test: {} -->\n```\w+\n(.*?)^```$"
 _BLOCK = re.compile(r"^```\w*\n(.*?)^```$", re.DOTALL | re.MULTILINE)
