@@ -10,7 +10,6 @@ from relay.local.sandbox import Sandbox
 from tests.stress.planted.faults import Fault
 from tests.support.repository import ROOT
 
-
 CAUGHT = "caught"
 LAST_LINES = 40
 
