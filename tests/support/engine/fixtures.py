@@ -48,6 +48,9 @@ ROLES: dict[str, dict[str, str]] = {
 @pytest.fixture(scope="session")
 def _roles(migrated: str) -> None:
     with psycopg.connect(migrated, autocommit=True) as connection:
+        # Each conftest.py that imports this fixture runs it once.
+        if connection.execute("SELECT FROM pg_roles WHERE rolname = 'relay_plain'").rowcount:
+            return
         for name, settings in ROLES.items():
             role = sql.Identifier(f"relay_{name}")
             connection.execute(sql.SQL("CREATE ROLE {} LOGIN IN ROLE outbox_relay").format(role))

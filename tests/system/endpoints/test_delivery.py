@@ -3,11 +3,8 @@
 import asyncio
 import hashlib
 import hmac
-import signal
 
-import pytest
 from aiohttp import web
-from standardwebhooks import Webhook
 
 from tests.support.endpoints.installation import enable
 from tests.support.endpoints.tenants import SECRET, add, ends, insert, numbers, set_state
@@ -19,26 +16,6 @@ WITH_EVERYTHING = """
 INSERT INTO outbox.job (tenant, topic, payload, headers, traceparent)
 VALUES ('Zoë & Co', 'order.paid', '{}', '{"X-Internal": "1"}', %s)
 """
-
-
-@pytest.mark.parametrize("notify", [True, False])
-async def test_each_endpoint_gets_the_jobs_of_its_tenant_in_order_and_signed(
-    installation, connection, receiver, notify
-):
-    await enable(installation, replica={"notify": notify})
-    await installation.start_two()
-    tenants = [f"tenant-{number}" for number in range(30)]
-    async with connection.transaction():
-        for tenant in tenants:
-            await add(connection, tenant, receiver.url(f"/{tenant}"))
-        for number in range(300):
-            await insert(connection, tenants[number % 30], number, "order-1")
-
-    arrivals = await receiver.wait_for(300)
-
-    for place, tenant in enumerate(tenants):
-        assert numbers(each for each in arrivals if each.path == f"/{tenant}") == list(range(place, 300, 30))
-    assert all(Webhook(SECRET).verify(each.body, dict(each.headers)) for each in arrivals)
 
 
 async def test_an_endpoint_learns_nothing_that_a_configured_destination_gets_about_the_operator(
@@ -200,29 +177,6 @@ async def test_a_tenant_that_hangs_stays_within_its_limit_and_delays_no_other(in
 
     await receiver.wait_for(20)
     assert sum(each.path == "/hangs" for each in receiver.arrivals) == 6
-
-
-async def test_the_job_of_a_killed_replica_comes_back_although_no_other_has_cached_its_endpoint(
-    installation, connection, receiver
-):
-    await enable(installation)
-    await add(connection, "acme", receiver.url())
-    job = await insert(connection, "acme")
-
-    async def hang(_arrival):
-        await asyncio.Event().wait()
-
-    receiver.answer = hang
-    first = await installation.start()
-    await receiver.wait_arrived(1)
-    first.signal(signal.SIGKILL)
-    await first.ended()
-    receiver.answer = accept
-    await connection.execute("UPDATE outbox.job SET locked_until = now()")
-    await installation.start("two")
-
-    await ends(connection, job, "done")
-    assert await rows(connection, "SELECT error_class FROM outbox.attempt") == [("lease_expired",)]
 
 
 async def test_latest_only_does_not_let_one_tenants_job_supersede_anothers(installation, connection, receiver):

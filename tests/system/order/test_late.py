@@ -1,22 +1,18 @@
 """Ids that are committed in another order than they were drawn, or never."""
 
-import asyncio
-
 import pytest
 from psycopg import AsyncConnection
 
-from tests.support.engine.gate import Gate
 from tests.support.engine.jobs import Jobs, claim, done
 from tests.support.engine.lane import deliver
 from tests.support.engine.store import Store
 
 INSERT = "INSERT INTO outbox.job (destination, topic, entity_key, payload) VALUES ('a', 't', 'e', '{}') RETURNING id"
-ENQUEUE = "SELECT outbox.enqueue_ordered('t', 'e', '{}', 'a')"
 
 
-async def insert(producer: AsyncConnection, statement: str = INSERT) -> int:
+async def insert(producer: AsyncConnection) -> int:
     """Inserts a job of the one entity in the producer's transaction. Returns its id."""
-    row = await (await producer.execute(statement.encode())).fetchone()
+    row = await (await producer.execute(INSERT)).fetchone()
     assert row is not None
     return int(row[0])
 
@@ -46,21 +42,6 @@ async def test_a_lower_id_that_commits_during_a_delivery_is_next(
     assert [job.id for job in started] == [late]
     await store.settle([done(started[0])])
     assert await deliver(store) == [last]
-
-
-async def test_enqueue_ordered_gives_ids_in_the_order_of_commits(store: Store, jobs: Jobs, database: str) -> None:
-    async with (
-        await AsyncConnection.connect(database) as slow,
-        await AsyncConnection.connect(database, application_name="quick", autocommit=True) as quick,
-    ):
-        first = await insert(slow, ENQUEUE)
-        second = asyncio.create_task(insert(quick, ENQUEUE))
-        await Gate(jobs.connection).stopped("quick")
-        # The second job has no id yet, so nothing can overtake the first.
-        assert await deliver(store) == []
-        await slow.commit()
-        assert first < await second
-    assert await deliver(store) == [first, await second]
 
 
 async def test_a_lane_does_not_wait_for_rolled_back_ids(store: Store, jobs: Jobs, database: str) -> None:

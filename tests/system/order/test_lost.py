@@ -29,7 +29,7 @@ async def proxy(database: str) -> AsyncIterator[Proxy]:
 @pytest.fixture
 async def store(database: str, proxy: Proxy, _roles: None) -> AsyncIterator[Store]:
     """A store whose connections can be lost."""
-    dsn = make_conninfo(database, user="relay_order", port=proxy.port)
+    dsn = make_conninfo(database, user="relay_plain", port=proxy.port)
     async with Database(dsn, name="first", pool_size=2) as connections:
         yield Store(connections, locked_by="first", lease_s=LEASE_S)
 

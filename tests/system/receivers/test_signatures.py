@@ -8,9 +8,9 @@ import pytest
 
 from relay.rules.requests.signing import secret_bytes, signature
 from tests.support.installation import SECRET
+from tests.support.payloads import JSON
 from tests.support.receiver import OK, Connection, Handler
 from tests.system.receivers.hostile import NEW_SECRET, Receivers
-from tests.system.receivers.test_payloads import JSON
 from tests.system.receivers.verifiers import Delivery, Verified, javascript, python
 
 pytestmark = pytest.mark.linux
@@ -85,7 +85,7 @@ async def test_text_bodies_verify(receivers: Receivers, verified: Verified) -> N
     for body in (b"", b"\0", "Grüße, 🦄\r\n".encode(), b"\xef\xbb\xbf{}"):
         handler = recording(arrived, OK)
         assert (await receivers.deliver(destination, handler, body=body, content_type="text/plain")).status == "done"
-    # The libraries do not accept bodies that are not UTF-8; test_payloads verifies those itself.
+    # The libraries do not accept bodies that are not UTF-8; the test of promise 5 verifies those itself.
     assert verified(arrived) == [True] * 4
 
 

@@ -4,77 +4,17 @@ import asyncio
 import json
 import resource
 import sys
-from collections import Counter
 
 import pytest
-from aiohttp import web
 
 from tests.support.endpoints.installation import enable
 from tests.support.installation import Installation
-from tests.support.receiver import Arrival, Receiver, accept
+from tests.support.receiver import Receiver
 from tests.support.table import Connection, rows, until, value
 from tests.support.waiting import PATIENCE_S
 
 INSERT = "INSERT INTO outbox.job (topic, destination, payload) SELECT 't', %s, '{}' FROM generate_series(1, %s)"
 ALL_DONE = "SELECT bool_and(status = 'done') FROM outbox.job WHERE destination LIKE %s"
-
-
-async def test_destinations_that_hang_leave_slots_to_one_that_answers_and_their_jobs_name_the_budget(
-    installation: Installation, connection: Connection, receiver: Receiver
-) -> None:
-    released = asyncio.Event()
-
-    async def answer(arrival: Arrival) -> web.StreamResponse:
-        if arrival.path == "/hangs":
-            await released.wait()
-        return await accept(arrival)
-
-    receiver.answer = answer
-    hanging = {f"hangs-{number}": {"url": receiver.url("/hangs")} for number in range(20)}
-    installation.heartbeat_s = 0.5
-    installation.configure({"shop": {"url": receiver.url()}, **hanging}, replica={"connection_budget": 16})
-    assert (await installation.command("sync")).code == 0
-    await connection.execute(INSERT, ("shop", 1))
-    await installation.start()
-    await until(connection, ALL_DONE, "shop")
-    for name in hanging:
-        await connection.execute(INSERT, (name, 20))
-    await receiver.wait_arrived(1 + 14)
-    await connection.execute(INSERT, ("shop", 50))
-    await until(connection, ALL_DONE, "shop")
-    assert Counter(each.path for each in receiver.arrivals) == {"/hook": 51, "/hangs": 14}
-
-    waits = "SELECT count(*) = 20 FROM outbox.replica, jsonb_each(state) WHERE key <> 'shop' AND value ? 'short_of'"
-    await until(connection, waits)
-    job = await value(connection, "SELECT max(id) FROM outbox.job WHERE status = 'pending'")
-    for command in (("status",), ("job", "show", str(job))):
-        assert "wait for their turn in a replica's connection_budget" in (await installation.command(*command)).output
-
-    released.set()
-    await until(connection, ALL_DONE, "%")
-    assert await rows(connection, "SELECT DISTINCT attempts FROM outbox.job") == [(1,)]
-
-
-async def test_many_more_busy_destinations_than_slots_all_get_their_jobs_in_order(
-    installation: Installation, connection: Connection, receiver: Receiver
-) -> None:
-    names = [f"shop-{number}" for number in range(60)]
-    installation.configure(
-        {name: {"url": receiver.url(f"/{name}")} for name in names}, replica={"connection_budget": 8}
-    )
-    await connection.execute(
-        "INSERT INTO outbox.job (topic, destination, entity_key, payload)"
-        " SELECT 't', name, 'order-' || n %% 2, '{}' FROM generate_series(1, 6) n, unnest(%s::text[]) name",
-        (names,),
-    )
-    await installation.start()
-    await until(connection, ALL_DONE, "%")
-    assert len(receiver.arrivals) == 6 * len(names)
-    last: dict[tuple[str, str], int] = {}
-    for each in receiver.arrivals:
-        lane = each.path, each.headers["Relay-Entity-Key"]
-        assert each.sequence > last.get(lane, 0)
-        last[lane] = each.sequence
 
 
 async def test_with_endpoints_the_replica_and_check_warn_of_a_destination_that_needs_more_than_its_half(

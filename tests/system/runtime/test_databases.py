@@ -2,7 +2,6 @@
 
 import asyncio
 import json
-from collections import defaultdict
 from collections.abc import AsyncIterator
 from contextlib import AsyncExitStack
 from pathlib import Path
@@ -57,11 +56,6 @@ async def test_three_databases_share_a_destination(relays: list[Installation], r
     release.set()
     arrivals = await receiver.wait_for(27)
 
-    # Ids repeat, keys do not, and the order is that of each entity in each database.
+    # Ids repeat, and keys do not.
     assert {arrival.sequence for arrival in arrivals} == set(range(1, 10))
     assert len({arrival.key for arrival in arrivals}) == 27
-    lanes = defaultdict(list)
-    for arrival in arrivals:
-        lanes[arrival.body, arrival.headers["Relay-Entity-Key"]].append(arrival.sequence)
-    assert len(lanes) == 9
-    assert [lane for lane in lanes.values() if lane != sorted(lane)] == []

@@ -5,66 +5,11 @@ from itertools import pairwise
 from aiohttp import web
 from standardwebhooks import Webhook
 
-from relay import __version__
 from tests.support.installation import SECRET, Installation
-from tests.support.receiver import Arrival, Receiver, accept, status
-from tests.support.table import Connection, counts, rows, until, value
+from tests.support.receiver import Arrival, Receiver
+from tests.support.table import Connection, rows, until
 
 OTHER_SECRET = "whsec_" + "REVG" * 8
-
-
-async def test_an_inserted_row_arrives_as_a_signed_post_with_its_bytes(
-    installation: Installation, connection: Connection, receiver: Receiver
-) -> None:
-    installation.environment["TOKEN"] = "Bearer abc"
-    installation.configure({"shop": {"url": receiver.url("/in?v=1"), "headers": {"Authorization": {"env": "TOKEN"}}}})
-    await installation.start()
-    payload = '{"a" : 1.0, "a":2,  "big": 12345678901234567890, "name": "Müller \U0001f680"}'
-    trace = "00-0af7651916cd43dd8448eb211c80319c-b7ad6b7169203331-01"
-    await connection.execute(
-        "INSERT INTO outbox.job"
-        " (topic, destination, entity_key, payload, headers, idempotency_key, traceparent, tracestate)"
-        " VALUES ('order.paid', 'shop', 'Müller 42', %s, '{\"X-Tenant\": \"acme\"}', 'order-42', %s, 'vendor=1')",
-        (payload, trace),
-    )
-    [arrival] = await receiver.wait_for(1)
-    assert (arrival.path, arrival.body) == ("/in", payload.encode())
-    headers = {name.lower(): text for name, text in arrival.headers.items()}
-    Webhook(SECRET).verify(arrival.body, headers)
-    assert headers.pop("webhook-timestamp").isdigit()
-    assert headers.pop("webhook-signature").startswith("v1,")
-    assert headers == {
-        "host": f"127.0.0.1:{receiver.port}",
-        "content-length": str(len(payload.encode())),
-        "content-type": "application/json",
-        "user-agent": f"outbox-relay/{__version__}",
-        "idempotency-key": "order-42",
-        "webhook-id": "order-42",
-        "traceparent": trace,
-        "tracestate": "vendor=1",
-        "relay-topic": "order.paid",
-        "relay-entity-key": "M%C3%BCller%2042",
-        "relay-sequence": "1",
-        "relay-attempt": "1",
-        "authorization": "Bearer abc",
-        "x-tenant": "acme",
-        "accept": "*/*",
-    }
-    await until(connection, "SELECT status = 'done' FROM outbox.job")
-
-
-async def test_a_binary_body_arrives_unchanged_with_its_content_type(
-    installation: Installation, connection: Connection, receiver: Receiver
-) -> None:
-    installation.configure({"shop": {"url": receiver.url()}})
-    await installation.start()
-    body = bytes(range(256)) * 16
-    await connection.execute(
-        "INSERT INTO outbox.job (topic, destination, body, content_type) VALUES ('t', 'shop', %s, 'image/x-raw')",
-        (body,),
-    )
-    [arrival] = await receiver.wait_for(1)
-    assert (arrival.body, arrival.headers["Content-Type"]) == (body, "image/x-raw")
 
 
 async def test_every_subscriber_gets_a_row_without_destination(
@@ -89,7 +34,7 @@ async def test_every_subscriber_gets_a_row_without_destination(
     await until(connection, "SELECT count(*) = 2 FROM outbox.job WHERE status = 'done'")
 
 
-async def test_a_retry_has_the_same_key_and_body_and_a_new_signature(
+async def test_a_retry_comes_after_its_backoff_with_a_new_signature(
     installation: Installation, connection: Connection, receiver: Receiver
 ) -> None:
     async def fail_twice(arrival: Arrival) -> web.StreamResponse:
@@ -100,8 +45,6 @@ async def test_a_retry_has_the_same_key_and_body_and_a_new_signature(
     await installation.start()
     await connection.execute("INSERT INTO outbox.job (topic, destination, payload) VALUES ('t', 'shop', '[1]')")
     arrivals = await receiver.wait_for(3)
-    assert [arrival.headers["Relay-Attempt"] for arrival in arrivals] == ["1", "2", "3"]
-    assert len({(arrival.key, arrival.body, arrival.sequence) for arrival in arrivals}) == 1
     for arrival in arrivals:
         Webhook(SECRET).verify(arrival.body, dict(arrival.headers))
     for before, after in pairwise(arrivals):
@@ -114,29 +57,6 @@ async def test_a_retry_has_the_same_key_and_body_and_a_new_signature(
     await until(connection, "SELECT status = 'done' FROM outbox.job")
     kept = await rows(connection, "SELECT attempt, error_class, status, response FROM outbox.attempt ORDER BY attempt")
     assert kept == [(1, "status", 500, b"not yet"), (2, "status", 500, b"not yet")]
-
-
-async def test_a_job_is_dead_after_max_attempts_and_not_sent_again(
-    installation: Installation, connection: Connection, receiver: Receiver
-) -> None:
-    receiver.answer = status(500)
-    installation.configure({"shop": {"url": receiver.url(), "retry": {"max_attempts": 3}}})
-    replica = await installation.start()
-    await connection.execute(
-        "INSERT INTO outbox.job (topic, destination, payload, max_attempts)"
-        " VALUES ('t', 'shop', '{}', NULL), ('t', 'shop', '{}', 1)"
-    )
-    await replica.event("job_dead", job=1, attempts=3)
-    await replica.event("job_dead", job=2, attempts=1)
-    assert await rows(connection, "SELECT status, attempts, claims FROM outbox.job ORDER BY id") == [
-        ("dead", 3, 3),
-        ("dead", 1, 1),
-    ]
-    assert await value(connection, "SELECT count(*) FROM outbox.attempt") == 4
-    receiver.answer = accept
-    await connection.execute("INSERT INTO outbox.job (topic, destination, payload) VALUES ('t', 'shop', '{}')")
-    arrivals = await receiver.wait_until(lambda arrivals: arrivals[-1].sequence == 3)
-    assert len(arrivals) == 5
 
 
 async def test_a_dead_job_blocks_its_lane_unless_on_dead_is_skip(
@@ -174,27 +94,6 @@ async def test_a_dead_job_blocks_its_lane_unless_on_dead_is_skip(
         "SELECT status, holds_lane FROM outbox.job WHERE destination = 'strict' AND entity_key = 'one' ORDER BY id"
     )
     assert await rows(connection, blocked) == [("dead", True), ("blocked", True), ("blocked", True)]
-
-
-async def test_rows_of_an_unknown_destination_stay_unchanged(
-    installation: Installation, connection: Connection, receiver: Receiver
-) -> None:
-    installation.configure({"shop": {"url": receiver.url()}})
-    await installation.start()
-    await connection.execute(
-        "INSERT INTO outbox.job (topic, destination, entity_key, payload)"
-        " VALUES ('t', 'elsewhere', 'a', '{}'), ('t', 'elsewhere', 'a', '{}'), ('t', 'shop', 'a', '{}')"
-    )
-    before = await rows(
-        connection, "SELECT xmin::text, j.* FROM outbox.job j WHERE destination = 'elsewhere' ORDER BY id"
-    )
-    await receiver.wait_for(1)
-    await until(connection, "SELECT status = 'done' FROM outbox.job WHERE destination = 'shop'")
-    after = await rows(
-        connection, "SELECT xmin::text, j.* FROM outbox.job j WHERE destination = 'elsewhere' ORDER BY id"
-    )
-    assert after == before
-    assert await counts(connection) == {"pending": 2, "done": 1}
 
 
 async def test_a_replica_routes_a_job_whose_routing_failed(

@@ -1,26 +1,17 @@
-"""Jobs that wait for a retry in an hour arrive once their receiver works again, and no operator acts."""
+"""Where early tries end: in a run, at a Retry-After, an expiry or a stop. tests/promises shows that they recover."""
 
 import asyncio
 import json
 import signal
 
 import pytest
-from aiohttp import web
 
-from tests.support.endpoints.installation import enable
-from tests.support.endpoints.tenants import add
 from tests.support.receiver import accept, status
 from tests.support.retries import insert_waiting
 from tests.support.table import counts, rows, until, value
 
 INSERT = """INSERT INTO outbox.job (topic, destination, entity_key, payload)
             SELECT %s, 'shop', %s, '{}' FROM generate_series(1, %s)"""
-GOOD_ARE_DONE = "SELECT bool_and(status = 'done') FROM outbox.job WHERE topic <> 'bad'"
-MAKE_DUE = "UPDATE outbox.job SET run_at = now() WHERE id = %s"
-
-
-async def by_topic(arrival):
-    return web.Response(status=500 if arrival.headers["Relay-Topic"] == "bad" else 204)
 
 
 @pytest.fixture
@@ -36,48 +27,6 @@ async def run(installation):
     done = await installation.command("run", "--until-idle", "--json")
     assert done.code == 0, done.error
     return json.loads(done.output)
-
-
-@pytest.mark.usefixtures("shop")
-async def test_a_timed_try_ends_an_outage_in_which_every_entity_is_blocked(installation, connection, receiver):
-    lanes = [f"order-{number}" for number in range(30)]
-    for lane in lanes:
-        await insert_waiting(connection, status=401, lane=lane)
-        await connection.execute(INSERT, ("t", lane, 2))
-    await installation.start_two()
-
-    await until(connection, GOOD_ARE_DONE)
-
-    assert len(receiver.arrivals) == 90
-    for lane in lanes:
-        ids = [each.sequence for each in receiver.arrivals if each.headers["Relay-Entity-Key"] == lane]
-        assert ids == sorted(ids)
-
-
-@pytest.mark.usefixtures("mode")
-async def test_one_retry_that_succeeds_brings_the_others_past_bad_jobs(shop, installation, connection, receiver):
-    shop()
-    receiver.answer = by_topic
-    await insert_waiting(connection, jobs=3, topic="bad")
-    [first, *_] = await insert_waiting(connection, jobs=60)
-    await connection.execute(MAKE_DUE, [first])
-    await installation.start()
-
-    await until(connection, GOOD_ARE_DONE)
-
-    assert sum(each.status == 204 for each in receiver.arrivals) == 60
-
-
-async def test_an_endpoint_follows_its_evidence(installation, connection, receiver):
-    await enable(installation, {"retry": {}})
-    await add(connection, "acme", receiver.url())
-    [first, *_] = await insert_waiting(connection, jobs=30, topic="order.paid", tenant="acme")
-    await connection.execute(MAKE_DUE, [first])
-    await installation.start()
-
-    await until(connection, GOOD_ARE_DONE)
-
-    assert len(receiver.arrivals) == 30
 
 
 @pytest.mark.usefixtures("shop")

@@ -7,7 +7,7 @@ import pytest
 
 from tests.support.proxies.counting import Counting
 from tests.support.surroundings import POOLER
-from tests.system.runtime.test_crash import DEADLINE_S, SHORT
+from tests.system.runtime.leases import DEADLINE_S, SHORT
 
 
 @pytest.mark.skipif(bool(POOLER), reason="the test's proxy leads past the pooler")

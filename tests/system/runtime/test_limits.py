@@ -94,37 +94,6 @@ async def test_a_recovering_receiver_gets_gradually_more_requests(
 
 
 @pytest.mark.usefixtures("mode")
-async def test_a_destination_that_hangs_uses_only_its_own_slots(
-    installation: Installation, connection: Connection, receiver: Receiver
-) -> None:
-    never = asyncio.Event()
-
-    async def hang(arrival: Arrival) -> web.StreamResponse:
-        if arrival.path == "/hanging":
-            await never.wait()
-        return await accept(arrival)
-
-    receiver.answer = hang
-    others = [f"other-{number}" for number in range(19)]
-    installation.configure(
-        {name: {"url": receiver.url(f"/{name}"), "max_in_flight": 4} for name in ("hanging", *others)}
-    )
-    await installation.start()
-    await connection.execute(INSERT, ("hanging", 200))
-    await receiver.wait_arrived(4)
-    for name in others:
-        await connection.execute(INSERT, (name, 40))
-    await until(connection, "SELECT count(*) = 19 * 40 FROM outbox.job WHERE status = 'done'")
-    # The jobs of all others are done, and no attempt of the hanging one has ended.
-    assert sum(arrival.path == "/hanging" for arrival in receiver.arrivals) == 4
-    assert (
-        await value(connection, "SELECT count(*) FROM outbox.job WHERE destination = 'hanging' AND attempts > 0") == 4
-    )
-    never.set()
-    await until(connection, "SELECT count(*) = 200 FROM outbox.job WHERE destination = 'hanging' AND status = 'done'")
-
-
-@pytest.mark.usefixtures("mode")
 async def test_two_replicas_send_twice_as_many_requests_at_once(
     installation: Installation, connection: Connection, receiver: Receiver
 ) -> None:

@@ -2,24 +2,23 @@
 
 import asyncio
 import time
-from collections import Counter, defaultdict
 from collections.abc import Awaitable, Callable, Sequence
 
 import psycopg
 import pytest
 from aiohttp import web
 
+from tests.support import oracle
 from tests.support.cases import long_except
 from tests.support.installation import Installation, Replica
 from tests.support.postgres import Postgres
 from tests.support.receiver import Arrival, Receiver
 from tests.support.surroundings import POOLER
 from tests.support.table import counts, rows, until
+from tests.system.runtime.leases import DEADLINE_S, SHORT
 
 ENTITIES, JOBS, SLOTS = 16, 400, 4
 OUTAGE_S = 10.0
-# The shortest lease that the deadline allows: a claim whose result is lost is reclaimed only when its lease expires.
-SHORT = {"lease_s": 8.5, "drain_s": 8.5, "termination_grace_s": 20, "poll_s": 0.5}
 
 Outage = Callable[[Postgres, Sequence[Replica]], Awaitable[None]]
 
@@ -89,8 +88,9 @@ async def test_an_outage_loses_and_reorders_nothing(
         return web.Response(status=204)
 
     receiver.answer = work
+    # A claim whose result is lost is reclaimed only when its lease expires.
     installation.configure(
-        {"shop": {"url": receiver.url(), "max_in_flight": SLOTS}}, replica=SHORT, defaults={"deadline_s": 3}
+        {"shop": {"url": receiver.url(), "max_in_flight": SLOTS}}, replica=SHORT, defaults={"deadline_s": DEADLINE_S}
     )
     replicas = await installation.start_two()
     async with await psycopg.AsyncConnection.connect(database, autocommit=True) as connection:
@@ -116,18 +116,8 @@ async def test_an_outage_loses_and_reorders_nothing(
         await connection.execute("INSERT INTO outbox.job (topic, destination, payload) VALUES ('t', 'shop', '{}')")
         await until(connection, "SELECT count(*) = %s FROM outbox.job WHERE status = 'done'", JOBS + 1)
     assert [replica.process.poll() for replica in replicas] == [None, None]
-    assert_in_order(receiver.arrivals)
+    requests = oracle.seen(receiver.arrivals)
+    assert (oracle.lost(requests, range(1, JOBS + 1)), oracle.inversions(requests)) == ([], [])
+    # No more jobs arrive twice than were in flight.
+    assert len(requests) - (JOBS + 1) <= 2 * SLOTS * 5
     assert [await replica.stop() for replica in replicas] == [0, 0]
-
-
-def assert_in_order(arrivals: Sequence[Arrival]) -> None:
-    """Asserts that each entity's jobs arrived in order, and no more of them twice than were in flight."""
-    lanes: dict[str, list[int]] = defaultdict(list)
-    for arrival in arrivals:
-        if "Relay-Entity-Key" in arrival.headers:
-            lanes[arrival.headers["Relay-Entity-Key"]].append(arrival.sequence)
-    assert sorted({job for lane in lanes.values() for job in lane}) == list(range(1, JOBS + 1))
-    for lane in lanes.values():
-        assert lane == sorted(lane)
-    twice = sum(number - 1 for lane in lanes.values() for number in Counter(lane).values())
-    assert twice <= 2 * SLOTS * 5

@@ -48,21 +48,18 @@ async def wait(dsn, query):
         await until(connection, query)
 
 
-async def test_jobs_with_the_same_ids_and_keys_arrive_once_and_in_order_from_each_database(
+async def test_jobs_with_the_same_ids_and_keys_arrive_under_the_names_of_their_databases(
     installation, receiver: Receiver, several
 ):
     dsns = several("north", "south", "west")
     await serve(installation, receiver, dsns, max_in_flight=8)
-    await asyncio.gather(*(insert(dsn, 300, entities=20) for dsn in dsns.values()))
+    await asyncio.gather(*(insert(dsn, 40, entities=20) for dsn in dsns.values()))
     for dsn in dsns.values():
         await wait(dsn, FINISHED)
     for name, dsn in dsns.items():
         own = [each for each in receiver.arrivals if each.headers["Relay-Database"] == name]
         assert {each.body.decode() for each in own} == {f'"{dbname(dsn)}"'}
-        assert sorted(each.key for each in own) == sorted(f"key-{number}" for number in range(1, 301))
-        for entity in range(20):
-            ids = [each.sequence for each in own if each.headers["Relay-Entity-Key"] == f"order-{entity}"]
-            assert ids == sorted(ids)
+        assert sorted(each.key for each in own) == sorted(f"key-{number}" for number in range(1, 41))
 
 
 async def test_max_in_flight_counts_for_all_databases_and_the_slots_go_round(installation, receiver: Receiver, several):
@@ -131,18 +128,6 @@ async def test_a_retry_after_holds_the_jobs_of_every_database_and_its_text_stays
     assert origins(receiver.arrivals) == ["north"]
     error = "SELECT state -> 'shop' ? 'error' FROM outbox.replica"
     assert [await run(dsn, error) for dsn in dsns.values()] == [[(True,)], [(False,)]]
-
-
-async def test_after_an_outage_the_jobs_of_every_database_arrive(installation, receiver: Receiver, several):
-    dsns = several("north", "south", "west")
-    receiver.answer = status(503)
-    replica = await serve(installation, receiver, dsns, max_in_flight=4, retry={"max_attempts": 100})
-    await asyncio.gather(*(insert(dsn, 30, entities=10) for dsn in dsns.values()))
-    assert "database" not in await replica.event("breaker_opened")
-    receiver.answer = status(204)
-    for dsn in dsns.values():
-        await wait(dsn, FINISHED)
-    assert Counter(origins([each for each in receiver.arrivals if each.status == 204])) == dict.fromkeys(dsns, 30)
 
 
 async def test_a_locked_database_keeps_neither_its_turn_nor_slots(installation, receiver: Receiver, several):

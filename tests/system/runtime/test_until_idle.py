@@ -61,9 +61,6 @@ async def test_a_run_follows_each_lane_to_its_end_and_prints_one_line(
     assert done.output.startswith("idle after ")
     assert done.output.endswith("s: 60 delivered, 0 failed attempts, 0 dead\n")
     assert await counts(connection) == {"done": 60}
-    for lane in ("entity-0", "entity-1"):
-        sent = [each.sequence for each in receiver.arrivals if each.headers["Relay-Entity-Key"] == lane]
-        assert sent == sorted(sent)
 
 
 async def test_a_pause_a_later_retry_and_a_scheduled_job_do_not_keep_a_run(

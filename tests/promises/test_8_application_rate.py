@@ -1,6 +1,10 @@
-"""Replicas switch NOTIFY off while it would make slow commits wait for each other.
+"""8. Your application keeps its rate.
 
-`make measure NAME=commits` has the rates.
+With commits of 2 to 20 ms, 2 to 64 producers keep at least 0.8 of the rate that they have without NOTIFY. They wait for
+the relay's locks only within stated bounds.
+
+These tests show the means: replicas switch NOTIFY off while it would make slow commits wait for each other. The rates
+and the waits are times, so tests/stress measures them.
 """
 
 import asyncio

@@ -1,0 +1,113 @@
+"""1. No job is lost. A committed row is delivered, or you can see why it waits or why it was discarded."""
+
+import asyncio
+
+import pytest
+
+from relay.maintenance.deletion import retain_jobs
+from tests.support import oracle
+from tests.support.answers import Hold, first_attempt_of
+from tests.support.databases import connected
+from tests.support.engine.jobs import Jobs, claim, dead, retry
+from tests.support.engine.lane import deliver
+from tests.support.engine.store import Store
+from tests.support.installation import Installation
+from tests.support.modes import Mode, modes
+from tests.support.postgres import Postgres
+from tests.support.receiver import Receiver, accept, status
+from tests.support.table import Connection, counts, rows, until, value
+
+AGE = """
+UPDATE outbox.job
+   SET created_at = now() - interval '10 years', run_at = now() - interval '10 years',
+       finished_at = CASE WHEN status = 'dead' OR id = %s THEN now() - interval '10 years' ELSE finished_at END
+"""
+
+
+# A replica that has let go of the database does not notice its crash.
+@modes("single", without=["sleeping", "run"])
+async def test_every_committed_job_is_delivered_although_the_database_crashes(
+    mode: Mode, receiver: Receiver, database: str, postgres: Postgres
+) -> None:
+    lanes = 4
+    await mode.configure("shop", max_in_flight=lanes)
+    receiver.answer = hold = Hold(first_attempt_of(*range(1, lanes + 1)))
+    replicas = await mode.installation.start_two()
+    committed = await mode.insert("shop", 12, entities=lanes)
+    await receiver.wait_arrived(lanes)
+    # A durable commit also writes the earlier claims to the disk.
+    committed += await mode.insert("shop", 12, entities=lanes)
+
+    await asyncio.to_thread(postgres.kill)
+    try:
+        hold.release()
+        for replica in replicas:
+            await replica.event("database_away")
+    finally:
+        await asyncio.to_thread(postgres.start)
+
+    async with connected(database) as connection:
+        await until(connection, "SELECT bool_and(status = 'done') FROM outbox.job")
+        assert await counts(connection) == {"done": len(committed)}
+    assert oracle.faults(oracle.seen(receiver.arrivals), committed) == []
+    assert len(receiver.arrivals) <= len(committed) + lanes
+    assert [await replica.stop() for replica in replicas] == [0, 0]
+
+
+@modes("single")
+async def test_a_job_that_fails_max_attempts_times_stays_as_a_dead_letter_with_its_attempts(
+    mode: Mode, connection: Connection, receiver: Receiver
+) -> None:
+    await mode.configure("shop", retry={"max_attempts": 3, "base_s": 0.05})
+    receiver.answer = status(500)
+    await mode.insert("shop")
+    await mode.insert("shop", max_attempts=1)
+
+    replica = await mode.start()
+
+    await replica.event("job_dead", job=1, attempts=3)
+    await replica.event("job_dead", job=2, attempts=1)
+    found = await rows(connection, "SELECT status, attempts, claims FROM outbox.job ORDER BY id")
+    assert found == [("dead", 3, 3), ("dead", 1, 1)]
+    assert await value(connection, "SELECT count(*) FROM outbox.attempt") == 4
+
+    # A dead letter is not sent again.
+    receiver.answer = accept
+    [later] = await mode.insert("shop")
+    await mode.go_on()
+    assert len(await receiver.wait_until(lambda arrivals: arrivals[-1].sequence == later)) == 5
+
+
+async def test_rows_of_an_unknown_destination_stay_unchanged(
+    installation: Installation, connection: Connection, receiver: Receiver
+) -> None:
+    unknown = "SELECT xmin::text, j.* FROM outbox.job j WHERE destination = 'elsewhere' ORDER BY id"
+    installation.configure({"shop": {"url": receiver.url()}})
+    await installation.start()
+    await connection.execute(
+        "INSERT INTO outbox.job (topic, destination, entity_key, payload)"
+        " VALUES ('t', 'elsewhere', 'a', '{}'), ('t', 'elsewhere', 'a', '{}'), ('t', 'shop', 'a', '{}')"
+    )
+    before = await rows(connection, unknown)
+
+    await receiver.wait_for(1)
+    await until(connection, "SELECT status = 'done' FROM outbox.job WHERE destination = 'shop'")
+
+    assert await rows(connection, unknown) == before
+    assert await counts(connection) == {"pending": 2, "done": 1}
+
+
+@pytest.mark.parametrize("head", ["dead", "in backoff", "running"])
+async def test_retention_deletes_only_done_and_discarded_jobs(store: Store, jobs: Jobs, head: str) -> None:
+    lane = await jobs.add_many(3, "e")
+    [job] = await claim(store)
+    if head != "running":
+        await store.settle([dead(job, blocks=True) if head == "dead" else retry(job)])
+    unordered, unrouted = await jobs.add(), await jobs.add(destination=None)
+    fresh = await jobs.add_many(2, "done")
+    assert set(await deliver(store)) == {unordered, *fresh}
+    pending = await jobs.add()
+    await jobs.connection.execute(AGE, [unordered])
+    assert (await retain_jobs(store.database, 3600.0, limit=100)).rows == 1
+    kept = await jobs.value("SELECT array_agg(id ORDER BY id) FROM outbox.job")
+    assert kept == sorted([*lane, unrouted, *fresh, pending])

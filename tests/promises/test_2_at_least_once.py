@@ -1,0 +1,63 @@
+"""2. At least once.
+
+A job may arrive twice, always with the same idempotency key. A crash repeats only jobs that were in flight.
+"""
+
+import signal
+from collections import Counter
+
+from aiohttp import web
+
+from tests.support import oracle
+from tests.support.answers import never
+from tests.support.modes import Mode, modes
+from tests.support.receiver import Arrival, Receiver, accept
+from tests.support.table import Connection, rows
+
+SLOTS = 8
+
+
+@modes("single", "endpoint", "run")
+async def test_a_killed_replica_repeats_only_the_jobs_that_were_in_flight(
+    mode: Mode, connection: Connection, receiver: Receiver
+) -> None:
+    await mode.configure("shop", max_in_flight=SLOTS)
+    receiver.answer = never
+    committed = await mode.insert("shop", 30, entities=10)
+    killed = await mode.start("killed")
+    in_flight = {arrival.sequence for arrival in await receiver.wait_arrived(SLOTS)}
+
+    killed.signal(signal.SIGKILL)
+    assert await killed.ended() == -signal.SIGKILL
+    expired = await rows(connection, "UPDATE outbox.job SET locked_until = now() WHERE status = 'running' RETURNING id")
+    assert {job for (job,) in expired} == in_flight
+    receiver.answer = accept
+    other = await mode.start("other")
+    await mode.delivered()
+
+    assert oracle.faults(oracle.seen(receiver.arrivals), committed) == []
+    assert Counter(each.sequence for each in receiver.arrivals) == Counter([*committed, *in_flight])
+    assert len({(each.sequence, each.key, each.body) for each in receiver.arrivals}) == len(committed)
+    # The unfinished attempt is charged, and the log names the replica that had it.
+    charged = await rows(connection, "SELECT id FROM outbox.job WHERE attempts = 2 AND claims = 2")
+    assert {job for (job,) in charged} == in_flight
+    assert await rows(connection, "SELECT DISTINCT error_class FROM outbox.attempt") == [("lease_expired",)]
+    await other.stop()
+    reclaimed = {(each["job"], each["locked_by"].rpartition("-")[0]) for each in other.logged("job_reclaimed")}
+    assert reclaimed == {(job, "killed") for job in in_flight}
+
+
+@modes("single")
+async def test_a_retry_has_the_same_key_and_body(mode: Mode, receiver: Receiver) -> None:
+    async def fail_twice(arrival: Arrival) -> web.StreamResponse:
+        return web.Response(status=204 if arrival.headers["Relay-Attempt"] == "3" else 500)
+
+    await mode.configure("shop")
+    receiver.answer = fail_twice
+    await mode.insert("shop", payload="[1]")
+
+    await mode.start()
+    await mode.delivered()
+
+    assert [each.headers["Relay-Attempt"] for each in receiver.arrivals] == ["1", "2", "3"]
+    assert len({(each.key, each.body, each.sequence) for each in receiver.arrivals}) == 1

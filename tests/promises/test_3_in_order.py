@@ -1,0 +1,79 @@
+"""3. In order for each destination and entity key, if producers lock the entity before they insert.
+
+tests/system/order has the cases of the lane protocol.
+"""
+
+import asyncio
+import random
+from collections import Counter
+
+from aiohttp import web
+from psycopg import AsyncConnection
+
+from tests.support import oracle
+from tests.support.engine.gate import Gate
+from tests.support.engine.jobs import Jobs
+from tests.support.engine.lane import deliver
+from tests.support.engine.store import Store
+from tests.support.modes import Mode, modes
+from tests.support.receiver import Arrival, Receiver
+from tests.support.table import value
+
+JOBS, ENTITIES, SLOTS = 480, 24, 8
+ENQUEUE = "SELECT outbox.enqueue_ordered('t', 'e', '{}', 'a')"
+
+
+@modes("single", "endpoint", "several", "run")
+async def test_two_replicas_keep_each_entity_in_order_through_retries(mode: Mode, receiver: Receiver) -> None:
+    rng = random.Random(7)
+
+    async def sometimes_fail(arrival: Arrival) -> web.StreamResponse:
+        # One replica cannot fill the slots of two, so both take part, however late one of them claims.
+        await receiver.wait_arrived(2 * SLOTS)
+        # The receiver takes some time.
+        await asyncio.sleep(rng.uniform(0, 0.01))
+        fails = arrival.sequence % 9 == 0 and arrival.headers["Relay-Attempt"] == "1"
+        return web.Response(status=500 if fails else 204)
+
+    await mode.configure("shop", max_in_flight=SLOTS)
+    receiver.answer = sometimes_fail
+    # The databases have the same ids and entity keys.
+    for database in mode.connections:
+        committed = await mode.insert("shop", JOBS, entities=ENTITIES, into=database)
+
+    replicas = await asyncio.gather(mode.start("one"), mode.start("two"))
+    await mode.delivered()
+
+    requests, databases = oracle.seen(receiver.arrivals), len(mode.connections)
+    assert oracle.faults(requests, committed) == []
+    assert oracle.duplicates(requests) == []
+    assert Counter(each.status for each in receiver.arrivals) == {204: databases * JOBS, 500: databases * (JOBS // 9)}
+    assert [await replica.stop() for replica in replicas] == [0, 0]
+
+
+@modes("single", "endpoint")
+async def test_many_more_receivers_than_slots_each_get_their_own_jobs_in_order(mode: Mode, receiver: Receiver) -> None:
+    names = [f"shop-{number}" for number in range(60)]
+    await mode.configure(*names, groups={"replica": {"connection_budget": SLOTS}})
+    paths = {job: f"/{name}" for name in names for job in await mode.insert(name, 6, entities=2)}
+
+    await mode.start()
+    await mode.delivered()
+
+    assert oracle.faults(oracle.seen(receiver.arrivals), paths) == []
+    assert sorted((each.sequence, each.path) for each in receiver.arrivals) == sorted(paths.items())
+
+
+async def test_enqueue_ordered_gives_ids_in_the_order_of_commits(store: Store, jobs: Jobs, database: str) -> None:
+    async with (
+        await AsyncConnection.connect(database) as slow,
+        await AsyncConnection.connect(database, application_name="quick", autocommit=True) as quick,
+    ):
+        first = await value(slow, ENQUEUE)
+        second = asyncio.create_task(value(quick, ENQUEUE))
+        await Gate(jobs.connection).stopped("quick")
+        # The second job has no id yet, so nothing can overtake the first.
+        assert await deliver(store) == []
+        await slow.commit()
+        assert first < await second
+    assert await deliver(store) == [first, await second]

@@ -1,0 +1,134 @@
+"""4. Failures stay isolated. A broken destination delays no other, and an entity's retries block no other entity."""
+
+import asyncio
+from collections import Counter
+
+from aiohttp import web
+
+from relay.engine.flow.fair_slots import SLOW_S
+from tests.support import oracle
+from tests.support.answers import Hold
+from tests.support.installation import Installation
+from tests.support.modes import Mode, modes
+from tests.support.receiver import Arrival, Receiver
+from tests.support.table import Connection, counts, rows, until, value
+
+DONE = "SELECT count(*) = %s FROM outbox.job WHERE status = 'done'"
+
+
+@modes("single", "endpoint")
+async def test_a_receiver_that_hangs_uses_only_its_own_slots(
+    mode: Mode, connection: Connection, receiver: Receiver
+) -> None:
+    others = [f"other-{number}" for number in range(19)]
+    await mode.configure("hanging", *others, max_in_flight=4)
+    receiver.answer = hold = Hold(lambda arrival: arrival.path == "/hanging")
+    await mode.insert("hanging", 200, entities=200)
+    await mode.start()
+    await receiver.wait_arrived(4)
+
+    healthy = [job for name in others for job in await mode.insert(name, 40, entities=10)]
+    await until(connection, DONE, len(healthy))
+
+    assert oracle.faults(oracle.seen(receiver.arrivals), healthy) == []
+    assert len(receiver.arrivals) == len(healthy) + 4
+    assert await counts(connection) == {"done": len(healthy), "running": 4, "pending": 196}
+    assert await value(connection, "SELECT count(*) FROM outbox.job WHERE status <> 'done' AND attempts > 0") == 4
+    hold.release()
+    await mode.delivered()
+
+
+async def test_destinations_that_hang_leave_slots_to_one_that_answers_and_their_jobs_name_the_budget(
+    installation: Installation, connection: Connection, receiver: Receiver
+) -> None:
+    insert = "INSERT INTO outbox.job (topic, destination, payload) SELECT 't', %s, '{}' FROM generate_series(1, %s)"
+    receiver.answer = hold = Hold(lambda arrival: arrival.path == "/hangs")
+    hanging = {f"hangs-{number}": {"url": receiver.url("/hangs")} for number in range(20)}
+    installation.heartbeat_s = 0.5
+    installation.configure({"shop": {"url": receiver.url()}, **hanging}, replica={"connection_budget": 16})
+    await installation.succeed("sync")
+    await connection.execute(insert, ("shop", 1))
+    await installation.start()
+    await until(connection, DONE, 1)
+    for name in hanging:
+        await connection.execute(insert, (name, 20))
+    await receiver.wait_arrived(1 + 14)
+
+    await connection.execute(insert, ("shop", 50))
+    await until(connection, DONE, 51)
+
+    assert Counter(each.path for each in receiver.arrivals) == {"/hook": 51, "/hangs": 14}
+    waits = "SELECT count(*) = 20 FROM outbox.replica, jsonb_each(state) WHERE key <> 'shop' AND value ? 'short_of'"
+    await until(connection, waits)
+    job = await value(connection, "SELECT max(id) FROM outbox.job WHERE status = 'pending'")
+    for command in (("status",), ("job", "show", str(job))):
+        assert "wait for their turn in a replica's connection_budget" in (await installation.command(*command)).output
+    hold.release()
+    await until(connection, DONE, 51 + 20 * 20)
+    assert await rows(connection, "SELECT DISTINCT attempts FROM outbox.job") == [(1,)]
+
+
+# A run would end between the two rounds.
+@modes("single", "endpoint", without=["run"])
+async def test_slow_receivers_hold_three_quarters_of_the_slots_and_delay_no_other(
+    mode: Mode, connection: Connection, receiver: Receiver
+) -> None:
+    slots, slow = 16, [f"slow-{number}" for number in range(14)]
+    # Endpoints get half of the budget.
+    budget = 2 * slots if mode.name == "endpoint" else slots
+    await mode.configure("healthy", *slow, groups={"replica": {"connection_budget": budget}})
+    await mode.installation.succeed("sync")
+    await mode.start()
+    # The replica learns that they are slow. With one job each, all of them get their first request at once.
+    receiver.answer = first_round = Hold()
+    for number, name in enumerate(slow, start=1):
+        await mode.insert(name)
+        await receiver.wait_arrived(number)
+    asyncio.get_running_loop().call_later(1.1 * SLOW_S, first_round.release)
+    await mode.delivered()
+
+    receiver.answer = second_round = Hold(lambda arrival: arrival.path != "/healthy")
+    for name in slow:
+        await mode.insert(name, 10)
+    await receiver.wait_arrived(len(slow) + slots * 3 // 4)
+    await mode.insert("healthy", 20)
+
+    await receiver.wait_for(len(slow) + 20)
+    assert sum(each.ended is None for each in receiver.arrivals) == slots * 3 // 4
+    second_round.release()
+    await until(connection, "SELECT bool_and(status = 'done' AND attempts = 1) FROM outbox.job")
+
+
+@modes("single")
+async def test_an_entity_that_waits_for_a_retry_blocks_no_other(
+    mode: Mode, connection: Connection, receiver: Receiver
+) -> None:
+    async def refuse_one(arrival: Arrival) -> web.StreamResponse:
+        return web.Response(status=500 if arrival.headers["Relay-Entity-Key"] == "refused" else 204)
+
+    await mode.configure("shop", retry={"base_s": 3_600, "cap_s": 3_600})
+    receiver.answer = refuse_one
+    [refused, _] = await mode.insert("shop", 2, entity_key="refused")
+    await mode.start()
+    await until(connection, "SELECT EXISTS (SELECT FROM outbox.attempt)")
+
+    others = await mode.insert("shop", 2, entity_key="other")
+    await mode.go_on()
+    await until(connection, DONE, len(others))
+
+    assert [each.sequence for each in receiver.arrivals] == [refused, *others]
+
+
+@modes("single")
+async def test_different_entities_and_unordered_jobs_run_in_parallel(mode: Mode, receiver: Receiver) -> None:
+    await mode.configure("shop", max_in_flight=32)
+    receiver.answer = hold = Hold()
+    await mode.insert("shop", 20, entities=10)
+    await mode.insert("shop", 10)
+
+    await mode.start()
+
+    lanes = Counter(each.headers.get("Relay-Entity-Key") for each in await receiver.wait_arrived(20))
+    assert lanes == {None: 10, **{f"entity-{number}": 1 for number in range(10)}}
+    hold.release()
+    await mode.delivered()

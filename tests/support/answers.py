@@ -1,0 +1,36 @@
+"""Answers of a `Receiver` that keep requests open."""
+
+import asyncio
+from collections.abc import Callable
+
+from aiohttp import web
+
+from tests.support.receiver import Arrival, accept
+
+
+async def never(_arrival: Arrival) -> web.StreamResponse:
+    """Keeps every request open."""
+    await asyncio.Event().wait()
+    raise AssertionError("the event is never set")
+
+
+class Hold:
+    """Keeps the chosen requests open until `release`, and accepts the others at once."""
+
+    def __init__(self, is_held: Callable[[Arrival], object] = lambda _arrival: True) -> None:
+        self._is_held = is_held
+        self._released = asyncio.Event()
+
+    def release(self) -> None:
+        """Accepts the open requests, and all later ones."""
+        self._released.set()
+
+    async def __call__(self, arrival: Arrival) -> web.StreamResponse:
+        if self._is_held(arrival):
+            await self._released.wait()
+        return await accept(arrival)
+
+
+def first_attempt_of(*jobs: int) -> Callable[[Arrival], bool]:
+    """Chooses the first attempts of these jobs for a `Hold`."""
+    return lambda arrival: arrival.sequence in jobs and arrival.headers["Relay-Attempt"] == "1"
