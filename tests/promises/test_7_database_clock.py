@@ -20,7 +20,7 @@ async def test_a_wrong_clock_on_a_replica_changes_no_schedule(
 ) -> None:
     await mode.configure("shop")
     (tmp_path / "sitecustomize.py").write_text(A_DAY_AHEAD)
-    mode.installation.environment["PYTHONPATH"] = f"{tmp_path}:{mode.installation.environment['PYTHONPATH']}"
+    mode.installation.environment["PYTHONPATH"] += f":{tmp_path}"
     head, second = await mode.insert("shop", 2, entity_key="now")
     [later] = await mode.insert("shop", entity_key="later")
     await jobs.change(later, "run_at = now() + interval '1 hour'")

@@ -16,7 +16,7 @@ from tests.support.loading import SECRET as SIGNING_SECRET
 from tests.support.loading import Load
 from tests.support.receiver import Arrival, Connection, receiving
 from tests.support.samples import JOB
-from tests.system.credentials.conftest import Setting
+from tests.system.credentials.setting import Setting
 
 BEARER = "auth: {bearer: {env: K}}"
 CLIENT = "auth: {oauth2: {token_url: 'https://login.example', client_id: relay, client_secret: {env: K}}}"

@@ -255,7 +255,7 @@ async def test_the_manuals_digest_delivers_through_lighttpd(installation, sandbo
         assert "asks for the authentication scheme Digest." in (await installation.command("ping", "plain")).output
         assert "delivered, status 204" in (await installation.command("ping", "archive")).output
         await connection.execute(INSERT, ["archive", 20])
-        assert (await installation.command("run", "--until-idle")).code == 0
+        await installation.succeed("run", "--until-idle")
     finally:
         server.kill()
         server.wait()

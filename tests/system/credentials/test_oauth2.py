@@ -13,26 +13,17 @@ import trustme
 from aiohttp import web
 
 from relay.errors import ExpiredError, UnsentError
-from relay.model.delivery import Answer, ErrorClass, Fault, Result
+from relay.model.delivery import ErrorClass, Fault
 from relay.model.destination import Tls
 from relay.rules.access import token_renewal
 from tests.support.receiver import Arrival, Connection, receiving, status
-from tests.system.credentials.conftest import HEADERS, Setting
+from tests.support.waiting import eventually
 from tests.system.credentials.provider import ID, SECRET
+from tests.system.credentials.setting import DELIVERED, HEADERS, Setting, outcome
 
-DELIVERED = 204
 # The deadline of the request that waits, or that of the fetch, which may have begun earlier.
 # A busy machine may reach it in any phase.
 HUNG = re.compile(r"no response before the deadline|timed out after [\d.]+ s while ")
-
-
-def outcome(result: Result) -> int | str:
-    """The status, or why there is no response, without the provider's address."""
-    if isinstance(result, Answer):
-        return result.status
-    assert result.error_class is ErrorClass.TOKEN
-    assert result.detail.startswith("no access token from 127.0.0.1:")
-    return result.detail.partition(": ")[2]
 
 
 def refused(arrivals: list[Arrival]) -> int:
@@ -144,8 +135,11 @@ async def test_a_provider_is_asked_again_after_its_retry_after(oauth: Setting) -
     oauth.identity.answer = status(429, Retry_After="0.01")
     await oauth.send()
     oauth.identity.answer = oauth.provider.answer
-    while outcome(await oauth.send()) != DELIVERED:
-        await asyncio.sleep(0)
+
+    async def is_delivered() -> bool:
+        return outcome(await oauth.send()) == DELIVERED
+
+    await eventually(is_delivered)
     assert len(oauth.identity.arrivals) == 2
 
 

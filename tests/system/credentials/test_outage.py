@@ -2,6 +2,7 @@
 
 import re
 
+from tests.support import oracle
 from tests.support.installation import Installation
 from tests.support.receiver import Receiver, status
 from tests.support.table import Connection, rows, until
@@ -42,7 +43,4 @@ async def test_an_outage_of_the_provider_charges_no_attempt(
         await until(connection, "SELECT count(*) = 100 FROM outbox.job WHERE status = 'done'")
         assert await rows(connection, "SELECT DISTINCT attempts FROM outbox.job") == [(1,)]
         await replica.event("breaker_closed", destination="shop")
-    lanes: dict[str, list[int]] = {}
-    for each in receiver.arrivals:
-        lanes.setdefault(each.headers["Relay-Entity-Key"], []).append(each.sequence)
-    assert all(lane == sorted(lane) for lane in lanes.values())
+    assert oracle.faults(oracle.seen(receiver.arrivals), range(1, 101)) == []

@@ -11,9 +11,8 @@ from relay.http.sender import Sender
 from relay.rules.access import token_renewal
 from tests.support.loading import Load, Refused
 from tests.support.receiver import Arrival, Receiver, status
-from tests.system.credentials.conftest import HEADERS, Setting
 from tests.system.credentials.provider import ID, SECRET
-from tests.system.credentials.test_oauth2 import DELIVERED, outcome
+from tests.system.credentials.setting import DELIVERED, HEADERS, Setting, outcome
 
 CONFIGURATION = """
 destinations:

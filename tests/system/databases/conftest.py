@@ -6,16 +6,8 @@ from relay.database.schema.migrate import migrate
 from tests.support.listing import control  # noqa: F401 - a fixture
 from tests.support.majors import binaries
 from tests.support.postgres import Postgres
-from tests.support.receiver import accept
 from tests.support.surroundings import MAJOR, OPTIONS, new_sandbox
-from tests.system.sleep.conftest import proxy, site  # noqa: F401 - fixtures
-
-
-@pytest.fixture
-def installation(site):  # noqa: F811
-    """For a test that writes the configuration itself, and reaches the databases without the proxy."""
-    site.receiver.answer = accept
-    return site.installation
+from tests.system.sleep.sleepers import proxy, sleepers  # noqa: F401 - fixtures
 
 
 @pytest.fixture(scope="module")

@@ -35,11 +35,13 @@ async def address(postgres):
         yield address
 
 
-async def start_with_a_duplicate(site, shop, dsn, address, mode):
-    site.receiver.answer = accept
-    site.installation.environment["RELAY_WEB_WAKE_TOKEN"] = TOKEN
-    site.installation.configure(shop, database=MODES[mode], databases=named({"first": dsn, "second": address.dsn(dsn)}))
-    replica = await site.start()
+async def start_with_a_duplicate(sleepers, shop, dsn, address, mode):
+    sleepers.receiver.answer = accept
+    sleepers.installation.environment["RELAY_WEB_WAKE_TOKEN"] = TOKEN
+    sleepers.installation.configure(
+        shop, database=MODES[mode], databases=named({"first": dsn, "second": address.dsn(dsn)})
+    )
+    replica = await sleepers.start()
     await replica.event("database_unserved", database="second", state="duplicate")
     return replica
 
@@ -47,30 +49,30 @@ async def start_with_a_duplicate(site, shop, dsn, address, mode):
 @pytest.mark.long
 @pytest.mark.parametrize("mode", long_except(MODES, "awake", "request"))
 async def test_a_duplicate_is_served_after_its_address_has_moved_to_a_server_of_its_own(
-    site, shop, several, address, own, template, mode
+    sleepers, shop, several, address, own, template, mode
 ):
     dsn = several("acme")["acme"]
-    await start_with_a_duplicate(site, shop, dsn, address, mode)
+    await start_with_a_duplicate(sleepers, shop, dsn, address, mode)
     await insert(own.create_database(dbname(dsn), template=template))
 
     address.to = own.port
     if mode == "request":
-        await site.wake("second")
+        await sleepers.wake("second")
 
-    assert origins(await site.receiver.wait_for(1)) == ["second"]
+    assert origins(await sleepers.receiver.wait_for(1)) == ["second"]
 
 
 async def test_a_duplicate_whose_address_has_moved_to_a_database_that_is_not_served_counts_as_unread(
-    site, shop, several, address, own
+    sleepers, shop, several, address, own
 ):
     dsn = several("acme")["acme"]
-    replica = await start_with_a_duplicate(site, shop, dsn, address, "awake")
+    replica = await start_with_a_duplicate(sleepers, shop, dsn, address, "awake")
     own.create_database(dbname(dsn))
 
     address.to = own.port
 
     await replica.event("database_unserved", database="second", state="unusable")
-    assert (await site.metrics()).value(LOOKED, database="second") > 0
+    assert (await sleepers.metrics()).value(LOOKED, database="second") > 0
 
 
 @pytest.mark.parametrize("mode", ["awake", "request"], ids=["awake", "sleeping"])
@@ -86,7 +88,7 @@ async def test_a_renamed_database_is_not_reported_as_abandoned(installation, sho
         )
 
     configure("old")
-    assert (await installation.command("sync")).code == 0
+    await installation.succeed("sync")
     await run(dsn, LATER)
     replica = await installation.start()
     await replica.event("database_served" if mode == "awake" else "database_asleep", database="old")

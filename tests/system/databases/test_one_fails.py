@@ -1,6 +1,5 @@
 """The failing jobs of one database hold back no other. A receiver that is down gets only probes."""
 
-import asyncio
 import math
 import time
 
@@ -9,7 +8,8 @@ import pytest
 from tests.support.databases import insert
 from tests.support.ports import free_port
 from tests.support.receiver import status
-from tests.system.sleep.sleepers import PATIENCE_S, SLEEPLESS, eventually
+from tests.support.waiting import eventually
+from tests.system.sleep.sleepers import SLEEPLESS
 
 FAILURES_TO_OPEN = 10
 ALWAYS = 1_000_000
@@ -29,44 +29,46 @@ def most_probes(since_s):
     return int(math.log2(1 + time.monotonic() - since_s))
 
 
-async def open_breaker(site):
+async def open_breaker(sleepers):
     """Starts a replica whose breaker the database `broken` opens, and returns the jobs of that database."""
-    jobs = [await site.insert("broken", failures=ALWAYS) for _ in range(20)]
-    await (await site.start()).event("breaker_opened")
+    jobs = [await sleepers.insert("broken", failures=ALWAYS) for _ in range(20)]
+    await (await sleepers.start()).event("breaker_opened")
     return jobs
 
 
 @pytest.mark.long
-async def test_a_job_of_a_healthy_database_needs_no_probe_beside_several_that_fail(site, several, mode):
+async def test_a_job_of_a_healthy_database_needs_no_probe_beside_several_that_fail(sleepers, several, mode):
     broken = [f"broken{number}" for number in range(4)]
-    await site.configure(several(*broken[:2], "healthy", *broken[2:]), {"shop": SHOP}, database=mode, endpoints=None)
-    jobs = [await site.insert(name, failures=ALWAYS) for name in broken]
-    await (await site.start()).event("breaker_opened")
+    await sleepers.configure(
+        several(*broken[:2], "healthy", *broken[2:]), {"shop": SHOP}, database=mode, endpoints=None
+    )
+    jobs = [await sleepers.insert(name, failures=ALWAYS) for name in broken]
+    await (await sleepers.start()).event("breaker_opened")
 
     for _ in range(5):
-        await site.deliver("healthy")
+        await sleepers.deliver("healthy")
 
     # Each success lets ten retries through, and each second of a slow machine at most one probe.
-    began_s = site.receiver.arrivals[0].started
+    began_s = sleepers.receiver.arrivals[0].started
     assert sum(len(job.arrivals) for job in jobs) <= 6 * FAILURES_TO_OPEN + time.monotonic() - began_s
 
 
-async def test_the_log_names_a_database_that_goes_on_failing_beside_a_healthy_one(site, several, mode):
-    await site.configure(several("broken", "healthy"), {"shop": SHOP}, database=mode, endpoints=None)
-    jobs = await open_breaker(site)
-    await site.deliver("healthy")
-    await site.replicas["one"].event("database_breaker_opened", database="broken", destination="shop")
+async def test_the_log_names_a_database_that_goes_on_failing_beside_a_healthy_one(sleepers, several, mode):
+    await sleepers.configure(several("broken", "healthy"), {"shop": SHOP}, database=mode, endpoints=None)
+    jobs = await open_breaker(sleepers)
+    await sleepers.deliver("healthy")
+    await sleepers.replicas["one"].event("database_breaker_opened", database="broken", destination="shop")
 
     jobs[0].failures = 0
-    await site.deliver("broken")
+    await sleepers.deliver("broken")
 
-    await site.replicas["one"].event("database_breaker_closed", database="broken", destination="shop")
+    await sleepers.replicas["one"].event("database_breaker_closed", database="broken", destination="shop")
 
 
-async def test_a_database_that_was_held_back_gets_its_backlog_once_a_probe_succeeds(site, several, mode):
-    await site.configure(several("broken", "healthy"), {"shop": SHOP}, database=mode, endpoints=None)
-    jobs = await open_breaker(site)
-    await site.deliver("healthy")
+async def test_a_database_that_was_held_back_gets_its_backlog_once_a_probe_succeeds(sleepers, several, mode):
+    await sleepers.configure(several("broken", "healthy"), {"shop": SHOP}, database=mode, endpoints=None)
+    jobs = await open_breaker(sleepers)
+    await sleepers.deliver("healthy")
 
     for job in jobs:
         job.failures = 0
@@ -85,25 +87,26 @@ async def test_a_database_that_was_held_back_gets_its_backlog_once_a_probe_succe
         pytest.param(429, SLEEPLESS, id="429-awake", marks=LONG),
     ],
 )
-async def test_a_receiver_that_is_down_gets_only_probes_however_many_databases_there_are(site, several, fault, mode):
+async def test_a_receiver_that_is_down_gets_only_probes_however_many_databases_there_are(
+    sleepers, several, fault, mode
+):
     # More than it takes to open the breaker, so that some have not failed by then.
     dsns = several(*(f"shop{number}" for number in range(FAILURES_TO_OPEN + 4)))
     if fault == "refused":
         shop = {**SHOP, "url": f"http://127.0.0.1:{free_port()}/"}
     else:
-        shop, site.receiver.answer = SHOP, status(fault)
-    await site.configure(dsns, {"shop": shop}, database=mode, web={"metrics_databases": 1}, endpoints=None)
+        shop, sleepers.receiver.answer = SHOP, status(fault)
+    await sleepers.configure(dsns, {"shop": shop}, database=mode, web={"metrics_databases": 1}, endpoints=None)
     for dsn in dsns.values():
         await insert(dsn)
 
-    async def failures():
-        series = (await site.metrics()).series
-        return sum(value for (name, _), value in series.items() if name == "relay_jobs_retried_total")
+    async def failures_with_two_probes():
+        series = (await sleepers.metrics()).series
+        failed = sum(value for (name, _), value in series.items() if name == "relay_jobs_retried_total")
+        return failed if failed >= FAILURES_TO_OPEN + 2 else None
 
     began_s = time.monotonic()
-    await site.start()
-    async with asyncio.timeout(PATIENCE_S):
-        while (failed := await failures()) < FAILURES_TO_OPEN + 2:
-            await asyncio.sleep(0.2)
+    await sleepers.start()
+    failed = await eventually(failures_with_two_probes, every_s=0.2)
 
     assert failed <= FAILURES_TO_OPEN + most_probes(began_s)

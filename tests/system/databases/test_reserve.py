@@ -9,7 +9,7 @@ from tests.support.configuration import named
 from tests.support.databases import connected, insert, origins
 from tests.support.receiver import accept
 from tests.support.table import until, value
-from tests.system.sleep.sleepers import eventually
+from tests.support.waiting import eventually
 
 CLIENTS = "SELECT count(*) FROM pg_stat_activity WHERE backend_type = 'client backend'"
 MORE_THAN_ALL = 1_000
@@ -86,7 +86,7 @@ async def test_three_databases_are_served_beside_an_application_that_holds_82_co
     installation, receiver, own, three, application, mode
 ):
     configure(installation, receiver, three, **({"sleep_after_s": 60} if mode == "sleeping" else {}))
-    assert (await installation.command("sync")).code == 0
+    await installation.succeed("sync")
     for dsn in three.values():
         await insert(dsn)
     # A usual server keeps three more for superusers, and this one keeps none.

@@ -1,15 +1,10 @@
 """An installation with default settings, in which a test types the commands of the operator's pages."""
 
-import contextlib
 import shlex
-from collections.abc import AsyncIterator
 from dataclasses import dataclass
-from pathlib import Path
 
 from aiohttp import web
 
-from relay.local.sandbox import Sandbox
-from tests.support.configuration import write
 from tests.support.installation import Installation, Replica
 from tests.support.pages import snippet
 from tests.support.receiver import Answer, Arrival, Receiver
@@ -45,9 +40,8 @@ class Operated:
     receiver: Receiver
 
     def configure(self, billing: dict[str, object] | None = None, **groups: object) -> None:
-        usual = {"url": self.receiver.url(), "topics": ["order.paid"], "secrets": [{"env": "SECRET"}]}
-        content = {"database": {"dsn": self.installation.dsn}, "destinations": {"billing": usual | (billing or {})}}
-        write(Path(self.installation.environment["RELAY_CONFIG"]), content | groups)
+        usual = {"url": self.receiver.url(), "topics": ["order.paid"]}
+        self.installation.configure({"billing": usual | (billing or {})}, **groups)
 
     async def start(self, billing: dict[str, object] | None = None, **groups: object) -> Replica:
         self.configure(billing, **groups)
@@ -85,14 +79,8 @@ class Operated:
         return [await self.type(line) for line in snippet(page, name).splitlines()]
 
 
-@contextlib.asynccontextmanager
-async def operated(
-    sandbox: Sandbox, folder: Path, dsn: str, connection: Connection, receiver: Receiver
-) -> AsyncIterator[Operated]:
-    """Its first job gets the id `FIRST`."""
+async def operated(installation: Installation, connection: Connection, receiver: Receiver) -> Operated:
+    """It has the relay's default settings, and its first job gets the id `FIRST`."""
     await connection.execute("SELECT setval('outbox.job_id_seq', %s, false)", [FIRST])
-    installation = Installation(sandbox, folder, dsn)
-    try:
-        yield Operated(installation, connection, receiver)
-    finally:
-        await installation.close()
+    installation.usual = {}
+    return Operated(installation, connection, receiver)

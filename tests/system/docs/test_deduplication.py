@@ -9,7 +9,7 @@ import psycopg
 import pytest
 
 from tests.support.pages import snippet
-from tests.support.waiting import PATIENCE_S
+from tests.support.waiting import PATIENCE_S, eventually_sync
 
 PAGE = "docs/receive/deduplication.md"
 Receive = Callable[..., int]
@@ -89,8 +89,7 @@ def test_a_copy_is_processed_if_the_first_was_rolled_back(
 
 def _until_one_waits(connection: psycopg.Connection[Any]) -> None:
     query = "SELECT count(*) FROM pg_locks WHERE NOT granted"
-    while connection.execute(query).fetchall() != [(1,)]:
-        pass
+    eventually_sync(lambda: connection.execute(query).fetchall() == [(1,)], every_s=0)
 
 
 def test_a_copy_that_would_wait_too_long_is_answered_409(

@@ -16,6 +16,7 @@ from relay.local.stand import DSN
 from tests.support.pages import ROOT, text
 from tests.support.ports import listens
 from tests.support.table import rows, until
+from tests.support.waiting import eventually
 
 END = "that was the block"
 
@@ -86,7 +87,7 @@ async def test_the_commands_of_the_page_work_one_after_the_other(clone: Path) ->
         [start] = blocks("stand")
         standing = asyncio.create_task(stand.paste(start))
         try:
-            await _answers()
+            await eventually(_answers, every_s=0.05)
             configure, run, insert, look, refuse, discard, capture, *of_receiver, stop = blocks("shop")
             program, fail, explain, serve, result = of_receiver
             assert "applied" in await shop.paste(configure)
@@ -120,12 +121,9 @@ async def test_the_commands_of_the_page_work_one_after_the_other(clone: Path) ->
     assert found == [(1, "done"), (2, "discarded"), (3, "done"), (4, "done"), (5, "done"), (6, "done")]
 
 
-async def _answers() -> None:
-    async with asyncio.timeout(60):
-        while True:
-            try:
-                await (await psycopg.AsyncConnection.connect(DSN)).close()
-            except psycopg.OperationalError:
-                await asyncio.sleep(0.05)
-            else:
-                return
+async def _answers() -> bool:
+    try:
+        await (await psycopg.AsyncConnection.connect(DSN)).close()
+    except psycopg.OperationalError:
+        return False
+    return True

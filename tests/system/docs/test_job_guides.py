@@ -12,11 +12,11 @@ REPLAY = "docs/operate/replay.md"
 
 
 @pytest.fixture
-async def it(sandbox, tmp_path, database, connection, receiver):
-    async with operated(sandbox, tmp_path, database, connection, receiver) as found:
-        receiver.answer = refusing(422)
-        await found.start()
-        yield found
+async def it(installation, connection, receiver):
+    found = await operated(installation, connection, receiver)
+    receiver.answer = refusing(422)
+    await found.start()
+    return found
 
 
 async def test_a_failing_job_is_found_paused_and_retried(it):

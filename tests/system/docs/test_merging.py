@@ -71,8 +71,7 @@ class Relays:
 
 async def succeed(installation: Installation, script: str) -> None:
     for line in script.splitlines():
-        done = await installation.command(*shlex.split(line)[1:])
-        assert done.code == 0, done.output + done.error
+        await installation.succeed(*shlex.split(line)[1:])
 
 
 @pytest.fixture

@@ -10,6 +10,7 @@ from psycopg import Connection
 from psycopg.rows import TupleRow
 
 from tests.support.pages import snippet
+from tests.support.waiting import eventually_sync
 
 PAGE = "docs/produce/moving.md"
 OWN = b"INSERT INTO outbox_events (event_type, aggregate_id, payload) VALUES ('order.paid', %s, %s)"
@@ -89,8 +90,7 @@ def test_a_row_that_commits_during_the_move_is_a_job(old: Connection[TupleRow], 
     ):
         write_own(writer, 1)
         moving = thread.submit(run, old, "own move")
-        while observer.execute(waiting).fetchone() != (1,):
-            pass
+        eventually_sync(lambda: observer.execute(waiting).fetchone() == (1,), every_s=0)
         writer.commit()
         moving.result()
     assert jobs(database) == moved_own(1)

@@ -1,7 +1,6 @@
 """The operators' pages: their events and columns are the code's, their statements run, their grants suffice."""
 
 import ast
-import asyncio
 import os
 import re
 from collections.abc import Iterator
@@ -28,6 +27,7 @@ from tests.support.postgres import Postgres
 from tests.support.schema.restored import dump, restore
 from tests.support.surroundings import MAJOR, OPTIONS
 from tests.support.table import Connection
+from tests.support.waiting import eventually
 
 BACKUP = "docs/operate/backup.md"
 DATABASE = "docs/deploy/database.md"
@@ -213,9 +213,7 @@ async def test_after_logical_replication_new_jobs_have_higher_ids(
         assert "host=old.example dbname=app user=replicator" in subscription
         after.execute(subscription.replace("host=old.example dbname=app user=replicator", make_conninfo(old)).encode())
         before.execute(insert)
-        async with asyncio.timeout(60):
-            while after.execute(CAUGHT_UP.encode()).fetchall() != [(True, 4)]:
-                await asyncio.sleep(0.05)
+        await eventually(lambda: after.execute(CAUGHT_UP.encode()).fetchall() == [(True, 4)])
         assert await compare(new) == await compare(old)
 
         await _assert_refused(new)

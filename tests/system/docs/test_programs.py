@@ -14,7 +14,9 @@ DATABASES = {"default": {"ENGINE": "django.db.backends.postgresql", "NAME": __im
 """
 
 
-async def test_the_receivers_in_python(sandbox: Sandbox, tmp_path: Path, database: str, connection: Connection) -> None:
+async def test_the_receivers_in_python(
+    sandbox: Sandbox, tmp_path: Path, installation: Installation, connection: Connection
+) -> None:
     folders = {name: tmp_path / name for name in ("flask", "fastapi", "django")}
     for name in ("flask", "fastapi"):
         page(name, folders[name], {"shop.py": None})
@@ -30,8 +32,4 @@ async def test_the_receivers_in_python(sandbox: Sandbox, tmp_path: Path, databas
             {"DJANGO_SETTINGS_MODULE": "settings"},
         ),
     }
-    installation = Installation(sandbox, tmp_path, database)
-    try:
-        await check(programs, sandbox, installation, connection)
-    finally:
-        await installation.close()
+    await check(programs, sandbox, installation, connection)

@@ -22,9 +22,8 @@ PAGE = "docs/operate/runbook.md"
 
 
 @pytest.fixture
-async def it(sandbox, tmp_path, database, connection, receiver):
-    async with operated(sandbox, tmp_path, database, connection, receiver) as found:
-        yield found
+async def it(installation, connection, receiver):
+    return await operated(installation, connection, receiver)
 
 
 async def diagnose(it, name, codes=(0,)):

@@ -24,7 +24,7 @@ from tests.support.pages import snippet
 from tests.support.postgres import Postgres
 from tests.support.receiver import Arrival, Receiver, accept, status
 from tests.support.table import Connection, rows, until, value
-from tests.support.waiting import PATIENCE_S
+from tests.support.waiting import eventually
 
 PRODUCE = "docs/produce/README.md"
 RECEIVE = "docs/receive/README.md"
@@ -111,9 +111,7 @@ class Shop:
         before = len(self.replica.logged("configuration_read"))
         environment = {"PATH": os.environ["PATH"], "NEW_SECRET": NEW_SECRET}
         await asyncio.to_thread(subprocess.run, ["sh", "-c", change], cwd=self.folder, env=environment, check=True)
-        async with asyncio.timeout(PATIENCE_S):
-            while len(self.replica.logged("configuration_read")) == before:
-                await asyncio.sleep(0.02)
+        await eventually(lambda: len(self.replica.logged("configuration_read")) > before)
 
 
 @pytest.fixture(scope="module")

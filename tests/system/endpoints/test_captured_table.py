@@ -37,7 +37,7 @@ async def test_the_statement_of_the_guide_gives_ordered_signed_events(installati
 
     receiver.answer = fail_once
     installation.configure({"search": {"url": receiver.url(), "topics": ["orders.*"]}})
-    assert (await installation.command("sync")).code == 0
+    await installation.succeed("sync")
     await installation.start()
 
     shop.owner.execute(snippet("docs/produce/README.md", "capture").encode())
@@ -85,7 +85,7 @@ async def test_without_a_capture_neither_producer_nor_replica_calls_its_function
     named = "SELECT string_agg(oid::regprocedure::text, ', ') FROM pg_proc WHERE proname ~ 'capture'"
     shop.admin.execute(f"DROP FUNCTION {one(shop.admin, named)}".encode())
     installation.configure({"search": {"url": receiver.url(), "topics": ["*"]}})
-    assert (await installation.command("sync")).code == 0
+    await installation.succeed("sync")
     running = await installation.start()
 
     shop.owner.execute("INSERT INTO outbox.job (topic, entity_key, payload) VALUES ('order.paid', 'order-1', '{}')")

@@ -23,8 +23,9 @@ from tests.support.installation import SECRET, Installation
 from tests.support.postgres import Postgres
 from tests.support.receiver import Arrival, Connection, Receiver, accept, keep_answering, receiving, status
 from tests.support.table import value
+from tests.support.waiting import eventually
 from tests.system.endpoints.fenced import Fenced, fenced
-from tests.system.receivers.test_egress import LOOPBACK, NEVER, NOT_AN_ADDRESS
+from tests.system.receivers.notations import LOOPBACK, NEVER, NOT_AN_ADDRESS
 
 REFUSED = {"refused when saved", "egress", "dns"}
 PRIVATE = ["127.0.0.1", "::1", "::ffff:127.0.0.1", "10.0.0.1", "172.16.0.1", "192.168.0.1", "100.64.0.1", "fd12::1"]
@@ -173,9 +174,12 @@ async def test_a_name_that_moves_after_a_delivery_is_checked_again(wide: Fenced,
     await wide.add("moving", f"http://moving.test:{servers.hook.port}/hook")
     assert await wide.send("moving") == {"moving": "done"}
     wide.answer({"moving.test": ["0.0.0.0"]})
-    async with asyncio.timeout(60):
-        while (outcome := await wide.send("moving")) == {"moving": "done"}:
-            pass
+
+    async def refusal() -> dict[str, str] | None:
+        outcome = await wide.send("moving")
+        return None if outcome == {"moving": "done"} else outcome
+
+    outcome = await eventually(refusal)
     assert (outcome, wide.stopped()) == ({"moving": "egress"}, [])
 
 

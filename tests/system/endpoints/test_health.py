@@ -9,12 +9,10 @@ from tests.support.endpoints.installation import enable
 from tests.support.endpoints.tenants import add, ends, insert, numbers, set_state
 from tests.support.receiver import accept, status
 from tests.support.table import counts, rows, until, value
+from tests.system.endpoints.events import EVENTS, SUBSCRIBE
 
 WHY = "SELECT state_why FROM outbox.endpoint"
 PROBING = "SELECT probing FROM outbox.endpoint"
-EVENTS = "SELECT topic, payload FROM outbox.job WHERE destination = 'application' ORDER BY id"
-# No replica sends to it, so its events stay in the table.
-SUBSCRIBE = "INSERT INTO outbox.destination (name, topics) VALUES ('application', '{relay.*}')"
 
 
 @pytest.mark.parametrize("answer", [500, 404])

@@ -12,7 +12,7 @@ from tests.support.ports import free_port
 from tests.support.proxies.connect import CREDENTIALS, PASSWORD, ConnectProxy
 from tests.support.receiver import Receiver
 from tests.support.table import rows, until, value
-from tests.system.endpoints.test_health import EVENTS, SUBSCRIBE
+from tests.system.endpoints.events import EVENTS, SUBSCRIBE
 
 TOKEN = "the-token-of-the-application"
 # One charged attempt would kill a job, and two would report and disable its endpoint.

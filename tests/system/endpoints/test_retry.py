@@ -77,7 +77,7 @@ async def test_a_retry_ends_a_wait_that_outlives_the_endpoint_in_the_cache(insta
         await until(connection, WAITS, refused)
     receiver.answer = accept
 
-    assert (await installation.command("endpoint", "retry", name)).code == 0
+    await installation.succeed("endpoint", "retry", name)
     await until(connection, "SELECT run_at <= now() FROM outbox.job WHERE id = %s", refused)
     may_answer[1].set()
 
@@ -95,7 +95,7 @@ async def test_an_operators_retry_of_jobs_ends_a_retry_after(installation, conne
     later = await insert(connection, "acme", 1)
     receiver.answer = accept
 
-    assert (await installation.command("job", "retry", "--tenant", "acme", "--yes")).code == 0
+    await installation.succeed("job", "retry", "--tenant", "acme", "--yes")
 
     for job in (refused, later):
         await ends(connection, job, "done")

@@ -2,7 +2,6 @@
 
 import pytest
 
-from tests.support.installation import Installation
 from tests.support.listing import control  # noqa: F401 - a fixture
 from tests.system.findings.watched import Watched
 
@@ -14,8 +13,7 @@ def mode():
 
 
 @pytest.fixture
-async def it(sandbox, tmp_path, several, receiver, mode):
-    watched = Watched(Installation(sandbox, tmp_path, ""), receiver, mode, several)
+async def it(several, receiver, installation, mode):
+    watched = Watched(installation, receiver, mode, several)
     async with watched.opened():
         yield watched
-    await watched.installation.close()

@@ -13,7 +13,7 @@ from tests.support.configuration import SINGLE, merged, serving
 from tests.support.databases import connected, run
 from tests.support.ports import free_port
 from tests.support.table import until
-from tests.support.waiting import PATIENCE_S
+from tests.support.waiting import eventually
 from tests.support.web.server import client, origin_of
 
 #: With `sleeping`, there are several databases too, since only their list must do without a connection.
@@ -118,20 +118,23 @@ class Watched:
 
         Without `of_one`, only the surfaces that read all databases are asked.
         """
-        wanted, found = set(codes), {}
+        wanted, found, findings = set(codes), {}, []
+
+        async def all_agree():
+            nonlocal found, findings
+            await self.beat()
+            found = await self._pages(of_one=of_one) if self.replica else {}
+            # The commands cost much more than the pages.
+            if all(each == wanted for each in found.values()):
+                findings, of_commands = await self._commands()
+                found |= of_commands
+            return all(each == wanted for each in found.values())
+
         try:
-            async with asyncio.timeout(PATIENCE_S):
-                while True:
-                    await self.beat()
-                    found = await self._pages(of_one=of_one) if self.replica else {}
-                    if all(each == wanted for each in found.values()):
-                        findings, of_commands = await self._commands()
-                        found |= of_commands
-                        if all(each == wanted for each in found.values()):
-                            return next((each for each in findings if each["code"] in codes[:1]), None)
-                    await asyncio.sleep(0.1)
+            await eventually(all_agree, every_s=0.1)
         except TimeoutError:
             raise AssertionError(f"not all surfaces have {wanted}: {found}") from None
+        return next((each for each in findings if each["code"] in codes[:1]), None)
 
     async def page(self, path):
         return (await self._client.get(f"/admin{path}")).raise_for_status().text

@@ -12,7 +12,7 @@ from sqlalchemy.orm import Session
 import outbox_receiver as outbox
 from outbox_receiver import Event
 from tests.support.pages import blocks
-from tests.system.producers.test_pages import url
+from tests.system.producers.drivers import url
 
 FIRST, SECOND = Event("a", b"1", "t", "order-1", 5), Event("b", b"2", "t", "order-1", 6)
 CREDIT = "INSERT INTO effect VALUES ('{}')"

@@ -1,7 +1,5 @@
 """Looks at other processes through /proc (Linux)."""
 
-import time
-from collections.abc import Callable
 from pathlib import Path
 
 
@@ -15,11 +13,3 @@ def processes_in(folder: Path) -> list[str]:
         except OSError:
             continue
     return found
-
-
-def wait_until(true: Callable[[], bool], timeout_s: float = 90.0) -> None:
-    """Polls until `true` returns true: the end of another process's child sends no signal."""
-    give_up = time.monotonic() + timeout_s
-    while not true():
-        assert time.monotonic() < give_up, f"still false after {timeout_s:g} s"
-        time.sleep(0.01)

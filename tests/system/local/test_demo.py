@@ -10,7 +10,8 @@ from pathlib import Path
 import pytest
 
 from tests.support.cases import long_except
-from tests.system.local.processes import processes_in, wait_until
+from tests.support.waiting import eventually_sync
+from tests.system.local.processes import processes_in
 
 pytestmark = pytest.mark.linux
 
@@ -96,7 +97,7 @@ STAGES: dict[str, Callable[[subprocess.Popen[str], Path], bool]] = {
 @pytest.mark.parametrize("stage", long_except(STAGES, "python imports", "initdb runs"))
 def test_ctrl_c_at_any_stage_cleans_up(folder: Path, stage: str) -> None:
     with start(folder, "--seconds", "60") as demo:
-        wait_until(lambda: STAGES[stage](demo, folder))
+        eventually_sync(lambda: STAGES[stage](demo, folder), within_s=90)
         # A terminal sends the signal to the whole process group.
         os.killpg(demo.pid, signal.SIGINT)
         output, _ = demo.communicate()
@@ -110,14 +111,14 @@ def test_ctrl_c_at_any_stage_cleans_up(folder: Path, stage: str) -> None:
 
 def test_a_second_ctrl_c_does_not_stop_the_cleanup(folder: Path) -> None:
     with start(folder, "--seconds", "60") as demo:
-        wait_until(lambda: STAGES["a replica runs"](demo, folder))
+        eventually_sync(lambda: STAGES["a replica runs"](demo, folder), within_s=90)
         os.killpg(demo.pid, signal.SIGINT)
-        wait_until(lambda: not STAGES["a replica runs"](demo, folder))
+        eventually_sync(lambda: not STAGES["a replica runs"](demo, folder), within_s=90)
         os.killpg(demo.pid, signal.SIGINT)
         output, _ = demo.communicate()
     assert "Traceback" not in output
     assert demo.returncode == 130
-    wait_until(lambda: processes_in(folder) == [] and list(folder.iterdir()) == [])
+    eventually_sync(lambda: processes_in(folder) == [] and list(folder.iterdir()) == [], within_s=90)
 
 
 def test_a_full_disk_ends_the_demo_with_one_line(folder: Path) -> None:
@@ -153,4 +154,4 @@ def test_ctrl_c_under_load_cleans_up(folder: Path) -> None:
 @pytest.mark.long
 def test_a_killed_demo_is_cleaned_up(folder: Path) -> None:
     assert interrupt_under_load(folder, signal.SIGKILL) == -signal.SIGKILL
-    wait_until(lambda: processes_in(folder) == [] and list(folder.iterdir()) == [])
+    eventually_sync(lambda: processes_in(folder) == [] and list(folder.iterdir()) == [], within_s=90)

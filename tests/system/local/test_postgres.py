@@ -11,7 +11,7 @@ from relay.errors import RelayError
 from relay.local.postgres import find_binaries
 from relay.local.sandbox import Sandbox, nobody_can_reach
 from tests.support.postgres import Postgres
-from tests.system.local.processes import wait_until
+from tests.support.waiting import eventually_sync
 
 OWNER = """
 import signal
@@ -56,7 +56,7 @@ def test_postgres_is_removed_when_its_owner_is_killed(number: signal.Signals) ->
         folder, pid = owner.stdout.readline().decode().split()
         assert is_alive(int(pid))
         owner.send_signal(number)
-        wait_until(lambda: not is_alive(int(pid)) and not Path(folder).exists())
+        eventually_sync(lambda: not is_alive(int(pid)) and not Path(folder).exists())
 
 
 def test_committed_data_survives_a_crash_and_a_restart() -> None:

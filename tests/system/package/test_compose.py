@@ -7,6 +7,7 @@ import signal
 import subprocess
 import sys
 from dataclasses import dataclass
+from functools import partial
 from pathlib import Path
 from typing import Any
 
@@ -14,6 +15,7 @@ import pytest
 
 from relay.local.sandbox import Sandbox
 from tests.support.ports import free_port
+from tests.support.waiting import eventually
 
 ROOT = Path(__file__).parents[3]
 Service = dict[str, Any]
@@ -164,6 +166,11 @@ async def test_the_services_deliver_and_stop(project: dict[str, Any], host: Host
             assert code == 0, log.read_text()
     logs = {log.stem: log for log in running}
     assert set(logs) == {"receiver", "relay", "second-relay", "producer"}
+
+    def has_logged(name: str, text: str, count: int) -> bool:
+        assert all(process.poll() is None for process in running.values()), logs[name].read_text()
+        return logs[name].read_text().count(text) >= count
+
     for name, text, count in (
         ("relay", "replica_started", 1),
         ("second-relay", "replica_started", 1),
@@ -171,10 +178,7 @@ async def test_the_services_deliver_and_stop(project: dict[str, Any], host: Host
         ("receiver", "/acme order.paid", 1),
         ("receiver", "/globex order.paid", 1),
     ):
-        async with asyncio.timeout(60):
-            while logs[name].read_text().count(text) < count:
-                assert all(process.poll() is None for process in running.values()), logs[name].read_text()
-                await asyncio.sleep(0.1)
+        await eventually(partial(has_logged, name, text, count), f"{text} in the log of {name}", every_s=0.1)
     for log, process in running.items():
         code = await asyncio.to_thread(sandbox.stop, process, signal.SIGTERM, then=signal.SIGKILL)
         assert code == (0 if log.stem.endswith("relay") else -signal.SIGTERM), log.read_text()

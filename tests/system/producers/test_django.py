@@ -19,7 +19,7 @@ from tests.support.manual.producers import CREATED, REFUSED, TRACEPARENT, assert
 from tests.support.pages import snippet
 from tests.support.postgres import Postgres
 from tests.support.receiver import Receiver, status
-from tests.system.producers.test_pages import names
+from tests.system.producers.drivers import names
 
 
 @pytest.fixture(scope="module")

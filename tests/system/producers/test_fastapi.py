@@ -8,7 +8,7 @@ import pytest
 
 from tests.support.manual.producers import jobs, tenants
 from tests.support.pages import blocks
-from tests.system.producers.test_pages import names, url
+from tests.system.producers.drivers import names, url
 
 SCOPE = ', scope="function"'
 

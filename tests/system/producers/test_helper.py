@@ -22,7 +22,7 @@ import outbox_producer as outbox
 from outbox_producer import Job, Schedule, Unschedule
 from tests.support.manual.producers import CREATED, TRACEPARENT, jobs
 from tests.support.pages import ROOT
-from tests.system.producers.test_pages import names, url
+from tests.system.producers.drivers import names, url
 
 # Unsorted and repeated keys, spaces, numbers that no float can represent, escapes.
 PAYLOAD = '{ "b":1e400, "a" : 12345678901234567890,"a":"\\u0000 \\ud83d\\ude00 ☕", "c":[ ] }'

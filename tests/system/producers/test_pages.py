@@ -6,26 +6,13 @@ from typing import Any
 import asyncpg
 import psycopg
 import pytest
-from psycopg.conninfo import conninfo_to_dict
 from sqlalchemy import create_engine
 from sqlalchemy.orm import Session
 
 from relay.local.postgres import find_binaries
 from tests.support.manual.producers import CREATED, REFUSED, TRACEPARENT, assert_created, assert_paid, jobs, tenants
 from tests.support.pages import blocks, snippet
-
-
-def names(page: str) -> dict[str, Any]:
-    """Returns the names that the Python code of a page defines."""
-    found: dict[str, Any] = {"__name__": page}
-    exec("\n".join(blocks(f"docs/produce/{page}.md", "python")), found)  # noqa: S102
-    return found
-
-
-def url(dsn: str, scheme: str) -> str:
-    """Returns a connection string as a URL for other drivers."""
-    parts = conninfo_to_dict(dsn)
-    return f"{scheme}://{parts['user']}@{parts['host']}:{parts['port']}/{parts['dbname']}"
+from tests.system.producers.drivers import names, url
 
 
 def psql(dsn: str, script: str) -> subprocess.CompletedProcess[str]:

@@ -25,7 +25,7 @@ from tests.support.manual.producers import jobs
 from tests.support.pages import ROOT, snippet
 from tests.support.ports import free_port
 from tests.support.receiver import Arrival, Connection, Receiver, receiving, status
-from tests.system.producers.test_pages import names, url
+from tests.system.producers.drivers import names, url
 
 TOKEN = "the-token-that-only-wakes"
 JOB = Job("order.deleted", "{}", destination="billing")

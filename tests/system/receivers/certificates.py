@@ -39,6 +39,6 @@ def secure(authority: Authority, revocations: str) -> HostileSettings:
     listed = {**trusting, "tls": {"ca_file": revocations}}
     client = {**trusting, "tls": {"ca_file": authority.file, "client_certificate_file": certificate,
                                   "client_key_file": key}}  # fmt: skip
-    names = ("fine", "expired", "self-signed", "wrong-host", "old", "plain", "silent", "anonymous")
+    names = ("wrong-host", "silent", "anonymous")
     impatient = {**trusting, **SHORT_CONNECT}
     return {**dict.fromkeys(names, trusting), "client": client, "revoked": listed, "silent-impatient": impatient}

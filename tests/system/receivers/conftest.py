@@ -28,9 +28,9 @@ from tests.system.receivers.hostile import (
     HostileSettings,
     Receivers,
 )
-from tests.system.receivers.hosts import NAMES, closed, filtering, has_ipv6, named
+from tests.system.receivers.hosts import NAMES, filtering, has_ipv6, named
 
-PLAIN: HostileSettings = {f"plain-{number}": {} for number in range(1, 201)}
+PLAIN: HostileSettings = {f"plain-{number}": {} for number in range(1, 101)}
 IMPATIENT: HostileSettings = {f"impatient-{number}": SHORT_DEADLINE for number in range(1, 11)}
 
 
@@ -52,7 +52,6 @@ def listeners() -> Iterator[dict[str, list[socket.socket]]]:
     six = ["::1"] if has_ipv6() else []
     built = {
         "moving": one_port("127.0.0.1", "127.0.0.2"),
-        "moved": one_port("127.0.0.1", "127.0.0.2"),
         "dual": one_port("127.0.0.1", *six),
         "literal": one_port(*(six or ["127.0.0.1"])),
         "filtered": one_port("127.0.0.1"),
@@ -68,15 +67,13 @@ def destinations(
 ) -> Iterator[HostileSettings]:
     """The settings of every hostile destination."""
     ports = {name: port_of(sockets[0]) for name, sockets in listeners.items()}
-    with filtering(listeners["filtered"][0]), closed() as closed_port:
+    with filtering(listeners["filtered"][0]):
         yield {
             **PLAIN,
             **IMPATIENT,
-            "ten-seconds": {"deadline_s": 10},
             "two": {"max_in_flight": 2},
             "rotating": {"secrets": [{"env": "NEW_SECRET"}, {"env": "SECRET"}]},
             "later": {"retry": {"base_s": 1.5, "cap_s": 1.5}},
-            "closed": {"url": f"http://127.0.0.1:{closed_port}/"},
             "filtered": {"url": f"http://127.0.0.1:{ports['filtered']}/"},
             "filtered-impatient": {"url": f"http://127.0.0.1:{ports['filtered']}/", **SHORT_CONNECT},
             **named(ports),

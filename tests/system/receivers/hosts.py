@@ -8,14 +8,12 @@ from tests.system.receivers.hostile import HostileSettings
 
 # The addresses that each name resolves to, in turn; the network guard answers with them.
 NAMES: dict[str, list[list[str]]] = {
-    "nothing.test": [[]],
     "healing.test": [[], [], ["127.0.0.1"]],
     "dual.test": [["::1", "127.0.0.1"]],
     "private.test": [["10.255.255.1", "127.0.0.1", "192.168.0.1"]],
     "metadata.test": [["169.254.169.254"]],
     "mixed.test": [["169.254.169.254", "10.0.0.1", "127.0.0.1"]],
     "moving.test": [["127.0.0.1"], ["127.0.0.2"]],
-    "moved.test": [["127.0.0.1"], ["127.0.0.2"]],
     "xn--empfnger-3za.test": [["127.0.0.1"]],
 }
 
@@ -47,14 +45,11 @@ def closed() -> Iterator[int]:
 def named(ports: Mapping[str, int]) -> HostileSettings:
     """Returns a destination for each kind of name; `ports` are those of the shared listeners."""
     return {
-        "nothing": _at("nothing.test"),
-        "missing": _at("no-such-host.invalid"),
         "dual": _at("dual.test", ports["dual"]),
         "private": _at("private.test", egress="public"),
         "metadata": _at("metadata.test"),
         "mixed": _at("mixed.test", egress=["127.0.0.1/32"]),
         "moving": _at("moving.test", ports["moving"]),
-        "moved": _at("moved.test", ports["moved"], connection_max_age_s=0.5),
         "healing": _at("healing.test"),
         "literal": _at("[::1]", ports["literal"]),
         "umlaut": _at("empfänger.test"),

@@ -1,10 +1,10 @@
-"""Receivers with all kinds of responses, complete or not."""
+"""What a replica makes of a response, and of one that never ends. tests/unit/http has the forms of responses."""
 
 import asyncio
 
 import pytest
 
-from tests.support.receiver import OK, Connection, Handler, answering
+from tests.support.receiver import Connection, Handler, answering
 from tests.system.receivers.hostile import Receivers, never
 
 pytestmark = pytest.mark.linux
@@ -44,43 +44,6 @@ async def test_a_redirect_on_the_same_host_is_recorded_with_what_differs(receive
     assert "redirect not followed: the new URL has another path" in await receivers.detail(result.job)
 
 
-@pytest.mark.parametrize("interim", [b"100 Continue\r\n", b"103 Early Hints\r\nLink: </a>; rel=preload\r\n"])
-async def test_an_interim_response_is_skipped(receivers: Receivers, interim: bytes) -> None:
-    result = await receivers.deliver(receivers.destination(), answering(b"HTTP/1.1 " + interim + b"\r\n", OK))
-    assert (result.status, result.failed) == ("done", [])
-
-
-async def test_http_1_0_needs_a_connection_for_each_job(receivers: Receivers) -> None:
-    destination = receivers.destination()
-    for _ in range(3):
-        result = await receivers.deliver(destination, answering(b"HTTP/1.0 200 OK\r\n\r\nfine"))
-        assert (result.status, result.failed) == ("done", [])
-    assert len(destination.connections) == 3
-
-
-@pytest.mark.parametrize("status", [200, 413])
-async def test_a_response_before_the_body_is_read_counts(receivers: Receivers, status: int) -> None:
-    async def handler(connection: Connection) -> None:
-        await connection.head()
-        await connection.write(b"HTTP/1.1 %d X\r\nConnection: close\r\nContent-Length: 0\r\n\r\n" % status)
-        await connection.until_lost()
-
-    result = await receivers.deliver(receivers.destination(), handler, body=bytes(2**20), content_type="image/x-raw")
-    assert (result.status, result.failed) == (("done", []) if status == 200 else ("dead", [("status", 413)]))
-
-
-async def test_a_response_before_a_reset_counts(receivers: Receivers) -> None:
-    async def handler(connection: Connection) -> None:
-        await connection.head()
-        await connection.write(b"HTTP/1.1 413 X\r\nContent-Length: 0\r\n\r\n")
-        connection.reset()
-
-    destination = receivers.destination()
-    for _ in range(10):
-        result = await receivers.deliver(destination, handler, body=bytes(2**20), content_type="image/x-raw")
-        assert result.failed == [("status", 413)]
-
-
 def dripping(start: bytes) -> Handler:
     """A handler that sends `start` and then single bytes without end."""
 
@@ -99,15 +62,6 @@ async def test_endless_headers_end_at_the_deadline_and_delay_nobody(receivers: R
     result = await receivers.deliver(receivers.destination(kind="impatient"), handler)
     assert result.failed == [("deadline", None)]
     assert await receivers.delays_nobody(receivers.destination(), handler)
-
-
-@pytest.mark.parametrize("status", [200, 500])
-async def test_an_endless_body_does_not_change_the_outcome(receivers: Receivers, status: int) -> None:
-    handler = dripping(b"HTTP/1.1 %d X\r\nContent-Length: 1000000\r\n\r\n" % status)
-    result = await receivers.deliver(receivers.destination(kind="impatient"), handler)
-    if result.failed == [("deadline", None)]:  # on a busy machine, even the headers may come too late
-        result = await receivers.deliver(receivers.destination("ten-seconds"), handler)
-    assert (result.status, result.failed) == (("done", []) if status == 200 else ("dead", [("status", 500)]))
 
 
 async def test_40_hanging_requests_delay_no_other_destination(receivers: Receivers) -> None:

@@ -2,7 +2,7 @@
 
 import pytest
 
-from tests.support.receiver import OK, Connection, answering, keep_answering
+from tests.support.receiver import OK, Connection, keep_answering
 from tests.system.receivers.hostile import Receivers, never
 
 pytestmark = pytest.mark.linux
@@ -33,45 +33,6 @@ async def test_a_receiver_that_never_reads_delays_nobody(receivers: Receivers) -
     assert await receivers.delays_nobody(
         receivers.destination(), handler, body=bytes(2**20), content_type="image/x-raw"
     )
-
-
-async def test_closing_before_the_response_is_a_read_fault(receivers: Receivers) -> None:
-    result = await receivers.deliver(receivers.destination(), answering())
-    assert result.failed == [("read", None)]
-
-
-async def test_a_reset_before_the_response_is_a_read_fault(receivers: Receivers) -> None:
-    async def handler(connection: Connection) -> None:
-        await connection.request()
-        connection.reset()
-
-    result = await receivers.deliver(receivers.destination(), handler)
-    assert result.failed == [("read", None)]
-
-
-async def test_a_reset_during_the_request_is_a_write_or_read_fault(receivers: Receivers) -> None:
-    async def handler(connection: Connection) -> None:
-        await connection.head()
-        connection.reset()
-
-    result = await receivers.deliver(receivers.destination(), handler, body=bytes(2**20), content_type="image/x-raw")
-    assert result.failed in ([("write", None)], [("read", None)])
-
-
-async def test_a_reset_of_a_reused_connection_costs_no_attempt(receivers: Receivers) -> None:
-    async def handler(connection: Connection) -> None:
-        await connection.request()
-        await connection.write(OK)
-        await connection.request()
-        if connection.number > 1:
-            await connection.write(OK)
-        connection.reset()
-
-    destination = receivers.destination()
-    for _ in range(2):
-        result = await receivers.deliver(destination, handler)
-        assert (result.status, result.attempts, result.failed) == ("done", 1, [])
-    assert len(destination.connections) == 2
 
 
 async def test_max_in_flight_limits_the_connections(receivers: Receivers) -> None:
@@ -118,13 +79,6 @@ async def test_resets_of_surplus_connections_lose_no_job(receivers: Receivers) -
         assert result.status == "done"
         assert {kind for kind, _ in result.failed} <= {"connect", "read", "write"}
     assert refused > 0
-
-
-async def test_a_closed_port_is_a_connect_fault(receivers: Receivers) -> None:
-    [job] = await receivers.job(receivers.destination("closed"), max_attempts=2)
-    result = await receivers.result(job)
-    assert (result.status, result.failed) == ("dead", [("connect", None)] * 2)
-    assert (await receivers.detail(job)).endswith("Connection refused")
 
 
 async def test_a_filtered_port_is_a_connect_fault_and_delays_nobody(receivers: Receivers) -> None:

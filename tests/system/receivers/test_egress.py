@@ -16,63 +16,19 @@ from relay.model.delivery import Answer, ErrorClass, Fault
 from relay.model.destination import Destination
 from tests.support.ports import one_port, port_of
 from tests.support.receiver import HEADERS, Connection, keep_answering, serving
+from tests.support.waiting import eventually
 from tests.system.receivers.hosts import has_ipv6
+from tests.system.receivers.notations import (
+    LOOPBACK,
+    NEVER,
+    NOT_AN_ADDRESS,
+    UNSPECIFIED,
+    UNSPECIFIED_6,
+    WAYS_IN,
+    WAYS_IN_6,
+)
 
 pytestmark = pytest.mark.linux
-
-# Notations of the loopback address, or of one that embeds it. The operating system's own connect understands the
-# first ones, so each of them could be used to reach it.
-WAYS_IN = ["127.0.0.1", "localhost", "2130706433", "017700000001", "0x7f000001", "0x7F.0.0.1", "0177.0.0.1", "127.1",
-           "127.0.1", "127.255.255.254"]  # fmt: skip
-WAYS_IN_6 = ["::1", "0:0:0:0:0:0:0:1", "::ffff:127.0.0.1", "::ffff:7f00:1"]
-UNSPECIFIED = ["0", "0.0.0.0", "0x0", "00", "0.0", "000.000.000.000"]
-UNSPECIFIED_6 = ["::", "::ffff:0.0.0.0", "::ffff:0:0"]
-LOOPBACK = [
-    *WAYS_IN,
-    *(f"[{address}]" for address in WAYS_IN_6),
-    "127.0.0.1.",
-    "localhost.",
-    "2130706433.",
-    "0x7f.1",
-    "LOCALHOST",
-    "127.0.0.1..",
-    "[::127.0.0.1]",
-    "[64:ff9b::7f00:1]",
-    "[64:ff9b:1::7f00:1]",
-    "[2002:7f00:1::1]",
-    "[::ffff:0:7f00:1]",
-    "[2001:0:808:808::80ff:fffe]",
-    "[::1%lo]",
-    "[::1%25lo]",
-    "[::1%1]",
-    "１２７.0.0.1",
-    "127。0。0。1",
-    "ⓛⓞⓒⓐⓛⓗⓞⓢⓣ",
-    "%6c%6fcalhost",
-    "127.0.0.1%00.example",
-    "loc\u00adalhost",
-]
-NEVER = [
-    *UNSPECIFIED,
-    *(f"[{address}]" for address in UNSPECIFIED_6),
-    "169.254.169.254",
-    "2852039166",
-    "0xa9fea9fe",
-    "0251.0376.0251.0376",
-    "169.254.43518",
-    "169.254.169.254.",
-    "[::ffff:169.254.169.254]",
-    "[64:ff9b::a9fe:a9fe]",
-    "[2002:a9fe:a9fe::]",
-    "[fd00:ec2::254]",
-    "[fe80::1]",
-    "[fe80::1%eth0]",
-    "[fe80::1%25eth0]",
-    "224.0.0.1",
-    "[ff02::1]",
-    "255.255.255.255",
-]
-NOT_AN_ADDRESS = ["999.1.1.1", "127.0.0.256", "1.2.3.4.5", "4294967296", "[v1.a]", "[::1]]", "[::1", "-", "a" * 64]
 
 
 class Listening:
@@ -130,8 +86,7 @@ async def test_the_operating_system_would_connect(listening: Listening, host: st
     if ":" in host and not has_ipv6():
         pytest.skip("this machine has no ::1")
     await asyncio.to_thread(lambda: socket.create_connection((host, listening.port), 5).close())
-    while not listening.accepted:
-        await asyncio.sleep(0)
+    await eventually(lambda: listening.accepted, every_s=0)
 
 
 @pytest.mark.parametrize("egress", ["public", ("10.0.0.0/8", "2000::/3"), ("127.0.0.3/32",)], ids=str)

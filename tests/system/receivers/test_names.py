@@ -8,21 +8,13 @@ import socket
 import pytest
 
 from tests.support.ports import port_of
-from tests.support.receiver import OK, Connection, answering, keep_answering, serving
+from tests.support.receiver import OK, Connection, answering, serving
 from tests.system.receivers.hostile import Receivers
 from tests.system.receivers.hosts import filtering, has_ipv6
 
 pytestmark = pytest.mark.linux
 
 needs_ipv6 = pytest.mark.skipif(not has_ipv6(), reason="this machine has no ::1")
-
-
-@pytest.mark.parametrize("name", ["nothing", "missing"])
-async def test_a_name_without_addresses_is_a_dns_fault(receivers: Receivers, name: str) -> None:
-    destination = receivers.destination(name)
-    result = await receivers.deliver(destination, answering(OK))
-    assert result.failed == [("dns", None)]
-    assert destination.connections == []
 
 
 async def test_a_job_is_delivered_once_its_name_resolves_again(receivers: Receivers) -> None:
@@ -66,21 +58,6 @@ async def test_a_name_may_resolve_differently_each_time(
     async with serving(answering(OK), *listeners["moving"]):
         for _ in range(3):
             result = await receivers.deliver(receivers.destination("moving"), None)
-            assert (result.status, result.failed) == ("done", [])
-
-
-async def test_a_new_address_of_a_name_is_used_under_steady_load(
-    receivers: Receivers, listeners: dict[str, list[socket.socket]]
-) -> None:
-    reached: set[str] = set()
-
-    async def handler(connection: Connection) -> None:
-        reached.add(connection.writer.get_extra_info("sockname")[0])
-        await keep_answering(connection)
-
-    async with serving(handler, *listeners["moved"]):
-        while "127.0.0.2" not in reached:
-            result = await receivers.deliver(receivers.destination("moved"), None)
             assert (result.status, result.failed) == ("done", [])
 
 

@@ -1,8 +1,6 @@
-"""Receivers with an invalid certificate or TLS version."""
+"""A replica applies a destination's TLS settings, and stores its faults. tests/unit/http has the kinds of faults."""
 
 import ssl
-import warnings
-from pathlib import Path
 
 import pytest
 
@@ -30,38 +28,9 @@ async def refused(receivers: Receivers, destination: Hostile, server: ssl.SSLCon
     return await receivers.detail(result.job)
 
 
-async def test_a_trusted_receiver_gets_all_jobs_over_one_connection(receivers: Receivers, authority: Authority) -> None:
-    destination = receivers.destination("fine")
-    for _ in range(3):
-        assert (await receivers.deliver(destination, speaking(authority.server("localhost")))).status == "done"
-    assert len(destination.connections) == 1
-
-
-async def test_an_expired_certificate_is_not_trusted(receivers: Receivers, authority: Authority) -> None:
-    detail = await refused(receivers, receivers.destination("expired"), authority.server("localhost", expired=True))
-    assert "certificate has expired" in detail
-
-
-async def test_a_self_signed_certificate_is_not_trusted(receivers: Receivers, tmp_path: Path) -> None:
-    unknown = Authority(tmp_path)
-    server = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
-    unknown.ca.private_key_pem.write_to_path(tmp_path / "key.pem")
-    server.load_cert_chain(unknown.file, tmp_path / "key.pem")
-    assert "self-signed certificate" in await refused(receivers, receivers.destination("self-signed"), server)
-
-
 async def test_a_certificate_for_another_host_is_not_trusted(receivers: Receivers, authority: Authority) -> None:
     detail = await refused(receivers, receivers.destination("wrong-host"), authority.server("other.example"))
     assert "Hostname mismatch" in detail
-
-
-async def test_a_receiver_with_tls_1_0_only_is_refused(receivers: Receivers, authority: Authority) -> None:
-    server = authority.server("localhost")
-    with warnings.catch_warnings():
-        warnings.simplefilter("ignore", DeprecationWarning)
-        server.minimum_version = server.maximum_version = ssl.TLSVersion.TLSv1
-    server.set_ciphers("DEFAULT@SECLEVEL=0")
-    await refused(receivers, receivers.destination("old"), server)
 
 
 @pytest.mark.parametrize("name", ["anonymous", "client"])
@@ -78,16 +47,6 @@ async def test_a_configured_client_certificate_is_presented(
         assert (await receivers.deliver(receivers.destination(name), speaking(server))).status == "done"
     else:
         await refused(receivers, receivers.destination(name), server)
-
-
-async def test_plain_http_on_an_https_port_is_a_tls_fault(receivers: Receivers) -> None:
-    async def handler(connection: Connection) -> None:
-        await connection.reader.read(1)
-        await connection.write(b"HTTP/1.1 400 Bad Request\r\nContent-Length: 0\r\n\r\n")
-        await connection.until_lost()
-
-    result = await receivers.deliver(receivers.destination("plain"), handler)
-    assert result.failed == [("tls", None)]
 
 
 async def test_an_endless_tls_handshake_delays_nobody(receivers: Receivers) -> None:

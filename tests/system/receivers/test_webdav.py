@@ -101,5 +101,5 @@ async def test_a_document_that_is_gone_already_counts_as_deleted(files, installa
 
 
 async def test_a_ping_with_an_entry_writes_only_its_own_document(files, installation):
-    assert (await installation.command("ping", "search")).code == 0
+    await installation.succeed("ping", "search")
     assert files() == {"docs/relay-ping": {"type": "relay.ping", "destination": "search"}}

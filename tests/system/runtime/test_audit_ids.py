@@ -27,7 +27,7 @@ def shop(receiver):
 async def behind(installation, receiver: Receiver, database):
     """An installation that was synced before the sequence was turned back."""
     installation.configure(shop(receiver))
-    assert (await installation.command("sync")).code == 0
+    await installation.succeed("sync")
     await run(database, TURN_BACK)
     return installation
 

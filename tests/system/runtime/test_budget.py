@@ -55,7 +55,7 @@ async def test_without_descriptors_no_attempt_is_charged_and_the_remedy_is_logge
     installation: Installation, connection: Connection, receiver: Receiver
 ) -> None:
     installation.configure({"shop": {"url": receiver.url(), "failing_after_s": 0.001}})
-    assert (await installation.command("sync")).code == 0
+    await installation.succeed("sync")
     replica = await installation.start()
     await until(connection, "SELECT count(*) = 1 FROM outbox.replica")
     soft, hard = resource.prlimit(replica.process.pid, resource.RLIMIT_NOFILE)

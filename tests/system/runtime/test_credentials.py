@@ -18,6 +18,7 @@ from tests.support.receiver import Receiver
 from tests.support.rotation import Rotation, rotating
 from tests.support.surroundings import POOLER
 from tests.support.table import Connection, until
+from tests.support.waiting import eventually
 
 INSERT = "INSERT INTO outbox.job (topic, destination, entity_key, payload) VALUES ('t', 'shop', 'order-1', '{}')"
 
@@ -66,10 +67,12 @@ async def test_a_refused_password_is_not_reported_as_an_outage(
     replica = await configured.start()
     configured.environment["RELAY_DATABASE_CONNECT_TIMEOUT_S"] = "60"
     password = await asyncio.to_thread(rotation.change)
-    while not replica.logged("login_refused", loop="scout"):
+
+    async def refusals():
         await asyncio.to_thread(rotation.end_sessions)
-        await asyncio.sleep(0.1)
-    [refused] = replica.logged("login_refused", loop="scout")
+        return replica.logged("login_refused", loop="scout")
+
+    [refused] = await eventually(refusals, every_s=0.1)
     assert "authentication failed" in refused["why"]
     status = await configured.command("status")
     assert status.code == 3

@@ -23,6 +23,7 @@ from tests.support.majors import binaries
 from tests.support.postgres import Postgres
 from tests.support.receiver import Receiver
 from tests.support.surroundings import OPTIONS
+from tests.support.waiting import eventually
 
 pytestmark = pytest.mark.needs("postgresql-15")
 
@@ -146,11 +147,14 @@ async def test_every_connection_to_a_verified_database_is_encrypted(
     replica = await relay.start()
     superuser.execute(SHOP)
     await receiver.wait_for(1)
-    connections = 0
-    # The pool's and the listener's, which may be opened later.
-    while connections < 2:
-        [(encrypted, connections)] = superuser.execute(SECURE).fetchall()
+
+    def connections() -> int:
+        [(encrypted, number)] = superuser.execute(SECURE).fetchall()
         assert encrypted
+        return number
+
+    # The pool's and the listener's, which may be opened later.
+    await eventually(lambda: connections() >= 2)
     assert await replica.stop() == 0
 
 

@@ -23,7 +23,7 @@ async def test_every_subscriber_gets_a_row_without_destination(
             "mail": {"url": receiver.url("/mail"), "topics": ["user.*"]},
         }
     )
-    assert (await installation.command("sync")).code == 0
+    await installation.succeed("sync")
     await installation.start()
     await connection.execute("INSERT INTO outbox.job (topic, payload) VALUES ('order.paid', '{}')")
     arrivals = {arrival.path: arrival for arrival in await receiver.wait_for(2)}
@@ -100,7 +100,7 @@ async def test_a_replica_routes_a_job_whose_routing_failed(
     installation: Installation, connection: Connection, receiver: Receiver
 ) -> None:
     installation.configure({"shop": {"url": receiver.url(), "topics": ["order.*"]}})
-    assert (await installation.command("sync")).code == 0
+    await installation.succeed("sync")
     replica = await installation.start()
     insert = "INSERT INTO outbox.job (topic, entity_key, payload) VALUES ('order.paid', 'order-1', %s)"
     async with connection.transaction():

@@ -1,11 +1,11 @@
 """Where early tries end: in a run, at a Retry-After, an expiry or a stop. tests/promises shows that they recover."""
 
-import asyncio
 import json
 import signal
 
 import pytest
 
+from tests.support.answers import never
 from tests.support.receiver import accept, status
 from tests.support.retries import insert_waiting
 from tests.support.table import counts, rows, until, value
@@ -88,7 +88,7 @@ async def test_an_expired_job_is_not_sent(shop, installation, connection, receiv
 
 @pytest.mark.usefixtures("shop")
 async def test_an_early_try_that_is_cut_off_leaves_a_failure_and_the_plan(installation, connection, receiver):
-    receiver.answer = lambda _arrival: asyncio.Event().wait()
+    receiver.answer = never
     await insert_waiting(connection, status=503)
     before = await rows(connection, "SELECT status, attempts, run_at FROM outbox.job")
     replica = await installation.start()

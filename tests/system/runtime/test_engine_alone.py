@@ -7,6 +7,7 @@ import sys
 
 from aiohttp import web
 
+from tests.support import oracle
 from tests.support.table import until
 
 # It runs as a process of its own, so that it can say which packages it has imported.
@@ -84,13 +85,10 @@ SELECT 't', 'shop', 'entity-' || mod(n, 5), to_json(n) FROM generate_series(1, 1
 
 
 async def test_the_engine_alone_delivers_each_entity_in_order_through_failures(database, connection, receiver):
-    rng, accepted = random.Random(1), []
+    rng = random.Random(1)
 
-    async def answer(arrival):
-        if rng.random() < 0.1:
-            return web.Response(status=400)
-        accepted.append(int(arrival.body))
-        return web.Response()
+    async def answer(_arrival):
+        return web.Response(status=400 if rng.random() < 0.1 else 200)
 
     receiver.answer = answer
     await connection.execute(INSERT)
@@ -104,6 +102,6 @@ async def test_the_engine_alone_delivers_each_entity_in_order_through_failures(d
         imported, _ = await replica.communicate()
 
     assert len(receiver.arrivals) > 100
-    for entity in range(5):
-        assert [n for n in accepted if n % 5 == entity] == [n for n in range(1, 101) if n % 5 == entity]
+    requests = oracle.seen(receiver.arrivals)
+    assert (oracle.faults(requests, range(1, 101)), oracle.duplicates(requests)) == ([], [])
     assert set(json.loads(imported)) - BELOW == {"engine"}

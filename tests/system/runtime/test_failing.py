@@ -20,7 +20,7 @@ async def test_a_destination_that_fails_for_pause_after_s_is_paused_until_resume
     receiver.answer = status(500)
     installation.heartbeat_s = 0.5
     installation.configure({"shop": {"url": receiver.url(), "retry": RETRY, "pause_after_s": 0.5}})
-    assert (await installation.command("sync")).code == 0
+    await installation.succeed("sync")
     await connection.execute(JOB)
     replica = await installation.start()
     paused = await replica.event("destination_paused", destination="shop")
@@ -28,7 +28,7 @@ async def test_a_destination_that_fails_for_pause_after_s_is_paused_until_resume
     await mode.rest()
 
     receiver.answer = accept
-    assert (await installation.command("resume", "shop")).code == 0
+    await installation.succeed("resume", "shop")
     await until(connection, "SELECT status = 'done' FROM outbox.job")
 
 
@@ -44,7 +44,7 @@ async def test_an_outage_causes_one_event_when_it_has_lasted_and_one_when_it_end
                 "ops": {"url": ops.url(), "topics": ["relay.destination.*"]},
             }
         )
-        assert (await installation.command("sync")).code == 0
+        await installation.succeed("sync")
         await connection.execute(JOB)
         await installation.start()
         await ops.wait_for(1)

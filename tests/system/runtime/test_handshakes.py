@@ -5,7 +5,6 @@ import contextlib
 import datetime as dt
 import re
 import signal
-import time
 from collections.abc import AsyncIterator
 from http.client import HTTPConnection
 from pathlib import Path
@@ -20,7 +19,7 @@ from tests.support.handshakes import answer_and_close
 from tests.support.installation import Installation, Replica
 from tests.support.ports import free_port
 from tests.support.table import Connection, value
-from tests.support.waiting import PATIENCE_S
+from tests.support.waiting import PATIENCE_S, eventually_sync
 
 pytestmark = pytest.mark.rest
 
@@ -42,17 +41,16 @@ class Storm:
         await answer_and_close(connection)
         self.requests += 1
 
+    def in_line(self) -> float:
+        with contextlib.closing(HTTPConnection("127.0.0.1", self.port, timeout=PATIENCE_S)) as web:
+            web.request("GET", "/metrics")
+            page = web.getresponse().read().decode()
+        return sum(map(float, re.findall(r"^relay_handshakes_waiting\S* (\S+)$", page, re.MULTILINE)))
+
     def stop_when_in_line(self, least: int) -> None:
         """Sends SIGTERM as soon as so many requests wait. It runs in a thread, since the receiver fills the loop."""
-        give_up = time.monotonic() + PATIENCE_S
-        while time.monotonic() < give_up:
-            with contextlib.closing(HTTPConnection("127.0.0.1", self.port, timeout=PATIENCE_S)) as web:
-                web.request("GET", "/metrics")
-                page = web.getresponse().read().decode()
-            if sum(map(float, re.findall(r"^relay_handshakes_waiting\S* (\S+)$", page, re.MULTILINE))) >= least:
-                self.replica.signal(signal.SIGTERM)
-                return
-        pytest.fail(f"{least} requests were never in line")
+        eventually_sync(lambda: self.in_line() >= least, f"{least} requests in line", every_s=0)
+        self.replica.signal(signal.SIGTERM)
 
 
 @pytest.fixture

@@ -116,7 +116,7 @@ async def test_a_repaired_receiver_gets_its_backlog_in_two_commands(
     receiver.answer = accept
     retried = await installation.command("job", "retry", "--destination", "shop", "--yes", *mode.option)
     assert (retried.code, retried.error) == (0, "")
-    assert (await installation.command("resume", "--now", "shop")).code == 0
+    await installation.succeed("resume", "--now", "shop")
     await until(connection, "SELECT count(*) = 20 FROM outbox.job WHERE status = 'done'")
 
 
@@ -124,16 +124,16 @@ async def test_an_operators_pause_holds_the_destination_until_resume(
     installation: Installation, connection: Connection, receiver: Receiver, mode: Mode
 ) -> None:
     installation.configure({name: {"url": receiver.url(f"/{name}")} for name in ("shop", "fine")})
-    assert (await installation.command("sync")).code == 0
+    await installation.succeed("sync")
     await installation.start()
-    assert (await installation.command("pause", "shop")).code == 0
+    await installation.succeed("pause", "shop")
     await connection.execute(INSERT, ("shop", 5))
     await connection.execute(INSERT, ("fine", 1))
     await until(connection, "SELECT status = 'done' FROM outbox.job WHERE destination = 'fine'")
     await mode.rest()
     assert [arrival.path for arrival in receiver.arrivals] == ["/fine"]
 
-    assert (await installation.command("resume", "shop")).code == 0
+    await installation.succeed("resume", "shop")
     await until(connection, "SELECT count(*) = 6 FROM outbox.job WHERE status = 'done' AND attempts = 1")
 
 

@@ -11,11 +11,12 @@ from aiohttp import web
 
 from relay.database.schema.migrate import migrate
 from tests.support.configuration import named
-from tests.support.databases import dbname, insert, origins, run
+from tests.support.databases import connected, dbname, insert, origins, run
 from tests.support.endpoints.installation import KEY, SECTION
 from tests.support.ports import free_port
 from tests.support.receiver import Receiver
-from tests.support.waiting import PATIENCE_S
+from tests.support.table import until
+from tests.support.waiting import eventually
 
 JOB = "INSERT INTO outbox.job (topic, payload) VALUES ('order.paid', '{}')"
 WAITS_FOR_TRANSACTIONS = """
@@ -56,8 +57,7 @@ async def test_a_job_whose_transaction_is_open_during_the_first_sync_arrives(ins
     async with await psycopg.AsyncConnection.connect(dsn) as producer:
         await producer.execute(JOB)
         replica = await installation.start()
-        while not (replica.logged("database_synced") or await run(dsn, WAITS_FOR_TRANSACTIONS)):
-            pass
+        await eventually(lambda: replica.logged("database_synced") or run(dsn, WAITS_FOR_TRANSACTIONS))
     assert origins(await receiver.wait_for(1)) == ["acme"]
 
 
@@ -103,8 +103,8 @@ async def test_a_database_that_leaves_is_drained_and_can_be_dropped(installation
     await insert(dsns["leaves"])
     await receiver.wait_arrived(1)
     await control.remove("leaves")
-    while await run(dsns["leaves"], "SELECT name FROM outbox.replica"):
-        pass
+    async with connected(dsns["leaves"]) as leaves:
+        await until(leaves, "SELECT NOT EXISTS (SELECT FROM outbox.replica)")
     answer.set()
     assert (await replica.event("database_left", database="leaves"))["unfinished"] is False
     assert await run(dsns["leaves"], "SELECT status FROM outbox.job") == [("done",)]
@@ -187,7 +187,7 @@ async def test_a_reload_between_one_database_and_several_is_refused_and_deliveri
     one, many = {}, {"databases": named({"acme": installation.dsn})}
     before, after = (many, one) if begins_with_several else (one, many)
     installation.configure(shop(receiver), **before)
-    assert (await installation.command("sync")).code == 0
+    await installation.succeed("sync")
     replica = await installation.start()
     installation.configure(shop(receiver), **after)
     replica.signal(signal.SIGHUP)
@@ -359,9 +359,7 @@ async def test_a_database_that_is_dropped_and_created_again_is_synced(
     await run(postgres.dsn(), f'DROP DATABASE "{dbname(dsns["acme"])}" WITH (FORCE)')
     postgres.create_database(dbname(dsns["acme"]), template=template)
     await replica.event("database_replaced", database="acme")
-    async with asyncio.timeout(PATIENCE_S):
-        while not await run(dsns["acme"], "SELECT name FROM outbox.destination"):
-            pass
+    await eventually(lambda: run(dsns["acme"], "SELECT name FROM outbox.destination"))
     await insert(dsns["acme"])
     assert origins(await receiver.wait_for(1)) == ["acme"]
 

@@ -22,7 +22,7 @@ from tests.support.endpoints.rows import job
 from tests.support.installation import Installation, Replica
 from tests.support.ports import free_port
 from tests.support.table import rows
-from tests.support.waiting import PATIENCE_S
+from tests.support.waiting import PATIENCE_S, eventually
 from tests.support.web.portal import BASE, ORIGIN, Customer, Site, customer_of, event, text
 
 TOKEN = "endpoints-token-0123456789"
@@ -79,12 +79,6 @@ async def start(installation):
 
 async def connect(dsn):
     return await psycopg.AsyncConnection.connect(dsn, autocommit=True)
-
-
-async def eventually(condition):
-    async with asyncio.timeout(PATIENCE_S):
-        while not await condition():
-            await asyncio.sleep(0.05)
 
 
 async def test_a_session_reaches_only_the_database_of_its_link(start, dsns, receiver):

@@ -3,7 +3,6 @@
 import asyncio
 import os
 import signal
-from collections import defaultdict
 from itertools import cycle
 from pathlib import Path
 
@@ -12,6 +11,7 @@ import pytest
 from aiohttp import web
 from standardwebhooks import Webhook, WebhookVerificationError
 
+from tests.support import oracle
 from tests.support.authority import Authority
 from tests.support.installation import SECRET, Installation, Replica
 from tests.support.modes import Mode
@@ -268,12 +268,8 @@ async def test_changes_under_load_lose_and_reorder_nothing(
         replica.signal(signal.SIGHUP)
     await until(connection, "SELECT count(*) = %s FROM outbox.job WHERE status = 'done'", 2 * JOBS)
     assert await counts(connection) == {"done": 2 * JOBS}
-    lanes: dict[tuple[str, str], list[int]] = defaultdict(list)
-    for arrival in receiver.arrivals:
-        lanes[arrival.path, arrival.headers["Relay-Entity-Key"]].append(arrival.sequence)
-    # Each job arrived once, and in order.
-    assert sum(map(len, lanes.values())) == 2 * JOBS
-    assert all(lane == sorted(lane) for lane in lanes.values())
+    assert len(receiver.arrivals) == 2 * JOBS
+    assert oracle.faults(oracle.seen(receiver.arrivals), range(1, 2 * JOBS + 1)) == []
     for replica in replicas:
         assert len(replica.logged("configuration_read")) > 1
         assert replica.logged("configuration_refused") == replica.logged("job_reclaimed") == []

@@ -29,12 +29,6 @@ def empty(postgres, request):
     return lambda name: postgres.create_database(f"{name}_{request.node.name[5:20]}")
 
 
-async def succeed(installation, *arguments):
-    done = await installation.command(*arguments)
-    assert done.code == 0, done.error
-    return done.output
-
-
 async def test_named_databases_share_commands_replicas_dashboard_and_portal(installation, receiver: Receiver, empty):
     dsns = {name: empty(name) for name in NAMES}
     web_port, portal_port = free_port(), free_port()
@@ -47,7 +41,7 @@ async def test_named_databases_share_commands_replicas_dashboard_and_portal(inst
         **yaml.safe_load(snippet(PAGE, "named")),
     )
     for line in snippet(PAGE, "commands").splitlines():
-        output = await succeed(installation, *line.split()[1:])
+        output = await installation.succeed(*line.split()[1:])
         assert [name for name in NAMES if name not in output] == []
 
     replicas = [await installation.start("one")]
@@ -92,7 +86,7 @@ async def test_a_listed_database_is_added_and_removed_without_a_restart(installa
     dsns = {name: empty(name) for name in ("acme", "globex")}
     for number, (name, dsn) in enumerate(dsns.items(), 1):
         await run(control, "INSERT INTO tenants VALUES (%s, %s)", name, dbname(dsn))
-        await succeed(installation, "migrate", "--database", name)
+        await installation.succeed("migrate", "--database", name)
         await insert(dsn)
         assert origins(await receiver.wait_for(number))[-1] == name
 
@@ -100,4 +94,4 @@ async def test_a_listed_database_is_added_and_removed_without_a_restart(installa
     for replica in replicas:
         await replica.event("database_left", database="acme")
     await run(control, f'DROP DATABASE "{dbname(dsns["acme"])}"')
-    assert "acme" not in await succeed(installation, "status")
+    assert "acme" not in await installation.succeed("status")

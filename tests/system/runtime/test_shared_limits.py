@@ -9,7 +9,7 @@ import psycopg
 from aiohttp import web
 
 from tests.support.configuration import named
-from tests.support.databases import dbname, insert, origins, run
+from tests.support.databases import connected, dbname, insert, origins, run
 from tests.support.receiver import Receiver, status
 from tests.support.table import until
 
@@ -44,7 +44,7 @@ async def serve(installation, receiver, dsns, **limits):
 
 
 async def wait(dsn, query):
-    async with await psycopg.AsyncConnection.connect(dsn, autocommit=True) as connection:
+    async with connected(dsn) as connection:
         await until(connection, query)
 
 

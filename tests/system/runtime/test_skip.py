@@ -26,7 +26,7 @@ async def test_a_skipped_destination_delays_no_other_and_its_jobs_wait(
 ) -> None:
     valid = {"url": receiver.url(), "topics": ["t"]}
     installation.configure({"good": valid, "bad": {**valid, "key_suffix": "b"}})
-    assert (await installation.command("sync")).code == 0
+    await installation.succeed("sync")
     before = await rows(connection, REGISTERED)
     await connection.execute("INSERT INTO outbox.job (topic, payload) VALUES ('t', '{}')")
 
@@ -47,7 +47,7 @@ async def test_a_skipped_destination_delays_no_other_and_its_jobs_wait(
     await until(connection, "SELECT status = 'done' FROM outbox.job WHERE destination = 'good'")
     untouched = "SELECT status, attempts, claims FROM outbox.job WHERE destination = 'bad'"
     assert await rows(connection, untouched) == [("pending", 0, 0)]
-    assert (await installation.command("sync")).code == 0
+    await installation.succeed("sync")
     assert await rows(connection, REGISTERED) == before
 
 

@@ -1,6 +1,5 @@
 """The dashboard and the portal of real processes, counted at a proxy before a database that sleeps."""
 
-import asyncio
 import dataclasses
 
 import pytest
@@ -12,7 +11,7 @@ from tests.support.databases import insert, run
 from tests.support.endpoints.installation import enable
 from tests.support.ports import free_port
 from tests.support.proxies.counting import Counting
-from tests.support.waiting import PATIENCE_S
+from tests.support.waiting import eventually
 from tests.support.web.dashboard import TOKENS, log_in
 from tests.support.web.portal import BASE, ORIGIN, customer_of
 from tests.support.web.server import client, origin_of
@@ -22,12 +21,6 @@ pytestmark = pytest.mark.rest
 # Within a test only a wake request leads to a visit.
 SLEEP = {"sleep_after_s": 1, "visit_s": 1_000_000}
 FORGOTTEN = "UPDATE outbox.portal_session SET expires_at = now() - interval '2 d'"
-
-
-async def eventually(condition):
-    async with asyncio.timeout(PATIENCE_S):
-        while not await condition():
-            await asyncio.sleep(0.05)
 
 
 @pytest.mark.long

@@ -1,6 +1,5 @@
 """A replica that cannot start says why in one sentence, and never logs a secret."""
 
-import asyncio
 import json
 import signal
 import socket
@@ -19,6 +18,7 @@ from tests.support.program import Done
 from tests.support.proxies.silencing import Proxy
 from tests.support.receiver import Arrival, Receiver
 from tests.support.table import Connection, until
+from tests.support.waiting import eventually
 
 HOOK = {"shop": {"url": "http://127.0.0.1:1/"}}
 NUMBERS = count(1)
@@ -173,9 +173,7 @@ async def test_after_a_signal_while_it_waits_the_exit_code_is_0(
 
 async def blocked(pid: int, number: signal.Signals) -> None:
     """Waits until the process blocks the signal."""
-    async with asyncio.timeout(30):
-        while not _mask(pid) >> (number - 1) & 1:
-            await asyncio.sleep(0)
+    await eventually(lambda: _mask(pid) >> (number - 1) & 1, f"{number.name} is blocked", every_s=0)
 
 
 def _mask(pid: int) -> int:

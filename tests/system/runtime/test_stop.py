@@ -20,7 +20,7 @@ from tests.support.proxies.silencing import Proxy
 from tests.support.receiver import Arrival, Receiver
 from tests.support.table import Connection, counts, rows, until
 from tests.support.telemetry.collector import Collector
-from tests.support.waiting import PATIENCE_S
+from tests.support.waiting import eventually
 
 SLOTS = 8
 # For a sitecustomize.py: sends a signal after all of the relay's own code has ended.
@@ -213,14 +213,12 @@ def looked_up(installation: Installation, tmp_path: Path) -> Iterator[Callable[[
     (tmp_path / "names.json").write_text('{"hanging": []}')
     installation.environment |= {"HOSTALIASES": str(pipe), network_guard.SETTINGS: str(tmp_path)}
 
-    async def wait() -> None:
-        async with asyncio.timeout(PATIENCE_S):
-            while not ends:
-                with contextlib.suppress(OSError):  # the pipe has no reader yet
-                    ends.append(os.open(pipe, os.O_WRONLY | os.O_NONBLOCK))
-                await asyncio.sleep(0.01)
+    def open_pipe() -> list[int]:
+        with contextlib.suppress(OSError):  # the pipe has no reader yet
+            ends.append(os.open(pipe, os.O_WRONLY | os.O_NONBLOCK))
+        return ends
 
-    yield wait
+    yield lambda: eventually(open_pipe, "a look-up that reads the pipe")
     for replica in installation.replicas:
         replica.process.kill()
         replica.process.wait()

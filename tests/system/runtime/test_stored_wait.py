@@ -64,7 +64,7 @@ async def test_a_replica_that_starts_beside_another_respects_its_wait(held, inst
 
 async def test_resume_now_ends_a_stored_wait(held, installation, connection):
     await held.stop()
-    assert (await installation.command("resume", "--now", "shop")).code == 0
+    await installation.succeed("resume", "--now", "shop")
     await installation.start("two")
     await until(connection, LATER_JOBS_ARE_DONE)
 

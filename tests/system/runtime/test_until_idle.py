@@ -185,7 +185,7 @@ async def test_status_is_calm_between_runs_and_says_when_they_have_stopped(
     await installation.command("sync")
     await run(installation)
     await connection.execute("UPDATE outbox.visit SET seen_at = seen_at - interval '90 minutes'")
-    assert (await installation.command("status", "--fail-on-findings")).code == 0
+    await installation.succeed("status", "--fail-on-findings")
     await connection.execute("UPDATE outbox.visit SET seen_at = seen_at - interval '90 minutes'")
     done = await installation.command("status", "--fail-on-findings")
     assert done.code == 8
@@ -295,7 +295,7 @@ async def test_a_run_serves_endpoints_and_keeps_their_retry_after(
     await enable(installation, {"probe_cap_s": 3_600})
     insert = "INSERT INTO outbox.job (topic, tenant, payload) SELECT 'order.paid', unnest(ARRAY['fine', 'busy']), '{}'"
     for tenant in ("fine", "busy"):
-        assert (await installation.command("endpoint", "add", tenant, receiver.url(f"/{tenant}"))).code == 0
+        await installation.succeed("endpoint", "add", tenant, receiver.url(f"/{tenant}"))
     for failed in (1, 0):
         await databases.run(installation.dsn, insert)
         assert (await run(installation)).items() >= {"ended": "idle", "delivered": 1, "failed": failed}.items()
@@ -323,7 +323,7 @@ async def test_a_replay_that_only_waits_keeps_no_run_and_ends_in_a_later_one(
     receiver.answer = status(500)
     if obstacle == "pause":
         await installation.command("pause", "shop")
-    assert (await installation.command("replay", "--destination", "shop", "--since", "1h", "--yes")).code == 0
+    await installation.succeed("replay", "--destination", "shop", "--since", "1h", "--yes")
     assert (await run(installation, "--time-limit", "45s")).items() >= {"ended": "idle", "delivered": 0}.items()
 
     receiver.answer = accept

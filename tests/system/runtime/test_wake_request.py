@@ -26,7 +26,7 @@ async def test_a_wake_request_delivers_the_job_of_a_sleeping_database(
             web={"port": port},
             **({"databases": named({name: database})} if name else {}),
         )
-        assert (await installation.command("sync")).code == 0
+        await installation.succeed("sync")
         await insert(database)
         replica = await installation.start()
         await receiver.wait_for(1)

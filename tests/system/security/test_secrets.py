@@ -84,7 +84,7 @@ async def test_no_output_of_the_relay_contains_a_secret(
     receiver.answer = repeat
     port = free_port()
     names = configure(installation, receiver, port)
-    assert (await installation.command("sync")).code == 0
+    await installation.succeed("sync")
     await connection.execute(INSERT, [names])
     await connection.execute(CRASHES)
     replica = await installation.start()

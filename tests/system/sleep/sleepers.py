@@ -1,16 +1,16 @@
 """Replicas whose databases sleep, as an application and an operator see them."""
 
-import asyncio
 import json
 import signal
-import time
-from collections.abc import Callable, Mapping
+from collections.abc import Mapping
 from dataclasses import dataclass, field
 from pathlib import Path
 
 import httpx
+import pytest
 from aiohttp import web
 
+from tests.support.answers import never
 from tests.support.configuration import SINGLE, merged, serving, write
 from tests.support.databases import connected, dbname, run
 from tests.support.endpoints.installation import enable
@@ -20,26 +20,18 @@ from tests.support.proxies.counting import Counting
 from tests.support.receiver import Arrival, Receiver
 from tests.support.table import until
 from tests.support.telemetry.scrape import Scrape
+from tests.support.waiting import PATIENCE_S, eventually
 
 TOKEN = "the-token-that-only-wakes"
 #: As `visit_s`, no regular visit falls into a test.
 NEVER_S = 30_000_000
 SLEEP_AFTER_S = 0.2
 RETRY_S = 1.5
-PATIENCE_S = 30
 #: As the group `database`, no database sleeps.
 SLEEPLESS = {"sleep_after_s": None}
 
 INSERT = """INSERT INTO outbox.job (topic, entity_key, tenant, max_attempts, run_at, payload)
             VALUES (%s, %s, %s, %s, now() + make_interval(secs => %s), %s)"""
-
-
-async def eventually(holds: Callable[[], object], what: str) -> None:
-    """Polls until `holds` returns something true."""
-    give_up = time.monotonic() + PATIENCE_S
-    while not holds():
-        assert time.monotonic() < give_up, f"waited in vain until {what}"
-        await asyncio.sleep(0.01)
 
 
 @dataclass
@@ -64,8 +56,8 @@ class Job:
         return self.accepted[0]
 
 
-class Site:
-    """The replicas reach the databases through `proxy`, and the test reaches them directly."""
+class Sleepers:
+    """Databases that sleep, and their jobs. The replicas reach them through `proxy`, and the test directly."""
 
     def __init__(self, installation: Installation, proxy: Counting, receiver: Receiver, client: httpx.AsyncClient):
         self.installation = installation
@@ -129,9 +121,11 @@ class Site:
         replica = await self.installation.start(name)
         await listens(port)
         self.replicas[name], self._ports[name] = replica, port
-        async with asyncio.timeout(PATIENCE_S):
-            while (await self.get("/readyz", name)).status_code != 200:
-                await asyncio.sleep(0.05)
+
+        async def is_ready() -> bool:
+            return (await self.get("/readyz", name)).status_code == 200
+
+        await eventually(is_ready)
         return replica
 
     async def start_asleep(self) -> Replica:
@@ -159,8 +153,7 @@ class Site:
 
     async def command(self, database: str, *arguments: str) -> None:
         """Runs a command of the shell on one database."""
-        done = await self.installation.command(*arguments, *(("--database", database) if database else ()))
-        assert done.code == 0, done.error
+        await self.installation.succeed(*arguments, *(("--database", database) if database else ()))
 
     async def insert(
         self,
@@ -224,5 +217,19 @@ class Site:
         job = self.jobs[json.loads(arrival.body)]
         job.arrivals.append(arrival)
         if job.hangs and len(job.arrivals) == 1:
-            await asyncio.Event().wait()
+            await never(arrival)
         return web.Response(status=500 if len(job.arrivals) <= job.failures else 204)
+
+
+@pytest.fixture
+async def proxy(postgres):
+    """Records the replicas' connections."""
+    async with Counting(postgres.port) as proxy:
+        yield proxy
+
+
+@pytest.fixture
+async def sleepers(proxy, receiver, installation):
+    """The replicas end before the proxy does, since the fixtures end in reverse order."""
+    async with httpx.AsyncClient(timeout=PATIENCE_S, trust_env=False) as client:
+        yield Sleepers(installation, proxy, receiver, client)

@@ -1,6 +1,5 @@
 """What a waking asks of the server, counted in connections and statements."""
 
-import asyncio
 import contextlib
 
 import pytest
@@ -8,103 +7,101 @@ import pytest
 from tests.support.beats import beating
 from tests.support.configuration import SINGLE
 from tests.support.databases import run
-from tests.system.sleep.sleepers import PATIENCE_S, eventually
+from tests.support.waiting import eventually
 
 # Without prepared statements, the proxy sees the text of each.
 LEGIBLE = {"prepared_statements": False}
 NOT_TIRED_S = 600
 
 
-async def test_a_waking_opens_no_connection_that_it_does_not_use(site, single):
-    await site.configure(single, replica={"notify": False})
-    await site.start_asleep()
-    assert min(link.round_trips for link in site.proxy.links) > 0
+async def test_a_waking_opens_no_connection_that_it_does_not_use(sleepers, single):
+    await sleepers.configure(single, replica={"notify": False})
+    await sleepers.start_asleep()
+    assert min(link.round_trips for link in sleepers.proxy.links) > 0
 
 
 @pytest.mark.parametrize("statement", ["retain_jobs", "sample_write"])
-async def test_a_short_stay_does_its_maintenance_once(site, single, statement):
-    await site.configure(single, database=LEGIBLE, retention={"sweep_s": 3_600})
-    await site.start_asleep()
-    assert site.proxy.count(statement) == 1
+async def test_a_short_stay_does_its_maintenance_once(sleepers, single, statement):
+    await sleepers.configure(single, database=LEGIBLE, retention={"sweep_s": 3_600})
+    await sleepers.start_asleep()
+    assert sleepers.proxy.count(statement) == 1
 
 
-async def test_a_database_that_stays_awake_gets_a_listener(site, single):
-    await site.configure(single, database={"sleep_after_s": NOT_TIRED_S})
-    await site.start()
-    await site.deliver(SINGLE)
-    await eventually(lambda: any(b"LISTEN outbox\0" in link.sent for link in site.proxy.links), "the replica listens")
+async def test_a_database_that_stays_awake_gets_a_listener(sleepers, single):
+    await sleepers.configure(single, database={"sleep_after_s": NOT_TIRED_S})
+    await sleepers.start()
+    await sleepers.deliver(SINGLE)
+    await eventually(
+        lambda: any(b"LISTEN outbox\0" in link.sent for link in sleepers.proxy.links), "the replica listens"
+    )
 
 
-async def test_a_request_that_waits_for_a_place_opens_no_connection_for_a_visit(site, several):
-    await site.configure(several("north", "south"), database={"max_awake": 1, "sleep_after_s": NOT_TIRED_S})
-    await site.start()
-    await site.deliver("south")
-    await site.deliver("north")
-    before = len(site.proxy.links)
-    await site.deliver("south")
-    assert {link.is_visit for link in site.proxy.links[before:]} == {False}
+async def test_a_request_that_waits_for_a_place_opens_no_connection_for_a_visit(sleepers, several):
+    await sleepers.configure(several("north", "south"), database={"max_awake": 1, "sleep_after_s": NOT_TIRED_S})
+    await sleepers.start()
+    await sleepers.deliver("south")
+    await sleepers.deliver("north")
+    before = len(sleepers.proxy.links)
+    await sleepers.deliver("south")
+    assert {link.is_visit for link in sleepers.proxy.links[before:]} == {False}
 
 
-async def test_a_visit_that_notices_a_change_asks_for_the_work_on_the_same_connection(site, single):
-    await site.configure(single, database={"visit_s": 0.3})
-    await site.start()
-    await eventually(lambda: any(link.is_short_visit for link in site.proxy.links), "a short visit has come")
-    before = len(site.proxy.links)
-    await (await site.insert(SINGLE)).delivered()
-    visit = next(link for link in site.proxy.links[before:] if not link.is_short_visit)
+async def test_a_visit_that_notices_a_change_asks_for_the_work_on_the_same_connection(sleepers, single):
+    await sleepers.configure(single, database={"visit_s": 0.3})
+    await sleepers.start()
+    await eventually(lambda: any(link.is_short_visit for link in sleepers.proxy.links), "a short visit has come")
+    before = len(sleepers.proxy.links)
+    await (await sleepers.insert(SINGLE)).delivered()
+    visit = next(link for link in sleepers.proxy.links[before:] if not link.is_short_visit)
     assert (visit.is_visit, visit.round_trips) == (True, 2)
 
 
 @contextlib.asynccontextmanager
-async def untidy_beside(site, destination):
+async def untidy_beside(sleepers, destination):
     """Leaves a job that no sample has counted, and the row of a live replica that has this destination."""
-    await site.insert(SINGLE, after_s=3_600)
+    await sleepers.insert(SINGLE, after_s=3_600)
     other = """INSERT INTO outbox.replica (name, version, started_at, seen_at, destinations)
                VALUES ('other', '1', now(), now(), %s)"""
-    await run(site.dsns[SINGLE], other, [destination])
-    async with beating(site.dsns[SINGLE]):
+    await run(sleepers.dsns[SINGLE], other, [destination])
+    async with beating(sleepers.dsns[SINGLE]):
         yield
 
 
 @pytest.mark.parametrize(("destination", "wakes"), [("shop", False), ("elsewhere", True)])
 async def test_a_visit_leaves_maintenance_to_an_awake_replica_with_the_same_destinations(
-    site, single, destination, wakes
+    sleepers, single, destination, wakes
 ):
-    await site.configure(single)
-    async with untidy_beside(site, destination):
-        replica = await site.start()
+    await sleepers.configure(single)
+    async with untidy_beside(sleepers, destination):
+        replica = await sleepers.start()
         await replica.event("database_asleep")
     assert any(each["event"] == "database_awake" for each in replica.events) == wakes
 
 
 @pytest.mark.long
-async def test_maintenance_that_was_left_to_a_replica_which_has_died_needs_no_regular_visit(site, single):
-    await site.configure(single)
-    async with untidy_beside(site, "shop"):
-        await site.start()
-        await eventually(lambda: any(link.is_visit for link in site.proxy.links), "the first visit has ended")
+async def test_maintenance_that_was_left_to_a_replica_which_has_died_needs_no_regular_visit(sleepers, single):
+    await sleepers.configure(single)
+    async with untidy_beside(sleepers, "shop"):
+        await sleepers.start()
+        await eventually(lambda: any(link.is_visit for link in sleepers.proxy.links), "the first visit has ended")
     await run(single[SINGLE], "UPDATE outbox.replica SET seen_at = now() WHERE name = 'other'")
-    async with asyncio.timeout(2 * PATIENCE_S):
-        while not site.proxy.count("sample_write"):
-            await asyncio.sleep(0.1)
+    await eventually(lambda: sleepers.proxy.count("sample_write"), "a sample is written")
 
 
-async def test_a_due_job_is_not_left_to_another_replica(site, single):
-    await site.configure(single)
-    async with untidy_beside(site, "shop"):
-        job = await site.insert(SINGLE)
-        await site.start()
+async def test_a_due_job_is_not_left_to_another_replica(sleepers, single):
+    await sleepers.configure(single)
+    async with untidy_beside(sleepers, "shop"):
+        job = await sleepers.insert(SINGLE)
+        await sleepers.start()
         await job.delivered()
 
 
 @pytest.mark.long
-async def test_a_replica_that_has_just_woken_computes_no_fingerprint(site, single):
-    await site.configure(single, database={"sleep_after_s": NOT_TIRED_S})
-    async with untidy_beside(site, "shop"):
-        await site.start()
-        await site.deliver(SINGLE)
+async def test_a_replica_that_has_just_woken_computes_no_fingerprint(sleepers, single):
+    await sleepers.configure(single, database={"sleep_after_s": NOT_TIRED_S})
+    async with untidy_beside(sleepers, "shop"):
+        await sleepers.start()
+        await sleepers.deliver(SINGLE)
         after_second_beat = "SELECT fingerprint FROM outbox.replica WHERE seen_at > joined_at"
-        async with asyncio.timeout(PATIENCE_S):
-            while not (published := await run(single[SINGLE], after_second_beat)):
-                await asyncio.sleep(0.1)
+        published = await eventually(lambda: run(single[SINGLE], after_second_beat), every_s=0.1)
     assert published == [(None,)]

@@ -12,7 +12,7 @@ import pytest
 from tests.support.cases import long_except
 from tests.support.databases import insert, origins, run
 from tests.support.receiver import Receiver, accept, status
-from tests.system.sleep.sleepers import eventually
+from tests.support.waiting import eventually
 
 MAX_AWAKE = 4
 HELD = [f"held{number}" for number in range(12)]
@@ -23,8 +23,8 @@ SLOW_S = 3
 class Mail:
     """The destination that is held back in one of the `WAYS`, and its receiver."""
 
-    def __init__(self, site, receiver):
-        self.site = site
+    def __init__(self, sleepers, receiver):
+        self.sleepers = sleepers
         self.receiver = receiver
         self._way = ""
         self._repaired = asyncio.Event()
@@ -45,28 +45,30 @@ class Mail:
             **limits,
             **settings,
         }
-        await self.site.configure(dsns, {"mail": mail}, database={"max_awake": MAX_AWAKE}, endpoints=None)
+        await self.sleepers.configure(dsns, {"mail": mail}, database={"max_awake": MAX_AWAKE}, endpoints=None)
 
     async def insert(self, *databases, jobs=1):
         for name in databases:
-            await insert(self.site.dsns[name], jobs, topic="mail.send")
+            await insert(self.sleepers.dsns[name], jobs, topic="mail.send")
 
     async def held_back(self):
         """Waits until the replica cannot start another request."""
         if self._way == "breaker":
-            await self.site.replicas["one"].event("breaker_opened", destination="mail")
+            await self.sleepers.replicas["one"].event("breaker_opened", destination="mail")
         elif self._way == "retry-after":
             [first, *_] = origins(await self.receiver.wait_for(1))
-            await self.site.until(first, "SELECT EXISTS (SELECT FROM outbox.attempt)")
+            await self.sleepers.until(first, "SELECT EXISTS (SELECT FROM outbox.attempt)")
         else:
             await self.receiver.wait_arrived(1)
 
     async def start_with_a_job_in(self, databases):
         """Starts a replica, and waits until it is held back and has been to each database."""
         await self.insert(*databases)
-        await self.site.start()
+        await self.sleepers.start()
         await self.held_back()
-        await eventually(lambda: all(map(self.site.proxy.of, self.site.dbnames(*databases))), "each has been visited")
+        await eventually(
+            lambda: all(map(self.sleepers.proxy.of, self.sleepers.dbnames(*databases))), "each has been visited"
+        )
 
     def without_a_request(self, databases):
         sending = origins([each for each in self.receiver.arrivals if each.ended is None])
@@ -76,7 +78,7 @@ class Mail:
         self.receiver.answer = accept
         self._repaired.set()
         if self._way == "rate":
-            self.site.change("mail", rate_per_s=1_000)
+            self.sleepers.change("mail", rate_per_s=1_000)
 
     async def delivered(self, jobs):
         """Waits for so many deliveries, and counts them by database."""
@@ -97,25 +99,25 @@ class Mail:
 
 
 @pytest.fixture
-async def mail(site):
+async def mail(sleepers):
     async with Receiver() as receiver:
-        yield Mail(site, receiver)
+        yield Mail(sleepers, receiver)
 
 
 @pytest.mark.long
 @pytest.mark.parametrize("way", WAYS)
-async def test_a_healthy_job_waits_for_no_turn_of_the_databases_that_are_held_back(site, mail, several, way):
+async def test_a_healthy_job_waits_for_no_turn_of_the_databases_that_are_held_back(sleepers, mail, several, way):
     await mail.configure(several("first", *HELD, "healthy"), way)
     await mail.insert("first", jobs=10)
-    replica = await site.start()
+    replica = await sleepers.start()
     await mail.held_back()
-    await eventually(lambda: all(map(site.proxy.of, site.dbnames())), "each database has been visited")
-    await site.asleep(*HELD, "healthy")
+    await eventually(lambda: all(map(sleepers.proxy.of, sleepers.dbnames())), "each database has been visited")
+    await sleepers.asleep(*HELD, "healthy")
     await mail.insert(*HELD)
-    job, before = await site.insert("healthy"), len(replica.events)
+    job, before = await sleepers.insert("healthy"), len(replica.events)
 
     for name in (*HELD, "healthy"):
-        await site.wake(name)
+        await sleepers.wake(name)
     await job.delivered()
 
     def events():
@@ -129,22 +131,24 @@ async def test_a_healthy_job_waits_for_no_turn_of_the_databases_that_are_held_ba
 
 @pytest.mark.long
 @pytest.mark.parametrize("way", long_except(WAYS[:-1], "breaker"))
-async def test_databases_whose_jobs_are_held_back_have_no_connection(site, mail, several, way):
+async def test_databases_whose_jobs_are_held_back_have_no_connection(sleepers, mail, several, way):
     await mail.configure(several(*HELD), way)
     await mail.start_with_a_job_in(HELD)
 
-    await site.asleep(*mail.without_a_request(HELD))
+    await sleepers.asleep(*mail.without_a_request(HELD))
 
 
 @pytest.mark.long
 @pytest.mark.parametrize("way", long_except(WAYS, "breaker"))
-async def test_jobs_that_were_held_back_arrive_without_a_request_or_a_visit(site, mail, several, way):
+async def test_jobs_that_were_held_back_arrive_without_a_request_or_a_visit(sleepers, mail, several, way):
     await mail.configure(several(*HELD), way, retry_after_s=3)
     await mail.start_with_a_job_in(HELD)
     # One has the open request. A slow receiver ends attempts, so another's job is claimed ahead for the slot, and
     # that of a third, which has just woken, may pass it.
     most_awake = 3 if way == "slow" else 1
-    await eventually(lambda: sum(bool(site.proxy.open(each)) for each in site.dbnames()) <= most_awake, "they sleep")
+    await eventually(
+        lambda: sum(bool(sleepers.proxy.open(each)) for each in sleepers.dbnames()) <= most_awake, "they sleep"
+    )
 
     mail.repair()
 
@@ -152,51 +156,51 @@ async def test_jobs_that_were_held_back_arrive_without_a_request_or_a_visit(site
 
 
 @pytest.mark.long
-async def test_a_rate_lets_the_jobs_of_all_sleeping_databases_through_in_time(site, mail, several):
+async def test_a_rate_lets_the_jobs_of_all_sleeping_databases_through_in_time(sleepers, mail, several):
     limited = {"url": mail.receiver.url(), "topics": ["mail.*"], "rate_per_s": 2}
-    await site.configure(several(*HELD), {"mail": limited}, database={"max_awake": MAX_AWAKE}, endpoints=None)
+    await sleepers.configure(several(*HELD), {"mail": limited}, database={"max_awake": MAX_AWAKE}, endpoints=None)
     await mail.insert(*HELD)
-    await site.start()
+    await sleepers.start()
     assert await mail.delivered(len(HELD)) == dict.fromkeys(HELD, 1)
 
 
-async def test_a_database_that_sleeps_on_held_jobs_wakes_for_a_healthy_one(site, mail, several):
+async def test_a_database_that_sleeps_on_held_jobs_wakes_for_a_healthy_one(sleepers, mail, several):
     await mail.configure(several("north"), "rate")
     await mail.insert("north")
     await mail.start_with_a_job_in(["north"])
-    await site.asleep()
+    await sleepers.asleep()
 
-    await site.deliver("north")
+    await sleepers.deliver("north")
 
     assert len(mail.receiver.arrivals) == 1
 
 
 @pytest.mark.long
-async def test_a_database_with_an_open_request_keeps_its_place_while_others_take_turns(site, mail, several):
+async def test_a_database_with_an_open_request_keeps_its_place_while_others_take_turns(sleepers, mail, several):
     others = [f"other{number}" for number in range(MAX_AWAKE + 1)]
     await mail.configure(several("sending", *others), "hanging")
     await mail.start_with_a_job_in(["sending"])
-    jobs = [await site.insert(name) for name in others]
+    jobs = [await sleepers.insert(name) for name in others]
     for name in others:
-        await site.wake(name)
+        await sleepers.wake(name)
     for job in jobs:
         await job.delivered()
-    await site.asleep(*others)
-    assert site.proxy.open(*site.dbnames("sending"))
+    await sleepers.asleep(*others)
+    assert sleepers.proxy.open(*sleepers.dbnames("sending"))
 
     mail.repair()
 
-    await site.asleep()
-    assert await run(site.dsns["sending"], "SELECT status, attempts FROM outbox.job") == [("done", 1)]
+    await sleepers.asleep()
+    assert await run(sleepers.dsns["sending"], "SELECT status, attempts FROM outbox.job") == [("done", 1)]
 
 
-async def test_requests_to_one_receiver_that_hangs_leave_a_place_to_other_destinations(site, mail, several):
+async def test_requests_to_one_receiver_that_hangs_leave_a_place_to_other_destinations(sleepers, mail, several):
     sending = HELD[:MAX_AWAKE]
     await mail.configure(several(*sending, "healthy"), "hanging", max_in_flight=64)
     await mail.start_with_a_job_in(sending)
     await mail.receiver.wait_arrived(MAX_AWAKE - 1)
 
-    await site.deliver("healthy")
+    await sleepers.deliver("healthy")
 
     assert [each.ended for each in mail.receiver.arrivals] == [None] * (MAX_AWAKE - 1)
     mail.repair()
@@ -206,22 +210,22 @@ async def test_requests_to_one_receiver_that_hangs_leave_a_place_to_other_destin
 @pytest.mark.timed
 @pytest.mark.timeout(300)
 async def test_a_healthy_job_arrives_within_two_seconds_beside_a_hundred_databases_that_are_held_back(
-    site, mail, several
+    sleepers, mail, several
 ):
     held = [f"held{number}" for number in range(100)]
     await mail.configure(several(*held, "healthy"), "breaker")
-    await site.start()
-    await eventually(lambda: all(map(site.proxy.of, site.dbnames())), "each database has been visited")
-    await site.asleep()
+    await sleepers.start()
+    await eventually(lambda: all(map(sleepers.proxy.of, sleepers.dbnames())), "each database has been visited")
+    await sleepers.asleep()
     await mail.insert(*held)
-    before = len(site.proxy.links)
+    before = len(sleepers.proxy.links)
     for name in held:
-        await site.wake(name)
+        await sleepers.wake(name)
     await mail.held_back()
-    await eventually(lambda: len({link.dbname for link in site.proxy.links[before:]}) == len(held), "each was read")
+    await eventually(lambda: len({link.dbname for link in sleepers.proxy.links[before:]}) == len(held), "each was read")
 
     for _ in range(3):
-        job, asked_s = await site.insert("healthy"), time.monotonic()
-        await site.wake("healthy")
+        job, asked_s = await sleepers.insert("healthy"), time.monotonic()
+        await sleepers.wake("healthy")
         assert (await job.delivered()).started - asked_s < 2
-        await site.asleep("healthy")
+        await sleepers.asleep("healthy")

@@ -10,13 +10,14 @@ import os
 import random
 import signal
 import time
-from collections import defaultdict
 
 import httpx
 import pytest
 
+from tests.support import oracle
 from tests.support.databases import run
-from tests.system.sleep.sleepers import PATIENCE_S, RETRY_S, SLEEP_AFTER_S, Job, Site, eventually
+from tests.support.waiting import eventually
+from tests.system.sleep.sleepers import RETRY_S, SLEEP_AFTER_S, Job, Sleepers
 
 SEEDS = range(1, 1 + int(os.environ.get("RELAY_TEST_SLEEP_SEEDS", "1")))
 NAMES = ("north", "south", "east", "west")
@@ -33,8 +34,8 @@ FINAL_STATUS = "SELECT status FROM outbox.job WHERE max_attempts = 1 AND status 
 class History:
     """The stories of one database. `due` has each story's first job, with the time from which nothing held it back."""
 
-    def __init__(self, site: Site, name: str, seed: int) -> None:
-        self.site = site
+    def __init__(self, sleepers: Sleepers, name: str, seed: int) -> None:
+        self.sleepers = sleepers
         self.name = name
         self.random = random.Random(f"{seed} {name}")
         self.due: list[tuple[str, Job, float]] = []
@@ -48,19 +49,19 @@ class History:
         for story in stories:
             job, due = await story()
             self.due.append((story.__name__, job, due))
-            for each in [each for each in self.site.jobs if each.database == self.name]:
+            for each in [each for each in self.sleepers.jobs if each.database == self.name]:
                 await eventually(lambda each=each: each.accepted, f"{story.__name__} has ended in {self.name}")
 
     async def insert(self, **first) -> Job:
         """Inserts a job and up to two that must follow it, and perhaps asks a replica to wake the database."""
         same = {"entity": "order", "tenant": first.pop("tenant", None)}
-        job = await self.site.insert(self.name, **same, **first)
+        job = await self.sleepers.insert(self.name, **same, **first)
         for _ in range(self.random.randrange(3)):
-            await self.site.insert(self.name, **same)
+            await self.sleepers.insert(self.name, **same)
         replica = self.random.choice((*REPLICAS, None, None))
         if replica:
             with contextlib.suppress(httpx.TransportError):  # it has been killed
-                await self.site.wake(self.name, replica)
+                await self.sleepers.wake(self.name, replica)
         return job
 
     async def falling_asleep(self):
@@ -77,7 +78,7 @@ class History:
         return await self.insert(after_s=after_s), time.monotonic() + after_s
 
     async def pause(self):
-        await self.site.command(self.name, "pause", "shop", "--for", "2s")
+        await self.sleepers.command(self.name, "pause", "shop", "--for", "2s")
         return await self.insert(), time.monotonic() + 2
 
     async def redrive(self):
@@ -85,56 +86,53 @@ class History:
         due = None
         # It dies once, unless the kill of its replica gives it another attempt, or a stall makes it miss a deadline.
         while await self.final_status() == "dead":
-            await self.site.asleep(self.name)
-            await self.site.command(self.name, "dead", "redrive", "--all", "--yes")
+            await self.sleepers.asleep(self.name)
+            await self.sleepers.command(self.name, "dead", "redrive", "--all", "--yes")
             due = time.monotonic()
         return job, due or time.monotonic()
 
     async def final_status(self) -> str:
         """Waits until the job that has only one attempt is dead or done."""
-        async with asyncio.timeout(PATIENCE_S):
-            while not (found := await run(self.site.dsns[self.name], FINAL_STATUS)):
-                await asyncio.sleep(0.1)
+        found = await eventually(lambda: run(self.sleepers.dsns[self.name], FINAL_STATUS), every_s=0.1)
         return found[0][0]
 
     async def endpoint(self):
-        await self.site.asleep(self.name)
-        url = self.site.receiver.url("/acme")
+        await self.sleepers.asleep(self.name)
+        url = self.sleepers.receiver.url("/acme")
         if self.random.random() < 0.5:
-            await self.site.command(self.name, "endpoint", "add", "acme", url)
+            await self.sleepers.command(self.name, "endpoint", "add", "acme", url)
         else:
-            await run(self.site.dsns[self.name], "SELECT outbox.add_endpoint('acme', %s, '{invoice.sent}')", url)
+            await run(self.sleepers.dsns[self.name], "SELECT outbox.add_endpoint('acme', %s, '{invoice.sent}')", url)
         return await self.insert(tenant="acme"), time.monotonic()
 
     async def kill(self):
         job = await self.insert(hangs=True)
         await eventually(lambda: job.arrivals, f"the request hangs in {self.name}")
         holders = await run(
-            self.site.dsns[self.name], "SELECT locked_by FROM outbox.job WHERE id = %s", job.arrivals[0].sequence
+            self.sleepers.dsns[self.name], "SELECT locked_by FROM outbox.job WHERE id = %s", job.arrivals[0].sequence
         )
         # After a stall, the request has reached its deadline and the job has no holder.
         name = (holders[0][0] or "").rpartition("-")[0] or REPLICAS[0]
-        killed = self.site.replicas.pop(name)
+        killed = self.sleepers.replicas.pop(name)
         killed.signal(signal.SIGKILL)
         await killed.ended()
         self.killed_at = time.monotonic()
-        await self.site.start(name)
+        await self.sleepers.start(name)
         return job, self.killed_at + LEASE_S
 
 
-def inversions(site: Site) -> list[tuple]:
-    """The requests that came before the previous job of their entity was accepted, or after the next one was sent."""
-    lanes = defaultdict(list)
-    for number, job in enumerate(site.jobs):
-        for arrival in job.arrivals:
-            lanes[job.database, arrival.path].append((arrival.started, number))
-    orders = {lane: [number for _, number in sorted(requests)] for lane, requests in lanes.items()}
-    return [(lane, order) for lane, order in orders.items() if order != sorted(order)]
+def requests(sleepers: Sleepers) -> list[oracle.Request]:
+    """All jobs have the same entity key. An endpoint is not told a job's id, so the test's own number stands for it."""
+    return [
+        oracle.Request(number, (job.database, arrival.path), arrival.started)
+        for number, job in enumerate(sleepers.jobs)
+        for arrival in job.arrivals
+    ]
 
 
-async def told(site: Site, several, seed: int) -> list[History]:
+async def told(sleepers: Sleepers, several, seed: int) -> list[History]:
     """Returns the histories of all databases when they have ended, and all their jobs have arrived."""
-    await site.configure(
+    await sleepers.configure(
         several(*NAMES),
         database={"visit_s": VISIT_S, "max_awake": 2, "pool_size": 2},
         replica={"lease_s": LEASE_S, "drain_s": LEASE_S, "termination_grace_s": 20},
@@ -142,31 +140,31 @@ async def told(site: Site, several, seed: int) -> list[History]:
         endpoints={"deadline_s": DEADLINE_S},
     )
     for name in REPLICAS:
-        await site.start(name)
-    histories = [History(site, name, seed) for name in NAMES]
+        await sleepers.start(name)
+    histories = [History(sleepers, name, seed) for name in NAMES]
     async with asyncio.TaskGroup() as group:
         for history in histories:
             group.create_task(history.tell(with_kill=history is histories[0]))
-    await site.asleep()
+    await sleepers.asleep()
     return histories
 
 
 @pytest.mark.parametrize("seed", SEEDS)
-async def test_every_job_arrives_in_order(site, several, seed):
-    await told(site, several, seed)
-    assert inversions(site) == []
+async def test_every_job_arrives_in_order(sleepers, several, seed):
+    await told(sleepers, several, seed)
+    assert oracle.inversions(requests(sleepers)) == []
 
 
 @pytest.mark.timed
 @pytest.mark.parametrize("seed", SEEDS)
-async def test_no_visit_passes_a_job_over(site, several, seed):
+async def test_no_visit_passes_a_job_over(sleepers, several, seed):
     """Visits come at fixed times, so their number limits how long a waking may take."""
-    histories = await told(site, several, seed)
-    assert inversions(site) == []
+    histories = await told(sleepers, several, seed)
+    assert oracle.inversions(requests(sleepers)) == []
     killed_at = histories[0].killed_at
     late = []
     for history in histories:
-        visits = [link for link in site.proxy.of(*site.dbnames(history.name)) if link.is_visit]
+        visits = [link for link in sleepers.proxy.of(*sleepers.dbnames(history.name)) if link.is_visit]
         assert visits
         for story, job, due in history.due:
             arrived = job.accepted[0].started

@@ -17,69 +17,69 @@ AN_HOUR_PASSES = "UPDATE outbox.destination SET failing_since = failing_since - 
 
 
 @pytest.fixture(autouse=True)
-def _slow_receiver(site):
-    usual = site.receiver.answer
+def _slow_receiver(sleepers):
+    usual = sleepers.receiver.answer
 
     async def slowly(arrival):
         await asyncio.sleep(REQUEST_S)
         return await usual(arrival)
 
-    site.receiver.answer = slowly
+    sleepers.receiver.answer = slowly
 
 
-async def fail_once(site, database):
+async def fail_once(sleepers, database):
     """Lets the only attempt of a job fail, and waits until the database sleeps."""
-    before = len(site.receiver.answered)
-    await site.insert(database, failures=1, max_attempts=1)
-    await site.wake(database)
-    await site.receiver.wait_for(before + 1)
-    await site.asleep()
+    before = len(sleepers.receiver.answered)
+    await sleepers.insert(database, failures=1, max_attempts=1)
+    await sleepers.wake(database)
+    await sleepers.receiver.wait_for(before + 1)
+    await sleepers.asleep()
 
 
-async def test_a_failure_just_before_sleep_begins_an_outage(site, dsns):
-    await site.configure(dsns, endpoints=None)
-    await site.start()
+async def test_a_failure_just_before_sleep_begins_an_outage(sleepers, dsns):
+    await sleepers.configure(dsns, endpoints=None)
+    await sleepers.start()
     name = min(dsns)
 
-    await fail_once(site, name)
+    await fail_once(sleepers, name)
 
     assert await run(dsns[name], FAILING) == [(True,)]
 
 
-async def test_a_delivery_just_before_sleep_ends_an_outage(site, dsns):
-    await site.configure(dsns, endpoints=None)
+async def test_a_delivery_just_before_sleep_ends_an_outage(sleepers, dsns):
+    await sleepers.configure(dsns, endpoints=None)
     name = min(dsns)
     await run(dsns[name], "UPDATE outbox.destination SET failing_since = now(), failing_why = 'answered 500'")
-    await site.start()
+    await sleepers.start()
 
-    await site.deliver(name)
-    await site.asleep()
+    await sleepers.deliver(name)
+    await sleepers.asleep()
 
     assert await run(dsns[name], FAILING) == [(False,)]
 
 
 @pytest.mark.long
-async def test_an_outage_that_has_ended_does_not_count_towards_the_pause_of_the_next_one(site, several):
+async def test_an_outage_that_has_ended_does_not_count_towards_the_pause_of_the_next_one(sleepers, several):
     dsns = several("north")
     each_second = {"base_s": 1, "cap_s": 1}
-    await site.configure(
+    await sleepers.configure(
         dsns, {"shop": {"pause_after_s": 600, "retry": each_second}}, database={"sleep_after_s": 1}, endpoints=None
     )
-    await site.start()
+    await sleepers.start()
     name = min(dsns)
-    job = await site.insert(name, failures=1_000, max_attempts=1_000)
-    await site.wake(name)
-    await site.until(name, FAILING)
+    job = await sleepers.insert(name, failures=1_000, max_attempts=1_000)
+    await sleepers.wake(name)
+    await sleepers.until(name, FAILING)
     job.failures = 0
     await job.delivered()
-    await site.asleep()
-    await site.deliver(name)
-    await site.asleep()
+    await sleepers.asleep()
+    await sleepers.deliver(name)
+    await sleepers.asleep()
     await run(dsns[name], AN_HOUR_PASSES)
 
     # These failures take longer than a replica needs to report them.
-    await site.insert(name, failures=4)
-    await site.wake(name)
-    await site.until(name, PAUSED_OR_DONE)
+    await sleepers.insert(name, failures=4)
+    await sleepers.wake(name)
+    await sleepers.until(name, PAUSED_OR_DONE)
 
     assert await run(dsns[name], PAUSED) == [(False,)]

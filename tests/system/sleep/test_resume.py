@@ -11,28 +11,28 @@ from tests.system.sleep.sleepers import NEVER_S
 SLEPT_THROUGH = f"SELECT resumed_at < now() - interval '{ALIVE_S + 1} s' FROM outbox.destination WHERE name = 'shop'"  # noqa: S608
 
 
-async def refuse_for_an_hour(site, database):
+async def refuse_for_an_hour(sleepers, database):
     """Answers a new job with a Retry-After, and waits until all databases sleep. Later jobs would be accepted."""
-    usual, site.receiver.answer = site.receiver.answer, status(503, Retry_After="3600")
-    before = len(site.receiver.arrivals)
-    await site.insert(database)
-    await site.wake(database)
-    await site.receiver.wait_for(before + 1)
-    site.receiver.answer = usual
-    await site.asleep()
+    usual, sleepers.receiver.answer = sleepers.receiver.answer, status(503, Retry_After="3600")
+    before = len(sleepers.receiver.arrivals)
+    await sleepers.insert(database)
+    await sleepers.wake(database)
+    await sleepers.receiver.wait_for(before + 1)
+    sleepers.receiver.answer = usual
+    await sleepers.asleep()
 
 
-async def resume_now(site):
-    await site.command(SINGLE, "resume", "--now", "shop")
+async def resume_now(sleepers):
+    await sleepers.command(SINGLE, "resume", "--now", "shop")
 
 
-async def is_held_back(site, database):
+async def is_held_back(sleepers, database):
     """Whether a new job of `shop` stays unsent during a stay in which one of `other` is delivered."""
-    job = await site.insert(database)
-    other = await site.insert(database, topic="other.sent")
-    await site.wake(database)
+    job = await sleepers.insert(database)
+    other = await sleepers.insert(database, topic="other.sent")
+    await sleepers.wake(database)
     await other.delivered()
-    await site.asleep()
+    await sleepers.asleep()
     return not job.arrivals
 
 
@@ -42,58 +42,58 @@ def other(receiver):
 
 
 @pytest.mark.parametrize("late", [False, pytest.param(True, marks=pytest.mark.long)], ids=["soon", "late"])
-async def test_a_resume_during_sleep_ends_a_retry_after_at_the_next_request(site, dsns, late):
-    await site.configure(dsns, endpoints=None)
-    await site.start_asleep()
+async def test_a_resume_during_sleep_ends_a_retry_after_at_the_next_request(sleepers, dsns, late):
+    await sleepers.configure(dsns, endpoints=None)
+    await sleepers.start_asleep()
     first, last = min(dsns), max(dsns)
-    await refuse_for_an_hour(site, first)
+    await refuse_for_an_hour(sleepers, first)
 
-    await resume_now(site)
+    await resume_now(sleepers)
     if late:
-        await site.until(last, SLEPT_THROUGH)
+        await sleepers.until(last, SLEPT_THROUGH)
 
-    await site.deliver(last)
+    await sleepers.deliver(last)
 
 
 @pytest.mark.long
 @pytest.mark.parametrize(("by", "visit_s"), [("request", NEVER_S), ("visit", 0.5)], ids=["request", "visit"])
-async def test_a_resume_releases_the_job_on_which_a_database_has_fallen_asleep(site, single, other, by, visit_s):
-    await site.configure(single, other, database={"visit_s": visit_s}, endpoints=None)
-    await site.start_asleep()
-    await refuse_for_an_hour(site, SINGLE)
-    assert await is_held_back(site, SINGLE)
+async def test_a_resume_releases_the_job_on_which_a_database_has_fallen_asleep(sleepers, single, other, by, visit_s):
+    await sleepers.configure(single, other, database={"visit_s": visit_s}, endpoints=None)
+    await sleepers.start_asleep()
+    await refuse_for_an_hour(sleepers, SINGLE)
+    assert await is_held_back(sleepers, SINGLE)
 
-    await resume_now(site)
+    await resume_now(sleepers)
     if by == "request":
-        await site.wake(SINGLE)
+        await sleepers.wake(SINGLE)
 
-    await site.jobs[-2].delivered()
+    await sleepers.jobs[-2].delivered()
 
 
 @pytest.mark.long
-async def test_a_resume_ends_no_wait_that_began_after_it(site, several, other):
-    await site.configure(several("north", "south"), other, endpoints=None)
-    await site.start_asleep()
-    await resume_now(site)
+async def test_a_resume_ends_no_wait_that_began_after_it(sleepers, several, other):
+    await sleepers.configure(several("north", "south"), other, endpoints=None)
+    await sleepers.start_asleep()
+    await resume_now(sleepers)
 
-    await refuse_for_an_hour(site, "north")
+    await refuse_for_an_hour(sleepers, "north")
 
     # The replica reads the resume of `south` only now, and that of `north` for the second time.
-    assert [await is_held_back(site, name) for name in ("south", "north")] == [True, True]
+    assert [await is_held_back(sleepers, name) for name in ("south", "north")] == [True, True]
 
 
-async def test_a_reload_to_on_dead_skip_frees_the_entities_of_a_sleeping_database(site, dsns):
-    await site.configure(dsns, endpoints=None)
-    await site.start_asleep()
-    database, usual = min(dsns), site.receiver.answer
-    site.receiver.answer = status(500)
-    await site.insert(database, entity="order", max_attempts=1)
-    behind = await site.insert(database, entity="order")
-    await site.wake(database)
-    await site.until(database, "SELECT count(*) = 1 FROM outbox.job WHERE status = 'dead'")
-    await site.asleep()
-    site.receiver.answer = usual
+async def test_a_reload_to_on_dead_skip_frees_the_entities_of_a_sleeping_database(sleepers, dsns):
+    await sleepers.configure(dsns, endpoints=None)
+    await sleepers.start_asleep()
+    database, usual = min(dsns), sleepers.receiver.answer
+    sleepers.receiver.answer = status(500)
+    await sleepers.insert(database, entity="order", max_attempts=1)
+    behind = await sleepers.insert(database, entity="order")
+    await sleepers.wake(database)
+    await sleepers.until(database, "SELECT count(*) = 1 FROM outbox.job WHERE status = 'dead'")
+    await sleepers.asleep()
+    sleepers.receiver.answer = usual
 
-    site.change("shop", on_dead="skip")
+    sleepers.change("shop", on_dead="skip")
 
     await behind.delivered()

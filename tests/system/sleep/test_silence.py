@@ -7,53 +7,55 @@ import pytest
 
 from relay.model.fleet import HEARTBEAT_S
 from tests.support.configuration import SINGLE
-from tests.system.sleep.sleepers import eventually
+from tests.support.waiting import eventually
 
 PATHS = ("/startupz", "/readyz", "/livez", "/metrics")
 # Longer than the pause between heartbeats, and than five seconds, the default of the idle poll and of maintenance.
 READING_S, PAUSE_S = max(HEARTBEAT_S, 5) + 1, 0.1
 
 
-async def test_a_sleeping_database_gets_nothing_while_health_and_metrics_are_read(site, dsns):
-    await site.configure(dsns)
-    await site.start_asleep()
-    before = site.proxy.traffic()
+async def test_a_sleeping_database_gets_nothing_while_health_and_metrics_are_read(sleepers, dsns):
+    await sleepers.configure(dsns)
+    await sleepers.start_asleep()
+    before = sleepers.proxy.traffic()
     assert min(before) > 0
     until_s = time.monotonic() + READING_S
     while time.monotonic() < until_s:
-        assert [(await site.get(path)).status_code for path in PATHS] == [200] * len(PATHS)
+        assert [(await sleepers.get(path)).status_code for path in PATHS] == [200] * len(PATHS)
         await asyncio.sleep(PAUSE_S)
-    assert site.proxy.traffic() == before
-    assert site.complaints() == []
+    assert sleepers.proxy.traffic() == before
+    assert sleepers.complaints() == []
 
 
 @pytest.mark.long
-async def test_a_database_that_wakes_leaves_the_others_asleep(site, several):
-    await site.configure(several("north", "south", "west"))
-    await site.start_asleep()
-    others = site.dbnames("south", "west")
-    before = site.proxy.traffic(*others)
-    job = await site.insert("north")
-    await site.wake("north")
+async def test_a_database_that_wakes_leaves_the_others_asleep(sleepers, several):
+    await sleepers.configure(several("north", "south", "west"))
+    await sleepers.start_asleep()
+    others = sleepers.dbnames("south", "west")
+    before = sleepers.proxy.traffic(*others)
+    job = await sleepers.insert("north")
+    await sleepers.wake("north")
     await job.delivered()
-    assert (await site.get("/metrics")).status_code == 200
-    await site.asleep()
-    assert site.proxy.traffic(*others) == before
+    assert (await sleepers.get("/metrics")).status_code == 200
+    await sleepers.asleep()
+    assert sleepers.proxy.traffic(*others) == before
 
 
-async def test_an_idle_database_gets_only_visits_of_one_round_trip(site, single):
-    await site.configure(single, database={"visit_s": 0.3})
-    await site.start_asleep()
+async def test_an_idle_database_gets_only_visits_of_one_round_trip(sleepers, single):
+    await sleepers.configure(single, database={"visit_s": 0.3})
+    await sleepers.start_asleep()
     # The first visit after a delivery may wake the database to renew its gauges.
-    await eventually(lambda: [link.is_visit for link in site.proxy.links[-2:]] == [True] * 2, "two visits in a row")
-    first = len(site.proxy.links)
-    await eventually(lambda: len(site.proxy.links) > first + 5, "five more connections have come")
-    assert [(link.is_visit, link.round_trips) for link in site.proxy.links[first : first + 5]] == [(True, 1)] * 5
+    await eventually(lambda: [link.is_visit for link in sleepers.proxy.links[-2:]] == [True] * 2, "two visits in a row")
+    first = len(sleepers.proxy.links)
+    await eventually(lambda: len(sleepers.proxy.links) > first + 5, "five more connections have come")
+    assert [(link.is_visit, link.round_trips) for link in sleepers.proxy.links[first : first + 5]] == [(True, 1)] * 5
 
 
-async def test_a_database_in_which_nothing_changes_is_not_asked_for_its_work_again(site, single):
-    await site.configure(single, database={"visit_s": 0.3})
-    await site.start_asleep()
-    assert not site.proxy.links[0].is_short_visit
-    await eventually(lambda: all(link.is_short_visit for link in site.proxy.links[-3:]), "three short visits in a row")
-    await (await site.insert(SINGLE)).delivered()
+async def test_a_database_in_which_nothing_changes_is_not_asked_for_its_work_again(sleepers, single):
+    await sleepers.configure(single, database={"visit_s": 0.3})
+    await sleepers.start_asleep()
+    assert not sleepers.proxy.links[0].is_short_visit
+    await eventually(
+        lambda: all(link.is_short_visit for link in sleepers.proxy.links[-3:]), "three short visits in a row"
+    )
+    await (await sleepers.insert(SINGLE)).delivered()

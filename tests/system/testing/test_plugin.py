@@ -1,9 +1,6 @@
 """The pytest plugin `relay.testing`, and its page."""
 
 import asyncio
-import os
-import subprocess
-import sys
 from collections.abc import Iterator
 from pathlib import Path
 from typing import TYPE_CHECKING
@@ -14,8 +11,10 @@ from psycopg.conninfo import conninfo_to_dict
 
 import outbox_receiver
 from relay.database.schema.migrate import migrate
-from tests.support.pages import ROOT, blocks, snippet
+from tests.support.pages import blocks, snippet
 from tests.support.postgres import Postgres
+from tests.support.waiting import eventually_sync
+from tests.system.testing.application import run_pytest
 
 if TYPE_CHECKING:
     from relay.testing import Outbox
@@ -134,15 +133,6 @@ def next_test(outbox: "Outbox") -> None:
     """Do what the fixture does between two tests."""
     outbox.end()
     outbox.begin()
-
-
-def run_pytest(folder: Path, *arguments: str, **variables: str) -> str:
-    """Run the tests of an application; return all that pytest prints."""
-    folders = (ROOT, ROOT / "producers/python", ROOT / "receivers/python", folder)
-    argv = [sys.executable, "-m", "pytest", "-q", "-p", "no:cacheprovider", *arguments]
-    environment = {"PATH": os.environ["PATH"], "PYTHONPATH": ":".join(map(str, folders)), **variables}
-    done = subprocess.run(argv, cwd=folder, capture_output=True, text=True, check=False, env=environment)
-    return done.stderr + done.stdout
 
 
 def test_the_code_of_the_page_passes(new_database: str, tmp_path: Path) -> None:
@@ -264,8 +254,7 @@ def test_a_410_does_not_pause_the_next_test(outbox: "Outbox", application: psyco
     outbox.fail_next(410)
     application.execute(INSERT)
     outbox.timeout_s = 0.1
-    while not application.execute("SELECT FROM outbox.destination WHERE paused_at IS NOT NULL").fetchall():
-        pass
+    eventually_sync(lambda: application.execute("SELECT FROM outbox.destination WHERE paused_at IS NOT NULL").rowcount)
     with pytest.raises(pytest.fail.Exception, match="is pending: 410 Gone"):
         outbox.nothing_waits()
     next_test(outbox)
@@ -326,8 +315,8 @@ def test_a_job_that_waits_is_named_and_leaves_nothing_behind(outbox: "Outbox", o
     outbox.fail_next(422, times=2)
     with psycopg.connect(outbox_dsn, autocommit=True) as connection:
         connection.execute(INSERT)
-        while connection.execute("SELECT status FROM outbox.job ORDER BY id DESC LIMIT 1").fetchone() != ("dead",):
-            pass
+        newest = "SELECT status FROM outbox.job ORDER BY id DESC LIMIT 1"
+        eventually_sync(lambda: connection.execute(newest).fetchone() == ("dead",))
         outbox.timeout_s = 0.1
         with pytest.raises(pytest.fail.Exception, match=r"\(order.paid\) for test is dead: 422 Unprocessable"):
             outbox.nothing_waits()

@@ -1,0 +1,46 @@
+"""A sender whose destination gets its tokens from an identity provider."""
+
+from dataclasses import dataclass, field
+
+from relay.http.sender import Sender
+from relay.model.delivery import Answer, ErrorClass, Result
+from relay.model.destination import Destination, OAuth2
+from tests.support.receiver import Receiver
+from tests.system.credentials.provider import ID, SECRET, Provider
+
+HEADERS = [("Relay-Attempt", "1"), ("Authorization", "")]
+
+
+@dataclass
+class Setting:
+    """`send` delivers once to the receiver, with the settings of the destination that the test gives."""
+
+    sender: Sender
+    identity: Receiver
+    receiver: Receiver
+    provider: Provider
+    oauth2: dict[str, str] = field(default_factory=dict)
+
+    def destination(self, **settings: object) -> Destination:
+        """Return a destination whose tokens come from the provider."""
+        keys = {"token_url": self.identity.url("/token"), "client_id": ID, "client_secret": SECRET, **self.oauth2}
+        client = OAuth2(**keys)  # type: ignore[arg-type]
+        url, headers = self.receiver.url(), (("Authorization", ""),)
+        settings = {"deadline_s": 60, "connect_timeout_s": 60, **settings}
+        return Destination("shop", url, headers=headers, auth=client, **settings)  # type: ignore[arg-type]
+
+    async def send(self, **settings: object) -> Result:
+        """Deliver once."""
+        return await self.sender.send(self.destination(**settings), HEADERS, b"{}")
+
+
+DELIVERED = 204
+
+
+def outcome(result: Result) -> int | str:
+    """The status, or why there is no response, without the provider's address."""
+    if isinstance(result, Answer):
+        return result.status
+    assert result.error_class is ErrorClass.TOKEN
+    assert result.detail.startswith("no access token from 127.0.0.1:")
+    return result.detail.partition(": ")[2]

@@ -1,0 +1,17 @@
+"""An application's tests, which use the plugin."""
+
+import os
+import subprocess
+import sys
+from pathlib import Path
+
+from tests.support.pages import ROOT
+
+
+def run_pytest(folder: Path, *arguments: str, **variables: str) -> str:
+    """Run the tests of an application; return all that pytest prints."""
+    folders = (ROOT, ROOT / "producers/python", ROOT / "receivers/python", folder)
+    argv = [sys.executable, "-m", "pytest", "-q", "-p", "no:cacheprovider", *arguments]
+    environment = {"PATH": os.environ["PATH"], "PYTHONPATH": ":".join(map(str, folders)), **variables}
+    done = subprocess.run(argv, cwd=folder, capture_output=True, text=True, check=False, env=environment)
+    return done.stderr + done.stdout
