@@ -26,6 +26,7 @@ SUITE = (
     "tests/integration/replay",
     "tests/integration/databases",
     "tests/integration/maintenance",
+    "tests/promises/test_5_byte_for_byte.py",
     "tests/system/runtime/test_delivery.py",
     "tests/unit/http/test_authorities.py",
 )

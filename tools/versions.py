@@ -23,6 +23,7 @@ SUITE = (
     "integration/database",
     "integration/telemetry",
     "integration/web",
+    "promises",
     "system/credentials",
     "system/runtime",
 )
@@ -35,6 +36,7 @@ QUICK = (
     "integration/database",
     "integration/telemetry/traces",
     "integration/web",
+    "promises/test_5_byte_for_byte.py",
     "system/credentials",
     "system/runtime/test_delivery.py",
     "system/runtime/test_outage.py",

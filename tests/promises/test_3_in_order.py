@@ -7,6 +7,7 @@ import asyncio
 import random
 from collections import Counter
 
+import pytest
 from aiohttp import web
 from psycopg import AsyncConnection
 
@@ -17,7 +18,7 @@ from tests.support.engine.lane import deliver
 from tests.support.engine.store import Store
 from tests.support.modes import Mode, modes
 from tests.support.receiver import Arrival, Receiver
-from tests.support.table import value
+from tests.support.table import Connection, value
 
 JOBS, ENTITIES, SLOTS = 480, 24, 8
 ENQUEUE = "SELECT outbox.enqueue_ordered('t', 'e', '{}', 'a')"
@@ -52,12 +53,17 @@ async def test_two_replicas_keep_each_entity_in_order_through_retries(mode: Mode
 
 
 @modes("single", "endpoint")
-async def test_many_more_receivers_than_slots_each_get_their_own_jobs_in_order(mode: Mode, receiver: Receiver) -> None:
+@pytest.mark.parametrize("notify", [True, False], ids=["notify", "poll"])
+async def test_many_more_receivers_than_slots_each_get_their_own_jobs_in_order(
+    mode: Mode, connection: Connection, receiver: Receiver, *, notify: bool
+) -> None:
     names = [f"shop-{number}" for number in range(60)]
-    await mode.configure(*names, groups={"replica": {"connection_budget": SLOTS}})
-    paths = {job: f"/{name}" for name in names for job in await mode.insert(name, 6, entities=2)}
-
+    await mode.configure(*names, groups={"replica": {"connection_budget": SLOTS, "notify": notify}})
     await mode.start()
+
+    async with connection.transaction():
+        paths = {job: f"/{name}" for name in names for job in await mode.insert(name, 6, entities=2)}
+    await mode.go_on()
     await mode.delivered()
 
     assert oracle.faults(oracle.seen(receiver.arrivals), paths) == []
