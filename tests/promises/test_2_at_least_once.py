@@ -14,7 +14,8 @@ from tests.support.modes import Mode, modes
 from tests.support.receiver import Arrival, Receiver, accept
 from tests.support.table import Connection, rows
 
-SLOTS = 8
+# An endpoint gets no more requests at once before it has answered.
+SLOTS = 4
 
 
 @modes("single", "endpoint", "run")

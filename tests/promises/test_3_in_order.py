@@ -20,23 +20,25 @@ from tests.support.modes import Mode, modes
 from tests.support.receiver import Arrival, Receiver
 from tests.support.table import Connection, value
 
-JOBS, ENTITIES, SLOTS = 480, 24, 8
+JOBS, ENTITIES = 480, 24
 ENQUEUE = "SELECT outbox.enqueue_ordered('t', 'e', '{}', 'a')"
 
 
 @modes("single", "endpoint", "several", "run")
 async def test_two_replicas_keep_each_entity_in_order_through_retries(mode: Mode, receiver: Receiver) -> None:
     rng = random.Random(7)
+    # An endpoint gets only four requests at once before it has answered.
+    slots = 4 if mode.name == "endpoint" else 8
 
     async def sometimes_fail(arrival: Arrival) -> web.StreamResponse:
         # One replica cannot fill the slots of two, so both take part, however late one of them claims.
-        await receiver.wait_arrived(2 * SLOTS)
+        await receiver.wait_arrived(2 * slots)
         # The receiver takes some time.
         await asyncio.sleep(rng.uniform(0, 0.01))
         fails = arrival.sequence % 9 == 0 and arrival.headers["Relay-Attempt"] == "1"
         return web.Response(status=500 if fails else 204)
 
-    await mode.configure("shop", max_in_flight=SLOTS)
+    await mode.configure("shop", max_in_flight=slots)
     receiver.answer = sometimes_fail
     # The databases have the same ids and entity keys.
     for database in mode.connections:
@@ -58,7 +60,7 @@ async def test_many_more_receivers_than_slots_each_get_their_own_jobs_in_order(
     mode: Mode, connection: Connection, receiver: Receiver, *, notify: bool
 ) -> None:
     names = [f"shop-{number}" for number in range(60)]
-    await mode.configure(*names, groups={"replica": {"connection_budget": SLOTS, "notify": notify}})
+    await mode.configure(*names, groups={"replica": {"connection_budget": 8, "notify": notify}})
     await mode.start()
 
     async with connection.transaction():

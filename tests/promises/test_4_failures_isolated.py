@@ -119,7 +119,8 @@ async def test_an_entity_that_waits_for_a_retry_blocks_no_other(
     assert [each.sequence for each in receiver.arrivals] == [refused, *others]
 
 
-@modes("single")
+# An endpoint gets only four requests at once before it has answered.
+@modes("single", without=["endpoint"])
 async def test_different_entities_and_unordered_jobs_run_in_parallel(mode: Mode, receiver: Receiver) -> None:
     await mode.configure("shop", max_in_flight=32)
     receiver.answer = hold = Hold()

@@ -21,19 +21,19 @@ NO_TRANSACTION = (
 
 
 @pytest.fixture(autouse=True)
-async def _slow_and_quick(mode: Mode, receiver: Receiver) -> AsyncIterator[None]:
-    """The requests to `slow` stay open. No timeout ends them, or a transaction, while a test waits."""
+async def _receivers(mode: Mode, receiver: Receiver) -> AsyncIterator[None]:
+    """Only `quick` answers. No timeout ends a request, or a transaction, while a test waits."""
     database = {"pool_size": POOL_SIZE, "statement_timeout_s": PATIENCE_S + 10}
-    await mode.configure("slow", "quick", deadline_s=PATIENCE_S + 10, groups={"database": database})
-    receiver.answer = hold = Hold(lambda arrival: arrival.path == "/slow")
+    await mode.configure("unordered", "ordered", "quick", deadline_s=PATIENCE_S + 10, groups={"database": database})
+    receiver.answer = hold = Hold(lambda arrival: arrival.path != "/quick")
     yield
     hold.release()
 
 
 async def open_requests(mode: Mode, count: int) -> None:
     """Starts a replica, and waits until it has so many open requests. Half of their jobs have an entity key."""
-    await mode.insert("slow", count // 2)
-    await mode.insert("slow", count // 2, entities=count)
+    await mode.insert("unordered", count // 2)
+    await mode.insert("ordered", count // 2, entities=count)
     await mode.start()
     await mode.receiver.wait_arrived(count)
 
