@@ -3,15 +3,15 @@
 import asyncio
 import contextlib
 import signal
-import socket
 import sys
 import time
 from collections.abc import Iterator
 
 from relay.local.sandbox import Sandbox, last_lines
-from tests.support.ports import free_port
+from tests.support.ports import accepts, free_port
 from tests.support.program import environment_with
 from tests.support.proxies.tcp import TcpProxy
+from tests.support.waiting import eventually_sync
 
 # So many reads can be under way in one direction. Then the sender has to wait, as with a full window of TCP.
 _WINDOW = 256
@@ -61,17 +61,11 @@ def distant(sandbox: Sandbox, to: int, round_trip_ms: float) -> Iterator[int]:
     argv = [sys.executable, "-m", __name__, str(to), str(port), str(round_trip_ms)]
     proxy = sandbox.start(argv, log=log, env=environment_with())
     try:
-        while not _listens(port):
-            assert proxy.poll() is None, last_lines(log)
-            time.sleep(0.05)
+        eventually_sync(lambda: accepts(port) or proxy.poll() is not None, "the proxy")
+        assert proxy.poll() is None, last_lines(log)
         yield port
     finally:
         sandbox.stop(proxy, signal.SIGKILL, then=signal.SIGKILL)
-
-
-def _listens(port: int) -> bool:
-    with socket.socket() as probe:
-        return probe.connect_ex(("127.0.0.1", port)) == 0
 
 
 async def _serve(to: str, port: str, round_trip_ms: str) -> None:

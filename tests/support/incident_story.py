@@ -21,6 +21,7 @@ from tests.support.ports import free_port
 from tests.support.sink import ANSWER, Sink, listening
 from tests.support.table import Connection
 from tests.support.telemetry.scrape import Web
+from tests.support.waiting import eventually
 from tests.support.web.dashboard import TOKENS, log_in, site, site_of
 
 _ANSWER_S = 0.05
@@ -66,9 +67,11 @@ class Incident:
 
     async def _poll(self, enough: Callable[[dict[str, Any]], object]) -> None:
         """Polls the status of billing, since nothing signals a new count."""
-        async with asyncio.timeout(self.patience_s):
-            while not enough(billing_in(await self.api("/status"))):
-                await asyncio.sleep(self.patience_s / 200)
+
+        async def is_enough() -> object:
+            return enough(billing_in(await self.api("/status")))
+
+        await eventually(is_enough, within_s=self.patience_s, every_s=self.patience_s / 200)
 
     async def then(self, at: datetime) -> tuple[int, float]:
         [(jobs, late_s)] = await (await self.connection.execute(_THEN, {"at": at})).fetchall()

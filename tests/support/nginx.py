@@ -1,11 +1,11 @@
 """A real nginx (Debian: apt-get install nginx-light)."""
 
-import asyncio
 import contextlib
 
 from relay.local.sandbox import Sandbox, last_lines
 from tests.support import outside
 from tests.support.ports import free_port
+from tests.support.waiting import eventually
 
 _NGINX = """
 daemon off;
@@ -41,7 +41,6 @@ async def nginx(folder, location, http="", certificate=None):
     with Sandbox() as sandbox:
         process = sandbox.start(argv, log=folder / "nginx.log")
         # nginx writes this file once it listens.
-        while not (folder / "nginx.pid").exists():
-            assert process.poll() is None, last_lines(folder / "nginx.log")
-            await asyncio.sleep(0.01)
+        await eventually(lambda: (folder / "nginx.pid").exists() or process.poll() is not None, "nginx")
+        assert process.poll() is None, last_lines(folder / "nginx.log")
         yield f"{'https' if certificate else 'http'}://127.0.0.1:{port}"

@@ -9,6 +9,8 @@ import socket
 import tempfile
 from pathlib import Path
 
+from tests.support.waiting import eventually
+
 # The kernel gives ports from 32768 on to outgoing connections and to servers that ask for any, and Kubernetes takes
 # those from 30000 on. So nobody takes a port of this range between the moment it is chosen and the server's start.
 PORTS = range(20_000, 30_000)
@@ -30,15 +32,15 @@ def free_port() -> int:
     raise OSError(f"no port from {PORTS[0]} to {PORTS[-1]} is free")
 
 
+def accepts(port: int) -> bool:
+    """Whether a server accepts connections at this port of 127.0.0.1."""
+    with socket.socket() as probe:
+        return probe.connect_ex(("127.0.0.1", port)) == 0
+
+
 async def listens(port: int) -> None:
-    """Returns when a server accepts connections at this port of 127.0.0.1. Raises TimeoutError after a minute."""
-    async with asyncio.timeout(60):
-        while True:
-            with contextlib.suppress(ConnectionRefusedError):
-                _, writer = await asyncio.open_connection("127.0.0.1", port)
-                writer.close()
-                return
-            await asyncio.sleep(0.05)
+    """Waits until a server accepts connections at this port of 127.0.0.1."""
+    await eventually(lambda: asyncio.to_thread(accepts, port), f"a server at port {port}", every_s=0.05)
 
 
 def _is_free(port: int) -> bool:

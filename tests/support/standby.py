@@ -2,7 +2,6 @@
 
 import asyncio
 import os
-import time
 from collections.abc import Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass
@@ -14,6 +13,7 @@ from tests.support.distance import distant
 from tests.support.majors import binaries
 from tests.support.postgres import Postgres
 from tests.support.surroundings import MAJOR, OPTIONS
+from tests.support.waiting import eventually_sync
 
 _STREAMING = "SELECT count(*) FROM pg_stat_replication WHERE state = 'streaming' AND sync_state = %s"
 
@@ -55,8 +55,7 @@ class Pair:
             connection.execute("ALTER SYSTEM SET primary_conninfo = ''")
             connection.execute("SELECT pg_reload_conf()")
         with psycopg.connect(self.primary.dsn(), autocommit=True) as connection:
-            while connection.execute("SELECT count(*) FROM pg_stat_replication").fetchone() != (0,):
-                pass
+            eventually_sync(lambda: not connection.execute("SELECT FROM pg_stat_replication").fetchall())
 
 
 @contextmanager
@@ -93,11 +92,8 @@ def _make_synchronous(connection: psycopg.Connection) -> None:
 
 
 def _await_streaming(primary: Postgres, state: str) -> None:
-    give_up_s = time.monotonic() + 60
     with psycopg.connect(primary.dsn(), autocommit=True) as connection:
-        while connection.execute(_STREAMING, (state,)).fetchone() != (1,):
-            assert time.monotonic() < give_up_s, "the standby does not follow its primary"
-            time.sleep(0.01)
+        eventually_sync(lambda: connection.execute(_STREAMING, (state,)).fetchone() == (1,), "the standby to follow")
 
 
 def _copy(port: int, standby: Postgres, sandbox: Sandbox) -> None:

@@ -1,11 +1,13 @@
 """Stops PostgreSQL's WAL writer, so that a crash loses the commits that did not wait for the disk."""
 
-import asyncio
 import os
 import signal
+from functools import partial
 from pathlib import Path
 
 from psycopg import AsyncConnection
+
+from tests.support.waiting import eventually
 
 _WRITER = b"""
 SELECT pid, wait_event IS NOT DISTINCT FROM 'WalWriterMain' FROM pg_stat_activity WHERE backend_type = 'walwriter'
@@ -20,8 +22,7 @@ async def stop_wal_writer(connection: AsyncConnection) -> int:
     while True:
         [(pid, _)] = await (await connection.execute(_WRITER)).fetchall()
         os.kill(pid, signal.SIGSTOP)
-        while not _is_stopped(pid):
-            await asyncio.sleep(0.001)
+        await eventually(partial(_is_stopped, pid), "the WAL writer to stop", every_s=0.001)
         [(_, rests)] = await (await connection.execute(_WRITER)).fetchall()
         if rests:
             return pid

@@ -1,7 +1,6 @@
 """An installation with jobs in every state, on which commands and requests have something to show in every key."""
 
 import asyncio
-import contextlib
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 from pathlib import Path
@@ -13,7 +12,7 @@ from tests.support.installation import Installation
 from tests.support.ports import free_port
 from tests.support.receiver import Arrival, Receiver
 from tests.support.table import Connection, rows
-from tests.support.waiting import PATIENCE_S, eventually
+from tests.support.waiting import eventually
 from tools.surfaces.sql import TRACE, insert
 
 TOKENS = {"admin": "the-token-of-an-administrator", "viewer": "the-token-of-a-mere-viewer"}
@@ -118,10 +117,10 @@ class Outbox:
         async def nothing_left() -> bool:
             return not await rows(self.connection, query, *parameters)
 
-        with contextlib.suppress(TimeoutError):
-            await eventually(nothing_left, within_s=PATIENCE_S)
-            return
-        raise AssertionError(f"waited in vain for {await rows(self.connection, query, *parameters)}")
+        try:
+            await eventually(nothing_left)
+        except TimeoutError:
+            raise AssertionError(f"waited in vain for {await rows(self.connection, query, *parameters)}") from None
 
     async def _answer(self, arrival: Arrival) -> web.Response:
         if arrival.body == b'"hang"':

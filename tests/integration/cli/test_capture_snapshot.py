@@ -255,8 +255,7 @@ class TestSteps:
         with shop.admin.transaction():
             shop.admin.execute("UPDATE app.orders SET v = -v WHERE id > 1")
             stepping = asyncio.ensure_future(asyncio.to_thread(step, shop, 12))
-            while not one(shop.writer, "SELECT pg_blocking_pids(%s)", pid) and not stepping.done():
-                await asyncio.sleep(0)
+            await eventually(lambda: one(shop.writer, "SELECT pg_blocking_pids(%s)", pid) or stepping.done(), every_s=0)
         await stepping
         finish(shop)
         assert [each["row"]["v"] for each in shop.payloads() if each["op"] == "snapshot"] == [1, -2, -3, -4] * 3

@@ -3,6 +3,7 @@
 import asyncio
 from collections import Counter
 from collections.abc import AsyncIterator
+from dataclasses import replace
 from pathlib import Path
 
 import pytest_asyncio
@@ -13,6 +14,7 @@ from relay.local.sandbox import Sandbox
 from relay.operator.bulk.dead_letters import DeadLetters
 from relay.operator.jobs.selection import Selection
 from tests.integration.cli.jobs import Insert
+from tests.support import oracle
 from tests.support.installation import Installation
 from tests.support.receiver import Arrival, Receiver
 from tests.support.table import Connection, rows
@@ -106,11 +108,10 @@ async def test_concurrent_redrives_and_discards_keep_lanes_in_order(
     statuses = Counter(row[0] for row in await rows(connection, "SELECT status FROM outbox.job"))
     redriven = await rows(connection, "SELECT job_id, count(*) FROM outbox.operation WHERE verb = 'redrive' GROUP BY 1")
     assert statuses == Counter(done=len(redriven), discarded=48 - len(redriven))
-    for lane in range(4):
-        accepted = [
-            each.sequence for each in receiver.answered if each.status == 204 and jobs.index(each.sequence) % 4 == lane
-        ]
-        assert accepted == sorted(accepted)
+    accepted = [each for each in oracle.seen(receiver.answered) if each.is_accepted]
+    # These redrives are of jobs that hold their lane, so they are not out of turn.
+    assert oracle.inversions(replace(each, is_redrive=False) for each in accepted) == []
+    assert len({each.lane for each in accepted}) == 4
 
 
 async def _finished(connection: Connection) -> bool:

@@ -6,6 +6,7 @@ from relay.database.connection.faults import UNAVAILABLE
 from relay.database.connection.pool import Database
 from relay.database.statements import SQL
 from tests.support.engine.jobs import Jobs
+from tests.support.waiting import eventually
 
 ENDED = "SELECT count(*) = 0 FROM pg_stat_activity WHERE application_name = 'silent'"
 # The short limit applies only to this transaction, so no other has to beat it.
@@ -20,8 +21,7 @@ async def stay_silent(database: Database, jobs: Jobs) -> None:
     async with database.transaction() as transaction:
         [(usual, _)] = await transaction.fetch("shorten", {})
         assert usual == "45s"
-        while not await jobs.value(ENDED):
-            pass
+        await eventually(lambda: jobs.value(ENDED))
         await transaction.fetch("now", {})
 
 

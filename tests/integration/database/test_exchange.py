@@ -9,7 +9,8 @@ from psycopg import errors
 
 from relay.database.connection.exchange import MOST_PREPARED, Exchange
 from relay.database.statements import Parameters
-from tests.support.table import Connection
+from tests.support.table import Connection, rows
+from tests.support.waiting import eventually
 
 DIVIDE = b"SELECT 6 / %(by)s"
 ECHO = b"SELECT %(value)s"
@@ -82,8 +83,7 @@ async def test_cancelling_the_call_cancels_the_statement(exchange: Exchange, con
     [[(pid,)]] = await exchange.run([(b"SELECT pg_backend_pid()", {})])
     call = asyncio.create_task(exchange.run([(b"SELECT pg_sleep(600)", {}), (ECHO, {"value": 1})]))
     sleeps = "SELECT 1 FROM pg_stat_activity WHERE pid = %s AND wait_event = 'PgSleep'"
-    while not await (await connection.execute(sleeps, [pid])).fetchall():
-        pass
+    await eventually(lambda: rows(connection, sleeps, pid))
     call.cancel()
     with pytest.raises(asyncio.CancelledError):
         await call

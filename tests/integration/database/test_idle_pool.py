@@ -7,6 +7,7 @@ import pytest
 from relay.database.connection.pool import Database
 from tests.integration.database.sessions import SESSIONS, SIZE, all_sessions, one_session
 from tests.support.engine.jobs import Jobs
+from tests.support.waiting import eventually
 
 LOOPS = 6
 
@@ -72,8 +73,7 @@ async def test_borrowers_that_are_cancelled_in_line_take_no_connection_with_them
     async with Database(database, name="lent", pool_size=1, prefers_one=True) as pool:
         async with pool.transaction():
             waiters = [asyncio.create_task(one_session(pool)) for _ in range(3)]
-            while pool.pool()["requests_waiting"] < len(waiters):
-                await asyncio.sleep(0)
+            await eventually(lambda: pool.pool()["requests_waiting"] >= len(waiters), every_s=0)
         for waiter in waiters[:2]:
             waiter.cancel()
         assert await waiters[2] == await one_session(pool)
@@ -86,8 +86,7 @@ async def test_a_pool_that_does_not_stay_connected_closes_all_connections_after_
     async with lazy as pool, asyncio.timeout(60):
         for _ in range(2):
             assert len(await all_sessions(pool)) == SIZE
-            while await jobs.value(SESSIONS):
-                pass
+            await eventually(lambda: jobs.value(f"SELECT cardinality(({SESSIONS})) = 0"))
         assert pool.pool()["pool_size"] == 0
 
 

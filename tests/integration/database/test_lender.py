@@ -13,6 +13,8 @@ from relay.database.connection.pool import Database
 from relay.database.statements import SQL
 from tests.integration.database.sessions import SESSIONS, SIZE, all_sessions, one_session
 from tests.support.engine.jobs import Jobs
+from tests.support.table import until
+from tests.support.waiting import eventually
 
 TERMINATE = "SELECT count(pg_terminate_backend(pid, 10000)) FROM pg_stat_activity WHERE application_name = 'lent'"
 
@@ -91,8 +93,7 @@ async def test_a_cancelled_task_still_returns_its_connection(database: str, turn
         lender = Lender(pool, idle_s=60)
         only = await lender.borrow()
         waiter = asyncio.create_task(lender.borrow())
-        while not lender.stats()["requests_waiting"]:
-            await asyncio.sleep(0)
+        await eventually(lambda: lender.stats()["requests_waiting"], every_s=0)
         waiter.cancel()
         for _ in range(turns):
             await asyncio.sleep(0)
@@ -115,8 +116,7 @@ async def test_closing_the_pool_breaks_a_statement_that_waits(database: str, mon
         lender = Lender(pool, idle_s=60)
         lent = await lender.borrow()
         statement = asyncio.create_task(lent.execute("SELECT pg_advisory_xact_lock(1)"))
-        while not await Jobs(locker).value("SELECT pg_blocking_pids(%s)", lent.info.backend_pid):
-            pass
+        await until(locker, "SELECT pg_blocking_pids(%s)", lent.info.backend_pid)
         await pool.close()
         await lender.close()
         with pytest.raises(psycopg.OperationalError):

@@ -15,6 +15,7 @@ from relay.local.sandbox import Sandbox
 from tests.support.databases import connected
 from tests.support.pooler import TWO_SESSIONS, left_behind, pgbouncer
 from tests.support.ports import free_port
+from tests.support.waiting import eventually
 
 pytestmark = pytest.mark.needs("pgbouncer")
 
@@ -22,6 +23,11 @@ pytestmark = pytest.mark.needs("pgbouncer")
 async def judged(dsn: str, timeout_s: float = 30) -> bool | None:
     async with await Connection.connect(login=Login(dsn), autocommit=True, prepare_threshold=None) as connection:
         return await is_shared(connection, dsn, timeout_s)
+
+
+async def has_waiting_client(console) -> bool:
+    """Whether a client of PgBouncer waits for a session."""
+    return "waiting" in {row[3] for row in await (await console.execute("SHOW CLIENTS")).fetchall()}
 
 
 @asynccontextmanager
@@ -88,8 +94,7 @@ async def test_a_listener_that_is_stopped_sends_no_cancel_request(sandbox: Sandb
             await application.execute("SELECT")
             task = asyncio.create_task(notifications.arrive(pooled, migrated, 30))
             # The listener's first statement waits for the only session.
-            while "waiting" not in {row[3] for row in await (await console.execute("SHOW CLIENTS")).fetchall()}:
-                await asyncio.sleep(0)
+            await eventually(lambda: has_waiting_client(console), every_s=0)
             task.cancel()
         await asyncio.wait([task])
     assert "cancel request" not in (sandbox.path / f"pgbouncer-{port}.log").read_text()

@@ -20,6 +20,7 @@ from relay.errors import DatabaseUnavailableError
 from tests.support import clock
 from tests.support import names as resolving
 from tests.support.proxies.silencing import Proxy
+from tests.support.waiting import eventually
 
 names, skip_time = resolving.names, clock.skip_time
 
@@ -169,15 +170,10 @@ def hanging(names, monkeypatch: pytest.MonkeyPatch) -> Iterator[list[str]]:
         each.join(1)
 
 
-async def until_asked(hanging: list[str]) -> None:
-    while not hanging:
-        await asyncio.sleep(0.01)
-
-
 async def test_a_hanging_look_up_takes_one_thread_and_leaves_time_for_the_second_host(database, hanging, skip_time):
     dsn = make_conninfo(database, host="hanging.test,second.test")
     probes = asyncio.gather(*(probe(dsn, timeout_s=LIMIT_S) for _ in range(8)))
-    await until_asked(hanging)
+    await eventually(lambda: hanging)
     skip_time(LIMIT_S / 2)
     assert all(await probes)
     # The process can end while a daemon hangs.
@@ -193,7 +189,7 @@ async def test_a_hanging_look_up_of_the_second_host_does_not_hold_up_the_first(d
 async def test_a_hanging_look_up_does_not_put_off_the_next_attempt(port: socket.socket, hanging, skip_time) -> None:
     login = Login(make_conninfo(dsn_of(port), host="hanging.test,127.0.0.1"))
     attempt = asyncio.create_task(Connection.connect(login=login, timeout_s=LIMIT_S))
-    await until_asked(hanging)
+    await eventually(lambda: hanging)
     skip_time(LIMIT_S)
     async with asyncio.timeout(20):
         with pytest.raises(OperationalError, match=r"hanging.test.*no answer.*127.0.0.1.*Connection refused"):

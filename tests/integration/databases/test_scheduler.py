@@ -18,6 +18,7 @@ from relay.model.destination import Destination
 from relay.model.flow import FlowState, StoredWait
 from relay.model.served import ServedDestinations
 from tests.support.engine.stage import LEASE_S, job
+from tests.support.waiting import eventually
 
 SHOP = Destination("shop", "http://127.0.0.1/", max_in_flight=2)
 
@@ -66,11 +67,6 @@ async def harness(payload_bytes=1 << 30):
             await made.scheduler.dispatcher.drain(name, 0)
 
 
-async def until(condition):
-    while not condition():
-        await asyncio.sleep(0)
-
-
 def jobs(database, *ids, **fields):
     return [replace(job(each), source=database, **fields) for each in ids]
 
@@ -79,9 +75,9 @@ async def test_the_same_id_in_two_databases_is_two_jobs_and_each_outcome_goes_to
     async with harness() as it:
         it.a.accept(jobs("a", 1))
         it.b.accept(jobs("b", 1))
-        await until(lambda: len(it.running) == 2)
+        await eventually(lambda: len(it.running) == 2, every_s=0)
         it.running["b", 1].set()
-        await until(lambda: it.settled)
+        await eventually(lambda: it.settled, every_s=0)
         assert it.settled == [("b", 1, "done")]
 
 
@@ -94,7 +90,7 @@ async def test_the_connection_slots_of_a_claim_that_does_not_return_lapse():
     async with harness() as it:
         it.a.capacity("shop")
         assert it.slots.rule.held == 2
-        await until(lambda: it.slots.rule.held == 0)
+        await eventually(lambda: it.slots.rule.held == 0, every_s=0)
 
 
 async def test_of_claims_at_the_same_time_one_too_many_is_kept_and_the_rest_is_released():
@@ -118,7 +114,7 @@ async def test_the_turn_of_a_database_that_does_not_claim_goes_to_the_next():
     async with harness() as it:
         it.c.accept(jobs("c", 1, 2))
         assert [intake.capacity("shop").jobs for intake in (it.a, it.b)] == [0, 0]
-        await until(lambda: it.running)
+        await eventually(lambda: it.running, every_s=0)
         it.running["c", 1].set()
         assert [await it.woken.get(), await it.woken.get()] == ["a", "b"]
 
@@ -131,7 +127,7 @@ async def test_a_database_that_leaves_takes_only_its_own_jobs_along():
         it.a.stop()
         assert await it.scheduler.dispatcher.drain("a", 0) == 1
         it.scheduler.dispatcher.detach("a")
-        await until(lambda: set(it.running) == {("b", 1), ("b", 2)})
+        await eventually(lambda: set(it.running) == {("b", 1), ("b", 2)}, every_s=0)
         assert it.settled == [("a", 2, "pending"), ("a", 1, "pending")]
 
 

@@ -12,7 +12,7 @@ from relay.errors import RelayError
 from relay.operator.endpoints import changes
 from tests.support.endpoints.rows import URL, added
 from tests.support.schema.rows import connected
-from tests.support.table import value
+from tests.support.table import until, value
 
 ADD = "SELECT outbox.add_endpoint('acme', 'http://127.0.0.1:9/', idempotency_key => 'first')"
 CHANGE = "SELECT outbox.change_endpoint(tenant, name, description => 'held') FROM outbox.endpoint"
@@ -20,9 +20,7 @@ WAITS = "SELECT EXISTS (SELECT FROM pg_locks WHERE NOT granted AND pg_backend_pi
 
 
 async def somebody_waits_for(connection):
-    async with asyncio.timeout(30):
-        while not await value(connection, WAITS):
-            pass
+    await until(connection, WAITS)
 
 
 @pytest.fixture

@@ -1,6 +1,7 @@
 """Concurrent replicas with random outcomes, lost jobs and late results, checked by a log of every status change."""
 
 import asyncio
+import math
 import random
 from collections.abc import AsyncIterator, Awaitable, Callable
 from dataclasses import dataclass, replace
@@ -10,10 +11,12 @@ import pytest
 
 from relay.database.connection.faults import CONFLICTS
 from relay.model.delivery import Job, Settlement
+from tests.support import oracle
 from tests.support.cases import long_except
 from tests.support.engine.jobs import Jobs, claim, dead, done, reclaim, release, retry, settled_ids, webhook
 from tests.support.engine.store import Store
-from tests.support.table import Connection
+from tests.support.table import Connection, rows
+from tests.support.waiting import eventually
 
 LANES = 7
 COUNT = 500
@@ -119,9 +122,8 @@ class Run:
 
     async def taken_back(self, job: Job) -> None:
         """Waits until the sweep has ended this claim, so that its result is late."""
-        mine = "SELECT count(*) FROM outbox.job WHERE id = %s AND claims = %s AND status = 'running'"
-        while await self.jobs.value(mine, job.id, job.claims):
-            await asyncio.sleep(0)
+        ended = "SELECT count(*) = 0 FROM outbox.job WHERE id = %s AND claims = %s AND status = 'running'"
+        await eventually(lambda: self.jobs.value(ended, job.id, job.claims), every_s=0)
 
     async def sweep(self, store: Store) -> None:
         """Reclaims jobs with an expired lease."""
@@ -129,10 +131,21 @@ class Run:
             await reclaim(store, webhook(max_attempts=1000))
 
 
-async def changes(connection: Connection) -> list[tuple[int, str | None, str, str]]:
-    """Returns the log in order."""
-    found = await connection.execute("SELECT id, entity_key, old, new FROM public.change ORDER BY place")
-    return await found.fetchall()
+Change = tuple[int, str | None, str, str]
+
+
+def attempts(changes: list[Change]) -> list[oracle.Request]:
+    """Each time that a job was running, as a request whose times are places in the log."""
+    found: list[oracle.Request] = []
+    latest: dict[int, int] = {}
+    for place, (id_, entity_key, old, new) in enumerate(changes):
+        if old == "running":
+            index = latest.pop(id_)
+            found[index] = replace(found[index], ended_s=place)
+        if new == "running":
+            latest[id_] = len(found)
+            found.append(oracle.Request(id_, entity_key, began_s=place, ended_s=math.inf))
+    return found
 
 
 @pytest.mark.usefixtures("log")
@@ -165,25 +178,17 @@ async def test_concurrent_replicas_finish_every_lane_in_order(
         await asyncio.gather(produce_all(), run.sweep(await replica("sweeper")), *(run.work(store) for store in stores))
 
     assert await jobs.stranded() == []
+    changes = await rows(jobs.connection, "SELECT id, entity_key, old, new FROM public.change ORDER BY place")
     ended: set[int] = set()
-    running: dict[str, int] = {}
-    order: dict[str, list[int]] = {}
-    for id_, entity_key, old, new in await changes(jobs.connection):
+    for id_, _, old, new in changes:
         assert id_ not in ended, f"job {id_} went from {old} to {new} after it had ended"
         if new in FINAL:
             ended.add(id_)
-        if entity_key is None:
-            continue
-        if old == "running":
-            assert running.pop(entity_key) == id_
-        if new == "running":
-            assert entity_key not in running, f"job {id_} started beside {running[entity_key]}"
-            running[entity_key] = id_
-            if id_ not in order.setdefault(entity_key, []):
-                order[entity_key].append(id_)
     assert len(ended) == await jobs.value("SELECT count(*) FROM outbox.job") > COUNT // 2
-    assert len(order) == LANES
+    made = attempts(changes)
+    assert len({each.lane for each in made} - {None}) == LANES
+    assert oracle.overlaps(made) == []
     if producers == 1:
-        assert all(ids == sorted(ids) for ids in order.values())
+        assert oracle.inversions(made) == []
     # Without a late result the run would prove little.
     assert run.late > 0

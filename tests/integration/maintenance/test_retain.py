@@ -16,6 +16,7 @@ from relay.operator.bulk.dead_letters import DeadLetters
 from relay.operator.jobs.selection import Selection
 from tests.support.engine.jobs import LEASE_S, TRACE, Jobs, claim, claim_ids, dead, done, retry, settled_ids
 from tests.support.engine.store import Store
+from tests.support.waiting import eventually
 
 HOUR_S = 3600.0
 
@@ -213,8 +214,11 @@ async def test_retention_does_not_deadlock_with_a_redrive(
         retaining = asyncio.create_task(retain_jobs(store.database, HOUR_S, limit=10))
         pid = redriving.info.backend_pid
         waits = "SELECT count(*) FROM pg_stat_activity WHERE %s = ANY (pg_blocking_pids(pid))"
-        while not retaining.done() and not await jobs.value(waits, pid):
-            await asyncio.sleep(0)
+
+        async def waits_or_is_done() -> bool:
+            return retaining.done() or await jobs.value(waits, pid)
+
+        await eventually(waits_or_is_done, every_s=0)
         outcome = (await asyncio.gather(redriving.execute(lock, [older]), retaining, return_exceptions=True))[0:2]
     deadlocked = [each for each in outcome if isinstance(each, CONFLICTS)]
     if locked == "is waited for":

@@ -1,6 +1,5 @@
 """Helpers that enable endpoints and add them, without a replica."""
 
-import asyncio
 from pathlib import Path
 
 from psycopg import sql
@@ -10,7 +9,7 @@ from relay.database.connection.pool import Database
 from relay.operator.endpoints.catalogue import sync_catalogue
 from tests.support.endpoints.installation import KEY
 from tests.support.schema.rows import insert
-from tests.support.table import Connection, rows, value
+from tests.support.table import Connection, rows, until, value
 
 URL = "https://acme.example/hooks/path-token?query-token"
 SECTION = """
@@ -53,6 +52,4 @@ async def routed(connection: Connection) -> list[tuple[str | None, str | None, s
 
 async def until_blocked(observer: Connection, waiting: Connection) -> None:
     """Returns when a session waits for a lock, of which PostgreSQL sends no signal."""
-    async with asyncio.timeout(60):
-        while not await value(observer, "SELECT pg_blocking_pids(%s)", waiting.info.backend_pid):
-            await asyncio.sleep(0.01)
+    await until(observer, "SELECT pg_blocking_pids(%s)", waiting.info.backend_pid)

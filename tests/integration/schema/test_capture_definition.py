@@ -7,6 +7,7 @@ import pytest
 from psycopg import Error, errors
 
 from tests.support.schema.captured import PARTITIONED, Shop, one
+from tests.support.waiting import eventually_sync
 
 CAPTURE = "SELECT outbox.capture('orders');"
 SKIP = "SELECT outbox.skip_capture('orders');"
@@ -69,8 +70,7 @@ def test_of_two_sessions_that_want_one_topic_only_the_first_gets_it(new_shop: Sh
     shop.owner.execute(f"BEGIN; {CAPTURE}")
     with ThreadPoolExecutor() as pool:
         late = pool.submit(second.execute, f"BEGIN ISOLATION LEVEL {level}; SELECT outbox.capture('sales', 'orders')")
-        while not (late.done() or one(shop.admin, waits)):
-            pass
+        eventually_sync(lambda: late.done() or one(shop.admin, waits))
         shop.owner.execute("COMMIT")
     assert isinstance(late.exception(), error)
     assert one(shop.owner, "SELECT tbl::text FROM outbox.captures()") == "orders"

@@ -5,6 +5,7 @@ import asyncio
 import pytest
 from psycopg import AsyncConnection, errors
 
+from tests.support.table import until
 from tests.support.waiting import PATIENCE_S
 
 ENQUEUE = b"SELECT outbox.enqueue_ordered('order.paid', %s, '{\"n\": 1}', destination => 'billing')"
@@ -16,21 +17,14 @@ async def _enqueue(connection: AsyncConnection, entity_key: str) -> int:
     return int(row[0])
 
 
-async def _is_waiting(connection: AsyncConnection, pid: int) -> bool:
-    query = b"SELECT wait_event_type = 'Lock' AND wait_event = 'advisory' FROM pg_stat_activity WHERE pid = %s"
-    while True:
-        row = await (await connection.execute(query, (pid,))).fetchone()
-        assert row is not None
-        if row[0]:
-            return True
-        await asyncio.sleep(0)
+WAITS = "SELECT wait_event_type = 'Lock' AND wait_event = 'advisory' FROM pg_stat_activity WHERE pid = %s"
 
 
 async def test_ids_of_one_entity_follow_the_order_of_commits(database: str, connection: AsyncConnection) -> None:
     async with await AsyncConnection.connect(database) as first, await AsyncConnection.connect(database) as second:
         earlier = await _enqueue(first, "order-42")
         later = asyncio.ensure_future(_enqueue(second, "order-42"))
-        assert await _is_waiting(connection, second.info.backend_pid)
+        await until(connection, WAITS, second.info.backend_pid)
         between = await _enqueue(connection, "order-43")
         await first.commit()
         assert earlier < between < await later

@@ -34,6 +34,7 @@ from tests.support.postgres import Postgres
 from tests.support.receiver import Arrival, Receiver, status
 from tests.support.table import Connection
 from tests.support.telemetry.scrape import Web
+from tests.support.waiting import eventually
 
 LOOPS = (
     "claim",
@@ -153,18 +154,14 @@ async def test_a_replica_is_alive_if_all_loops_wait_for_the_database(
             running.stall(name)
     await running.web.answers("/readyz", 503, text="loop sample has made no progress")
     stuck = running.loop("claim")
-    async with asyncio.timeout(30):
-        while stuck.stuck_s < 2.5 * STALL_S:
-            await asyncio.sleep(0.05)
+    await eventually(lambda: stuck.stuck_s >= 2.5 * STALL_S, within_s=30)
     assert await running.web.get("/livez") == (200, "ok\n")
 
 
 async def test_a_loop_that_sleeps_as_planned_is_not_stalled(running: Embedded) -> None:
     await running.web.answers("/readyz", 200)
     renew = running.loop("renew")  # sleeps for a third of a lease, 20 s
-    async with asyncio.timeout(30):
-        while renew.succeeded_s > time.monotonic() - 1.5 * STALL_S:
-            await asyncio.sleep(0.05)
+    await eventually(lambda: renew.succeeded_s <= time.monotonic() - 1.5 * STALL_S, within_s=30)
     assert renew.behind_s == 0
     # On a busy machine another loop may be late for a moment. The wait ends before the next renewal.
     assert await running.web.answers("/readyz", 200, timeout_s=15) == "ok\n"

@@ -1,12 +1,12 @@
 """Runs a server of others, which tells nobody when it is ready."""
 
 import contextlib
-import socket
-import time
 from collections.abc import Iterator
 from pathlib import Path
 
 from relay.local.sandbox import Sandbox
+from tests.support.ports import accepts
+from tests.support.waiting import eventually_sync
 
 
 @contextlib.contextmanager
@@ -14,18 +14,11 @@ def listening(sandbox: Sandbox, command: list[str], port: int, log: Path) -> Ite
     """Runs the command, and yields the server's address as soon as it accepts connections."""
     process = sandbox.start(command, log=log)
     try:
-        until_s = time.monotonic() + 90
-        while not _listens(port):
-            assert process.poll() is None, log.read_text()
-            assert time.monotonic() < until_s, log.read_text()
-            time.sleep(0.1)
+        with contextlib.suppress(TimeoutError):
+            eventually_sync(lambda: accepts(port) or process.poll() is not None, within_s=90, every_s=0.1)
+        assert accepts(port), log.read_text()
         yield f"http://127.0.0.1:{port}"
     finally:
         process.kill()
         process.wait()
         sandbox.forget(process)
-
-
-def _listens(port: int) -> bool:
-    with socket.socket() as probe:
-        return probe.connect_ex(("127.0.0.1", port)) == 0

@@ -22,7 +22,7 @@ from tests.support.ports import free_port
 from tests.support.receiver import Receiver
 from tests.support.repository import ROOT
 from tests.support.stand_ins import POD_TOKEN, REGION, AwsStandIn, GoogleStandIn, StandIn
-from tests.support.waiting import PATIENCE_S
+from tests.support.waiting import PATIENCE_S, eventually
 
 ROLES = """
 CREATE ROLE relay LOGIN IN ROLE outbox_relay;
@@ -90,12 +90,6 @@ async def fault(installation: Installation) -> str:
     return sentence
 
 
-async def eventually(condition: Callable[[], object]) -> None:
-    async with asyncio.timeout(PATIENCE_S):
-        while not await asyncio.to_thread(condition):
-            await asyncio.sleep(0.05)
-
-
 @pytest.mark.parametrize("identity", ["aws", "google", "azure"])
 async def test_a_replica_opens_all_its_connections_with_one_call_and_over_tls(
     identity: str, request: pytest.FixtureRequest, relay: Relay, server: CloudDatabase, receiver: Receiver
@@ -105,7 +99,9 @@ async def test_a_replica_opens_all_its_connections_with_one_call_and_over_tls(
     for number in (1, 2):
         server.run(INSERT)
         await receiver.wait_for(number)
-        await eventually(lambda: server.run("SELECT 1 FROM pg_stat_activity WHERE query = 'LISTEN outbox'"))
+        await eventually(
+            lambda: asyncio.to_thread(server.run, "SELECT 1 FROM pg_stat_activity WHERE query = 'LISTEN outbox'")
+        )
         assert server.run(ENCRYPTED) == [(True,)]
         server.end_sessions()
     assert await replica.stop() == 0
@@ -210,7 +206,9 @@ async def test_an_expired_token_has_been_replaced_before_a_connection_needs_one(
     google.fixed, google.lifetime_s = "secret-token-old", 4
     server.run("ALTER ROLE expiring PASSWORD 'secret-token-old' VALID UNTIL 'infinity'")
     replica = await relay("google", google, dsn=server.dsn(user="expiring")).start()
-    await eventually(lambda: server.run("SELECT 1 FROM pg_stat_activity WHERE query = 'LISTEN outbox'"))
+    await eventually(
+        lambda: asyncio.to_thread(server.run, "SELECT 1 FROM pg_stat_activity WHERE query = 'LISTEN outbox'")
+    )
     server.run("ALTER ROLE expiring VALID UNTIL '2000-01-01'")
     with pytest.raises(psycopg.OperationalError, match="password authentication failed"):
         psycopg.connect(server.dsn(user="expiring", password=google.fixed))
@@ -233,10 +231,10 @@ async def test_old_connections_outlast_an_outage_of_the_provider_and_new_ones_wa
     failed = await replica.event("database_token_failed", provider="google")
     assert "Google refused a token with 403" in failed["why"]
     overdue = "SELECT 1 FROM pg_stat_activity WHERE usename = 'relay' AND backend_start < now() - interval '6 s'"
-    await eventually(lambda: server.run(overdue))
+    await eventually(lambda: asyncio.to_thread(server.run, overdue))
     server.run(INSERT)
     await receiver.wait_for(1)
-    await eventually(lambda: server.run("SELECT 1 FROM outbox.job WHERE status = 'done'"))
+    await eventually(lambda: asyncio.to_thread(server.run, "SELECT 1 FROM outbox.job WHERE status = 'done'"))
     server.end_sessions()
     assert "got no token from Google Cloud: Google refused" in (await replica.event("login_refused"))["why"]
     google.answer = None
@@ -303,7 +301,7 @@ async def test_the_list_and_the_visits_of_all_its_databases_share_one_call(
     groups = listing(server, dict.fromkeys(TENANTS, REMOTE), hosts=[REMOTE])
     replica = await relay("azure", azure, groups=groups, sleep_after_s=0.2, visit_s=1).start()
     for name in TENANTS:
-        await eventually(lambda name=name: server.run("SELECT 1 FROM outbox.visit", name))
+        await eventually(lambda name=name: asyncio.to_thread(server.run, "SELECT 1 FROM outbox.visit", name))
     for name in TENANTS:
         server.run(INSERT, name)
     await receiver.wait_for(len(TENANTS))
@@ -329,7 +327,9 @@ async def test_the_portal_logs_in(google: GoogleStandIn, relay: Relay, server: C
     installation.environment["ENDPOINT_KEY"] = KEY
     portal = await installation.spawn("portal", ["portal"])
     await portal.event("portal_started")
-    await eventually(lambda: server.run("SELECT 1 FROM pg_stat_activity WHERE application_name = 'relay portal'"))
+    await eventually(
+        lambda: asyncio.to_thread(server.run, "SELECT 1 FROM pg_stat_activity WHERE application_name = 'relay portal'")
+    )
     assert await portal.stop() == 0
 
 

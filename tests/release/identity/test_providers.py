@@ -12,6 +12,7 @@ from relay.model.delivery import Answer
 from relay.model.destination import AwsIdentity, AzureIdentity, Destination, GoogleIdentity
 from relay.rules.access import token_renewal
 from tests.support.receiver import accept
+from tests.support.waiting import eventually
 
 GOOGLE = GoogleIdentity("https://shop.example")
 TOO_LATE = "no Google ID token: no response before the deadline"
@@ -106,12 +107,14 @@ async def test_a_call_that_never_ends_is_left_behind_a_few_times(send, aws, tmp_
         patch.delenv("AWS_WEB_IDENTITY_TOKEN_FILE")
         try:
             found = [await send(identity) for _ in range(token_renewal.MOST_ABANDONED + 2)]
-            while not started.exists() or len(started.read_text()) < token_renewal.MOST_ABANDONED:
-                await asyncio.sleep(0.02)
+            await eventually(lambda: started.exists() and len(started.read_text()) >= token_renewal.MOST_ABANDONED)
         finally:
             hangs.unlink()
     assert ["have not ended" in each for each in found] == [False] * token_renewal.MOST_ABANDONED + [True] * 2
-    while await send(identity) != 204:
-        await asyncio.sleep(0.02)
+
+    async def is_accepted():
+        return await send(identity) == 204
+
+    await eventually(is_accepted)
     assert len(started.read_text()) == token_renewal.MOST_ABANDONED
     assert aws.issued

@@ -15,6 +15,7 @@ from tests.release.identity.listening import listening
 from tests.support.installation import Installation
 from tests.support.pages import snippet
 from tests.support.table import rows, until, value
+from tests.support.waiting import eventually
 
 PAGE = "docs/produce/bodies.md"
 KEY, KEY_SECRET = "AKIAWRITER0000000000", "secret-of-the-writer"
@@ -66,6 +67,10 @@ async def installation(sandbox, tmp_path, database, connection):
         print(*replica.events[-30:], sep="\n")  # noqa: T201
     await installation.close()
     await connection.execute("DROP TABLE orders; DROP SCHEMA outbox_capture CASCADE")
+
+
+async def is_idle(meilisearch):
+    return not (await meilisearch.get("/tasks?statuses=enqueued,processing")).json()["results"]
 
 
 async def follow_sqs_recipe(installation, url, queue, **groups):
@@ -150,8 +155,7 @@ async def test_a_webhook_gets_the_changes_and_meilisearch_the_rows_that_it_does_
     await connection.execute(WRITE, ["a b", 0])
     await until(connection, DONE)
     # Meilisearch has no signal for the end of its tasks.
-    while (await meilisearch.get("/tasks?statuses=enqueued,processing")).json()["results"]:
-        pass
+    await eventually(lambda: is_idle(meilisearch))
 
     assert (await meilisearch.get("/indexes/orders/documents")).json()["results"] == [{"id": "1", "version": 1}]
     failed = (await meilisearch.get("/tasks?statuses=failed")).json()["results"]

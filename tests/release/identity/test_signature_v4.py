@@ -7,7 +7,6 @@ from botocore.exceptions import ClientError
 from botocore.session import Session
 
 from tests.release.identity.seaweed import READER, WRITER, seaweed
-from tests.support.installation import Installation
 from tests.support.table import rows, until
 
 REGION = "us-east-1"
@@ -44,11 +43,9 @@ def s3(gateway):
 
 
 @pytest.fixture
-async def installation(sandbox, tmp_path, database):
-    installation = Installation(sandbox, tmp_path, database)
+def installation(installation):
     use(installation, *WRITER)
-    yield installation
-    await installation.close()
+    return installation
 
 
 def use(installation, key, secret):

@@ -19,6 +19,7 @@ from relay.local.postgres import find_binaries
 from relay.local.sandbox import Sandbox
 from tests.release.image.store import BASE, IMAGE, Store
 from tests.support.repository import ROOT
+from tests.support.waiting import eventually
 
 pytestmark = pytest.mark.timeout(600)
 
@@ -93,13 +94,17 @@ async def test_compose_up_delivers_and_shows_the_dashboard(compose: Compose, sto
         await asyncio.to_thread(check_health, store)
         await asyncio.sleep(0.5)
     await up
-    async with asyncio.timeout(60), httpx.AsyncClient(base_url="http://127.0.0.1:8080") as browser:
-        while (await asyncio.to_thread(compose, "logs", "receiver")).count("/acme order.paid") < 2:
-            await asyncio.sleep(0.5)
-        while True:
-            with contextlib.suppress(httpx.TransportError):  # this replica may have started after the other one
-                response = await browser.get("/admin/api/v1/status", headers={"Authorization": f"Bearer {TOKEN}"})
-                break
-            await asyncio.sleep(0.5)
+
+    async def has_delivered() -> bool:
+        return (await asyncio.to_thread(compose, "logs", "receiver")).count("/acme order.paid") >= 2
+
+    async def status() -> httpx.Response | None:
+        with contextlib.suppress(httpx.TransportError):  # this replica may have started after the other one
+            return await browser.get("/admin/api/v1/status", headers={"Authorization": f"Bearer {TOKEN}"})
+        return None
+
+    await eventually(has_delivered, every_s=0.5)
+    async with httpx.AsyncClient(base_url="http://127.0.0.1:8080") as browser:
+        response = await eventually(status, every_s=0.5)
     assert response.status_code == 200, response.text
     assert "billing" in response.text

@@ -25,6 +25,7 @@ from tests.release.image.store import BASE, HARDENED, IMAGE, Store
 from tests.support.databases import silent_server
 from tests.support.pages import inline_code, snippet, table, text
 from tests.support.receiver import Arrival, Receiver
+from tests.support.waiting import eventually
 
 pytestmark = pytest.mark.timeout(600)
 
@@ -78,9 +79,11 @@ class Replica:
 
     async def logged(self, event: str) -> None:
         """Waits for an event."""
-        async with asyncio.timeout(60):
-            while not any(each["event"] == event for each in await asyncio.to_thread(self.logs)):
-                await asyncio.sleep(0.1)
+
+        async def is_logged() -> bool:
+            return any(each["event"] == event for each in await asyncio.to_thread(self.logs))
+
+        await eventually(is_logged, event, every_s=0.1)
 
     def namespace(self) -> str:
         """The process namespace of the container, which no other process shares."""

@@ -8,7 +8,7 @@ ruby-activerecord. npm installs the packages for Node. A test fails if its langu
 import os
 import shutil
 import subprocess
-from collections.abc import AsyncIterator, Awaitable, Callable
+from collections.abc import Awaitable, Callable
 from pathlib import Path
 
 import pytest
@@ -32,11 +32,9 @@ Check = Callable[[Program], Awaitable[None]]
 
 
 @pytest.fixture
-async def run(sandbox: Sandbox, tmp_path: Path, database: str, connection: Connection) -> AsyncIterator[Check]:
+def run(sandbox: Sandbox, installation: Installation, connection: Connection) -> Check:
     """Check one program with a replica."""
-    installation = Installation(sandbox, tmp_path, database)
-    yield lambda program: check({"shop": program}, sandbox, installation, connection)
-    await installation.close()
+    return lambda program: check({"shop": program}, sandbox, installation, connection)
 
 
 async def test_express(run: Check, tmp_path: Path) -> None:

@@ -1,6 +1,5 @@
 """A separate PostgreSQL whose crash loses every commit that did not wait for the disk."""
 
-import asyncio
 import contextlib
 import os
 import signal
@@ -14,7 +13,7 @@ from tests.support.majors import binaries
 from tests.support.postgres import Postgres
 from tests.support.surroundings import MAJOR, OPTIONS
 from tests.support.table import Connection, until, value
-from tests.support.waiting import PATIENCE_S
+from tests.support.waiting import eventually
 from tests.support.wal_writer import stop_wal_writer
 
 # Only the tested statements write to the disk or wait for it.
@@ -47,13 +46,13 @@ class CrashingDatabase:
     @contextlib.asynccontextmanager
     async def connect(self) -> AsyncIterator[Connection]:
         """Connects in autocommit as soon as the server accepts connections."""
-        async with asyncio.timeout(PATIENCE_S):
-            while True:
-                with contextlib.suppress(psycopg.OperationalError):
-                    connection = await psycopg.AsyncConnection.connect(self.dsn, autocommit=True)
-                    break
-                await asyncio.sleep(0.02)
-        async with connection:
+
+        async def connected() -> Connection | None:
+            with contextlib.suppress(psycopg.OperationalError):
+                return await psycopg.AsyncConnection.connect(self.dsn, autocommit=True)
+            return None
+
+        async with await eventually(connected) as connection:
             yield connection
 
     async def hold_back(self) -> None:

@@ -8,6 +8,8 @@ from dataclasses import dataclass, field
 
 from prometheus_client.parser import text_string_to_metric_families
 
+from tests.support.waiting import eventually
+
 Labels = frozenset[tuple[str, str]]
 
 
@@ -60,19 +62,25 @@ class Web:
 
     async def scraped(self, enough: Callable[[Scrape], bool], timeout_s: float = 30.0) -> Scrape:
         """Returns the first scrape for which `enough` is true. Raises TimeoutError."""
-        async with asyncio.timeout(timeout_s):
-            while not enough(scrape := await self.scrape()):
-                await asyncio.sleep(0.05)
+
+        async def found() -> list[Scrape]:
+            scrape = await self.scrape()
+            return [scrape] if enough(scrape) else []
+
+        [scrape] = await eventually(found, "a scrape", within_s=timeout_s, every_s=0.05)
         return scrape
 
     async def answers(self, path: str, status: int, *, text: str = "", timeout_s: float = 30.0) -> str:
         """Waits until the response for `path` has this status and contains `text`; returns the whole text."""
         last = (0, "")
+
+        async def is_the_answer() -> bool:
+            nonlocal last
+            last = await self.get(path)
+            return last[0] == status and text in last[1]
+
         try:
-            async with asyncio.timeout(timeout_s):
-                while last[0] != status or text not in last[1]:
-                    await asyncio.sleep(0.02)
-                    last = await self.get(path)
+            await eventually(is_the_answer, within_s=timeout_s)
         except TimeoutError:
             raise AssertionError(f"{path} answered {last} and never {status} with {text!r}") from None
         return last[1]

@@ -21,6 +21,7 @@ from relay.http.sender import Sender
 from relay.model.delivery import Answer
 from relay.model.destination import OAuth2
 from tests.support.receiver import HEADERS, keep_answering, receiving
+from tests.support.waiting import eventually
 from tests.unit.http.resolver import Names, send
 
 PATIENCE_S = 30
@@ -43,9 +44,7 @@ async def test_a_connection_that_the_receiver_closes_no_longer_counts(sender: Se
     async with receiving(keep_answering) as receiver:
         await sender.send(receiver.destination(), HEADERS, b"{}")
         assert len(sender.pool.idle) == 1
-    async with asyncio.timeout(PATIENCE_S):
-        while sender.pool.idle:
-            await asyncio.sleep(0)
+    await eventually(lambda: not sender.pool.idle, every_s=0)
 
 
 @pytest.mark.linux
@@ -105,8 +104,7 @@ async def test_the_last_threads_are_kept_for_names_that_did_not_fail(
     await hang(3)
     with pytest.raises(ShortageError, match="name look-ups"):
         await resolver.resolve("new.test")
-    while "found.test" in resolver._shared:
-        await asyncio.sleep(0)
+    await eventually(lambda: "found.test" not in resolver._shared, every_s=0)
     assert await resolver.resolve("found.test") == ["127.0.0.1"]
     names.released.set()
     await asyncio.gather(*hanging)

@@ -5,7 +5,7 @@ import socket
 import ssl
 import stat
 import threading
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable
 from pathlib import Path
 
 import pytest
@@ -15,6 +15,7 @@ from relay.model.delivery import Answer
 from relay.model.destination import Tls
 from tests.support.authority import Authority
 from tests.support.receiver import HEADERS, OK, UNSENDABLE, Connection, keep_answering, receiving
+from tests.support.waiting import eventually
 from tests.unit.http.closing import CLOSE_S
 
 
@@ -30,12 +31,6 @@ async def cancelled(send: Awaitable[object], reached: asyncio.Event) -> None:
     task.cancel()
     with pytest.raises(asyncio.CancelledError):
         await task
-
-
-async def until(condition: Callable[[], bool]) -> None:
-    async with asyncio.timeout(25):
-        while not condition():
-            await asyncio.sleep(0)
 
 
 @pytest.mark.parametrize(
@@ -130,11 +125,11 @@ async def test_cancel_while_connecting(sender: Sender) -> None:
         async with receiving(keep_answering) as receiver:
             destination = receiver.destination(url=f"http://127.0.0.1:{full.getsockname()[1]}/")
             task = asyncio.create_task(sender.send(destination, HEADERS, b"{}"))
-            await until(lambda: sockets() > before + 3)
+            await eventually(lambda: sockets() > before + 3, within_s=25, every_s=0)
             task.cancel()
             with pytest.raises(asyncio.CancelledError):
                 await task
-    await until(lambda: sockets() <= before)
+    await eventually(lambda: sockets() <= before, within_s=25, every_s=0)
 
 
 async def test_cancel_during_the_tls_handshake(sender: Sender, tmp_path: Path) -> None:

@@ -13,6 +13,7 @@ from relay.model.delivery import Answer, Fault
 from relay.model.destination import Destination, Tls
 from tests.support.authority import Authority
 from tests.support.receiver import HEADERS, OK, Connection, Receiver, keep_answering, receiving
+from tests.support.waiting import eventually
 from tests.unit.http.closing import CLOSE_S
 
 
@@ -47,8 +48,7 @@ async def test_requests_in_flight_finish_before_the_connection_ends(sender: Send
 
     async with receiving(answer) as receiver:
         sending = asyncio.create_task(sender.send(receiver.destination(), HEADERS, b"{}"))
-        while not receiver.connections:
-            await asyncio.sleep(0)
+        await eventually(lambda: receiver.connections, every_s=0)
         sender.configure([])
         assert not receiver.connections[0].lost.is_set()
         answering.set()

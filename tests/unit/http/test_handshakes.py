@@ -27,6 +27,7 @@ from tests.support.authority import Authority
 from tests.support.handshakes import answer_and_close
 from tests.support.receiver import HEADERS, Connection, Handler, keep_answering, receiving
 from tests.support.samples import traced_job
+from tests.support.waiting import eventually
 
 T = TypeVar("T")
 
@@ -83,9 +84,7 @@ def post(sender: Sender, destination: Destination) -> asyncio.Task[Result]:
 
 
 async def in_line(sender: Sender, requests: int) -> None:
-    async with asyncio.timeout(30):
-        while sender.handshakes.waiting < requests:
-            await asyncio.sleep(0)
+    await eventually(lambda: sender.handshakes.waiting >= requests, within_s=30, every_s=0)
 
 
 async def after_a_wait(sender: Sender, request: Awaitable[T], skip_time: Callable) -> T:

@@ -13,6 +13,7 @@ from relay.model.delivery import Answer, ErrorClass, Fault
 from relay.model.destination import Destination
 from tests.support.ports import one_port, port_of
 from tests.support.receiver import HEADERS, Connection, Handler, keep_answering, receiving, serving
+from tests.support.waiting import eventually
 from tests.unit.http.resolver import Names, send
 
 
@@ -42,8 +43,7 @@ async def test_names_that_hang_delay_neither_others_nor_the_exit(sender: Sender,
             asyncio.create_task(send(sender, receiver, f"hangs.{n}.test", deadline_s=60.0, connect_timeout_s=60.0))
             for n in range(100)
         ]
-        while len(names.asked) < 100:
-            await asyncio.sleep(0)
+        await eventually(lambda: len(names.asked) >= 100, every_s=0)
         assert isinstance(await send(sender, receiver, "good.test"), Answer)
         looking = [thread for thread in threading.enumerate() if thread.name == "dns"]
         assert len(looking) >= 100
@@ -66,8 +66,7 @@ async def test_a_look_up_that_fails_after_the_timeout_logs_nothing(
     async with receiving(keep_answering) as receiver:
         await send(sender, receiver, "hangs.0.test", connect_timeout_s=0.1)
         names.released.set()
-        while sender._resolver._running:
-            await asyncio.sleep(0)
+        await eventually(lambda: not sender._resolver._running, every_s=0)
         await asyncio.sleep(0)
     gc.collect()
     assert [record.message for record in caplog.records if record.name == "asyncio"] == []

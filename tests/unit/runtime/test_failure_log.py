@@ -1,6 +1,5 @@
 """Which failures get a line in the log."""
 
-import asyncio
 import logging
 
 import pytest
@@ -9,6 +8,7 @@ from relay.model.delivery import ErrorClass, Failure, Job, Settlement
 from relay.operator.direct_delivery import unstored_job
 from relay.runtime.failure_log import FailureLog
 from tests.support.logged import records
+from tests.support.waiting import eventually
 
 FAILURE = Failure(ErrorClass.STATUS, "401 Unauthorized", 0.01)
 
@@ -35,9 +35,7 @@ def events(caplog):
 
 
 async def logged(caplog, lines):
-    async with asyncio.timeout(60):
-        while len(records(caplog)) < lines:
-            await asyncio.sleep(0.001)
+    await eventually(lambda: len(records(caplog)) >= lines)
 
 
 async def test_failures_among_deliveries_get_no_line(caplog):

@@ -13,6 +13,7 @@ from relay.model.delivery import AttemptResult, Job, Settlement
 from relay.model.destination import Destination
 from relay.model.served import ServedDestinations
 from tests.support.engine.stage import LEASE_S
+from tests.support.waiting import eventually
 
 SHOP = Destination("shop", "http://127.0.0.1/", max_in_flight=3)
 
@@ -62,9 +63,7 @@ class Harness:
 
     async def until(self, condition: Callable[[], bool]) -> None:
         """Lets the tasks run until the condition is true."""
-        async with asyncio.timeout(30):
-            while not condition():
-                await asyncio.sleep(0)
+        await eventually(condition, within_s=30, every_s=0)
 
     async def end(self, each: Job, *, retry_after_s: float | None = None, holds_lane: bool = False) -> Settlement:
         """Ends an attempt as done, as dead or with a Retry-After. Returns its settlement."""

@@ -17,6 +17,7 @@ from relay.engine.claim.notify import Listener
 from tests.support.postgres import Postgres
 from tests.support.surroundings import POOLER
 from tests.support.table import Connection
+from tests.support.waiting import eventually
 
 pytestmark = pytest.mark.skipif(bool(POOLER), reason="a pooler in transaction mode swallows NOTIFY")
 
@@ -133,8 +134,7 @@ async def test_a_lost_connection_leaves_the_next_owner_of_its_file_descriptor_al
             receiving = asyncio.create_task(notifications._receive(connection, lambda _: None, lambda: None, 60))
             other.execute("SELECT pg_terminate_backend(%s)", (connection.info.backend_pid,))
             # libpq closes the socket, and the task goes on two turns of the event loop later.
-            while not connection.closed and not receiving.done():
-                await asyncio.sleep(0)
+            await eventually(lambda: connection.closed or receiving.done(), every_s=0)
             with socket.socket(fileno=fcntl.fcntl(spare, fcntl.F_DUPFD, number)) as successor:
                 loop.add_reader(successor, lambda: None)
                 [lost] = await asyncio.gather(receiving, return_exceptions=True)

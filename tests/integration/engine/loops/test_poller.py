@@ -10,7 +10,7 @@ from relay.engine.claim.loops import Claimer, MarkedPoll, Poller
 from tests.support.engine.policy import Surroundings
 from tests.support.engine.stage import insert, insert_retries
 from tests.support.engine.store import Store
-from tests.support.table import Connection
+from tests.support.table import Connection, until
 
 
 def scout_of(store: Store, connections: Database, replica: Surroundings, *, held_rows: int = 0) -> Poller:
@@ -114,7 +114,6 @@ async def test_it_tells_the_policy_how_long_a_poll_took(store: Store, connection
     async with await psycopg.AsyncConnection.connect(database) as other:
         await other.execute("LOCK TABLE outbox.job IN ACCESS EXCLUSIVE MODE")
         poll = asyncio.create_task(scout_of(store, connections, replica).step())
-        while (await (await other.execute("SELECT count(*) FROM pg_locks WHERE NOT granted")).fetchone()) == (0,):
-            pass
+        await until(other, "SELECT count(*) FROM pg_locks WHERE NOT granted")
         await other.execute("SELECT pg_sleep(0.05)")
     assert await poll > 1.0

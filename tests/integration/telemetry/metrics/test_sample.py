@@ -24,8 +24,9 @@ from tests.support.installation import Installation
 from tests.support.ports import free_port
 from tests.support.receiver import Receiver
 from tests.support.standby import pair
-from tests.support.table import Connection
+from tests.support.table import Connection, rows
 from tests.support.telemetry.scrape import Web
+from tests.support.waiting import eventually
 
 Taken = Counter[tuple[str, str, str]]
 
@@ -196,9 +197,21 @@ async def test_dead_rows_of_the_job_table_are_counted(connection: Connection, co
 
 async def until_nothing_holds_back_vacuum(database: Database) -> None:
     """Takes samples until one is free of holders. A connection that opens, or an ANALYZE, is one for a moment."""
-    async with asyncio.timeout(30):
-        while (gauges := await taken(database))["relay.vacuum.held", "", ""] or gauges["relay.vacuum.horizon", "", ""]:
-            await asyncio.sleep(0.02)
+
+    async def is_free() -> bool:
+        gauges = await taken(database)
+        return not (gauges["relay.vacuum.held", "", ""] or gauges["relay.vacuum.horizon", "", ""])
+
+    await eventually(is_free)
+
+
+async def has_horizon(database: Database) -> bool:
+    return bool((await taken(database))["relay.vacuum.horizon", "", ""])
+
+
+async def is_held_by_standby(database: Database) -> bool:
+    [[holder, *_]] = await database.transact(("vacuum", {}))
+    return holder.kind == "standby"
 
 
 async def test_an_open_transaction_holds_back_vacuum(
@@ -224,11 +237,9 @@ async def test_a_standby_with_feedback_holds_back_vacuum() -> None:
             with standby.transaction():
                 standby.execute("SET TRANSACTION ISOLATION LEVEL REPEATABLE READ")
                 standby.execute("SELECT 1 FROM pg_class")
-                async with Database(dsn, name="relay 1-00000000") as database, asyncio.timeout(30):
-                    while not (await taken(database))["relay.vacuum.horizon", "", ""]:
-                        await asyncio.sleep(0.05)
-                    while (await database.transact(("vacuum", {})))[0][0].kind != "standby":
-                        await asyncio.sleep(0.05)
+                async with Database(dsn, name="relay 1-00000000") as database:
+                    await eventually(lambda: has_horizon(database))
+                    await eventually(lambda: is_held_by_standby(database))
 
 
 async def test_a_running_vacuum_does_not_hold_back_vacuum(
@@ -240,8 +251,7 @@ async def test_a_running_vacuum_does_not_hold_back_vacuum(
             await other.execute("SET vacuum_cost_delay = '100ms'")
             await other.execute("SET vacuum_cost_limit = 1")
             vacuum = asyncio.create_task(other.execute("VACUUM public.large"))
-            while not await (await connection.execute(VACUUMING)).fetchone():
-                await asyncio.sleep(0.02)
+            await eventually(lambda: rows(connection, VACUUMING))
             await until_nothing_holds_back_vacuum(connections[0])
             assert await (await connection.execute(VACUUMING)).fetchone(), "it ended too soon"
             other.cancel()

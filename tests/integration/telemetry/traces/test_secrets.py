@@ -8,7 +8,7 @@ from psycopg.conninfo import make_conninfo
 from tests.support.installation import SECRET, Installation
 from tests.support.receiver import Arrival, Receiver, receiving
 from tests.support.receiver import Connection as RawConnection
-from tests.support.table import Connection
+from tests.support.table import Connection, until
 
 # None of these may be logged. Receivers also have tokens in the path of a URL.
 SECRETS = {
@@ -88,8 +88,7 @@ async def test_a_replica_logs_no_secrets_and_no_payloads(
         await connection.execute(INSERT, {**SECRETS, "destinations": list(urls)})
         assert (await untraced.command("sync")).code == 0
         replica = await untraced.start()
-        while await (await connection.execute(UNFINISHED)).fetchone() != (0,):
-            await connection.execute("SELECT pg_sleep(0.05)")
+        await until(connection, f"SELECT ({UNFINISHED}) = 0")
         await replica.event("traces_not_exported")
         assert await replica.stop() == 0
 

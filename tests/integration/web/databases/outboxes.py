@@ -1,13 +1,12 @@
 """Prepares the outbox of one of several databases, and reads it directly or through the API."""
 
-import asyncio
 from typing import Any
 
 from psycopg import sql
 
 from tests.support.databases import connected
 from tests.support.table import rows
-from tests.support.waiting import PATIENCE_S
+from tests.support.waiting import eventually
 from tests.support.web.dashboard import TOKENS, Site
 
 HOOK = {"url": "http://127.0.0.1:9/hook"}
@@ -38,8 +37,13 @@ async def well(dsn: str) -> str:
 
 async def listed(site: Site, until_answered: str | None = None) -> dict[str, Any]:
     """Returns the entries of the list by name, once it has an answer of this database."""
-    async with site.program(TOKENS["viewer"]) as program, asyncio.timeout(PATIENCE_S):
-        while True:
-            found = {each["name"]: each for each in (await program.get("/admin/api/v1/databases")).json()["databases"]}
-            if until_answered is None or found[until_answered]["backlog"]:
-                return found
+    found: dict[str, Any] = {}
+
+    async def is_answered() -> bool:
+        nonlocal found
+        found = {each["name"]: each for each in (await program.get("/admin/api/v1/databases")).json()["databases"]}
+        return until_answered is None or bool(found[until_answered]["backlog"])
+
+    async with site.program(TOKENS["viewer"]) as program:
+        await eventually(is_answered)
+    return found

@@ -15,7 +15,7 @@ from tests.integration.web.databases.outboxes import listed, well
 from tests.integration.web.documents import closed
 from tests.support.databases import PASSWORD, connected, silent_server
 from tests.support.table import Connection, rows, until
-from tests.support.waiting import PATIENCE_S
+from tests.support.waiting import eventually
 from tests.support.web.dashboard import ENDPOINTS_TOKEN, TOKENS, Site, directory_of, form_token, log_in, site_of
 
 _PAUSED = "SELECT name, paused_why FROM outbox.destination WHERE name = 'billing' AND paused_at IS NOT NULL"
@@ -81,9 +81,11 @@ async def test_a_database_that_stops_answering_keeps_its_counts_and_does_not_loo
     answers = asyncio.Queue[DatabaseSummary]()
     answers.put_nowait(DatabaseSummary("north", "ok", replicas=2))
     survey = Survey(await directory_of({"north": database}), lambda _: answers.get(), wait_s=0.05)
-    async with asyncio.timeout(PATIENCE_S):
-        while [(each.state, each.replicas) for each in await survey.summaries()] != [("awaited", 2)]:
-            await asyncio.sleep(0.01)
+
+    async def has_the_last_answer() -> bool:
+        return [(each.state, each.replicas) for each in await survey.summaries()] == [("awaited", 2)]
+
+    await eventually(has_the_last_answer)
     await survey.forget()
 
 

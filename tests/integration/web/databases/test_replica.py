@@ -10,7 +10,7 @@ from tests.support.ports import free_port
 from tests.support.postgres import Postgres
 from tests.support.receiver import Receiver
 from tests.support.table import Connection, until
-from tests.support.waiting import PATIENCE_S
+from tests.support.waiting import PATIENCE_S, eventually
 from tests.support.web.dashboard import TOKENS, Site
 
 API = "/admin/api/v1/databases"
@@ -40,8 +40,11 @@ async def test_a_listed_database_has_its_routes_until_it_leaves_and_can_then_be_
             for each in (connection, producer):
                 await until(each, "SELECT count(*) = 1 FROM outbox.replica")
         async with Site(f"http://127.0.0.1:{port}").program(TOKENS["admin"]) as program, asyncio.timeout(PATIENCE_S):
-            while [each["state"] for each in (await program.get(API)).json()["databases"]] != ["ok", "ok"]:
-                await asyncio.sleep(0.1)
+
+            async def are_both_ok() -> bool:
+                return [each["state"] for each in (await program.get(API)).json()["databases"]] == ["ok", "ok"]
+
+            await eventually(are_both_ok)
             assert [(await program.get(f"{API}/{name}/jobs/1")).status_code for name in ("north", "south")] == [
                 404,
                 200,

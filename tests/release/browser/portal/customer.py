@@ -6,6 +6,7 @@ from pathlib import Path
 from aiohttp import web
 
 from tests.support.table import rows
+from tests.support.waiting import eventually
 
 BRAND = {"name": "Parcelry", "logo_file": str(Path(__file__).with_name("logo.svg")), "accent": "#0f766e"}
 INSERT = "INSERT INTO outbox.job (tenant, topic, entity_key, idempotency_key, payload) VALUES ('acme', %s, %s, %s, %s)"
@@ -27,10 +28,13 @@ async def insert(connection, key, entity="order-1", topic="order.paid", total=10
 
 async def settled(connection, **statuses):
     """Waits until the events with these keys have these statuses."""
-    while (
-        not dict(await rows(connection, "SELECT idempotency_key, status FROM outbox.job")).items() >= statuses.items()
-    ):
-        await connection.execute("SELECT pg_sleep(0.02)")
+
+    async def have_them() -> bool:
+        return (
+            dict(await rows(connection, "SELECT idempotency_key, status FROM outbox.job")).items() >= statuses.items()
+        )
+
+    await eventually(have_them, str(statuses))
 
 
 async def refuse(_):

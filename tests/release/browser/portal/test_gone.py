@@ -8,7 +8,7 @@ from tests.support.endpoints.installation import enable
 from tests.support.endpoints.rows import added
 from tests.support.ports import free_port
 from tests.support.receiver import accept, status
-from tests.support.table import rows
+from tests.support.table import until
 from tests.support.web.chromium import enter, tab
 from tests.support.web.portal import KEYS, policy
 
@@ -23,8 +23,7 @@ async def test_the_next_order_is_kept_until_the_customer_enables_the_endpoint(
     await added(acme, receiver.url(), description="ERP")
     receiver.answer = status(410)
     await insert(connection, "first")
-    while await rows(connection, "SELECT state FROM outbox.endpoint") != [("disabled",)]:
-        await connection.execute("SELECT pg_sleep(0.02)")
+    await until(connection, "SELECT state = 'disabled' FROM outbox.endpoint")
     await insert(connection, "next")
 
     async with tab(chromium) as page:
