@@ -23,7 +23,7 @@ from tests.support.waiting import eventually
 SHOP = Destination("shop", "http://127.0.0.1/", max_in_flight=2)
 
 
-class Harness:
+class Scheduling:
     """A junction whose attempts end when the test says so."""
 
     def __init__(self, group, payload_bytes):
@@ -59,7 +59,7 @@ class Harness:
 @contextlib.asynccontextmanager
 async def harness(payload_bytes=1 << 30):
     async with asyncio.timeout(30), asyncio.TaskGroup() as group:
-        made = Harness(group, payload_bytes)
+        made = Scheduling(group, payload_bytes)
         yield made
         for name in "abc":
             made.scheduler.stop(name)

@@ -18,7 +18,7 @@ from tests.support.endpoints.policy import POLICY, policy
 from tests.support.endpoints.rows import BLOCKING, URL, added, failed, job, stored
 from tests.support.receiver import Receiver
 from tests.support.table import Connection, rows
-from tests.support.web.dashboard import ENDPOINTS_TOKEN, TOKENS, Site, log_in, site
+from tests.support.web.dashboard import ENDPOINTS_TOKEN, TOKENS, ServedDashboard, log_in, site
 from tests.support.web.routes import all_routes, is_for_endpoints
 
 API = "/admin/api"
@@ -57,13 +57,13 @@ async def owned(acme: Scope, connection: Connection, receiver: Receiver) -> Owne
 
 
 @pytest.fixture(scope="module")
-async def shared(with_indexes: str) -> AsyncIterator[Site]:
+async def shared(with_indexes: str) -> AsyncIterator[ServedDashboard]:
     async with site(with_indexes, endpoints=POLICY, viewer_payloads=False) as found:
         yield found
 
 
 @pytest.fixture
-async def application(shared: Site, database: str) -> AsyncIterator[httpx.AsyncClient]:
+async def application(shared: ServedDashboard, database: str) -> AsyncIterator[httpx.AsyncClient]:
     """A client with the token for endpoints that validates every response against the document."""
 
     async def validate(answer: httpx.Response) -> None:
@@ -125,7 +125,7 @@ async def test_a_filter_finds_no_job_of_another_tenant(application: httpx.AsyncC
 
 
 async def test_the_token_for_endpoints_opens_no_route_of_the_operator(
-    shared: Site, application: httpx.AsyncClient, owned: Owned
+    shared: ServedDashboard, application: httpx.AsyncClient, owned: Owned
 ) -> None:
     for method, path in set(ROUTES) - {*OF_TENANT, ("GET", "/v1/topics")}:
         target = API + path.format(name=owned.name, id=owned.id)
@@ -142,7 +142,7 @@ def test_the_holder_of_the_only_token_cannot_sign_an_administrators_session(role
 
 
 async def test_the_viewer_changes_nothing_and_sees_no_credential(
-    shared: Site, owned: Owned, connection: Connection
+    shared: ServedDashboard, owned: Owned, connection: Connection
 ) -> None:
     before = await stored(connection)
     async with shared.program(TOKENS["viewer"]) as viewer, shared.program(None) as nobody:
@@ -155,7 +155,7 @@ async def test_the_viewer_changes_nothing_and_sees_no_credential(
 
 
 async def test_the_operator_disables_what_the_application_cannot_enable(
-    shared: Site, application: httpx.AsyncClient, owned: Owned
+    shared: ServedDashboard, application: httpx.AsyncClient, owned: Owned
 ) -> None:
     async with shared.program(TOKENS["admin"]) as admin:
         await send(admin, "POST", "/v1/endpoints/{name}/disable", owned)

@@ -10,7 +10,7 @@ from relay.endpoints.scope import Scope
 from tests.support.endpoints.fixtures import database, globex  # noqa: F401 - fixtures
 from tests.support.endpoints.policy import POLICY
 from tests.support.names import names  # noqa: F401 - a fixture
-from tests.support.web.portal import Customer, Site, site
+from tests.support.web.portal import Customer, ServedPortal, site
 
 
 @pytest.fixture(scope="module")
@@ -21,7 +21,7 @@ async def _scope(with_indexes: str) -> AsyncIterator[Scope]:
 
 
 @pytest.fixture(scope="module")
-async def _site(_scope: Scope) -> AsyncIterator[Site]:
+async def _site(_scope: Scope) -> AsyncIterator[ServedPortal]:
     """One server for a file, since compiling the templates takes longer than a test."""
     async with site(_scope) as found:
         yield found
@@ -34,12 +34,12 @@ def acme(database: str, _scope: Scope) -> Scope:  # noqa: ARG001, F811 - it empt
 
 
 @pytest.fixture
-def portal(acme: Scope, _site: Site) -> Site:  # noqa: ARG001 - it empties the tables
+def portal(acme: Scope, _site: ServedPortal) -> ServedPortal:  # noqa: ARG001 - it empties the tables
     """The portal at https://app.example/webhooks."""
     return _site
 
 
 @pytest.fixture
-async def customer(portal: Site) -> Customer:
+async def customer(portal: ServedPortal) -> Customer:
     """Ada of acme, who may change everything."""
     return await portal.enter("acme", by="Ada")

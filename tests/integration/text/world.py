@@ -20,8 +20,8 @@ class World:
     connection: Connection
     scope: Scope
     url: str
-    dashboard: dashboard.Site
+    dashboard: dashboard.ServedDashboard
     admin: httpx.AsyncClient
     cookie: str
     form_token: str
-    portal: portal.Site
+    portal: portal.ServedPortal

@@ -6,7 +6,7 @@ import httpx
 import pytest
 
 from tests.support.table import Connection
-from tests.support.web.dashboard import TOKENS, Site, log_in, site
+from tests.support.web.dashboard import TOKENS, ServedDashboard, log_in, site
 from tests.support.web.seed import Seeded, seed
 
 
@@ -17,21 +17,21 @@ async def seeded(connection: Connection, _beats: None) -> Seeded:
 
 
 @pytest.fixture
-async def dashboard(database: str) -> AsyncIterator[Site]:
+async def dashboard(database: str) -> AsyncIterator[ServedDashboard]:
     """The dashboard and the API on a real socket."""
     async with site(database) as found:
         yield found
 
 
 @pytest.fixture
-async def anybody(dashboard: Site) -> AsyncIterator[httpx.AsyncClient]:
+async def anybody(dashboard: ServedDashboard) -> AsyncIterator[httpx.AsyncClient]:
     """A browser that has not logged in."""
     async with dashboard.browser() as browser:
         yield browser
 
 
 @pytest.fixture
-async def viewer(dashboard: Site) -> AsyncIterator[httpx.AsyncClient]:
+async def viewer(dashboard: ServedDashboard) -> AsyncIterator[httpx.AsyncClient]:
     """A browser that has logged in with the viewer token."""
     async with dashboard.browser() as browser:
         assert (await log_in(browser, TOKENS["viewer"])).status_code == 303
@@ -39,7 +39,7 @@ async def viewer(dashboard: Site) -> AsyncIterator[httpx.AsyncClient]:
 
 
 @pytest.fixture
-async def admin(dashboard: Site) -> AsyncIterator[httpx.AsyncClient]:
+async def admin(dashboard: ServedDashboard) -> AsyncIterator[httpx.AsyncClient]:
     """A browser that has logged in as Ada with the admin token."""
     async with dashboard.browser() as browser:
         assert (await log_in(browser, TOKENS["admin"], name="Ada")).status_code == 303

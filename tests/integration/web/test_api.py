@@ -10,13 +10,13 @@ from openapi_spec_validator import OpenAPIV31SpecValidator
 
 from tests.integration.web.documents import DOCUMENT, conforms
 from tests.support.table import Connection, one
-from tests.support.web.dashboard import TOKENS, Site
+from tests.support.web.dashboard import TOKENS, ServedDashboard
 from tests.support.web.routes import API, is_for_endpoints
 from tests.support.web.seed import MARKUP, Seeded, record_traffic
 
 
 @pytest.fixture
-async def program(dashboard: Site) -> AsyncIterator[httpx.AsyncClient]:
+async def program(dashboard: ServedDashboard) -> AsyncIterator[httpx.AsyncClient]:
     """A client with the admin token that validates every response against the document."""
 
     async def validate(answer: httpx.Response) -> None:

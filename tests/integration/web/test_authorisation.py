@@ -11,7 +11,7 @@ from relay.web.admin.app import mount
 from relay.web.admin.service import AdminService
 from tests.integration.web.audit import operations
 from tests.support.table import Connection
-from tests.support.web.dashboard import TOKENS, Site, form_token, site
+from tests.support.web.dashboard import TOKENS, ServedDashboard, form_token, site
 from tests.support.web.routes import API, EMPTY_BODY, FORMS, LOOK, Asked, all_routes, is_for_endpoints
 from tests.support.web.seed import Seeded
 
@@ -24,14 +24,14 @@ OPEN = [
 
 
 @pytest.fixture(scope="module")
-async def shared(migrated: str) -> AsyncIterator[Site]:
+async def shared(migrated: str) -> AsyncIterator[ServedDashboard]:
     """One dashboard for the module, because each new one compiles the templates again."""
     async with site(migrated) as found:
         yield found
 
 
 @pytest.fixture
-def dashboard(shared: Site, database: str) -> Site:
+def dashboard(shared: ServedDashboard, database: str) -> ServedDashboard:
     """The shared dashboard, over the emptied database."""
     assert database
     return shared
@@ -71,7 +71,9 @@ async def test_the_api_requires_a_token_with_the_right_role(
     assert got == {"nobody": 401, "wrong": 401, "viewer": viewer, "admin": allowed}
 
 
-async def test_the_api_ignores_cookies_and_the_pages_ignore_tokens(dashboard: Site, admin: httpx.AsyncClient) -> None:
+async def test_the_api_ignores_cookies_and_the_pages_ignore_tokens(
+    dashboard: ServedDashboard, admin: httpx.AsyncClient
+) -> None:
     assert (await admin.get("/admin/api/v1/status")).status_code == 401
     async with dashboard.program(TOKENS["admin"]) as program:
         assert (await program.get("/admin/")).status_code == 303
@@ -106,7 +108,7 @@ async def test_pages_require_a_login_and_changes_the_admin_role(
 
 @pytest.mark.parametrize("asked", [*FORMS, *OPEN[1:3]], ids=name)
 async def test_a_form_from_another_session_or_site_is_refused(
-    dashboard: Site, admin: httpx.AsyncClient, viewer: httpx.AsyncClient, seeded: Seeded, connection: Connection,
+    dashboard: ServedDashboard, admin: httpx.AsyncClient, viewer: httpx.AsyncClient, seeded: Seeded, connection: Connection,
     asked: Asked,
 ) -> None:  # fmt: skip
     assert seeded
@@ -121,7 +123,7 @@ async def test_a_form_from_another_session_or_site_is_refused(
 
 
 async def test_every_response_has_the_security_headers(
-    dashboard: Site, admin: httpx.AsyncClient, seeded: Seeded
+    dashboard: ServedDashboard, admin: httpx.AsyncClient, seeded: Seeded
 ) -> None:
     assert seeded
     async with dashboard.program(TOKENS["admin"]) as program:

@@ -4,7 +4,7 @@ import httpx
 import pytest
 
 from relay.web.admin.access import GUESSES
-from tests.support.web.dashboard import TOKENS, Site, form_token, log_in
+from tests.support.web.dashboard import TOKENS, ServedDashboard, form_token, log_in
 
 
 async def test_the_login_returns_to_the_requested_page(anybody: httpx.AsyncClient) -> None:
@@ -23,7 +23,7 @@ async def test_a_wrong_token_is_refused(anybody: httpx.AsyncClient) -> None:
 
 
 @pytest.mark.parametrize("proto", [None, "https"])
-async def test_the_cookie_is_restricted_to_this_site(dashboard: Site, proto: str | None) -> None:
+async def test_the_cookie_is_restricted_to_this_site(dashboard: ServedDashboard, proto: str | None) -> None:
     async with dashboard.browser() as browser:
         if proto:
             browser.headers["X-Forwarded-Proto"] = proto
@@ -48,7 +48,9 @@ async def test_the_login_replaces_the_session(anybody: httpx.AsyncClient) -> Non
     assert (await anybody.get("/admin/", headers={"Cookie": f"relay_session={before}"})).status_code == 303
 
 
-async def test_ten_wrong_tokens_block_every_token_from_that_address(dashboard: Site, viewer: httpx.AsyncClient) -> None:
+async def test_ten_wrong_tokens_block_every_token_from_that_address(
+    dashboard: ServedDashboard, viewer: httpx.AsyncClient
+) -> None:
     async with dashboard.program("wrong") as stranger, dashboard.program(TOKENS["admin"]) as friend:
         answers = [(await stranger.get("/admin/api/v1/status")).status_code for _ in range(GUESSES + 1)]
         assert answers == [401] * GUESSES + [429]
@@ -61,7 +63,7 @@ async def test_ten_wrong_tokens_block_every_token_from_that_address(dashboard: S
     assert (await viewer.get("/admin/")).status_code == 200
 
 
-async def test_x_forwarded_for_does_not_change_the_address(dashboard: Site) -> None:
+async def test_x_forwarded_for_does_not_change_the_address(dashboard: ServedDashboard) -> None:
     async with dashboard.program("wrong") as stranger:
         answers = [
             (await stranger.get("/admin/api/v1/status", headers={"X-Forwarded-For": f"192.0.2.{number}"})).status_code

@@ -12,7 +12,7 @@ from relay.web.admin.guard import FORM_TOKEN
 from tests.support.engine.fleets import disagree
 from tests.support.receiver import Receiver, status
 from tests.support.table import Connection, one
-from tests.support.web.dashboard import TOKENS, Site, form_token, site
+from tests.support.web.dashboard import TOKENS, ServedDashboard, form_token, site
 from tests.support.web.seed import Seeded, record_traffic
 
 
@@ -317,7 +317,9 @@ async def test_a_count_of_one_is_singular(admin: httpx.AsyncClient, connection: 
     assert "1 dead letter, blocking 1 entity" in overview
 
 
-async def test_a_test_delivery_is_explained(admin: httpx.AsyncClient, dashboard: Site, connection: Connection) -> None:
+async def test_a_test_delivery_is_explained(
+    admin: httpx.AsyncClient, dashboard: ServedDashboard, connection: Connection
+) -> None:
     await connection.execute("INSERT INTO outbox.destination (name, topics) VALUES ('billing', '{a}')")
     async with Receiver(status(404)) as receiver:
         dashboard.destinations["billing"] = Destination("billing", receiver.url())

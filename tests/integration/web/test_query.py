@@ -5,7 +5,7 @@ import httpx
 from tests.integration.web.audit import operations
 from tests.integration.web.documents import DOCUMENT
 from tests.support.table import Connection, one
-from tests.support.web.dashboard import TOKENS, Site
+from tests.support.web.dashboard import TOKENS, ServedDashboard
 from tests.support.web.routes import API, EMPTY_BODY, LOOK
 from tests.support.web.seed import Seeded
 
@@ -16,7 +16,9 @@ def with_query(url, query):
     return f"{url}{'&' if '?' in url else '?'}{query}"
 
 
-async def test_a_cache_buster_is_accepted_everywhere(dashboard: Site, admin: httpx.AsyncClient, seeded: Seeded) -> None:
+async def test_a_cache_buster_is_accepted_everywhere(
+    dashboard: ServedDashboard, admin: httpx.AsyncClient, seeded: Seeded
+) -> None:
     assert seeded
     for asked in LOOK:
         assert (await admin.get(with_query(asked.example, "_=1&_=2"))).status_code in {200, 303}, asked
@@ -27,7 +29,9 @@ async def test_a_cache_buster_is_accepted_everywhere(dashboard: Site, admin: htt
             assert (answer.status_code, "unknown parameter" in answer.text[:99]) == (wanted, False), asked
 
 
-async def test_a_read_ignores_unknown_parameters(dashboard: Site, viewer: httpx.AsyncClient, seeded: Seeded) -> None:
+async def test_a_read_ignores_unknown_parameters(
+    dashboard: ServedDashboard, viewer: httpx.AsyncClient, seeded: Seeded
+) -> None:
     assert seeded
     async with dashboard.program(TOKENS["viewer"]) as program:
         for client, routes in ((viewer, LOOK), (program, API)):
@@ -35,13 +39,13 @@ async def test_a_read_ignores_unknown_parameters(dashboard: Site, viewer: httpx.
                 assert (await client.get(with_query(asked.example, FOREIGN))).status_code in {200, 303}, asked
 
 
-async def test_the_last_of_a_repeated_parameter_counts_in_a_read(dashboard: Site, seeded: Seeded) -> None:
+async def test_the_last_of_a_repeated_parameter_counts_in_a_read(dashboard: ServedDashboard, seeded: Seeded) -> None:
     async with dashboard.program(TOKENS["viewer"]) as program:
         page = (await program.get("/admin/api/v1/dead?limit=1&limit=3")).json()
     assert [letter["id"] for letter in page["letters"]] == seeded.heads
 
 
-async def test_a_misspelling_of_any_documented_parameter_is_refused(dashboard: Site) -> None:
+async def test_a_misspelling_of_any_documented_parameter_is_refused(dashboard: ServedDashboard) -> None:
     documented = [
         (path, each["name"])
         for path, item in DOCUMENT["paths"].items()
@@ -56,14 +60,14 @@ async def test_a_misspelling_of_any_documented_parameter_is_refused(dashboard: S
                 assert answer.json() == {"error": f"unknown parameter: {typed}; did you mean {name}?"}
 
 
-async def test_very_many_parameters_are_refused(dashboard: Site) -> None:
+async def test_very_many_parameters_are_refused(dashboard: ServedDashboard) -> None:
     async with dashboard.program(TOKENS["viewer"]) as program:
         answer = await program.get("/admin/api/v1/dead", params={f"p{number}": "" for number in range(101)})
     assert (answer.status_code, answer.json()) == (400, {"error": "more than 100 parameters"})
 
 
 async def test_a_change_of_named_things_ignores_unknown_parameters(
-    dashboard: Site, admin: httpx.AsyncClient, seeded: Seeded, connection: Connection
+    dashboard: ServedDashboard, admin: httpx.AsyncClient, seeded: Seeded, connection: Connection
 ) -> None:
     job = seeded.loose[0]
     preview = await admin.get(f"/admin/dead/discard?id={job}&destination=billing&{FOREIGN}")
@@ -76,7 +80,7 @@ async def test_a_change_of_named_things_ignores_unknown_parameters(
 
 
 async def test_a_change_refuses_a_parameter_that_was_meant_to_limit_it(
-    dashboard: Site, seeded: Seeded, connection: Connection
+    dashboard: ServedDashboard, seeded: Seeded, connection: Connection
 ) -> None:
     async with dashboard.program(TOKENS["admin"]) as program:
         for path, body, says in (
@@ -107,7 +111,7 @@ async def test_a_preview_of_all_matches_refuses_what_it_would_ignore(admin: http
         assert (answer.status_code, says in answer.text) == (400, True), path
 
 
-async def test_a_filter_may_have_its_name_in_the_response(dashboard: Site, seeded: Seeded) -> None:
+async def test_a_filter_may_have_its_name_in_the_response(dashboard: ServedDashboard, seeded: Seeded) -> None:
     async with dashboard.program(TOKENS["viewer"]) as program:
 
         async def get(path, **query):
@@ -121,13 +125,13 @@ async def test_a_filter_may_have_its_name_in_the_response(dashboard: Site, seede
             assert found == await get(path, entity=job["entity_key"]) != await get(path)
 
 
-async def test_an_idempotency_key_is_never_taken_for_an_id(dashboard: Site, seeded: Seeded) -> None:
+async def test_an_idempotency_key_is_never_taken_for_an_id(dashboard: ServedDashboard, seeded: Seeded) -> None:
     async with dashboard.program(TOKENS["viewer"]) as program:
         page = await program.get("/admin/api/v1/jobs", params={"idempotency_key": seeded.heads[0]})
     assert page.json()["jobs"] == []
 
 
-async def test_a_list_refuses_what_looks_like_a_filter(dashboard: Site, viewer: httpx.AsyncClient) -> None:
+async def test_a_list_refuses_what_looks_like_a_filter(dashboard: ServedDashboard, viewer: httpx.AsyncClient) -> None:
     async with dashboard.program(TOKENS["viewer"]) as program:
         for path in (
             *("jobs?id=1", "jobs?ids=1", "jobs?job_id=1", "jobs?createdAt=1", "jobs?endpoint=a", "jobs?attempts=1"),
@@ -143,14 +147,14 @@ async def test_a_list_refuses_what_looks_like_a_filter(dashboard: Site, viewer: 
         assert (await viewer.get(f"/admin/jobs?{name}=a")).status_code == 400
 
 
-async def test_a_list_ignores_a_parameter_that_would_not_narrow_it(dashboard: Site) -> None:
+async def test_a_list_ignores_a_parameter_that_would_not_narrow_it(dashboard: ServedDashboard) -> None:
     async with dashboard.program(TOKENS["viewer"]) as program:
         for path in ("dead?status=dead", "jobs?id=", "jobs?api_key=a&request_id=1&uid=2", "replays?limit=5"):
             assert (await program.get(f"/admin/api/v1/{path}")).status_code == 200, path
 
 
 async def test_a_change_refuses_a_field_that_was_meant_to_limit_it(
-    dashboard: Site, seeded: Seeded, connection: Connection
+    dashboard: ServedDashboard, seeded: Seeded, connection: Connection
 ) -> None:
     async with dashboard.program(TOKENS["admin"]) as program:
         for path, body in (

@@ -5,7 +5,7 @@ import pytest
 
 from tests.integration.web.documents import conforms
 from tests.support.table import Connection
-from tests.support.web.dashboard import TOKENS, Site
+from tests.support.web.dashboard import TOKENS, ServedDashboard
 
 DAY = {"destination": "billing", "since": "2026-01-02", "until": "2026-01-02"}
 RANGE = {"since": "2026-01-02T00:00:00+00:00", "until": "2026-01-02T23:59:59.999999+00:00"}
@@ -22,7 +22,7 @@ async def jobs_of_two_days(connection: Connection) -> None:
     )
 
 
-async def test_the_api_includes_the_day_and_returns_the_range(dashboard: Site) -> None:
+async def test_the_api_includes_the_day_and_returns_the_range(dashboard: ServedDashboard) -> None:
     async with dashboard.program(TOKENS["admin"]) as program:
         dead = (await program.get("/admin/api/v1/dead", params=DAY)).json()
         jobs = (await program.get("/admin/api/v1/jobs", params=DAY)).json()
@@ -32,7 +32,7 @@ async def test_the_api_includes_the_day_and_returns_the_range(dashboard: Site) -
     conforms("GET", "/v1/dead", 200, dead)
 
 
-async def test_a_change_refuses_a_range_that_it_would_ignore(dashboard: Site) -> None:
+async def test_a_change_refuses_a_range_that_it_would_ignore(dashboard: ServedDashboard) -> None:
     async with dashboard.program(TOKENS["admin"]) as program:
         answer = await program.post("/admin/api/v1/dead/redrive", json=DAY)
     assert answer.status_code == 400

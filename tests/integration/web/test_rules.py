@@ -9,7 +9,7 @@ from relay.model.destination import RequestForm
 from relay.rules.matching.filter_syntax import parse_filter
 from relay.web.admin.guard import FORM_TOKEN
 from tests.support.table import Connection, value
-from tests.support.web.dashboard import TOKENS, Site, form_token
+from tests.support.web.dashboard import TOKENS, ServedDashboard, form_token
 
 BY = 'superseded by <a href="/admin/jobs/7">job 7</a>'
 
@@ -26,7 +26,7 @@ async def _discarded(connection: Connection) -> None:
     )
 
 
-async def test_the_pages_name_the_rule_and_the_successor(dashboard: Site, viewer: httpx.AsyncClient) -> None:
+async def test_the_pages_name_the_rule_and_the_successor(dashboard: ServedDashboard, viewer: httpx.AsyncClient) -> None:
     hostile = parse_filter({"path": "$.a", "eq": "<script>"})
     dashboard.destinations["billing"] = replace(dashboard.destinations["billing"], filter=hostile)
     assert BY in (await viewer.get("/admin/jobs/1")).text
@@ -39,7 +39,7 @@ async def test_the_pages_name_the_rule_and_the_successor(dashboard: Site, viewer
     assert "&lt;script&gt;" in destination
 
 
-async def test_the_api_lists_jobs_by_their_rule(dashboard: Site) -> None:
+async def test_the_api_lists_jobs_by_their_rule(dashboard: ServedDashboard) -> None:
     async with dashboard.program(TOKENS["viewer"]) as program:
         [job] = (await program.get("/admin/api/v1/jobs?discard_reason=superseded")).json()["jobs"]
         assert (await program.get("/admin/api/v1/jobs?discard_reason=late")).status_code == 400
@@ -54,7 +54,7 @@ async def test_an_expired_job_is_sent_after_all_from_its_page(admin: httpx.Async
     assert await value(connection, "SELECT status FROM outbox.job WHERE id = 2") == "pending"
 
 
-async def test_the_pages_show_the_method_and_the_path(dashboard: Site, viewer: httpx.AsyncClient) -> None:
+async def test_the_pages_show_the_method_and_the_path(dashboard: ServedDashboard, viewer: httpx.AsyncClient) -> None:
     forms = (RequestForm("*", "DELETE", "/all", (404,)),)
     dashboard.destinations["billing"] = replace(dashboard.destinations["billing"], requests=forms)
     assert "<code>DELETE /all</code>" in (await viewer.get("/admin/jobs/2")).text

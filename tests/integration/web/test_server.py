@@ -7,7 +7,7 @@ from starlette.responses import PlainTextResponse
 from starlette.routing import Route
 
 from relay.web.server import serve
-from tests.support.web.dashboard import Site
+from tests.support.web.dashboard import ServedDashboard
 
 MIB = 1 << 20
 
@@ -29,7 +29,7 @@ async def _add_headers(writer: asyncio.StreamWriter, size: int) -> None:
 
 
 async def test_a_client_that_disconnects_during_a_form_logs_nothing(
-    dashboard: Site, caplog: pytest.LogCaptureFixture
+    dashboard: ServedDashboard, caplog: pytest.LogCaptureFixture
 ) -> None:
     host = dashboard.origin.removeprefix("http://")
     reader, writer = await asyncio.open_connection(*host.split(":"))

@@ -10,7 +10,7 @@ from playwright.async_api import Browser, Page, async_playwright
 from tests.release.browser.axe import axe
 from tests.support.table import Connection
 from tests.support.web.chromium import Open, launched, log_in
-from tests.support.web.dashboard import TOKENS, Site, site
+from tests.support.web.dashboard import TOKENS, ServedDashboard, site
 from tests.support.web.seed import Seeded, record_traffic, seed
 
 
@@ -34,7 +34,7 @@ async def seeded(connection: Connection, _beats: None) -> Seeded:
 
 
 @pytest.fixture
-async def dashboard(database: str, seeded: Seeded, connection: Connection) -> AsyncIterator[Site]:
+async def dashboard(database: str, seeded: Seeded, connection: Connection) -> AsyncIterator[ServedDashboard]:
     """The dashboard over the seeded outbox, with a week of traffic."""
     assert seeded
     await record_traffic(connection)
@@ -43,7 +43,7 @@ async def dashboard(database: str, seeded: Seeded, connection: Connection) -> As
 
 
 @pytest.fixture
-def window(chromium: Browser, dashboard: Site) -> Open:
+def window(chromium: Browser, dashboard: ServedDashboard) -> Open:
     """Opens a window, logged in with the token of `role` unless that is None.
 
     A console message that contains `expected` does not fail the test.

@@ -8,12 +8,12 @@ from psycopg.conninfo import make_conninfo
 
 from tests.release.browser.axe import in_each_window, violations
 from tests.support.web.chromium import Open
-from tests.support.web.dashboard import TOKENS, Site, site_of
+from tests.support.web.dashboard import TOKENS, ServedDashboard, site_of
 from tests.support.web.seed import Seeded
 
 
 @pytest.fixture
-async def dashboard(database: str, seeded: Seeded) -> AsyncIterator[Site]:
+async def dashboard(database: str, seeded: Seeded) -> AsyncIterator[ServedDashboard]:
     """A database with many problems, one with the longest name that does not exist, and a faulty row of the list."""
     assert seeded
     listed = {"dsn": database, "query": "SELECT 'Not a name' AS name, 'gone' AS dbname"}

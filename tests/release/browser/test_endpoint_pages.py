@@ -13,14 +13,14 @@ from tests.support.endpoints.rows import BLOCKING, added, job
 from tests.support.ports import free_port
 from tests.support.table import Connection
 from tests.support.web.chromium import Open, log_in
-from tests.support.web.dashboard import TOKENS, Site, site
+from tests.support.web.dashboard import TOKENS, ServedDashboard, site
 from tests.support.web.portal import site as portal_site
 
 __all__ = ["acme", "database"]
 
 
 @pytest.fixture
-async def dashboard(database: str) -> AsyncIterator[Site]:
+async def dashboard(database: str) -> AsyncIterator[ServedDashboard]:
     """The dashboard with endpoints."""
     async with site(database, endpoints=POLICY) as found:
         yield found

@@ -14,7 +14,7 @@ from tests.support.endpoints.policy import POLICY
 from tests.support.endpoints.rows import BACKING_OFF, DEAD, DONE, added, failed, job
 from tests.support.table import Connection, rows
 from tests.support.web.chromium import Open
-from tests.support.web.dashboard import Site, site
+from tests.support.web.dashboard import ServedDashboard, site
 
 __all__ = ["acme", "database", "globex"]
 
@@ -47,7 +47,7 @@ def seeded() -> bool:
 
 
 @pytest.fixture
-async def dashboard(database: str) -> AsyncIterator[Site]:
+async def dashboard(database: str) -> AsyncIterator[ServedDashboard]:
     """The dashboard with endpoints."""
     async with site(database, endpoints=POLICY) as found:
         yield found

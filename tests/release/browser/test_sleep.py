@@ -7,7 +7,7 @@ from playwright.async_api import expect
 
 from tests.support.samples import ASLEEP, AWAKE
 from tests.support.web.chromium import Open
-from tests.support.web.dashboard import Site, site_of
+from tests.support.web.dashboard import ServedDashboard, site_of
 from tests.support.web.known import Known
 from tests.support.web.seed import Seeded
 
@@ -19,7 +19,7 @@ def known() -> Known:
 
 
 @pytest.fixture
-async def dashboard(database: str, seeded: Seeded, known: Known) -> AsyncIterator[Site]:
+async def dashboard(database: str, seeded: Seeded, known: Known) -> AsyncIterator[ServedDashboard]:
     """The dashboard of that database."""
     assert seeded
     async with site_of({"": database}, sleeper=known.sleeper()) as found:

@@ -37,7 +37,7 @@ _PORTAL_URL = "https://app.example/webhooks"
 
 
 @dataclass
-class Site:
+class ServedDashboard:
     """The origin of the dashboard, and the destinations that its replica has configured."""
 
     origin: str = ""
@@ -80,9 +80,9 @@ async def site(
     base: str = "/admin",
     endpoints: EndpointPolicy | None = None,
     portal_url: str = _PORTAL_URL,
-) -> AsyncIterator[Site]:
+) -> AsyncIterator[ServedDashboard]:
     """Serves the dashboard of one database while the context is open."""
-    found = Site()
+    found = ServedDashboard()
     async with Database(dsn, name="relay web", pool_size=2) as connections:
         found.connections = connections
         service = found.service(portal_url, viewer_payloads=viewer_payloads, endpoints=endpoints)(connections)
@@ -99,9 +99,9 @@ async def site_of(
     timeout_s: float = 60,
     wait_s: float = 60,
     sleeper: SleepView | None = None,
-) -> AsyncIterator[Site]:
+) -> AsyncIterator[ServedDashboard]:
     """Serves these named databases, and the `listed` ones, while the context is open."""
-    found = Site()
+    found = ServedDashboard()
     services = Services(
         await directory_of(dsns, listed, timeout_s, sleeps=sleeper is not None),
         partial(open_pool, name="relay web", on_warning=print, pool_size=2, stays_connected=False),

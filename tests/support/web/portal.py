@@ -70,7 +70,7 @@ class Customer:
 
 
 @dataclass
-class Site:
+class ServedPortal:
     """One process's portal, and a client that stands for the reverse proxy before it."""
 
     portal: Portal
@@ -108,7 +108,7 @@ async def _use(proxy: httpx.AsyncClient, token: str, cookie: str) -> httpx.Respo
 @contextlib.asynccontextmanager
 async def site(
     scope: Scope, *, port: int = 0, connections: int = 100, request_s: float = 1_000.0, **settings: object
-) -> AsyncIterator[Site]:
+) -> AsyncIterator[ServedPortal]:
     """Serves a portal with the connections and the policy of `scope`, and these keys of the section."""
 
     async def pool_of(_: str) -> Database:
@@ -119,7 +119,9 @@ async def site(
         served(serve_portal, portal.application, port=port, connections=connections, request_s=request_s) as origin,
         client(origin) as proxy,
     ):
-        yield Site(portal, PortalSessions(scope.database, policy(**settings), PortalKeys(scope.policy.keys)), proxy)
+        yield ServedPortal(
+            portal, PortalSessions(scope.database, policy(**settings), PortalKeys(scope.policy.keys)), proxy
+        )
 
 
 def event(job_id: int, tenant: str = "acme") -> str:

@@ -11,7 +11,7 @@ from relay.endpoints.scope import Scope
 from relay.operator.endpoints.catalogue import sync_catalogue
 from tests.support.endpoints.policy import POLICY
 from tests.support.endpoints.rows import added
-from tests.support.web.portal import Site, event, site
+from tests.support.web.portal import ServedPortal, event, site
 
 MOST = 20_000
 _SEARCHES = (
@@ -47,7 +47,7 @@ SELECT sum(heap_blks_read + heap_blks_hit + coalesce(idx_blks_read + idx_blks_hi
 class Meter:
     """A portal with one connection, in a database that nobody else uses. It needs PostgreSQL 15."""
 
-    def __init__(self, dsn: str, scope: Scope, portal: Site, endpoint: str) -> None:
+    def __init__(self, dsn: str, scope: Scope, portal: ServedPortal, endpoint: str) -> None:
         self._dsn, self._scope, self._portal, self._endpoint = dsn, scope, portal, endpoint
         self._jobs = 0
         self._newest = 0

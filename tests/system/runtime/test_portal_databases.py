@@ -23,7 +23,7 @@ from tests.support.installation import Installation, Replica
 from tests.support.ports import free_port
 from tests.support.table import rows
 from tests.support.waiting import PATIENCE_S, eventually
-from tests.support.web.portal import BASE, ORIGIN, Customer, Site, customer_of, event, text
+from tests.support.web.portal import BASE, ORIGIN, Customer, ServedPortal, customer_of, event, text
 
 TOKEN = "endpoints-token-0123456789"
 CONNECTED = "SELECT FROM pg_stat_activity WHERE application_name = 'relay portal' AND datname = current_database()"
@@ -45,10 +45,10 @@ class Running:
         return load(environ=self.installation.environment)
 
     @contextlib.asynccontextmanager
-    async def site(self, name: str, dsn: str) -> AsyncIterator[Site]:
+    async def site(self, name: str, dsn: str) -> AsyncIterator[ServedPortal]:
         """Stores links in the database at `dsn`, and gives them the name of a database."""
         async with Database(dsn, name="test") as pool:
-            yield Site(None, PortalSessions(pool, self._settings().resolved_portal(), self.keys, name), self.client)
+            yield ServedPortal(None, PortalSessions(pool, self._settings().resolved_portal(), self.keys, name), self.client)
 
     async def enter(self, name: str, dsn: str) -> Customer:
         async with self.site(name, dsn) as site:

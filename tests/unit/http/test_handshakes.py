@@ -38,7 +38,7 @@ NEVER_S = 1e6
 skip_time = clock.skip_time
 
 
-class Site:
+class TlsReceiver:
     """A receiver with TLS whose `handler` may be replaced."""
 
     def __init__(self, authority: Authority) -> None:
@@ -56,16 +56,16 @@ def _never_late() -> None:
 
 
 @pytest.fixture
-async def site(tmp_path: Path) -> AsyncIterator[Site]:
+async def site(tmp_path: Path) -> AsyncIterator[TlsReceiver]:
     authority = Authority(tmp_path)
-    site = Site(authority)
+    site = TlsReceiver(authority)
     async with receiving(lambda connection: site.handler(connection), tls=authority.server("127.0.0.1")) as receiver:  # noqa: PLW0108 - it may be replaced
         site.receiver = receiver
         yield site
 
 
 @pytest.fixture
-def slow(monkeypatch: pytest.MonkeyPatch, site: Site) -> Callable:
+def slow(monkeypatch: pytest.MonkeyPatch, site: TlsReceiver) -> Callable:
     """Makes a sender that admits a connection every `cost_s` seconds, and has just admitted all that it may at once."""
 
     async def make(cost_s: float) -> Sender:
@@ -112,7 +112,7 @@ def occupy(sender: Sender, owner: str, seconds: float) -> None:
         sender.handshakes.run(owner, lambda: compute())  # noqa: PLW0108 - each needs a place of its own
 
 
-async def test_a_turn_of_the_loop_completes_few_of_many_handshakes(sender: Sender, site: Site) -> None:
+async def test_a_turn_of_the_loop_completes_few_of_many_handshakes(sender: Sender, site: TlsReceiver) -> None:
     requests, counts = asyncio.gather(*(post(sender, site.destination()) for _ in range(100))), [0]
     while not requests.done():
         counts.append(sender.handshakes.full + sender.handshakes.resumed)
@@ -122,7 +122,7 @@ async def test_a_turn_of_the_loop_completes_few_of_many_handshakes(sender: Sende
     assert max(after - before for before, after in itertools.pairwise(counts)) <= MOST_IN_A_TURN
 
 
-async def test_a_tenant_with_one_request_passes_the_many_of_another(sender: Sender, site: Site) -> None:
+async def test_a_tenant_with_one_request_passes_the_many_of_another(sender: Sender, site: TlsReceiver) -> None:
     busy = [post(sender, site.destination(f"ep.{n}", tenancy=Tenancy("busy", 1))) for n in range(100)]
     await in_line(sender, 90)
     assert isinstance(await post(sender, site.destination("ep.quiet", tenancy=Tenancy("quiet", 1))), Answer)
@@ -130,7 +130,7 @@ async def test_a_tenant_with_one_request_passes_the_many_of_another(sender: Send
     await asyncio.gather(*busy)
 
 
-async def test_a_request_in_line_has_no_socket(slow: Callable, site: Site) -> None:
+async def test_a_request_in_line_has_no_socket(slow: Callable, site: TlsReceiver) -> None:
     async with await slow(NEVER_S) as sender:
         request = post(sender, site.destination())
         await in_line(sender, 1)
@@ -139,13 +139,15 @@ async def test_a_request_in_line_has_no_socket(slow: Callable, site: Site) -> No
         assert (site.receiver.connections, sender.handshakes.waiting, sender.pool.busy) == ([], 0, 0)
 
 
-async def test_the_wait_for_admission_counts_towards_no_time_limit(slow: Callable, site: Site, skip_time) -> None:
+async def test_the_wait_for_admission_counts_towards_no_time_limit(
+    slow: Callable, site: TlsReceiver, skip_time
+) -> None:
     async with await slow(WAIT_S) as sender:
         destination = site.destination(deadline_s=DEADLINE_S, connect_timeout_s=DEADLINE_S)
         assert isinstance(await after_a_wait(sender, post(sender, destination), skip_time), Answer)
 
 
-async def test_the_wait_of_a_step_counts_towards_no_time_limit(sender: Sender, site: Site, skip_time) -> None:
+async def test_the_wait_of_a_step_counts_towards_no_time_limit(sender: Sender, site: TlsReceiver, skip_time) -> None:
     destination = site.destination(deadline_s=DEADLINE_S, connect_timeout_s=DEADLINE_S)
     wait = Wait(destination)
     request = asyncio.create_task(sender.send(destination, [*HEADERS, ("Authorization", "")], b"{}", wait=wait))
@@ -158,21 +160,27 @@ async def test_the_wait_of_a_step_counts_towards_no_time_limit(sender: Sender, s
     assert wait.spent_s > DEADLINE_S
 
 
-async def test_the_wait_of_a_request_for_a_token_counts_towards_no_time_limit(slow: Callable, site: Site, skip_time):
+async def test_the_wait_of_a_request_for_a_token_counts_towards_no_time_limit(
+    slow: Callable, site: TlsReceiver, skip_time
+):
     async with await slow(WAIT_S) as sender, receiving(keep_answering) as plain:
         oauth2 = OAuth2(site.destination().url, "id", "secret")
         destination = plain.destination(auth=oauth2, tls=site.tls, deadline_s=DEADLINE_S)
         assert isinstance(await after_a_wait(sender, post(sender, destination), skip_time), Answer)
 
 
-async def test_a_receiver_that_hangs_times_out_although_its_request_has_waited(slow: Callable, site: Site) -> None:
+async def test_a_receiver_that_hangs_times_out_although_its_request_has_waited(
+    slow: Callable, site: TlsReceiver
+) -> None:
     async with await slow(0.6) as sender, receiving(Connection.until_lost) as silent:
         destination = site.destination(url=f"https://127.0.0.1:{silent.port}/", connect_timeout_s=0.1)
         result = await post(sender, destination)
     assert result == Fault(ErrorClass.CONNECT, "timed out after 0.1 s while connecting (DNS, TCP, TLS)")
 
 
-async def test_a_receiver_that_gives_up_on_our_late_handshake_is_not_at_fault(sender: Sender, site: Site) -> None:
+async def test_a_receiver_that_gives_up_on_our_late_handshake_is_not_at_fault(
+    sender: Sender, site: TlsReceiver
+) -> None:
     async def give_up(connection: Connection) -> None:
         connection.reset()
 
@@ -182,7 +190,9 @@ async def test_a_receiver_that_gives_up_on_our_late_handshake_is_not_at_fault(se
             await post(sender, site.destination(url=f"https://127.0.0.1:{impatient.port}/"))
 
 
-async def test_a_receiver_that_hangs_times_out_although_our_handshake_was_late(sender: Sender, site: Site) -> None:
+async def test_a_receiver_that_hangs_times_out_although_our_handshake_was_late(
+    sender: Sender, site: TlsReceiver
+) -> None:
     async with receiving(Connection.until_lost) as silent:
         occupy(sender, "shop", 0.4)
         result = await post(sender, site.destination(url=f"https://127.0.0.1:{silent.port}/", connect_timeout_s=0.1))
@@ -190,7 +200,9 @@ async def test_a_receiver_that_hangs_times_out_although_our_handshake_was_late(s
     assert result.error_class is ErrorClass.CONNECT
 
 
-async def test_a_peer_that_floods_a_waiting_handshake_is_cut_off(sender: Sender, site: Site, monkeypatch) -> None:
+async def test_a_peer_that_floods_a_waiting_handshake_is_cut_off(
+    sender: Sender, site: TlsReceiver, monkeypatch
+) -> None:
     monkeypatch.setattr("relay.http.transport.LATE_S", NEVER_S)
 
     async def flood(connection: Connection) -> None:
@@ -204,7 +216,7 @@ async def test_a_peer_that_floods_a_waiting_handshake_is_cut_off(sender: Sender,
     assert result.detail.endswith("failed: the peer has sent far more than a handshake needs")
 
 
-async def test_a_peer_that_drips_its_handshake_does_not_escape_the_timeout(sender: Sender, site: Site) -> None:
+async def test_a_peer_that_drips_its_handshake_does_not_escape_the_timeout(sender: Sender, site: TlsReceiver) -> None:
     record = b"\x16\x03\x03\x40\x00" + bytes(0x4000)
 
     async def drip(connection: Connection) -> None:
@@ -218,7 +230,7 @@ async def test_a_peer_that_drips_its_handshake_does_not_escape_the_timeout(sende
     assert {each.detail for each in results} == {"timed out after 0.1 s while connecting (DNS, TCP, TLS)"}
 
 
-async def test_a_job_is_released_before_its_wait_would_outlast_its_lease(slow: Callable, site: Site) -> None:
+async def test_a_job_is_released_before_its_wait_would_outlast_its_lease(slow: Callable, site: TlsReceiver) -> None:
     destination, claimed = site.destination(), traced_job(1, None)
     async with await slow(NEVER_S) as sender:
         deliverer = Deliverer(sender.send, random.Random(1), remaining_s=lambda _job: destination.deadline_s + 4.1)
@@ -227,7 +239,9 @@ async def test_a_job_is_released_before_its_wait_would_outlast_its_lease(slow: C
     assert site.receiver.connections == []
 
 
-async def test_the_wait_is_no_part_of_an_attempts_duration_and_lets_its_outcome_linger(slow, site: Site, skip_time):
+async def test_the_wait_is_no_part_of_an_attempts_duration_and_lets_its_outcome_linger(
+    slow, site: TlsReceiver, skip_time
+):
     async with await slow(WAIT_S) as sender:
         began_s = time.monotonic()
         attempt = Deliverer(sender.send, random.Random(1)).deliver(traced_job(1, None), site.destination())
@@ -236,7 +250,7 @@ async def test_the_wait_is_no_part_of_an_attempts_duration_and_lets_its_outcome_
     assert (settlement.status, settlement.linger_s) == ("done", 0.05)
 
 
-async def test_a_stop_ends_the_requests_in_line_and_those_that_join_it(slow: Callable, site: Site) -> None:
+async def test_a_stop_ends_the_requests_in_line_and_those_that_join_it(slow: Callable, site: TlsReceiver) -> None:
     async with await slow(NEVER_S) as sender:
         early = post(sender, site.destination())
         await in_line(sender, 1)
@@ -248,7 +262,7 @@ async def test_a_stop_ends_the_requests_in_line_and_those_that_join_it(slow: Cal
 
 
 async def test_a_request_that_has_waited_too_long_is_not_written_to_its_new_connection(
-    sender: Sender, site: Site
+    sender: Sender, site: TlsReceiver
 ) -> None:
     wait, site.handler = Wait(site.destination()), Connection.until_lost
     wait.add(MOST_S + 1)
@@ -257,7 +271,7 @@ async def test_a_request_that_has_waited_too_long_is_not_written_to_its_new_conn
     assert (sender.handshakes.full, sender.pool.busy, len(sender.pool.idle)) == (1, 0, 0)
 
 
-async def test_a_job_that_expires_during_the_handshake_is_not_sent(sender: Sender, site: Site) -> None:
+async def test_a_job_that_expires_during_the_handshake_is_not_sent(sender: Sender, site: TlsReceiver) -> None:
     expires_s = time.monotonic() + 0.1
     occupy(sender, "shop", 0.2)
     with pytest.raises(ExpiredError):
@@ -265,7 +279,7 @@ async def test_a_job_that_expires_during_the_handshake_is_not_sent(sender: Sende
     assert (sender.pool.busy, len(sender.pool.idle)) == (0, 0)
 
 
-async def test_requests_in_line_take_the_connections_that_become_idle(monkeypatch, site: Site) -> None:
+async def test_requests_in_line_take_the_connections_that_become_idle(monkeypatch, site: TlsReceiver) -> None:
     monkeypatch.setattr(handshake_pace, "_FIRST_COST_S", NEVER_S)
     monkeypatch.setattr(handshake_pace, "_WEIGHT", 0.0)
     site.handler = keep_answering
@@ -275,7 +289,7 @@ async def test_requests_in_line_take_the_connections_that_become_idle(monkeypatc
     assert len(site.receiver.connections) <= MOST_IN_A_TURN
 
 
-async def test_a_closed_connection_is_freed_without_the_garbage_collector(sender: Sender, site: Site) -> None:
+async def test_a_closed_connection_is_freed_without_the_garbage_collector(sender: Sender, site: TlsReceiver) -> None:
     site.handler = keep_answering
     await post(sender, site.destination())
     [connection] = sender.pool.idle

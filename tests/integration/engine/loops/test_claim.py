@@ -18,7 +18,7 @@ from tests.support.table import Connection
 LIMITED = replace(SHOP, max_in_flight_total=2)
 
 
-class Harness(Surroundings):
+class ClaimLoop(Surroundings):
     """A claimer whose jobs are only kept, each in one of the `free` slots. Its policy's clock stands still."""
 
     def __init__(self, store: Store, *destinations, **surroundings) -> None:
@@ -45,54 +45,58 @@ class Harness(Surroundings):
 
 
 @pytest.fixture
-def harness(store: Store) -> Harness:
+def claim_loop(store: Store) -> ClaimLoop:
     """A claimer on the emptied database."""
-    return Harness(store)
+    return ClaimLoop(store)
 
 
-async def test_a_claim_fills_the_free_slots_and_reports_a_backlog(harness: Harness, connection: Connection) -> None:
+async def test_a_claim_fills_the_free_slots_and_reports_a_backlog(
+    claim_loop: ClaimLoop, connection: Connection
+) -> None:
     await insert(connection, 10)
-    assert len(await harness.claim()) == 8
-    assert harness.more == {"shop": True}
-    harness.free = 8
-    assert len(await harness.claim()) == 2
-    assert harness.more == {"shop": False}
+    assert len(await claim_loop.claim()) == 8
+    assert claim_loop.more == {"shop": True}
+    claim_loop.free = 8
+    assert len(await claim_loop.claim()) == 2
+    assert claim_loop.more == {"shop": False}
     assert await statuses(connection) == ["running"] * 10
 
 
-async def test_new_jobs_are_found_behind_any_number_of_due_retries(harness: Harness, connection: Connection) -> None:
-    harness.free, harness.retries_free = 8, 6
+async def test_new_jobs_are_found_behind_any_number_of_due_retries(
+    claim_loop: ClaimLoop, connection: Connection
+) -> None:
+    claim_loop.free, claim_loop.retries_free = 8, 6
     await insert_retries(connection, 5_000)
     await insert(connection, 1)
-    assert sorted(each.is_retry for each in await harness.claim()) == [False] + [True] * 6
+    assert sorted(each.is_retry for each in await claim_loop.claim()) == [False] + [True] * 6
     # The free slot is left to first attempts, which are polled as usual. The dispatcher asks for further retries.
-    assert harness.more == {"shop": True}
-    assert harness.policy.next_claim_in_s() == pytest.approx(0.005, rel=0.11)
-    harness.retries_free = 0
-    assert await harness.claim() == []
+    assert claim_loop.more == {"shop": True}
+    assert claim_loop.policy.next_claim_in_s() == pytest.approx(0.005, rel=0.11)
+    claim_loop.retries_free = 0
+    assert await claim_loop.claim() == []
     await insert(connection, 1)
-    assert [each.is_retry for each in await harness.claim()] == [False]
+    assert [each.is_retry for each in await claim_loop.claim()] == [False]
 
 
-async def test_every_third_claim_of_one_job_takes_a_retry_first(harness: Harness, connection: Connection) -> None:
+async def test_every_third_claim_of_one_job_takes_a_retry_first(claim_loop: ClaimLoop, connection: Connection) -> None:
     await insert_retries(connection, 50)
     await insert(connection, 50)
     kinds = []
     for _ in range(30):
-        harness.free = 1
-        kinds += [each.is_retry for each in await harness.claim()]
+        claim_loop.free = 1
+        kinds += [each.is_retry for each in await claim_loop.claim()]
     assert kinds == [False, False, True] * 10
 
 
-async def test_retries_or_first_attempts_alone_take_every_slot(harness: Harness, connection: Connection) -> None:
+async def test_retries_or_first_attempts_alone_take_every_slot(claim_loop: ClaimLoop, connection: Connection) -> None:
     await insert_retries(connection, 20)
-    assert [each.is_retry for each in await harness.claim()] == [True] * 8
+    assert [each.is_retry for each in await claim_loop.claim()] == [True] * 8
     await insert(connection, 20)
-    harness.free, harness.retries_free = 8, 0
-    assert [each.is_retry for each in await harness.claim()] == [False] * 8
+    claim_loop.free, claim_loop.retries_free = 8, 0
+    assert [each.is_retry for each in await claim_loop.claim()] == [False] * 8
 
 
-async def test_a_holder_that_is_a_retry_counts_as_one(harness: Harness, connection: Connection) -> None:
+async def test_a_holder_that_is_a_retry_counts_as_one(claim_loop: ClaimLoop, connection: Connection) -> None:
     """Even if a later job of its lane, which is a first attempt, made the claim find it."""
     await insert_retries(connection, 4)
     await connection.execute("UPDATE outbox.job SET entity_key = 'lane-' || id")
@@ -100,25 +104,25 @@ async def test_a_holder_that_is_a_retry_counts_as_one(harness: Harness, connecti
         "INSERT INTO outbox.job (topic, destination, entity_key, payload)"
         " SELECT 't', 'shop', 'lane-' || id, '{}' FROM outbox.job"
     )
-    harness.free, harness.retries_free = 8, 3
-    assert [each.id for each in await harness.claim()] == [1, 2, 3]
+    claim_loop.free, claim_loop.retries_free = 8, 3
+    assert [each.id for each in await claim_loop.claim()] == [1, 2, 3]
     assert await statuses(connection) == ["running"] * 3 + ["pending"] + ["blocked"] * 4
 
 
-async def test_a_burst_of_one_entity_is_blocked_in_a_few_claims(harness: Harness, connection: Connection) -> None:
+async def test_a_burst_of_one_entity_is_blocked_in_a_few_claims(claim_loop: ClaimLoop, connection: Connection) -> None:
     burst = 10_000
     await insert(connection, burst, "hot")
-    await insert(connection, harness.free, "fresh-{n}")
+    await insert(connection, claim_loop.free, "fresh-{n}")
     steps = 0
-    while harness.free:
+    while claim_loop.free:
         # Each step asks for the next one at once.
-        assert await harness.claimer.step() == 0.0 or not harness.free
+        assert await claim_loop.claimer.step() == 0.0 or not claim_loop.free
         steps += 1
-    assert [each.entity_key for each in harness.jobs] == ["hot", *(f"fresh-{n}" for n in range(1, 8))]
+    assert [each.entity_key for each in claim_loop.jobs] == ["hot", *(f"fresh-{n}" for n in range(1, 8))]
     assert steps <= math.log2(WIDEST / 8) + burst / WIDEST + 1
     # From now on the burst costs nothing.
-    harness.free = 8
-    assert [each.entity_key for each in await harness.claim()] == ["fresh-8"]
+    claim_loop.free = 8
+    assert [each.entity_key for each in await claim_loop.claim()] == ["fresh-8"]
     assert set((await statuses(connection))[1:burst]) == {"blocked"}
 
 
@@ -133,40 +137,44 @@ async def locked_lane(connection: Connection, database: str) -> AsyncIterator[No
 
 
 @pytest.mark.usefixtures("locked_lane")
-async def test_a_locked_lane_does_not_hide_the_due_job_behind_it(harness: Harness) -> None:
+async def test_a_locked_lane_does_not_hide_the_due_job_behind_it(claim_loop: ClaimLoop) -> None:
     for _ in range(10):
-        await harness.claimer.step()
-    assert [each.id for each in harness.jobs] == [501]
+        await claim_loop.claimer.step()
+    assert [each.id for each in claim_loop.jobs] == [501]
 
 
 async def test_payloads_beyond_the_budget_are_not_claimed(store: Store, connection: Connection) -> None:
-    harness = Harness(store, budget_bytes=4 * MIB)
+    claim_loop = ClaimLoop(store, budget_bytes=4 * MIB)
     await connection.execute(
         "INSERT INTO outbox.job (topic, destination, body, content_type)"
         " SELECT 't', 'shop', decode(repeat('00', 900000), 'hex'), 'x/y' FROM generate_series(1, 4)"
     )
     # A single destination gets half of the budget; the rest is kept for the next claim.
-    assert [each.id for each in await harness.claim()] == [1, 2]
-    assert harness.limits["shop"] == "payload"
+    assert [each.id for each in await claim_loop.claim()] == [1, 2]
+    assert claim_loop.limits["shop"] == "payload"
 
 
 @pytest.mark.usefixtures("locked_lane")
-async def test_claims_go_on_while_a_due_job_waits_for_a_locked_lane(harness: Harness, connection: Connection) -> None:
+async def test_claims_go_on_while_a_due_job_waits_for_a_locked_lane(
+    claim_loop: ClaimLoop, connection: Connection
+) -> None:
     await connection.execute("DELETE FROM outbox.job WHERE id > 2")
-    harness.announce()
+    claim_loop.announce()
     for _ in range(3):
-        assert await harness.claim() == []
-        assert harness.policy.next_claim_in_s() < math.inf
+        assert await claim_loop.claim() == []
+        assert claim_loop.policy.next_claim_in_s() < math.inf
 
 
-async def test_a_long_claim_follows_a_short_one_that_leaves_due_jobs(harness: Harness, connection: Connection) -> None:
-    harness.free = 64
-    harness.announce()
-    await harness.claim()
+async def test_a_long_claim_follows_a_short_one_that_leaves_due_jobs(
+    claim_loop: ClaimLoop, connection: Connection
+) -> None:
+    claim_loop.free = 64
+    claim_loop.announce()
+    await claim_loop.claim()
     for due, found in ((1, 1), (6, 4), (0, 2)):
         await insert(connection, due)
-        assert len(await harness.claim()) == found
-    assert harness.policy.next_claim_in_s() == math.inf
+        assert len(await claim_loop.claim()) == found
+    assert claim_loop.policy.next_claim_in_s() == math.inf
 
 
 async def commit_late(connection: Connection) -> None:
@@ -179,48 +187,48 @@ async def commit_late(connection: Connection) -> None:
     await connection.execute("SET session_replication_role = origin")
 
 
-async def test_a_late_commit_is_found_when_a_backlog_ends(harness: Harness, connection: Connection) -> None:
+async def test_a_late_commit_is_found_when_a_backlog_ends(claim_loop: ClaimLoop, connection: Connection) -> None:
     await insert(connection, 10)
-    await harness.claim()
-    await harness.poll()
+    await claim_loop.claim()
+    await claim_loop.poll()
     await commit_late(connection)
-    harness.free = 8
-    assert [each.id for each in await harness.claim()] == [9, 10]
-    await harness.claimer.step()
-    assert len(harness.jobs) == 11
+    claim_loop.free = 8
+    assert [each.id for each in await claim_loop.claim()] == [9, 10]
+    await claim_loop.claimer.step()
+    assert len(claim_loop.jobs) == 11
 
 
 async def test_while_claims_are_slow_only_the_poller_finds_a_late_commit(
-    harness: Harness, connection: Connection
+    claim_loop: ClaimLoop, connection: Connection
 ) -> None:
-    harness.policy.on_polled([], next_due_s=math.inf, took_s=0.5)
+    claim_loop.policy.on_polled([], next_due_s=math.inf, took_s=0.5)
     await insert(connection, 1)
-    assert [each.id for each in await harness.claim()] == [1]
+    assert [each.id for each in await claim_loop.claim()] == [1]
     await commit_late(connection)
     await insert(connection, 1)
-    assert [each.id for each in await harness.claim()] == [3]
-    await harness.poll()
-    assert [each.id for each in await harness.claim()] == [2]
+    assert [each.id for each in await claim_loop.claim()] == [3]
+    await claim_loop.poll()
+    assert [each.id for each in await claim_loop.claim()] == [2]
 
 
 async def test_a_claim_follows_soon_while_others_use_the_limit(
     store: Store, other_store: Store, connection: Connection
 ) -> None:
     await insert(connection, 5)
-    harness, other = Harness(store, LIMITED), Harness(other_store, LIMITED)
+    claim_loop, other = ClaimLoop(store, LIMITED), ClaimLoop(other_store, LIMITED)
     running = await other.claim()
     assert len(running) == 2
-    assert await harness.claim() == []
-    assert harness.limits["shop"] == "total"
-    assert harness.policy.next_claim_in_s() <= 0.05
+    assert await claim_loop.claim() == []
+    assert claim_loop.limits["shop"] == "total"
+    assert claim_loop.policy.next_claim_in_s() <= 0.05
     await other_store.settle([Settlement(each, "done") for each in running])
-    assert len(await harness.claim()) == 2
+    assert len(await claim_loop.claim()) == 2
     # Its own slots are full, so it waits for one of them.
-    assert harness.policy.next_claim_in_s() == harness.poll_s
+    assert claim_loop.policy.next_claim_in_s() == claim_loop.poll_s
 
 
 async def test_one_step_claims_for_limited_and_other_destinations(store: Store, connection: Connection) -> None:
     await insert(connection, 3)
     await connection.execute("INSERT INTO outbox.job (topic, destination, payload) VALUES ('t', 'mail', '{}')")
-    harness = Harness(store, LIMITED, MAIL)
-    assert [each.destination for each in await harness.claim()] == ["mail", "shop", "shop"]
+    claim_loop = ClaimLoop(store, LIMITED, MAIL)
+    assert [each.destination for each in await claim_loop.claim()] == ["mail", "shop", "shop"]

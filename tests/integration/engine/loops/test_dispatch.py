@@ -14,42 +14,42 @@ from relay.engine.dispatch.queue import DestinationQueue
 from relay.engine.flow.fleet_rate_limit import Share
 from relay.model.claim import Capacity
 from relay.model.delivery import AttemptResult, Job, Settlement
-from tests.integration.engine.loops.attempts import SHOP, Harness
+from tests.integration.engine.loops.attempts import SHOP, Dispatching
 from tests.support.clock import stopped_clock
 from tests.support.engine.stage import job
 
 
-def released(harness: Harness, delay_s: float = 0.0) -> list[int]:
+def released(dispatching: Dispatching, delay_s: float = 0.0) -> list[int]:
     """The ids of the released jobs, whose attempt is not charged."""
-    return [s.job.id for s in harness.settled if (s.status, s.charged, s.delay_s) == ("pending", False, delay_s)]
+    return [s.job.id for s in dispatching.settled if (s.status, s.charged, s.delay_s) == ("pending", False, delay_s)]
 
 
 async def test_a_job_cut_off_before_it_is_sent_is_released() -> None:
-    harness = Harness()
+    dispatching = Dispatching()
     async with asyncio.TaskGroup() as group:
-        dispatcher = harness.dispatcher(group)
+        dispatcher = dispatching.dispatcher(group)
         dispatcher.accept([job(1)])
         dispatcher.cut_off("")
-        await harness.until(lambda: bool(harness.settled))
+        await dispatching.until(lambda: bool(dispatching.settled))
         assert dispatcher.capacity("shop") == Capacity(3, 2)
-    assert released(harness, SHOP.deadline_s) == [1]
+    assert released(dispatching, SHOP.deadline_s) == [1]
     assert dispatcher.bytes_held("shop") == 0
 
 
 async def test_no_more_than_max_in_flight_jobs_run_at_once() -> None:
-    harness = Harness()
+    dispatching = Dispatching()
     jobs = [job(number) for number in range(1, 11)]
     async with asyncio.TaskGroup() as group:
-        dispatcher = harness.dispatcher(group)
+        dispatcher = dispatching.dispatcher(group)
         assert dispatcher.capacity("shop") == Capacity(3, 2)
         dispatcher.accept(jobs)
-        await harness.until(lambda: len(harness.running) == 3)
+        await dispatching.until(lambda: len(dispatching.running) == 3)
         assert dispatcher.capacity("shop") == Capacity(0, 0)
         assert dispatcher.bytes_held("shop") == 100
         for each in jobs:
-            await harness.end(each)
-    assert harness.most_running == 3
-    assert [s.job.id for s in harness.settled] == [each.id for each in jobs]
+            await dispatching.end(each)
+    assert dispatching.most_running == 3
+    assert [s.job.id for s in dispatching.settled] == [each.id for each in jobs]
     assert dispatcher.bytes_held("shop") == 0
 
 
@@ -64,17 +64,17 @@ def test_jobs_for_50_ms_are_claimed_ahead_up_to_four_a_slot(per_s: int, ahead: i
 
 
 async def test_a_slow_receiver_leaves_one_waiting_job_for_each_slot(monkeypatch: pytest.MonkeyPatch) -> None:
-    harness = Harness()
+    dispatching = Dispatching()
     jobs = [job(number) for number in range(1, 11)]
     async with asyncio.TaskGroup() as group:
-        dispatcher = harness.dispatcher(group)
+        dispatcher = dispatching.dispatcher(group)
         with monkeypatch.context() as earlier:
             claimed_s = time.monotonic() - 2
             earlier.setattr(time, "monotonic", lambda: claimed_s)
             dispatcher.accept(jobs)
         for each in jobs[:6]:
-            await harness.end(each)
-        assert sorted(released(harness)) == [7, 8, 9, 10]
+            await dispatching.end(each)
+        assert sorted(released(dispatching)) == [7, 8, 9, 10]
     assert dispatcher.bytes_held("shop") == 0
 
 
@@ -84,22 +84,22 @@ def test_chaining_keeps_every_other_field_of_a_settlement() -> None:
 
 
 async def test_first_attempts_pass_waiting_retries() -> None:
-    harness = Harness()
+    dispatching = Dispatching()
     retries = [job(number, attempts=2) for number in (1, 2, 3, 4)]
     async with asyncio.TaskGroup() as group:
-        dispatcher = harness.dispatcher(group)
+        dispatcher = dispatching.dispatcher(group)
         dispatcher.accept(retries)
-        await harness.until(lambda: len(harness.running) == 2)
+        await dispatching.until(lambda: len(dispatching.running) == 2)
         # One slot is free, and the waiting retries may not take it.
         assert dispatcher.capacity("shop") == Capacity(1, 0)
         dispatcher.accept([job(5)])
-        await harness.until(lambda: set(harness.running) == {1, 2, 5})
-        await harness.end(job(5))
-        assert set(harness.running) == {1, 2}
-        await harness.end(retries[0])
-        await harness.until(lambda: set(harness.running) == {2, 3})
+        await dispatching.until(lambda: set(dispatching.running) == {1, 2, 5})
+        await dispatching.end(job(5))
+        assert set(dispatching.running) == {1, 2}
+        await dispatching.end(retries[0])
+        await dispatching.until(lambda: set(dispatching.running) == {2, 3})
         for each in retries[1:]:
-            await harness.end(each)
+            await dispatching.end(each)
     # It may be more: jobs are claimed ahead if the slots became free fast.
     assert dispatcher.capacity("shop").retries >= 2
 
@@ -115,223 +115,223 @@ async def test_first_attempts_pass_waiting_retries() -> None:
 async def test_waiting_retries_delay_only_the_next_claim_of_retries(
     backlog: dict[str, bool], *, woken_at_once: bool, woken_later: bool
 ) -> None:
-    harness = Harness()
+    dispatching = Dispatching()
     waiting = [job(number, attempts=2) for number in (1, 2, 3, 4)]
     async with asyncio.TaskGroup() as group:
-        dispatcher = harness.dispatcher(group)
+        dispatcher = dispatching.dispatcher(group)
         dispatcher.accept([*waiting, job(5)])
         dispatcher.report_backlog("shop", **backlog, limit=None)
-        await harness.end(job(5))
-        assert harness.woken == ["shop"] * woken_at_once
+        await dispatching.end(job(5))
+        assert dispatching.woken == ["shop"] * woken_at_once
         for each in waiting:
-            await harness.end(each)
-        assert bool(harness.woken) == woken_later
+            await dispatching.end(each)
+        assert bool(dispatching.woken) == woken_later
 
 
 async def test_a_claim_is_asked_for_once_until_it_reads_the_capacity() -> None:
-    harness = Harness()
+    dispatching = Dispatching()
     async with asyncio.TaskGroup() as group:
-        dispatcher = harness.dispatcher(group)
+        dispatcher = dispatching.dispatcher(group)
         dispatcher.accept([job(1), job(2), job(3)])
         dispatcher.report_backlog("shop", more=True, retries=False, limit=None)
-        await harness.end(job(1))
-        await harness.end(job(2))
-        assert harness.woken == ["shop"]
+        await dispatching.end(job(1))
+        await dispatching.end(job(2))
+        assert dispatching.woken == ["shop"]
         dispatcher.capacity("shop")
-        await harness.end(job(3))
-        assert harness.woken == ["shop", "shop"]
+        await dispatching.end(job(3))
+        assert dispatching.woken == ["shop", "shop"]
 
 
 async def test_a_retry_cut_off_frees_a_slot_for_retries() -> None:
-    harness = Harness()
+    dispatching = Dispatching()
     async with asyncio.TaskGroup() as group:
-        dispatcher = harness.dispatcher(group)
+        dispatcher = dispatching.dispatcher(group)
         dispatcher.accept([job(1, attempts=2), job(2, attempts=2)])
-        await harness.until(lambda: len(harness.running) == 2)
+        await dispatching.until(lambda: len(dispatching.running) == 2)
         dispatcher.cut_off("")
-        await harness.until(lambda: len(harness.settled) == 2)
+        await dispatching.until(lambda: len(dispatching.settled) == 2)
         assert dispatcher.capacity("shop") == Capacity(3, 2)
 
 
 async def test_a_job_whose_lease_is_too_short_is_released_unsent() -> None:
-    harness = Harness(remaining_s=SHOP.deadline_s + LEASE_MARGIN_S - 0.001)
+    dispatching = Dispatching(remaining_s=SHOP.deadline_s + LEASE_MARGIN_S - 0.001)
     async with asyncio.TaskGroup() as group:
-        harness.dispatcher(group).accept([job(1)])
-        harness.remaining_s = SHOP.deadline_s + LEASE_MARGIN_S
-        harness.dispatcher(group).accept([job(2)])
-        await harness.end(job(2))
-    assert released(harness) == [1]
+        dispatching.dispatcher(group).accept([job(1)])
+        dispatching.remaining_s = SHOP.deadline_s + LEASE_MARGIN_S
+        dispatching.dispatcher(group).accept([job(2)])
+        await dispatching.end(job(2))
+    assert released(dispatching) == [1]
 
 
 async def test_a_retry_after_releases_the_waiting_jobs() -> None:
-    harness = Harness()
+    dispatching = Dispatching()
     async with asyncio.TaskGroup() as group:
-        dispatcher = harness.dispatcher(group)
+        dispatcher = dispatching.dispatcher(group)
         dispatcher.accept([job(number) for number in range(1, 6)])
-        await harness.end(job(1), retry_after_s=60)
-        assert released(harness) == [4, 5]
+        await dispatching.end(job(1), retry_after_s=60)
+        assert released(dispatching) == [4, 5]
         assert dispatcher.capacity("shop") == Capacity(0, 0)
         # Requests that were sent before the answer finish normally.
-        await harness.end(job(2))
-        await harness.end(job(3))
+        await dispatching.end(job(2))
+        await dispatching.end(job(3))
         dispatcher.stop("")
 
 
 async def test_claims_resume_when_a_retry_after_has_passed() -> None:
-    harness = Harness()
+    dispatching = Dispatching()
     async with asyncio.TaskGroup() as group:
-        dispatcher = harness.dispatcher(group)
+        dispatcher = dispatching.dispatcher(group)
         dispatcher.accept([job(1)])
         with stopped_clock():
-            await harness.end(job(1), retry_after_s=0.05)
+            await dispatching.end(job(1), retry_after_s=0.05)
             assert dispatcher.capacity("shop") == Capacity(0, 0)
-        await harness.until(lambda: "shop" in harness.woken)
+        await dispatching.until(lambda: "shop" in dispatching.woken)
         # For the probe.
         assert dispatcher.capacity("shop") == Capacity(1, 1)
 
 
 @pytest.mark.parametrize(("chained", "chain"), [(0, True), (7, True), (8, False)])
 async def test_a_lane_is_chained_eight_times_in_a_row(chained: int, *, chain: bool) -> None:
-    harness = Harness()
+    dispatching = Dispatching()
     each = job(1, chained=chained)
     async with asyncio.TaskGroup() as group:
-        harness.dispatcher(group).accept([each])
-        settlement = await harness.end(each)
+        dispatching.dispatcher(group).accept([each])
+        settlement = await dispatching.end(each)
     assert settlement.chain is chain
 
 
 @pytest.mark.parametrize(("total", "chain"), [(None, True), (3, False)])
 async def test_a_job_without_a_lease_replaces_none_in_the_fleet(total: int | None, *, chain: bool) -> None:
-    harness = Harness(replace(SHOP, max_in_flight_total=total))
+    dispatching = Dispatching(replace(SHOP, max_in_flight_total=total))
     async with asyncio.TaskGroup() as group:
-        harness.dispatcher(group).accept([job(1)])
-        await harness.until(lambda: 1 in harness.running)
-        harness.remaining_s = -1.0
-        settlement = await harness.end(job(1))
+        dispatching.dispatcher(group).accept([job(1)])
+        await dispatching.until(lambda: 1 in dispatching.running)
+        dispatching.remaining_s = -1.0
+        settlement = await dispatching.end(job(1))
     assert settlement.chain is chain
 
 
 async def test_a_limit_of_the_fleet_is_also_one_of_the_replica() -> None:
-    harness = Harness(replace(SHOP, max_in_flight_total=2))
+    dispatching = Dispatching(replace(SHOP, max_in_flight_total=2))
     async with asyncio.TaskGroup() as group:
-        dispatcher = harness.dispatcher(group)
+        dispatcher = dispatching.dispatcher(group)
         assert dispatcher.capacity("shop") == Capacity(2, 1)
-        harness.served.replace([replace(SHOP, max_in_flight_total=9)])
+        dispatching.served.replace([replace(SHOP, max_in_flight_total=9)])
         assert dispatcher.capacity("shop") == Capacity(3, 2)
 
 
 async def test_nothing_is_claimed_without_a_share_of_the_rate() -> None:
-    harness = Harness(replace(SHOP, rate_per_s_total=100))
+    dispatching = Dispatching(replace(SHOP, rate_per_s_total=100))
     async with asyncio.TaskGroup() as group:
-        dispatcher = harness.dispatcher(group)
+        dispatcher = dispatching.dispatcher(group)
         assert dispatcher.capacity("shop") == Capacity(0, 0)
         dispatcher.accept([job(1)])
         # Another replica may have a share.
-        assert released(harness) == [1]
+        assert released(dispatching) == [1]
         dispatcher.queues["shop"].flow.share(Share(1e6, math.inf), 0.0)
         dispatcher.reconsider("shop")
-        assert harness.woken == ["shop"]
+        assert dispatching.woken == ["shop"]
         assert dispatcher.capacity("shop") == Capacity(3, 2)
 
 
 async def test_a_lane_blocked_by_a_dead_job_is_not_chained() -> None:
-    harness = Harness()
+    dispatching = Dispatching()
     async with asyncio.TaskGroup() as group:
-        harness.dispatcher(group).accept([job(1)])
-        settlement = await harness.end(job(1), holds_lane=True)
+        dispatching.dispatcher(group).accept([job(1)])
+        settlement = await dispatching.end(job(1), holds_lane=True)
     assert not settlement.chain
 
 
 async def test_a_lane_is_not_chained_while_other_jobs_wait() -> None:
-    harness = Harness()
+    dispatching = Dispatching()
     async with asyncio.TaskGroup() as group:
-        harness.dispatcher(group).accept([job(number) for number in range(1, 5)])
-        assert not (await harness.end(job(1))).chain
+        dispatching.dispatcher(group).accept([job(number) for number in range(1, 5)])
+        assert not (await dispatching.end(job(1))).chain
         for number in (2, 3, 4):
-            assert (await harness.end(job(number))).chain
+            assert (await dispatching.end(job(number))).chain
 
 
 async def test_a_stop_releases_waiting_jobs_and_starts_no_more() -> None:
-    harness = Harness()
+    dispatching = Dispatching()
     async with asyncio.TaskGroup() as group:
-        dispatcher = harness.dispatcher(group)
+        dispatcher = dispatching.dispatcher(group)
         dispatcher.accept([job(number) for number in range(1, 6)])
-        await harness.until(lambda: len(harness.running) == 3)
+        await dispatching.until(lambda: len(dispatching.running) == 3)
         dispatcher.stop("")
-        assert released(harness) == [4, 5]
+        assert released(dispatching) == [4, 5]
         # From a claim that was under way.
         dispatcher.accept([job(6)])
-        assert released(harness) == [4, 5, 6]
+        assert released(dispatching) == [4, 5, 6]
         for number in (1, 2, 3):
-            assert not (await harness.end(job(number))).chain
+            assert not (await dispatching.end(job(number))).chain
     assert dispatcher.bytes_held("shop") == 0
 
 
 async def test_a_request_that_outlasts_the_drain_is_cut_off() -> None:
-    harness = Harness()
+    dispatching = Dispatching()
     async with asyncio.TaskGroup() as group:
-        dispatcher = harness.dispatcher(group)
+        dispatcher = dispatching.dispatcher(group)
         dispatcher.accept([job(1), job(2)])
-        await harness.end(job(1))
+        await dispatching.end(job(1))
         dispatcher.stop("")
         assert await dispatcher.drain("", 0.01) == 1
-    assert released(harness, SHOP.deadline_s) == [2]
+    assert released(dispatching, SHOP.deadline_s) == [2]
     assert dispatcher.bytes_held("shop") == 0
 
 
 async def test_removing_a_destination_releases_only_waiting_jobs() -> None:
-    harness = Harness()
+    dispatching = Dispatching()
     jobs = [job(number) for number in range(1, 6)]
     async with asyncio.TaskGroup() as group:
-        dispatcher = harness.dispatcher(group)
+        dispatcher = dispatching.dispatcher(group)
         dispatcher.accept(jobs)
-        await harness.until(lambda: len(harness.running) == 3)
-        harness.served.replace([])
-        assert released(harness) == [4, 5]
+        await dispatching.until(lambda: len(dispatching.running) == 3)
+        dispatching.served.replace([])
+        assert released(dispatching) == [4, 5]
         assert dispatcher.queues == {}
         # This replica does not start the next job of the lane.
-        assert not (await harness.end(jobs[0])).chain
+        assert not (await dispatching.end(jobs[0])).chain
         # From a claim that was under way.
         dispatcher.accept([job(6)])
-        assert released(harness) == [4, 5, 6]
+        assert released(dispatching) == [4, 5, 6]
         for each in jobs[1:3]:
-            await harness.end(each)
-    assert [s.job.id for s in harness.settled if s.status == "done"] == [1, 2, 3]
+            await dispatching.end(each)
+    assert [s.job.id for s in dispatching.settled if s.status == "done"] == [1, 2, 3]
 
 
 async def test_open_requests_count_when_a_destination_comes_back() -> None:
-    harness = Harness()
+    dispatching = Dispatching()
     async with asyncio.TaskGroup() as group:
-        dispatcher = harness.dispatcher(group)
+        dispatcher = dispatching.dispatcher(group)
         dispatcher.accept([job(1), job(2)])
-        await harness.until(lambda: len(harness.running) == 2)
-        harness.served.replace([])
-        harness.served.replace([SHOP])
+        await dispatching.until(lambda: len(dispatching.running) == 2)
+        dispatching.served.replace([])
+        dispatching.served.replace([SHOP])
         assert dispatcher.capacity("shop").jobs == 1
         assert dispatcher.bytes_held("shop") == 20
         for number in (1, 2):
-            await harness.end(job(number))
+            await dispatching.end(job(number))
     assert dispatcher.bytes_held("shop") == 0
 
 
 async def test_waiting_jobs_use_additional_slots_at_once() -> None:
-    harness = Harness()
+    dispatching = Dispatching()
     jobs = [job(number) for number in range(1, 6)]
     async with asyncio.TaskGroup() as group:
-        dispatcher = harness.dispatcher(group)
+        dispatcher = dispatching.dispatcher(group)
         dispatcher.accept(jobs)
-        await harness.until(lambda: len(harness.running) == 3)
-        harness.served.replace([replace(SHOP, max_in_flight=5)])
-        await harness.until(lambda: len(harness.running) == 5)
+        await dispatching.until(lambda: len(dispatching.running) == 3)
+        dispatching.served.replace([replace(SHOP, max_in_flight=5)])
+        await dispatching.until(lambda: len(dispatching.running) == 5)
         for each in jobs:
-            await harness.end(each)
+            await dispatching.end(each)
 
 
 @dataclass
 class TwoClaims:
     """A job that is claimed again while its request is open, as after a crash that lost the first claim."""
 
-    harness: Harness
+    dispatching: Dispatching
     dispatcher: Dispatcher
     first: Job = field(default_factory=lambda: job(1))
     newer: Job = field(default_factory=lambda: job(1, locked_by="one 2"))
@@ -359,117 +359,117 @@ def failed(each: Job, retry_after_s: float | None = None) -> AttemptResult:
 
 
 async def test_a_job_claimed_again_is_not_sent_beside_its_open_request() -> None:
-    harness = Harness()
+    dispatching = Dispatching()
     async with asyncio.TaskGroup() as group:
-        claims = TwoClaims(harness, harness.dispatcher(group))
+        claims = TwoClaims(dispatching, dispatching.dispatcher(group))
         await claims.begin(newer=2)
         claims.dispatcher.accept([job(2), job(3)])
-        await harness.until(lambda: set(harness.running) == {1, 2, 3})
-        assert harness.most_running == 3
+        await dispatching.until(lambda: set(dispatching.running) == {1, 2, 3})
+        assert dispatching.most_running == 3
         # Job 1 counts twice: for the open request and for its newest claim, but not for the claim in between.
         assert claims.dispatcher.bytes_held("shop") == 40
-        assert harness.settled == []
+        assert dispatching.settled == []
         for number in (1, 2, 3):
-            await harness.end(job(number))
+            await dispatching.end(job(number))
     assert claims.dispatcher.bytes_held("shop") == 0
 
 
 async def test_an_accepted_request_settles_the_newest_claim() -> None:
-    harness = Harness()
+    dispatching = Dispatching()
     async with asyncio.TaskGroup() as group:
-        claims = TwoClaims(harness, harness.dispatcher(group))
+        claims = TwoClaims(dispatching, dispatching.dispatcher(group))
         await claims.begin()
         claims.end(AttemptResult(Settlement(claims.first, "done"), "success"))
         assert await claims.settled(1) == [("one 2", "done")]
-    assert harness.settled[0].chain
+    assert dispatching.settled[0].chain
     assert claims.dispatcher.bytes_held("shop") == 0
     assert claims.dispatcher.capacity("shop").jobs >= 3
 
 
 async def test_after_a_failed_request_the_newest_claim_is_sent() -> None:
-    harness = Harness()
+    dispatching = Dispatching()
     async with asyncio.TaskGroup() as group:
-        claims = TwoClaims(harness, harness.dispatcher(group))
+        claims = TwoClaims(dispatching, dispatching.dispatcher(group))
         await claims.begin()
         claims.end(failed(claims.first))
         # The failure belongs to the older claim; the database decides whether it still counts.
         assert await claims.settled(1) == [("one 1", "pending")]
         assert claims.dispatcher.bytes_held("shop") == 10
-        assert await harness.end(claims.newer) == Settlement(claims.newer, "done", chain=True)
-    assert harness.most_running == 1
+        assert await dispatching.end(claims.newer) == Settlement(claims.newer, "done", chain=True)
+    assert dispatching.most_running == 1
     assert claims.dispatcher.bytes_held("shop") == 0
 
 
 async def test_the_newest_claim_is_released_if_its_lease_is_too_short() -> None:
-    harness = Harness()
+    dispatching = Dispatching()
     async with asyncio.TaskGroup() as group:
-        claims = TwoClaims(harness, harness.dispatcher(group))
+        claims = TwoClaims(dispatching, dispatching.dispatcher(group))
         await claims.begin()
-        harness.remaining_s = SHOP.deadline_s
+        dispatching.remaining_s = SHOP.deadline_s
         claims.end(failed(claims.first))
         assert await claims.settled(2) == [("one 1", "pending"), ("one 2", "pending")]
-    assert released(harness) == [1]
+    assert released(dispatching) == [1]
     assert claims.dispatcher.bytes_held("shop") == 0
 
 
 async def test_the_newest_claim_is_released_after_a_retry_after() -> None:
-    harness = Harness()
+    dispatching = Dispatching()
     async with asyncio.TaskGroup() as group:
-        claims = TwoClaims(harness, harness.dispatcher(group))
+        claims = TwoClaims(dispatching, dispatching.dispatcher(group))
         await claims.begin()
         claims.end(failed(claims.first, retry_after_s=60.0))
         assert await claims.settled(2) == [("one 1", "pending"), ("one 2", "pending")]
         claims.dispatcher.stop("")
-    assert released(harness) == [1]
+    assert released(dispatching) == [1]
 
 
 async def test_the_newest_claim_is_released_if_a_drain_cuts_it_off() -> None:
-    harness = Harness()
+    dispatching = Dispatching()
     async with asyncio.TaskGroup() as group:
-        claims = TwoClaims(harness, harness.dispatcher(group))
+        claims = TwoClaims(dispatching, dispatching.dispatcher(group))
         await claims.begin()
         claims.dispatcher.stop("")
-        assert harness.settled == []
+        assert dispatching.settled == []
         assert await claims.dispatcher.drain("", 0.01) == 1
-    assert [(s.job.locked_by, s.charged) for s in harness.settled] == [("one 2", False)]
+    assert [(s.job.locked_by, s.charged) for s in dispatching.settled] == [("one 2", False)]
     assert claims.dispatcher.bytes_held("shop") == 0
 
 
 async def test_a_stop_releases_the_newest_claim_of_a_failed_job() -> None:
-    harness = Harness()
+    dispatching = Dispatching()
     async with asyncio.TaskGroup() as group:
-        claims = TwoClaims(harness, harness.dispatcher(group))
+        claims = TwoClaims(dispatching, dispatching.dispatcher(group))
         await claims.begin()
         claims.dispatcher.stop("")
         claims.end(failed(claims.first))
         assert sorted(await claims.settled(2)) == [("one 1", "pending"), ("one 2", "pending")]
-    assert released(harness) == [1]
+    assert released(dispatching) == [1]
 
 
 @pytest.mark.parametrize(("outcome", "released_ids"), [("done", []), ("pending", [1])])
 async def test_a_claim_for_a_removed_destination_waits_for_the_request(outcome: str, released_ids: list[int]) -> None:
     """If it were released at once, another replica could send the job, and the next one, beside the open request."""
-    harness = Harness()
+    dispatching = Dispatching()
     async with asyncio.TaskGroup() as group:
-        claims = TwoClaims(harness, harness.dispatcher(group))
+        claims = TwoClaims(dispatching, dispatching.dispatcher(group))
         await claims.begin(newer=0)
-        harness.served.replace([])
+        dispatching.served.replace([])
         claims.dispatcher.accept([claims.newer])
-        assert harness.settled == []
+        assert dispatching.settled == []
         claims.end(
             AttemptResult(Settlement(claims.first, "done"), "success") if outcome == "done" else failed(claims.first)
         )
         assert ("one 2", outcome) in await claims.settled(2 if released_ids else 1)
-    assert released(harness) == released_ids
-    assert harness.most_running == 1
+    assert released(dispatching) == released_ids
+    assert dispatching.most_running == 1
 
 
 async def test_an_open_request_does_not_deliver_another_job_with_the_same_id_and_key() -> None:
     """That happens if another database takes the place of the one that the request came from."""
-    harness, other = Harness(), replace(job(1), claims=2, body=b"of another database")
+    dispatching, other = Dispatching(), replace(job(1), claims=2, body=b"of another database")
     async with asyncio.TaskGroup() as group:
-        dispatcher = harness.dispatcher(group)
+        dispatcher = dispatching.dispatcher(group)
         dispatcher.accept([job(1)])
         dispatcher.accept([other])
-        assert (await harness.end(job(1))).job == job(1)
-        assert (await harness.end(other)).job == other
+        assert (await dispatching.end(job(1))).job == job(1)
+        assert (await dispatching.end(other)).job == other

@@ -8,7 +8,7 @@ from relay.engine.dispatch.dispatcher import CHAIN_LIMIT
 from relay.engine.flow.fair_slots import Account
 from relay.model.discard import Discard
 from relay.rules.matching.filter_syntax import parse_filter
-from tests.integration.engine.loops.attempts import SHOP, Harness
+from tests.integration.engine.loops.attempts import SHOP, Dispatching
 from tests.support.engine.stage import job
 
 # No body of these jobs passes it.
@@ -16,84 +16,88 @@ FILTER = parse_filter({"path": "$.a", "exists": True})
 LATEST = replace(SHOP, latest_only=("t",), max_in_flight=1)
 
 
-def reasons(harness: Harness) -> list[tuple[int, str | None, bool]]:
+def reasons(dispatching: Dispatching) -> list[tuple[int, str | None, bool]]:
     """Returns the settled jobs with their reasons, and whether they were charged an attempt."""
-    return [(each.job.id, each.discard and each.discard.reason, each.charged) for each in harness.settled]
+    return [(each.job.id, each.discard and each.discard.reason, each.charged) for each in dispatching.settled]
 
 
 async def test_a_discard_takes_no_token_and_asks_for_the_next_claim() -> None:
-    harness = Harness(replace(SHOP, filter=FILTER, rate_per_s=0.001))
+    dispatching = Dispatching(replace(SHOP, filter=FILTER, rate_per_s=0.001))
     async with asyncio.TaskGroup() as group:
-        dispatcher = harness.dispatcher(group)
+        dispatcher = dispatching.dispatcher(group)
         dispatcher.accept([replace(job(1), body=b"{}"), replace(job(2), expires_s=0.0)])
-        assert reasons(harness) == [(1, "filtered", False), (2, "expired", False)]
-        assert (dispatcher.capacity("shop").jobs, dispatcher.bytes_held("shop"), set(harness.woken)) == (1, 0, {"shop"})
-    assert harness.most_running == 0
+        assert reasons(dispatching) == [(1, "filtered", False), (2, "expired", False)]
+        assert (dispatcher.capacity("shop").jobs, dispatcher.bytes_held("shop"), set(dispatching.woken)) == (
+            1,
+            0,
+            {"shop"},
+        )
+    assert dispatching.most_running == 0
 
 
 async def test_a_discard_is_neither_the_probe_nor_a_success() -> None:
-    harness = Harness()
+    dispatching = Dispatching()
     async with asyncio.TaskGroup() as group:
-        dispatcher = harness.dispatcher(group)
+        dispatcher = dispatching.dispatcher(group)
         flow = dispatcher.queues["shop"].flow
         flow.hold(time.monotonic() - 2, 1.0)
         dispatcher.accept([replace(job(1), expires_s=0.0)])
-        assert reasons(harness) == [(1, "expired", False)]
+        assert reasons(dispatching) == [(1, "expired", False)]
         assert (flow.state(time.monotonic()), dispatcher.capacity("shop").jobs) == ("half_open", 1)
 
 
 async def test_a_job_that_expires_while_it_waits_for_a_slot_is_not_sent() -> None:
-    harness = Harness(replace(SHOP, max_in_flight=1))
+    dispatching = Dispatching(replace(SHOP, max_in_flight=1))
     waiting = replace(job(2), expires_s=time.monotonic() + 3_600)
     async with asyncio.TaskGroup() as group:
-        harness.dispatcher(group).accept([job(1), waiting])
+        dispatching.dispatcher(group).accept([job(1), waiting])
         waiting.expires_s = time.monotonic()
-        await harness.end(job(1))
-    assert reasons(harness) == [(1, None, True), (2, "expired", False)]
+        await dispatching.end(job(1))
+    assert reasons(dispatching) == [(1, None, True), (2, "expired", False)]
 
 
 async def test_a_superseded_job_passes_its_turn_on_though_no_slot_is_free() -> None:
-    harness = Harness(LATEST)
+    dispatching = Dispatching(LATEST)
     async with asyncio.TaskGroup() as group:
-        dispatcher = harness.dispatcher(group)
+        dispatcher = dispatching.dispatcher(group)
         dispatcher.accept([job(1)])
-        assert (harness.looked_at, dispatcher.capacity("shop").jobs) == ([job(1)], 0)
+        assert (dispatching.looked_at, dispatcher.capacity("shop").jobs) == ([job(1)], 0)
         dispatcher.accept([job(2, chained=CHAIN_LIMIT)])
         dispatcher.on_seen(job(1), None)
         dispatcher.on_seen(job(2), Discard(2, "shop", "order-2", "superseded", 3))
-        assert [(each.job.id, each.chain) for each in harness.settled] == [(2, True)]
-        await harness.end(job(1))
+        assert [(each.job.id, each.chain) for each in dispatching.settled] == [(2, True)]
+        await dispatching.end(job(1))
 
 
 async def test_an_entity_that_keeps_changing_is_sent_nevertheless() -> None:
-    harness = Harness(LATEST)
+    dispatching = Dispatching(LATEST)
     async with asyncio.TaskGroup() as group:
-        harness.dispatcher(group).accept([job(1, chained=CHAIN_LIMIT + 1)])
-        assert (await harness.end(job(1))).status == "done"
-    assert harness.looked_at == []
+        dispatching.dispatcher(group).accept([job(1, chained=CHAIN_LIMIT + 1)])
+        assert (await dispatching.end(job(1))).status == "done"
+    assert dispatching.looked_at == []
 
 
 async def test_a_failing_destination_keeps_its_slot_for_the_probe_while_others_wait_waiting() -> None:
-    harness = Harness(LATEST, connection_budget=8)
+    dispatching = Dispatching(LATEST, connection_budget=8)
     async with asyncio.TaskGroup() as group:
-        dispatcher = harness.dispatcher(group)
+        dispatcher = dispatching.dispatcher(group)
         dispatcher.slots.record(dispatcher.queues["shop"].account, "failure", time.monotonic())
         assert dispatcher.capacity("shop").jobs == 1
         for number in range(8):
             dispatcher.slots.take(Account(f"other-{number}"), 1, time.monotonic())
         assert dispatcher.slots.waiting
         dispatcher.accept([job(1)])
-        assert (harness.looked_at, list(dispatcher.queues["shop"].open_requests)) == ([], [job(1).key])
-        harness.served.replace([LATEST, *(replace(SHOP, name=f"other-{number}") for number in range(8))])
-        await harness.end(job(1))
+        assert (dispatching.looked_at, list(dispatcher.queues["shop"].open_requests)) == ([], [job(1).key])
+        dispatching.served.replace([LATEST, *(replace(SHOP, name=f"other-{number}") for number in range(8))])
+        await dispatching.end(job(1))
 
 
 async def test_a_stop_releases_the_jobs_that_are_undecided() -> None:
-    harness = Harness(LATEST)
+    dispatching = Dispatching(LATEST)
     async with asyncio.TaskGroup() as group:
-        dispatcher = harness.dispatcher(group)
+        dispatcher = dispatching.dispatcher(group)
         dispatcher.accept([job(1)])
         dispatcher.stop("")
         dispatcher.on_seen(job(1), None)
-    assert [(each.status, each.charged) for each in harness.settled] == [("pending", False)]
+    assert [(each.status, each.charged) for each in dispatching.settled] == [("pending", False)]
     assert dispatcher.bytes_held("shop") == 0

@@ -22,7 +22,7 @@ from tests.support.table import Connection
 
 
 @dataclass
-class Harness:
+class SettleLoop:
     """A settler, and the results of its batches."""
 
     store: Store
@@ -49,99 +49,101 @@ class Harness:
 
 
 @pytest.fixture
-def harness(store: Store) -> Harness:
+def settle_loop(store: Store) -> SettleLoop:
     """A settler on the emptied database."""
-    return Harness(store)
+    return SettleLoop(store)
 
 
-async def run_beside(harness: Harness, story: Callable[[], Awaitable[None]]) -> None:
+async def run_beside(settle_loop: SettleLoop, story: Callable[[], Awaitable[None]]) -> None:
     """Runs the settler's loop, as a replica does, until `story` has ended."""
-    loop = Loop("settle", harness.settler.step, random.Random(1))
+    loop = Loop("settle", settle_loop.settler.step, random.Random(1))
     async with asyncio.timeout(60), asyncio.TaskGroup() as group:
         group.create_task(loop.run())
         await story()
         loop.stop()
 
 
-async def test_one_batch_writes_all_queued_outcomes(harness: Harness, connection: Connection) -> None:
+async def test_one_batch_writes_all_queued_outcomes(settle_loop: SettleLoop, connection: Connection) -> None:
     await insert(connection, 20)
-    for each in await claim(harness.store, 20):
-        harness.settler.put(Settlement(each, "done"))
-    assert not harness.settler.empty
-    assert await harness.settler.step() == float("inf")
-    assert (harness.batches, harness.settler.empty) == (1, True)
-    assert harness.written == dict.fromkeys(range(1, 21), True)
+    for each in await claim(settle_loop.store, 20):
+        settle_loop.settler.put(Settlement(each, "done"))
+    assert not settle_loop.settler.empty
+    assert await settle_loop.settler.step() == float("inf")
+    assert (settle_loop.batches, settle_loop.settler.empty) == (1, True)
+    assert settle_loop.written == dict.fromkeys(range(1, 21), True)
     assert await statuses(connection) == ["done"] * 20
-    assert await harness.settler.step() == float("inf")
-    assert harness.batches == 1
+    assert await settle_loop.settler.step() == float("inf")
+    assert settle_loop.batches == 1
 
 
-async def test_outcomes_that_may_linger_share_the_batch_of_the_next_one_that_may_not(harness, connection) -> None:
+async def test_outcomes_that_may_linger_share_the_batch_of_the_next_one_that_may_not(settle_loop, connection) -> None:
     await insert(connection, 3)
-    *early, last = await claim(harness.store, 3)
-    assert [harness.settler.put(Settlement(each, "done", linger_s=600)) for each in early] == [True, False]
-    assert 0 < await harness.settler.step() <= 600
-    assert (harness.batches, harness.settler.empty) == (0, False)
-    assert harness.settler.put(Settlement(last, "done"))
-    assert await harness.settler.step() == float("inf")
-    assert (harness.batches, list(harness.written)) == (1, [each.id for each in (*early, last)])
+    *early, last = await claim(settle_loop.store, 3)
+    assert [settle_loop.settler.put(Settlement(each, "done", linger_s=600)) for each in early] == [True, False]
+    assert 0 < await settle_loop.settler.step() <= 600
+    assert (settle_loop.batches, settle_loop.settler.empty) == (0, False)
+    assert settle_loop.settler.put(Settlement(last, "done"))
+    assert await settle_loop.settler.step() == float("inf")
+    assert (settle_loop.batches, list(settle_loop.written)) == (1, [each.id for each in (*early, last)])
 
 
-async def test_an_outcome_that_may_linger_is_written_without_another(harness: Harness, connection: Connection) -> None:
+async def test_an_outcome_that_may_linger_is_written_without_another(
+    settle_loop: SettleLoop, connection: Connection
+) -> None:
     await insert(connection, 1)
-    [only] = await claim(harness.store, 1)
-    harness.settler.put(Settlement(only, "done", linger_s=0.01))
-    await run_beside(harness, lambda: harness.until(lambda: harness.batches == 1))
+    [only] = await claim(settle_loop.store, 1)
+    settle_loop.settler.put(Settlement(only, "done", linger_s=0.01))
+    await run_beside(settle_loop, lambda: settle_loop.until(lambda: settle_loop.batches == 1))
     assert await statuses(connection) == ["done"]
 
 
-async def test_claims_wait_while_more_than_two_batches_are_queued(harness: Harness) -> None:
+async def test_claims_wait_while_more_than_two_batches_are_queued(settle_loop: SettleLoop) -> None:
     async def claim_nothing() -> float:
         return 0.0
 
     for number in range(1, 1002):
-        harness.settler.put(Settlement(job(number), "done"))
+        settle_loop.settler.put(Settlement(job(number), "done"))
     async with asyncio.timeout(30):
-        claiming = asyncio.ensure_future(harness.settler.hold_back(claim_nothing)())
+        claiming = asyncio.ensure_future(settle_loop.settler.hold_back(claim_nothing)())
         await asyncio.sleep(0)
         assert not claiming.done()
-        await harness.settler.step()
+        await settle_loop.settler.step()
         await claiming
 
 
-async def test_the_jobs_of_an_unread_claim_are_released_uncharged_and_in_order(harness, connection):
+async def test_the_jobs_of_an_unread_claim_are_released_uncharged_and_in_order(settle_loop, connection):
     await insert(connection, 2, "lane")
     await insert(connection, 1)
-    unread = await claim(harness.store, 8)
+    unread = await claim(settle_loop.store, 8)
     await insert(connection, 1)
-    await claim(harness.store, 8)
-    harness.settler.put_unread(unread[0].locked_by)
-    assert not harness.settler.empty
-    await run_beside(harness, lambda: harness.until(lambda: len(harness.written) == 2))
+    await claim(settle_loop.store, 8)
+    settle_loop.settler.put_unread(unread[0].locked_by)
+    assert not settle_loop.settler.empty
+    await run_beside(settle_loop, lambda: settle_loop.until(lambda: len(settle_loop.written) == 2))
     assert await statuses(connection) == ["pending", "blocked", "pending", "running"]
-    assert sorted((each.id, each.attempts) for each in await claim(harness.store, 8)) == [(1, 1), (3, 1)]
+    assert sorted((each.id, each.attempts) for each in await claim(settle_loop.store, 8)) == [(1, 1), (3, 1)]
 
 
-async def test_a_settle_starts_the_next_job_of_the_lane(harness: Harness, connection: Connection) -> None:
+async def test_a_settle_starts_the_next_job_of_the_lane(settle_loop: SettleLoop, connection: Connection) -> None:
     await insert(connection, 3, "lane")
-    [first] = await claim(harness.store, 8)
-    harness.settler.put(Settlement(first, "done", chain=True))
-    await harness.settler.step()
-    assert harness.started == [2]
+    [first] = await claim(settle_loop.store, 8)
+    settle_loop.settler.put(Settlement(first, "done", chain=True))
+    await settle_loop.settler.step()
+    assert settle_loop.started == [2]
     assert await statuses(connection) == ["done", "running", "blocked"]
 
 
 async def test_an_outcome_is_not_written_after_the_lease_is_lost(
-    harness: Harness, other_store: Store, connection: Connection
+    settle_loop: SettleLoop, other_store: Store, connection: Connection
 ) -> None:
     await insert(connection, 1)
-    [mine] = await claim(harness.store, 1)
+    [mine] = await claim(settle_loop.store, 1)
     await connection.execute("UPDATE outbox.job SET status = 'pending', locked_by = NULL, locked_until = NULL")
     [theirs] = await claim(other_store, 1)
     assert theirs.claims == mine.claims + 1
-    harness.settler.put(Settlement(mine, "dead"))
-    await harness.settler.step()
-    assert harness.written == {1: False}
+    settle_loop.settler.put(Settlement(mine, "dead"))
+    await settle_loop.settler.step()
+    assert settle_loop.written == {1: False}
     assert await statuses(connection) == ["running"]
 
 
@@ -154,131 +156,133 @@ async def other(connection: Connection, database: str) -> AsyncIterator[psycopg.
 
 
 async def test_a_locked_row_is_postponed_and_the_others_are_written(
-    harness: Harness, connection: Connection, other: psycopg.AsyncConnection
+    settle_loop: SettleLoop, connection: Connection, other: psycopg.AsyncConnection
 ) -> None:
     await insert(connection, 3)
-    jobs = await claim(harness.store, 3)
+    jobs = await claim(settle_loop.store, 3)
     await other.execute("SELECT FROM outbox.job WHERE id = 3 FOR UPDATE")
     for each in jobs:
-        harness.settler.put(Settlement(each, "done"))
-    assert await harness.settler.step() <= 0.5
-    assert harness.written == {1: True, 2: True}
+        settle_loop.settler.put(Settlement(each, "done"))
+    assert await settle_loop.settler.step() <= 0.5
+    assert settle_loop.written == {1: True, 2: True}
     assert await statuses(connection) == ["done", "done", "running"]
-    assert not harness.settler.empty
+    assert not settle_loop.settler.empty
     await other.commit()
 
     async def story() -> None:
-        await harness.until(lambda: 3 in harness.written)
+        await settle_loop.until(lambda: 3 in settle_loop.written)
 
-    await run_beside(harness, story)
+    await run_beside(settle_loop, story)
     assert await statuses(connection) == ["done"] * 3
-    assert harness.settler.empty
+    assert settle_loop.settler.empty
 
 
 async def test_a_row_that_stays_locked_is_tried_alone(
-    harness: Harness, connection: Connection, other: psycopg.AsyncConnection
+    settle_loop: SettleLoop, connection: Connection, other: psycopg.AsyncConnection
 ) -> None:
     await insert(connection, 4)
-    locked, *others = await claim(harness.store, 4)
+    locked, *others = await claim(settle_loop.store, 4)
     await other.execute("SELECT FROM outbox.job WHERE id = 1 FOR UPDATE")
-    harness.settler.put(Settlement(locked, "done"))
+    settle_loop.settler.put(Settlement(locked, "done"))
     # Until its next try is due.
-    await asyncio.sleep(await harness.settler.step())
+    await asyncio.sleep(await settle_loop.settler.step())
     for each in others:
-        harness.settler.put(Settlement(each, "done"))
-    while len(harness.written) < 3:
-        await harness.settler.step()
-    assert harness.written == dict.fromkeys((2, 3, 4), True)
-    assert harness.batches == 1
+        settle_loop.settler.put(Settlement(each, "done"))
+    while len(settle_loop.written) < 3:
+        await settle_loop.settler.step()
+    assert settle_loop.written == dict.fromkeys((2, 3, 4), True)
+    assert settle_loop.batches == 1
 
 
 async def test_many_locked_rows_delay_no_other_outcome(
-    harness: Harness, connection: Connection, other: psycopg.AsyncConnection
+    settle_loop: SettleLoop, connection: Connection, other: psycopg.AsyncConnection
 ) -> None:
     """Even if trying each of them once takes longer than 0.5 s, after which the first is due again."""
     await insert(connection, 43)
-    *locked, first, second, third = await claim(harness.store, 43)
+    *locked, first, second, third = await claim(settle_loop.store, 43)
     await other.execute("SELECT FROM outbox.job WHERE id <= %s FOR UPDATE", [len(locked)])
     for each in locked:
-        harness.settler.put(Settlement(each, "done"))
-    await harness.settler.step()
+        settle_loop.settler.put(Settlement(each, "done"))
+    await settle_loop.settler.step()
     for each in (first, second, third):
-        harness.settler.put(Settlement(each, "done"))
+        settle_loop.settler.put(Settlement(each, "done"))
         # One of two steps may be spent on a locked row.
-        await harness.settler.step()
-        await harness.settler.step()
-        assert harness.written[each.id]
-    assert len(harness.written) == 3
+        await settle_loop.settler.step()
+        await settle_loop.settler.step()
+        assert settle_loop.written[each.id]
+    assert len(settle_loop.written) == 3
     await other.commit()
-    await run_beside(harness, lambda: harness.until(lambda: len(harness.written) == 43))
+    await run_beside(settle_loop, lambda: settle_loop.until(lambda: len(settle_loop.written) == 43))
     assert await statuses(connection) == ["done"] * 43
 
 
 async def test_outcomes_of_unlocked_rows_are_written_together(
-    harness: Harness, connection: Connection, other: psycopg.AsyncConnection
+    settle_loop: SettleLoop, connection: Connection, other: psycopg.AsyncConnection
 ) -> None:
     """One by one, thousands would take longer than the 2 s that a sweep gives them after their leases have expired."""
     await insert(connection, 60)
-    jobs = await claim(harness.store, 60)
+    jobs = await claim(settle_loop.store, 60)
     await other.execute("SELECT FROM outbox.job FOR UPDATE")
     for each in jobs:
-        harness.settler.put(Settlement(each, "done"))
-    await harness.settler.step()
+        settle_loop.settler.put(Settlement(each, "done"))
+    await settle_loop.settler.step()
     await other.commit()
-    await run_beside(harness, lambda: harness.until(lambda: len(harness.written) == 60))
-    assert harness.batches <= 6
+    await run_beside(settle_loop, lambda: settle_loop.until(lambda: len(settle_loop.written) == 60))
+    assert settle_loop.batches <= 6
 
 
 async def test_outcomes_are_kept_while_the_database_is_unreachable(
-    harness: Harness, connection: Connection, postgres: Postgres
+    settle_loop: SettleLoop, connection: Connection, postgres: Postgres
 ) -> None:
     await insert(connection, 3)
-    jobs = await claim(harness.store, 3)
+    jobs = await claim(settle_loop.store, 3)
     await asyncio.to_thread(postgres.stop)
     try:
         for each in jobs:
-            harness.settler.put(Settlement(each, "done"))
+            settle_loop.settler.put(Settlement(each, "done"))
         with pytest.raises(UNAVAILABLE):
-            await harness.settler.step()
-        assert not harness.settler.empty
-        assert harness.batches == 0
+            await settle_loop.settler.step()
+        assert not settle_loop.settler.empty
+        assert settle_loop.batches == 0
     finally:
         await asyncio.to_thread(postgres.start)
 
     async def story() -> None:
-        await harness.until(lambda: len(harness.written) == 3)
+        await settle_loop.until(lambda: len(settle_loop.written) == 3)
 
-    await run_beside(harness, story)
-    assert harness.written == dict.fromkeys((1, 2, 3), True)
-    assert harness.batches == 1
+    await run_beside(settle_loop, story)
+    assert settle_loop.written == dict.fromkeys((1, 2, 3), True)
+    assert settle_loop.batches == 1
 
 
-async def test_outcomes_are_written_without_an_event_that_fails(harness: Harness, connection: Connection) -> None:
+async def test_outcomes_are_written_without_an_event_that_fails(
+    settle_loop: SettleLoop, connection: Connection
+) -> None:
     await connection.execute("INSERT INTO outbox.destination (name, topics) VALUES ('ops', '{relay.*}')")
     await insert(connection, 2)
-    for each in await claim(harness.store, 2):
-        harness.settler.put(Settlement(each, "dead"))
+    for each in await claim(settle_loop.store, 2):
+        settle_loop.settler.put(Settlement(each, "dead"))
     await connection.execute("ALTER TABLE outbox.job ADD CONSTRAINT no_events CHECK (destination <> 'ops')")
     try:
-        await harness.settler.step()
+        await settle_loop.settler.step()
     finally:
         await connection.execute("ALTER TABLE outbox.job DROP CONSTRAINT no_events")
     assert await statuses(connection) == ["dead", "dead"]
 
 
-async def test_an_outcome_whose_statement_does_not_return_is_held_up(harness, connection):
+async def test_an_outcome_whose_statement_does_not_return_is_held_up(settle_loop, connection):
     await insert(connection, 1)
-    [only] = await claim(harness.store, 1)
-    harness.settler.put(Settlement(only, "done"))
+    [only] = await claim(settle_loop.store, 1)
+    settle_loop.settler.put(Settlement(only, "done"))
     gate = Gate(connection)
     await gate.close("done")
-    assert not harness.settler.is_held_up
-    writing = asyncio.ensure_future(harness.settler.step())
+    assert not settle_loop.settler.is_held_up
+    writing = asyncio.ensure_future(settle_loop.settler.step())
     try:
         async with asyncio.timeout(20):
-            while not harness.settler.is_held_up:
+            while not settle_loop.settler.is_held_up:
                 await asyncio.wait([writing], timeout=0.05)
     finally:
         await gate.remove()
         await writing
-    assert (harness.written, harness.settler.is_held_up) == ({1: True}, False)
+    assert (settle_loop.written, settle_loop.settler.is_held_up) == ({1: True}, False)

@@ -29,7 +29,7 @@ ROW_LOCK = b"SELECT FROM outbox.job WHERE id = %s FOR UPDATE"
 SWEEP_S = 10.0
 
 
-class Harness:
+class SweepLoop:
     """A sweeper for destinations that skip dead jobs and allow one attempt, and what it has done."""
 
     def __init__(self, store: Store, *names: str, batch: int = 100) -> None:
@@ -88,9 +88,9 @@ async def test_a_reclaimed_job_is_logged_and_claimed_at_once(
     store: Store, jobs: Jobs, caplog: pytest.LogCaptureFixture
 ) -> None:
     [id_] = [job.id for job in await expired(store, jobs, "a")]
-    harness = Harness(store, "a", "b")
-    assert 0.8 * SWEEP_S <= await harness.sweeper.reclaim() <= 1.2 * SWEEP_S
-    assert (harness.reclaimed, harness.woken) == ([id_], ["a"])
+    sweep_loop = SweepLoop(store, "a", "b")
+    assert 0.8 * SWEEP_S <= await sweep_loop.sweeper.reclaim() <= 1.2 * SWEEP_S
+    assert (sweep_loop.reclaimed, sweep_loop.woken) == ([id_], ["a"])
     assert logged(caplog) == [("job_reclaimed", logging.WARNING)]
 
 
@@ -100,10 +100,10 @@ async def test_a_full_batch_of_expired_leases_is_followed_by_the_next_without_a_
 ) -> None:
     monkeypatch.setattr(sweep_module, "_FOUND_AT_ONCE", 2)
     running = await expired(store, jobs, "a", lanes=3)
-    harness = Harness(store, "a")
-    assert await harness.sweeper.reclaim() == 0.0
-    assert await harness.sweeper.reclaim() > 0.0
-    assert sorted(harness.reclaimed) == [job.id for job in running]
+    sweep_loop = SweepLoop(store, "a")
+    assert await sweep_loop.sweeper.reclaim() == 0.0
+    assert await sweep_loop.sweeper.reclaim() > 0.0
+    assert sorted(sweep_loop.reclaimed) == [job.id for job in running]
 
 
 # The limit is earlier than the next regular sweep, after 10 s.
@@ -112,40 +112,40 @@ async def test_a_job_is_reclaimed_2_s_after_its_expired_lease_is_found(
     store: Store, jobs: Jobs, within_s: float
 ) -> None:
     [job] = await expired(store, jobs, "a")
-    harness = Harness(store, "a")
+    sweep_loop = SweepLoop(store, "a")
     began_s = time.monotonic()
-    assert await harness.sweeper.reclaim() <= 2.0
-    assert harness.reclaimed == []
-    loop = Loop("reclaim", harness.sweeper.reclaim, random.Random(1))
-    harness.when_reclaimed = loop.stop
+    assert await sweep_loop.sweeper.reclaim() <= 2.0
+    assert sweep_loop.reclaimed == []
+    loop = Loop("reclaim", sweep_loop.sweeper.reclaim, random.Random(1))
+    sweep_loop.when_reclaimed = loop.stop
     await loop.run()
-    assert harness.reclaimed == [job.id]
+    assert sweep_loop.reclaimed == [job.id]
     assert 2.0 <= time.monotonic() - began_s < within_s
 
 
 @pytest.mark.usefixtures("at_the_second_step")
 async def test_an_expired_lease_does_not_count_while_its_row_is_locked(store: Store, jobs: Jobs, database: str) -> None:
     [job] = await expired(store, jobs, "a")
-    harness = Harness(store, "a")
+    sweep_loop = SweepLoop(store, "a")
     async with await psycopg.AsyncConnection.connect(database) as other:
         await other.execute(ROW_LOCK, [job.id])
-        await harness.sweeper.reclaim()
-    await harness.sweeper.reclaim()
-    assert harness.reclaimed == []
-    await harness.sweeper.reclaim()
-    assert harness.reclaimed == [job.id]
+        await sweep_loop.sweeper.reclaim()
+    await sweep_loop.sweeper.reclaim()
+    assert sweep_loop.reclaimed == []
+    await sweep_loop.sweeper.reclaim()
+    assert sweep_loop.reclaimed == [job.id]
 
 
 @pytest.mark.usefixtures("at_the_second_step")
 async def test_a_renewal_restarts_the_wait_for_a_reclaim(store: Store, jobs: Jobs) -> None:
     [job] = await expired(store, jobs, "a")
-    harness = Harness(store, "a")
-    await harness.sweeper.reclaim()
+    sweep_loop = SweepLoop(store, "a")
+    await sweep_loop.sweeper.reclaim()
     await store.renew([job.token])
-    await harness.sweeper.reclaim()
+    await sweep_loop.sweeper.reclaim()
     await jobs.change(job.id, EXPIRED)
-    await harness.sweeper.reclaim()
-    assert harness.reclaimed == []
+    await sweep_loop.sweeper.reclaim()
+    assert sweep_loop.reclaimed == []
 
 
 @pytest.mark.usefixtures("at_the_second_step")
@@ -154,18 +154,18 @@ async def test_after_an_outage_a_reclaim_waits_longer(
 ) -> None:
     """The job's replica may have the outcome, and be waiting for its next try to write it."""
     [job] = await expired(store, jobs, "a")
-    harness = Harness(store, "a")
+    sweep_loop = SweepLoop(store, "a")
     monkeypatch.setattr(sweep_module, "_AFTER_OUTAGE_S", 3_600)
     with monkeypatch.context() as outage:
         outage.setattr(store, "expired_leases", AsyncMock(side_effect=psycopg.OperationalError))
         with pytest.raises(psycopg.OperationalError):
-            await harness.sweeper.reclaim()
-    await harness.sweeper.reclaim()
-    await harness.sweeper.reclaim()
-    assert harness.reclaimed == []
+            await sweep_loop.sweeper.reclaim()
+    await sweep_loop.sweeper.reclaim()
+    await sweep_loop.sweeper.reclaim()
+    assert sweep_loop.reclaimed == []
     monkeypatch.setattr(sweep_module, "time", SimpleNamespace(monotonic=lambda: time.monotonic() + 3_600))
-    await harness.sweeper.reclaim()
-    assert harness.reclaimed == [job.id]
+    await sweep_loop.sweeper.reclaim()
+    assert sweep_loop.reclaimed == [job.id]
 
 
 async def test_an_outcome_delayed_by_a_lock_precedes_the_reclaim(store: Store, jobs: Jobs, database: str) -> None:
@@ -173,39 +173,43 @@ async def test_an_outcome_delayed_by_a_lock_precedes_the_reclaim(store: Store, j
     [job] = await expired(store, jobs, "a")
     written: asyncio.Queue[Settled] = asyncio.Queue()
     settler = Settler(store, on_settled=lambda _, settled, __: written.put_nowait(settled))
-    harness = Harness(store, "a")
+    sweep_loop = SweepLoop(store, "a")
     async with await psycopg.AsyncConnection.connect(database) as other:
         await other.execute(ROW_LOCK, [job.id])
         settler.put(done(job))
         retry_s = await settler.step()
-        await harness.sweeper.reclaim()
+        await sweep_loop.sweeper.reclaim()
     # The worst moment for a sweep: the row is unlocked, but the settler's next try is not due yet.
     assert retry_s > 0
-    await harness.sweeper.reclaim()
+    await sweep_loop.sweeper.reclaim()
     settling = asyncio.create_task(Loop("settle", settler.step, random.Random(1)).run())
     assert settled_ids(await written.get()) == {job.id}
     settling.cancel()
-    assert (harness.reclaimed, await jobs.statuses(job.id)) == ([], ["done"])
+    assert (sweep_loop.reclaimed, await jobs.statuses(job.id)) == ([], ["done"])
 
 
 @pytest.mark.usefixtures("at_once")
 async def test_one_step_reclaims_many_jobs(store: Store, jobs: Jobs, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(sweep_module, "_RECLAIMED_AT_ONCE", 2)
     ids = [job.id for job in await expired(store, jobs, "a", lanes=5)]
-    harness = Harness(store, "a")
-    await harness.sweeper.reclaim()
-    assert harness.reclaimed == ids
+    sweep_loop = SweepLoop(store, "a")
+    await sweep_loop.sweeper.reclaim()
+    assert sweep_loop.reclaimed == ids
 
 
 async def test_a_stranded_lane_is_logged_as_error_and_claimed_at_once(
     store: Store, jobs: Jobs, caplog: pytest.LogCaptureFixture
 ) -> None:
     await jobs.add_many(2, "e", status="blocked")
-    harness = Harness(store, "a")
-    assert await harness.sweeper.repair_stranded() >= 0.8 * 6 * SWEEP_S
+    sweep_loop = SweepLoop(store, "a")
+    assert await sweep_loop.sweeper.repair_stranded() >= 0.8 * 6 * SWEEP_S
     assert await jobs.statuses() == ["pending", "blocked"]
-    assert (logged(caplog), harness.woken, harness.sweeper.repaired) == ([("lane_healed", logging.ERROR)], ["a"], 1)
-    await harness.sweeper.repair_stranded()
+    assert (logged(caplog), sweep_loop.woken, sweep_loop.sweeper.repaired) == (
+        [("lane_healed", logging.ERROR)],
+        ["a"],
+        1,
+    )
+    await sweep_loop.sweeper.repair_stranded()
     assert len(records(caplog)) == 1
 
 
@@ -213,20 +217,20 @@ async def test_another_batch_of_blocked_lanes_follows_soon(
     store: Store, jobs: Jobs, caplog: pytest.LogCaptureFixture
 ) -> None:
     await blocked_by_dead(store, jobs, 3)
-    harness = Harness(store, "a", batch=2)
-    pauses_s = [await harness.sweeper.repair_stranded() for _ in range(3)]
+    sweep_loop = SweepLoop(store, "a", batch=2)
+    pauses_s = [await sweep_loop.sweeper.repair_stranded() for _ in range(3)]
     assert [pause_s < 2.0 for pause_s in pauses_s] == [True, True, False]
     assert logged(caplog) == [("standing_lanes_released", logging.INFO)] * 2
 
 
 async def test_a_locked_dead_job_keeps_no_other_lane_blocked(store: Store, jobs: Jobs, database: str) -> None:
     locked, *_ = await blocked_by_dead(store, jobs, 3)
-    harness = Harness(store, "a")
+    sweep_loop = SweepLoop(store, "a")
     async with await psycopg.AsyncConnection.connect(database) as other:
         await other.execute(ROW_LOCK, [locked])
-        await harness.sweeper.repair_stranded()
+        await sweep_loop.sweeper.repair_stranded()
         assert await jobs.statuses() == ["dead", "blocked", *["dead", "pending"] * 2]
-    await harness.sweeper.repair_stranded()
+    await sweep_loop.sweeper.repair_stranded()
     assert await jobs.statuses() == ["dead", "pending"] * 3
 
 
@@ -235,24 +239,24 @@ async def test_a_locked_holder_keeps_no_other_lane_blocked(store: Store, jobs: J
     locked, *_ = await blocked_by_dead(store, jobs, 5)
     await jobs.add("e0", id=late)
     await jobs.add_many(2, "stranded", status="blocked")
-    harness = Harness(store, "a")
+    sweep_loop = SweepLoop(store, "a")
     async with await psycopg.AsyncConnection.connect(database) as other:
         await other.execute(ROW_LOCK, [late])
-        await harness.sweeper.repair_stranded()
+        await sweep_loop.sweeper.repair_stranded()
         assert await jobs.statuses() == ["pending", "dead", "blocked", *["dead", "pending"] * 4, "pending", "blocked"]
-    assert harness.woken == ["a"]
-    await harness.sweeper.repair_stranded()
+    assert sweep_loop.woken == ["a"]
+    await sweep_loop.sweeper.repair_stranded()
     assert (await jobs.row(locked))["holds_lane"] is False
 
 
 async def test_a_locked_stranded_job_keeps_no_other_lane_stranded(store: Store, jobs: Jobs, database: str) -> None:
     locked, *_ = [(await jobs.add_many(2, f"e{lane}", status="blocked"))[0] for lane in range(5)]
-    harness = Harness(store, "a")
+    sweep_loop = SweepLoop(store, "a")
     async with await psycopg.AsyncConnection.connect(database) as other:
         await other.execute(ROW_LOCK, [locked])
-        await harness.sweeper.repair_stranded()
+        await sweep_loop.sweeper.repair_stranded()
         assert await jobs.statuses() == ["blocked", "blocked", *["pending", "blocked"] * 4]
-    assert harness.sweeper.repaired == 4
+    assert sweep_loop.sweeper.repaired == 4
 
 
 @pytest.mark.usefixtures("at_once")
@@ -262,13 +266,13 @@ async def test_a_locked_next_job_delays_no_other_reclaim(store: Store, jobs: Job
     [elsewhere] = await expired(store, jobs, "b")
     # More than `max_attempts`: the jobs become dead, and their lanes advance.
     await jobs.connection.execute("UPDATE outbox.job SET attempts = 2, claims = 2 WHERE status = 'running'")
-    harness = Harness(store, "a", "b")
+    sweep_loop = SweepLoop(store, "a", "b")
     async with await psycopg.AsyncConnection.connect(database) as other:
         await other.execute(ROW_LOCK, [locked])
-        await harness.sweeper.reclaim()
-        assert sorted(harness.reclaimed) == [job.id for job in (*running[1:], elsewhere)]
-    await harness.sweeper.reclaim()
-    assert harness.reclaimed[-1] == running[0].id
+        await sweep_loop.sweeper.reclaim()
+        assert sorted(sweep_loop.reclaimed) == [job.id for job in (*running[1:], elsewhere)]
+    await sweep_loop.sweeper.reclaim()
+    assert sweep_loop.reclaimed[-1] == running[0].id
     assert await jobs.statuses(running[0].id, locked) == ["dead", "pending"]
 
 

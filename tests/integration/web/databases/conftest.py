@@ -13,7 +13,7 @@ from tests.support.databases import connected
 from tests.support.endpoints.policy import POLICY
 from tests.support.postgres import Postgres
 from tests.support.table import EMPTY
-from tests.support.web.dashboard import Site, site_of
+from tests.support.web.dashboard import ServedDashboard, site_of
 from tests.support.web.seed import seed
 
 
@@ -45,7 +45,7 @@ async def twins(pair: dict[str, str]) -> AsyncIterator[dict[str, str]]:
 
 
 @pytest.fixture
-async def dashboard(twins: dict[str, str]) -> AsyncIterator[Site]:
+async def dashboard(twins: dict[str, str]) -> AsyncIterator[ServedDashboard]:
     """The dashboard and the API of both."""
     async with site_of(twins) as found:
         yield found

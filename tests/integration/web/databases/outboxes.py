@@ -7,7 +7,7 @@ from psycopg import sql
 from tests.support.databases import connected
 from tests.support.table import rows
 from tests.support.waiting import eventually
-from tests.support.web.dashboard import TOKENS, Site
+from tests.support.web.dashboard import TOKENS, ServedDashboard
 
 HOOK = {"url": "http://127.0.0.1:9/hook"}
 
@@ -35,7 +35,7 @@ async def well(dsn: str) -> str:
     return dsn
 
 
-async def listed(site: Site, until_answered: str | None = None) -> dict[str, Any]:
+async def listed(site: ServedDashboard, until_answered: str | None = None) -> dict[str, Any]:
     """Returns the entries of the list by name, once it has an answer of this database."""
     found: dict[str, Any] = {}
 

@@ -10,7 +10,7 @@ from relay.web.admin.openapi import document
 from tests.integration.web.databases.outboxes import HOOK, contents
 from tests.support.databases import PASSWORD, silent_server
 from tests.support.endpoints.policy import POLICY
-from tests.support.web.dashboard import ENDPOINTS_TOKEN, TOKENS, Site, site_of
+from tests.support.web.dashboard import ENDPOINTS_TOKEN, TOKENS, ServedDashboard, site_of
 from tests.support.web.routes import API
 
 NORTH, SOUTH = "/admin/api/v1/databases/north", "/admin/api/v1/databases/south"
@@ -25,7 +25,7 @@ BODIES: dict[str, dict[str, Any]] = {
 }
 
 
-async def test_no_route_shows_or_changes_another_database(dashboard: Site, twins: dict[str, str]) -> None:
+async def test_no_route_shows_or_changes_another_database(dashboard: ServedDashboard, twins: dict[str, str]) -> None:
     for name, other in (("north", "south"), ("south", "north")):
         before, texts = await contents(twins[other]), ""
         async with dashboard.program(TOKENS["admin"]) as program:
@@ -39,7 +39,9 @@ async def test_no_route_shows_or_changes_another_database(dashboard: Site, twins
         assert await contents(twins[other]) == before
 
 
-async def test_the_same_tenant_in_two_databases_is_two_tenants(dashboard: Site, twins: dict[str, str]) -> None:
+async def test_the_same_tenant_in_two_databases_is_two_tenants(
+    dashboard: ServedDashboard, twins: dict[str, str]
+) -> None:
     tenant = "tenants/eu%2Facme"
     async with dashboard.program(ENDPOINTS_TOKEN) as program:
         added = (await program.post(f"{NORTH}/{tenant}/endpoints", json=HOOK)).json()["endpoint"]
@@ -54,7 +56,7 @@ async def test_the_same_tenant_in_two_databases_is_two_tenants(dashboard: Site, 
     assert await contents(twins["north"]) == before
 
 
-async def test_a_link_to_the_portal_names_its_database(dashboard: Site) -> None:
+async def test_a_link_to_the_portal_names_its_database(dashboard: ServedDashboard) -> None:
     async with dashboard.program(ENDPOINTS_TOKEN) as program:
         links = [(await program.post(f"{each}/tenants/acme/portal/link")).json()["url"] for each in (NORTH, SOUTH)]
     assert [PortalKeys(POLICY.keys).database_of(link.split("#")[1]) for link in links] == ["north", "south"]
@@ -70,7 +72,9 @@ async def test_a_path_without_a_database_is_answered_with_the_right_form() -> No
         assert not silent.connections
 
 
-async def test_tokens_keep_their_limits_and_only_their_holders_learn_which_names_exist(dashboard: Site) -> None:
+async def test_tokens_keep_their_limits_and_only_their_holders_learn_which_names_exist(
+    dashboard: ServedDashboard,
+) -> None:
     async def statuses(token: str | None, database: str) -> list[int]:
         asked = (("GET", "status"), ("POST", "route"), ("GET", "topics"), ("POST", "tenants/acme/portal/link"))
         async with dashboard.program(token) as program:
@@ -84,7 +88,9 @@ async def test_tokens_keep_their_limits_and_only_their_holders_learn_which_names
         assert await statuses(TOKENS["admin"], unknown) == [404, 404, 404, 404]
 
 
-async def test_a_change_of_all_jobs_of_a_destination_still_refuses_unknown_parameters(dashboard: Site) -> None:
+async def test_a_change_of_all_jobs_of_a_destination_still_refuses_unknown_parameters(
+    dashboard: ServedDashboard,
+) -> None:
     async with dashboard.program(TOKENS["admin"]) as program:
         answer = await program.post(f"{NORTH}/dead/discard?customer=42", json={"destination": "billing"})
     assert answer.status_code == 400
@@ -114,7 +120,7 @@ async def test_a_silent_database_delays_no_request_for_another(database: str) ->
         assert [each.cancel() for each in waiting] == [True] * 10
 
 
-async def test_the_document_has_every_route_with_a_database(dashboard: Site) -> None:
+async def test_the_document_has_every_route_with_a_database(dashboard: ServedDashboard) -> None:
     async with dashboard.program(ENDPOINTS_TOKEN) as program:
         served = (await program.get("/admin/api/openapi.json")).json()
     # The validator takes seconds for the whole document.

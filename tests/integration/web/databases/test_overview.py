@@ -16,7 +16,15 @@ from tests.integration.web.documents import closed
 from tests.support.databases import PASSWORD, connected, silent_server
 from tests.support.table import Connection, rows, until
 from tests.support.waiting import eventually
-from tests.support.web.dashboard import ENDPOINTS_TOKEN, TOKENS, Site, directory_of, form_token, log_in, site_of
+from tests.support.web.dashboard import (
+    ENDPOINTS_TOKEN,
+    TOKENS,
+    ServedDashboard,
+    directory_of,
+    form_token,
+    log_in,
+    site_of,
+)
 
 _PAUSED = "SELECT name, paused_why FROM outbox.destination WHERE name = 'billing' AND paused_at IS NOT NULL"
 
@@ -89,7 +97,9 @@ async def test_a_database_that_stops_answering_keeps_its_counts_and_does_not_loo
     await survey.forget()
 
 
-async def test_the_list_keeps_no_connection(dashboard: Site, twins: dict[str, str], connection: Connection) -> None:
+async def test_the_list_keeps_no_connection(
+    dashboard: ServedDashboard, twins: dict[str, str], connection: Connection
+) -> None:
     assert all(each["backlog"] for each in (await listed(dashboard)).values())
     names = [conninfo_to_dict(dsn)["dbname"] for dsn in twins.values()]
     await until(connection, "SELECT count(*) = 0 FROM pg_stat_activity WHERE datname = ANY(%s)", names)
@@ -109,7 +119,7 @@ async def test_hundreds_are_shown_by_pages_with_the_faults_of_their_list(databas
 
 
 async def test_the_list_and_the_changes_of_all_databases_need_their_roles(
-    dashboard: Site, anybody: httpx.AsyncClient, viewer: httpx.AsyncClient, admin: httpx.AsyncClient
+    dashboard: ServedDashboard, anybody: httpx.AsyncClient, viewer: httpx.AsyncClient, admin: httpx.AsyncClient
 ) -> None:
     for token, status in ((None, 401), (ENDPOINTS_TOKEN, 403)):
         async with dashboard.program(token) as program:

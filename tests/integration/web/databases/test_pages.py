@@ -9,7 +9,7 @@ from relay.config.portal_keys import PortalKeys
 from tests.integration.web.databases.outboxes import HOOK, contents
 from tests.integration.web.pages import buttons, remedies
 from tests.support.endpoints.policy import POLICY
-from tests.support.web.dashboard import TOKENS, Site, form_token, log_in, site_of
+from tests.support.web.dashboard import TOKENS, ServedDashboard, form_token, log_in, site_of
 from tests.support.web.routes import FORMS, LOOK
 
 
@@ -44,7 +44,7 @@ async def test_no_page_shows_changes_or_leads_to_another_database(twins: dict[st
 
 
 async def test_an_endpoint_has_its_page_and_its_portal_in_its_own_database(
-    dashboard: Site, admin: httpx.AsyncClient
+    dashboard: ServedDashboard, admin: httpx.AsyncClient
 ) -> None:
     async with dashboard.program(TOKENS["admin"]) as program:
         added = await program.post("/admin/api/v1/databases/south/tenants/acme/endpoints", json=HOOK)

@@ -3,10 +3,10 @@
 from dataclasses import replace
 
 from tests.support.receiver import Receiver
-from tests.support.web.dashboard import TOKENS, Site
+from tests.support.web.dashboard import TOKENS, ServedDashboard
 
 
-async def test_a_ping_and_its_dry_run_name_the_database(dashboard: Site, receiver: Receiver) -> None:
+async def test_a_ping_and_its_dry_run_name_the_database(dashboard: ServedDashboard, receiver: Receiver) -> None:
     dashboard.destinations["billing"] = replace(dashboard.destinations["billing"], url=receiver.url())
     route = "/admin/api/v1/databases/south/destinations/billing/ping"
     async with dashboard.program(TOKENS["admin"]) as program:

@@ -11,7 +11,7 @@ from tests.support.postgres import Postgres
 from tests.support.receiver import Receiver
 from tests.support.table import Connection, until
 from tests.support.waiting import PATIENCE_S, eventually
-from tests.support.web.dashboard import TOKENS, Site
+from tests.support.web.dashboard import TOKENS, ServedDashboard
 
 API = "/admin/api/v1/databases"
 
@@ -39,7 +39,10 @@ async def test_a_listed_database_has_its_routes_until_it_leaves_and_can_then_be_
             await until(producer, "SELECT status = 'done' FROM outbox.job")
             for each in (connection, producer):
                 await until(each, "SELECT count(*) = 1 FROM outbox.replica")
-        async with Site(f"http://127.0.0.1:{port}").program(TOKENS["admin"]) as program, asyncio.timeout(PATIENCE_S):
+        async with (
+            ServedDashboard(f"http://127.0.0.1:{port}").program(TOKENS["admin"]) as program,
+            asyncio.timeout(PATIENCE_S),
+        ):
 
             async def are_both_ok() -> bool:
                 return [each["state"] for each in (await program.get(API)).json()["databases"]] == ["ok", "ok"]

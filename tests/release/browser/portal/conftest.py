@@ -23,7 +23,7 @@ from tests.support.endpoints.rows import (
 )
 from tests.support.ports import free_port
 from tests.support.table import Connection
-from tests.support.web.portal import Site, site
+from tests.support.web.portal import ServedPortal, site
 
 TOPICS = (
     CatalogueTopic("invoice.sent", "An invoice was sent.", '{"invoice": "2026-0815", "total": "19.99"}'),
@@ -47,7 +47,7 @@ expect.set_options(timeout=30_000)
 class History:
     """A portal in which an event of acme holds back its entity."""
 
-    site: Site
+    site: ServedPortal
     endpoint: str
     blocking: int
 
