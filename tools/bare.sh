@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# `make bare`: the README's commands in a Debian 12 that has only python3-venv and make. It needs root and debootstrap,
+# Runs the README's commands in a Debian 12 that has only python3-venv and make. It needs root and debootstrap,
 # and tests the last commit. Only the set-up has a network, and no test may be skipped.
 # Each argument is a case, WHO-FROM: `user` or `root`, from a `clone` or from an `archive` without .git.
 set -euo pipefail

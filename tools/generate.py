@@ -1,19 +1,22 @@
-"""Writes every generated file (`make generate`). With --check, it names those that are out of date (`make lint`)."""
+"""Writes the generated files (`make generate`). With --check, it names those that are out of date (`make lint`).
+
+With names, it runs only those of the generators that run on request.
+"""
 
 import argparse
+import importlib
 import sys
 from collections.abc import Callable
 from pathlib import Path
 
 from relay.cli import outline
 from tests.support.chart import helm
-from tests.support.pages import ROOT
+from tests.support.repository import ROOT
 from tools.generators import catalog as snapshot
-from tools.generators import changes_table as surfaces
+from tools.generators import changes_table, manual, reference
 from tools.generators import chart_golden as golden
 from tools.generators import chart_readme as table
 from tools.generators import chart_schema as settings
-from tools.generators import manual, reference
 from tools.generators.outline import outline as outlined
 
 # The chart is rendered last, because Helm checks the values against the chart's schema.
@@ -24,17 +27,23 @@ GENERATORS: dict[Path, Callable[[], str]] = {
     reference.PAGE: reference.reference,
     outline.FILE: outlined,
     manual.PAGE: manual.manual,
-    surfaces.PAGE: surfaces.written,
+    changes_table.PAGE: changes_table.written,
     settings.SCHEMA: settings.schema,
     helm.CHART / "README.md": table.readme,
     golden.FILE: golden.rendered,
 }
+#: Modules of tools/generators with a `main`. They are slow, and a picture differs from run to run.
+ON_REQUEST = ("surfaces", "screenshots", "recording")
 
 
-def main() -> int:
-    parser = argparse.ArgumentParser(prog="python -m tools.generate", description=__doc__)
-    parser.add_argument("--check", action="store_true", help="change nothing, and exit with 1 if a file would change")
-    check = parser.parse_args().check
+def run_on_request(name: str) -> None:
+    # The surfaces include those of the modules for producers and receivers, which are not installed.
+    sys.path += [str(ROOT / "producers/python"), str(ROOT / "receivers/python")]
+    importlib.import_module(f"tools.generators.{name}").main()
+
+
+def write_usual(*, check: bool) -> int:
+    """Writes or checks the files of GENERATORS, and returns the exit code."""
     code = 0
     for file, generate in GENERATORS.items():
         current = generate()
@@ -47,6 +56,20 @@ def main() -> int:
             file.write_text(current, encoding="utf-8")
             print(f"wrote {file.relative_to(ROOT)}")
     return code
+
+
+def main() -> int:
+    parser = argparse.ArgumentParser(prog="python -m tools.generate", description=__doc__)
+    parser.add_argument("--check", action="store_true", help="change nothing, and exit with 1 if a file would change")
+    parser.add_argument("names", nargs="*", metavar="NAME", help=", ".join(ON_REQUEST))
+    arguments = parser.parse_args()
+    if not arguments.names:
+        return write_usual(check=arguments.check)
+    if arguments.check or not set(arguments.names) <= set(ON_REQUEST):
+        parser.error(f"give either --check, or some of these names: {', '.join(ON_REQUEST)}")
+    for name in arguments.names:
+        run_on_request(name)
+    return 0
 
 
 if __name__ == "__main__":

@@ -1,4 +1,4 @@
-"""`make matrix`: the database tests, once on each PostgreSQL from 14 to 18 and with each Python of this machine.
+"""Runs the database tests once on each PostgreSQL from 14 to 18 and with each Python of this machine.
 
 Each Python gets an environment of its own below .cache/matrix, kept for the next run.
 """

@@ -1,4 +1,4 @@
-"""`make versions`: runs tests with the lowest and with the newest versions of the dependencies that are allowed.
+"""Runs tests with the lowest and with the newest versions of the dependencies that are allowed.
 
 The gate only tries those in requirements*.txt. Each run resolves the versions again, into .cache/versions.
 """

@@ -3,6 +3,8 @@
 import json
 import os
 import subprocess
+import sys
+from typing import NoReturn
 
 _FOREIGN = ("AWS_", "AZURE_", "GOOGLE_", "GCE_", "CLOUDSDK_", "BOTO_", "IDENTITY_", "IMDS_", "MSI_")
 
@@ -11,6 +13,14 @@ def has_only_loopback() -> bool:
     """Whether no other interface is up. A new namespace may have the kernel's tunnel devices too, which are down."""
     up = subprocess.run(["ip", "-json", "link", "show", "up"], capture_output=True, check=True).stdout
     return [each["ifname"] for each in json.loads(up) if each] == ["lo"]
+
+
+def start_again_offline() -> NoReturn:
+    """Replaces this process with the same command in a new network namespace, which has only loopback."""
+    # Others than root need a user namespace for that.
+    as_user = [] if os.geteuid() == 0 else ["--map-current-user", "--keep-caps"]
+    with_loopback = ["sh", "-c", 'ip link set lo up && exec "$@"', "-"]
+    os.execvp("unshare", ["unshare", "--net", *as_user, *with_loopback, sys.executable, *sys.orig_argv[1:]])  # noqa: S606
 
 
 def foreign_variables() -> list[str]:

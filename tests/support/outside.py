@@ -17,7 +17,7 @@ import pytest
 
 from tests.support.guard import program_guard
 
-#: The bare machine's programs that tests use. `make bare` fails if it lacks one.
+#: The bare machine's programs that tests use. tools/bare.sh fails if it lacks one.
 BARE = (
     *("bash", "env", "make", "sh", "timeout", "xargs"),
     *("awk", "cat", "cut", "echo", "grep", "head", "sed", "sort", "tail", "tee", "tr", "wc"),

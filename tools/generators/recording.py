@@ -1,4 +1,4 @@
-"""`make recording`: runs the demo in a terminal of its own, and writes docs/images/demo.svg, which plays it."""
+"""Runs the demo in a terminal of its own, and writes docs/images/demo.svg, which plays it."""
 
 import io
 import os
@@ -82,5 +82,5 @@ def play(pictures: list[str]) -> str:
     )
 
 
-if __name__ == "__main__":
+def main() -> None:
     FILE.write_text(play(record()))

@@ -1,4 +1,4 @@
-"""What the portal's pages say and do. `make browser` follows the whole stories, with a replica."""
+"""What the portal's pages say and do. tests/release/browser follows the whole stories, with a replica."""
 
 import html
 import json

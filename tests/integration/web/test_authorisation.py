@@ -108,8 +108,8 @@ async def test_pages_require_a_login_and_changes_the_admin_role(
 
 @pytest.mark.parametrize("asked", [*FORMS, *OPEN[1:3]], ids=name)
 async def test_a_form_from_another_session_or_site_is_refused(
-    dashboard: ServedDashboard, admin: httpx.AsyncClient, viewer: httpx.AsyncClient, seeded: Seeded, connection: Connection,
-    asked: Asked,
+    dashboard: ServedDashboard, admin: httpx.AsyncClient, viewer: httpx.AsyncClient, seeded: Seeded,
+    connection: Connection, asked: Asked,
 ) -> None:  # fmt: skip
     assert seeded
     ours, theirs = form_token(await admin.get("/admin/")), form_token(await viewer.get("/admin/"))

@@ -1,4 +1,4 @@
-"""`make browser`: the overview of several databases."""
+"""The overview of several databases."""
 
 from collections.abc import AsyncIterator
 

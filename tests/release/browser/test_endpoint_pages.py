@@ -1,4 +1,4 @@
-"""`make browser`: the operator's pages for endpoints."""
+"""The operator's pages for endpoints."""
 
 from collections.abc import AsyncIterator
 

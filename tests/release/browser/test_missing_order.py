@@ -1,4 +1,4 @@
-"""`make browser`: support answers "acme did not get order 42", and knows only the customer."""
+"""Support answers "acme did not get order 42", and knows only the customer."""
 
 from collections.abc import AsyncIterator
 from dataclasses import replace
@@ -30,14 +30,18 @@ BROKEN_WORDS = """[...document.querySelectorAll("[data-label=Topic] div")]
     .map((node) => node.textContent)"""
 LINES = "(element) => new Set([...element.getClientRects()].map((box) => box.top)).size"
 # The runs of letters in an element that take more than one line.
-BREAKS_IN_WORDS = """(element) => [...element.childNodes].flatMap((node) => [...node.textContent.matchAll(/[a-z]+/gi)]
-    .filter((word) => {
-        const range = document.createRange();
-        range.setStart(node, word.index);
-        range.setEnd(node, word.index + word[0].length);
-        return range.getClientRects().length > 1;
-    })
-    .map((word) => word[0]))"""
+BREAKS_IN_WORDS = """(element) => {
+    const texts = document.createTreeWalker(element, NodeFilter.SHOW_TEXT), broken = [];
+    while (texts.nextNode()) {
+        for (const word of texts.currentNode.data.matchAll(/[a-z]+/gi)) {
+            const range = document.createRange();
+            range.setStart(texts.currentNode, word.index);
+            range.setEnd(texts.currentNode, word.index + word[0].length);
+            if (range.getClientRects().length > 1) broken.push(word[0]);
+        }
+    }
+    return broken;
+}"""
 
 
 @pytest.fixture

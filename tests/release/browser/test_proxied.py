@@ -1,4 +1,4 @@
-"""`make browser`: the dashboard below a path of a real nginx, in each form that docs/operate/dashboard.md lists."""
+"""The dashboard below a path of a real nginx, in each form that docs/operate/dashboard.md lists."""
 
 from urllib.parse import urlsplit
 

@@ -1,4 +1,4 @@
-"""`make browser`: a search of the history goes on by itself, shows its progress, and can be stopped."""
+"""A search of the history goes on by itself, shows its progress, and can be stopped."""
 
 import asyncio
 from collections.abc import Awaitable, Callable

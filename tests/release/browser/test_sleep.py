@@ -1,4 +1,4 @@
-"""`make browser`: a page that refreshes itself while its database sleeps."""
+"""A page that refreshes itself while its database sleeps."""
 
 from collections.abc import AsyncIterator
 

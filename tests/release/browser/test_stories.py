@@ -1,4 +1,4 @@
-"""`make browser`: the tasks of an operator, in a real Chromium.
+"""The tasks of an operator, in a real Chromium.
 
 It needs Chromium and npm, so it is not part of the core suite.
 """

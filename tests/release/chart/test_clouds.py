@@ -1,4 +1,4 @@
-"""`make chart-test`: every pod has its cloud's workload identity, and may reach the source of its tokens."""
+"""Every pod has its cloud's workload identity, and may reach the source of its tokens."""
 
 import ipaddress
 

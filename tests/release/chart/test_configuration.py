@@ -1,4 +1,4 @@
-"""`make chart-test`: the relay accepts the configuration that the chart renders, for every row of the matrix."""
+"""The relay accepts the configuration that the chart renders, for every row of the matrix."""
 
 import json
 from pathlib import Path

@@ -1,4 +1,4 @@
-"""`make chart-test`: a release for several databases."""
+"""A release for several databases."""
 
 import json
 import shutil

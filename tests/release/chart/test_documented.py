@@ -1,4 +1,4 @@
-"""`make chart-test`: what the pages on Kubernetes say to type works."""
+"""What the pages on Kubernetes say to type works."""
 
 import functools
 import operator

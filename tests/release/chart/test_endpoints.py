@@ -1,4 +1,4 @@
-"""`make chart-test`: a release with the section `endpoints`."""
+"""A release with the section `endpoints`."""
 
 import json
 from pathlib import Path

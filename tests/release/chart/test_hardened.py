@@ -1,4 +1,4 @@
-"""`make chart-test`: what every pod of the chart keeps to, whatever the values."""
+"""What every pod of the chart keeps to, whatever the values."""
 
 from collections.abc import Iterator
 

@@ -1,4 +1,4 @@
-"""`make chart-test`: the order of the hooks, and what Helm does with them when they end."""
+"""The order of the hooks, and what Helm does with them when they end."""
 
 import pytest
 

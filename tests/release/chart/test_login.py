@@ -1,4 +1,4 @@
-"""`make chart-test`: who logs in to the database with a cloud's identity. No test here calls a cloud."""
+"""Who logs in to the database with a cloud's identity. No test here calls a cloud."""
 
 from pathlib import Path
 

@@ -1,4 +1,4 @@
-"""`make chart-test`: the image of an earlier release accepts what the chart passes to it, whatever its tag."""
+"""The image of an earlier release accepts what the chart passes to it, whatever its tag."""
 
 import subprocess
 from pathlib import Path

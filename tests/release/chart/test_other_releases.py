@@ -1,4 +1,4 @@
-"""`make chart-test`: the chart's scripts run in the image of another release, which is older or newer."""
+"""The chart's scripts run in the image of another release, which is older or newer."""
 
 import ast
 import json

@@ -1,4 +1,4 @@
-"""`make chart-test`: the portal has pods of its own, and the way to them leads nowhere else."""
+"""The portal has pods of its own, and the way to them leads nowhere else."""
 
 from pathlib import Path
 

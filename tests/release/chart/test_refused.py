@@ -1,4 +1,4 @@
-"""`make chart-test`: wrong values are refused by their path, contradictions with a sentence."""
+"""Wrong values are refused by their path, contradictions with a sentence."""
 
 from typing import Any
 

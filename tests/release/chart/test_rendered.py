@@ -1,4 +1,4 @@
-"""`make chart-test`: what the chart renders with the engines of Helm 3 and 4 for a matrix of values."""
+"""What the chart renders with the engines of Helm 3 and 4 for a matrix of values."""
 
 import pytest
 

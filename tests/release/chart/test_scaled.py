@@ -1,4 +1,4 @@
-"""`make chart-test`: the number of replicas in an upgrade of a Deployment that was scaled without Helm."""
+"""The number of replicas in an upgrade of a Deployment that was scaled without Helm."""
 
 import json
 import shutil

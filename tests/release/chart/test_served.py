@@ -1,4 +1,4 @@
-"""`make chart-test`: what the hook after an install, upgrade or rollback prints. It must not fail the release."""
+"""What the hook after an install, upgrade or rollback prints. It must not fail the release."""
 
 import json
 import subprocess

@@ -1,4 +1,4 @@
-"""`make chart-test`: a release whose databases sleep."""
+"""A release whose databases sleep."""
 
 import asyncio
 import json

@@ -1,4 +1,4 @@
-"""`make chart-test`: the chart as a dependency of another one, which switches it on and off."""
+"""The chart as a dependency of another one, which switches it on and off."""
 
 import shutil
 from pathlib import Path

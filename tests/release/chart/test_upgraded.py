@@ -1,4 +1,4 @@
-"""`make chart-test`: the values of a released chart keep their effect."""
+"""The values of a released chart keep their effect."""
 
 import shutil
 from pathlib import Path

@@ -3,17 +3,37 @@
 The fixtures `aws`, `aws_container`, `google` and `azure` return a stand-in, and put its variables into the environment.
 """
 
+import os
 from collections.abc import Iterator
 
 import pytest
 
-from tests.support.offline import foreign_variables, has_only_loopback
+from tests.release.identity import seaweed, services
+from tests.support.conda import from_conda_forge
+from tests.support.offline import foreign_variables, has_only_loopback, start_again_offline
 from tests.support.stand_ins import AwsStandIn, AzureStandIn, GoogleStandIn, StandIn
 
-if not has_only_loopback():
-    raise pytest.UsageError("tests/release/identity needs a network namespace with only loopback: run `make identity`")
+# `.ci/with identity` sets NO_CONDA on a machine without micromamba.
+collect_ignore = ["test_recipes.py", "test_signature_v4.py"] if os.environ.get("NO_CONDA") else []
 
 _NOBODY = "127.0.0.1:1"
+
+
+@pytest.hookimpl(tryfirst=True)
+def pytest_cmdline_main() -> None:
+    """Starts pytest again in a namespace, after installing the servers, which needs the network."""
+    if has_only_loopback():
+        return
+    if not collect_ignore:
+        for packages in ((seaweed.PACKAGE,), services.MOTO, services.MEILISEARCH):
+            from_conda_forge(*packages)
+    start_again_offline()
+
+
+def pytest_configure() -> None:
+    """pytest calls the hook above only if a path on its command line is in this folder."""
+    if not has_only_loopback():
+        raise pytest.UsageError("tests/release/identity needs a network namespace: give it a pytest of its own")
 
 
 @pytest.fixture(scope="session")

@@ -1,8 +1,7 @@
-"""SeaweedFS, whose S3 gateway checks Signature Version 4 with code of its own. Run this module to install it."""
+"""SeaweedFS, whose S3 gateway checks Signature Version 4 with code of its own."""
 
 import contextlib
 import json
-import sys
 from collections.abc import Iterator
 from pathlib import Path
 
@@ -28,10 +27,3 @@ def seaweed(sandbox: Sandbox, folder: Path) -> Iterator[str]:
     command = [str(from_conda_forge(PACKAGE) / "weed"), "server", *options, "-s3", f"-s3.config={folder / 's3.json'}"]
     with listening(sandbox, command, PORT, folder / "log") as url:
         yield url
-
-
-if __name__ == "__main__":
-    try:
-        from_conda_forge(PACKAGE)
-    except FileNotFoundError:
-        sys.exit("micromamba is not on PATH; install it, since it installs SeaweedFS from conda-forge")

@@ -1,4 +1,4 @@
-"""Servers of others for the recipes of docs/produce/bodies.md: moto's SQS and Meilisearch. Run this to install them."""
+"""Servers of others for the recipes of docs/produce/bodies.md: moto's SQS and Meilisearch."""
 
 from pathlib import Path
 
@@ -20,8 +20,3 @@ def meilisearch(folder: Path) -> list[str]:
     places = [f"--db-path={folder / 'data'}", f"--dump-dir={folder / 'dumps'}"]
     options = [f"--http-addr=127.0.0.1:{MEILISEARCH_PORT}", f"--master-key={MEILISEARCH_KEY}", "--no-analytics"]
     return [str(from_conda_forge(*MEILISEARCH) / "meilisearch"), *places, *options]
-
-
-if __name__ == "__main__":
-    for packages in (MOTO, MEILISEARCH):
-        from_conda_forge(*packages)

@@ -1,4 +1,4 @@
-"""`make identity`: replicas, commands and the chart's scripts log in to PostgreSQL with the vendors' libraries."""
+"""Replicas, commands and the chart's scripts log in to PostgreSQL with the vendors' libraries."""
 
 import asyncio
 import json

@@ -1,4 +1,4 @@
-"""Built images as files in .cache, so that `make image-test` and `make cluster` build each of them only once.
+"""Built images as files in .cache, so that the tests of the image and of the cluster build each of them only once.
 
 The name of a file has a digest of everything that the image is built from, so an outdated image is never used.
 """

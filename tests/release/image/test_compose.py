@@ -1,4 +1,4 @@
-"""`make image-test`: `docker compose up` with the real Compose, and podman in place of Docker.
+"""`docker compose up` with the real Compose, and podman in place of Docker.
 
 The image of PostgreSQL is made here, from the embedded one. Nothing is pulled.
 """

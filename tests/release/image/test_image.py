@@ -1,4 +1,4 @@
-"""`make image-test`: the image, built from the Dockerfile and run as a hardened platform would run it.
+"""The image, built from the Dockerfile and run as a hardened platform would run it.
 
 Not part of the core suite: it needs root, buildah, podman, runc, mmdebstrap and iptables, a folder for temporary files
 that takes overlays, and a Python >= 3.11 outside /usr.

@@ -1,4 +1,4 @@
-"""`make producers`: compiles and runs the producers' pages in languages other than Python.
+"""Compiles and runs the producers' pages in languages other than Python.
 
 Debian: nodejs npm default-jdk-headless libpostgresql-jdbc-java golang-go golang-github-jackc-pgx-v4-dev
 ruby ruby-pg ruby-activerecord php-cli php-pgsql. npm installs the other packages for Node. A test fails

@@ -1,4 +1,4 @@
-"""`make receivers`: runs the receivers of docs/receive in languages other than Python.
+"""Runs the receivers of docs/receive in languages other than Python.
 
 Debian: nodejs npm default-jdk-headless libpostgresql-jdbc-java libjackson2-databind-java libjetty9-java
 libspring-web-servlet-java libspring-jdbc-java golang-go golang-github-jackc-pgx-v4-dev puma ruby-pg ruby-railties

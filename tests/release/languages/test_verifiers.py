@@ -1,4 +1,4 @@
-"""`make receivers`: the middleware for Node.js of GitHub and Shopify accepts the presets (Debian: nodejs npm)."""
+"""The middleware for Node.js of GitHub and Shopify accepts the presets (Debian: nodejs npm)."""
 
 import os
 import shutil

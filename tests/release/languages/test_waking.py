@@ -1,4 +1,4 @@
-"""`make producers`: the wake request of docs/produce/waking.md in each language other than Python."""
+"""The wake request of docs/produce/waking.md in each language other than Python."""
 
 import asyncio
 import os

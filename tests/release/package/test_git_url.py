@@ -1,4 +1,4 @@
-"""`make package-test`: the commands with which the pages install the three packages from a git URL."""
+"""The commands with which the pages install the three packages from a git URL."""
 
 import os
 import subprocess

@@ -1,6 +1,6 @@
-"""`make package-test`: installs the wheel into a clean environment for every Python on this machine, and runs the demo.
+"""Installs the wheel into a clean environment for every Python on this machine, and runs the demo.
 
-`QUICK=1` uses only the newest Python, and leaves out pipx. Not part of the core suite, because every dependency is
+The short form uses only the newest Python, and leaves out pipx. Not part of the core suite, because every dependency is
 downloaded and installed for each Python.
 """
 

@@ -1,4 +1,4 @@
-"""`make package-test`: actionlint reads the workflows. It takes too long for `make test`."""
+"""Actionlint reads the workflows. It takes too long for `make test`."""
 
 import json
 import subprocess

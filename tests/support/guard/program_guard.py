@@ -3,7 +3,7 @@
 The variable TESTS_PROGRAMS turns the guard on. It names a folder with a link to each allowed program, which
 `tests.support.outside` fills. That folder replaces the machine's folders on every child's PATH, so shells are guarded
 too. `subprocess` also refuses a command line with the full path of another program. The guard cannot see a full path
-inside a script file, or one that is passed to a function of `os` or of uvloop; `make bare` finds those.
+inside a script file, or one that is passed to a function of `os` or of uvloop; tools/bare.sh finds those.
 """
 
 import errno

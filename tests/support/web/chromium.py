@@ -8,6 +8,7 @@ from typing import Any
 from playwright.async_api import Browser, BrowserType, Page
 
 from tests.support import outside
+from tests.support.web.dashboard import TOKENS
 
 # In CI, Chromium runs as root and without a GPU. It must connect only to the dashboard.
 FLAGS = [
@@ -36,6 +37,39 @@ async def log_in(page: Page, token: str, name: str = "Ada") -> None:
     await page.get_by_label("Your name").fill(name)
     await page.get_by_role("button", name="Log in").click()
     await page.get_by_role("heading", name="Overview").wait_for()
+
+
+@contextlib.asynccontextmanager
+async def dashboard_window(
+    chromium: Browser,
+    origin: str,
+    *,
+    role: str | None = "admin",
+    phone: bool = False,
+    dark: bool = False,
+    expected: str = "\0",
+) -> AsyncIterator[Page]:
+    """Opens a window, logged in with the token of `role` unless that is None.
+
+    An error or a warning on its console raises AssertionError, unless it contains `expected`.
+    """
+    context = await chromium.new_context(
+        base_url=origin,
+        viewport={"width": 375, "height": 700} if phone else {"width": 1280, "height": 800},
+        is_mobile=phone,
+        has_touch=phone,
+        color_scheme="dark" if dark else "light",
+        reduced_motion="reduce",
+    )
+    page = await context.new_page()
+    faults: list[str] = []
+    page.on("console", lambda said: faults.append(said.text) if said.type in {"error", "warning"} else None)
+    page.on("pageerror", lambda error: faults.append(str(error)))
+    if role is not None:
+        await log_in(page, TOKENS["admin" if role == "admin" else "viewer"])
+    yield page
+    await context.close()
+    assert [fault for fault in faults if expected not in fault] == []
 
 
 @contextlib.asynccontextmanager

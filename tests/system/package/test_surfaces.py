@@ -8,8 +8,8 @@ from relay.cli.main import main
 from relay.local.sandbox import Sandbox
 from tests.support.git import git
 from tests.support.postgres import Postgres
+from tools.generators.surfaces import scenarios
 from tools.surfaces import lists, shapes
-from tools.surfaces.__main__ import scenarios
 from tools.surfaces.declared import declared
 
 RECORDED = lists.read()

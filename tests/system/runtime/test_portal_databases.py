@@ -48,7 +48,9 @@ class Running:
     async def site(self, name: str, dsn: str) -> AsyncIterator[ServedPortal]:
         """Stores links in the database at `dsn`, and gives them the name of a database."""
         async with Database(dsn, name="test") as pool:
-            yield ServedPortal(None, PortalSessions(pool, self._settings().resolved_portal(), self.keys, name), self.client)
+            yield ServedPortal(
+                None, PortalSessions(pool, self._settings().resolved_portal(), self.keys, name), self.client
+            )
 
     async def enter(self, name: str, dsn: str) -> Customer:
         async with self.site(name, dsn) as site:

@@ -45,6 +45,12 @@ def test_at_most_2_of_25_worlds_are_missed():
 
 @pytest.mark.long
 @pytest.mark.timeout(1_200)
-def test_at_most_24_of_300_worlds_are_missed():
-    missed = {world: how for world in map(drawn, range(10_000, 10_300)) if (how := miss(world))}
-    assert len(missed) <= 24, missed
+def test_at_most_24_of_300_worlds_are_missed(pytestconfig, report):
+    """`--seed` chooses the first of other worlds."""
+    given = pytestconfig.getoption("seed")
+    first = 10_000 if given is None else given
+    missed = {world: how for world in map(drawn, range(first, first + 300)) if (how := miss(world))}
+    for world, how in missed.items():
+        report(f"{world}: {how}")
+    report(f"{len(missed)} of 300 worlds missed")
+    assert len(missed) <= 24

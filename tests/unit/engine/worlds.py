@@ -1,4 +1,4 @@
-"""Random worlds for flow control, on a simulated clock. Run it with `python -m tests.unit.engine.worlds FIRST COUNT`.
+"""Random worlds for flow control, on a simulated clock.
 
 The seed picks a world: the receiver's limit, failures that load does not cause, an incident, the traffic and the number
 of replicas. Flow control and an ideal sender, which knows the receiver's true limit, each live through it. Only the
@@ -6,7 +6,6 @@ last 120 s are judged, which begin 90 s after the incident. Flow control *misses
 of the ideal sender's backlog, or if in steady traffic a first attempt waits 15 s longer than any does there.
 """
 
-import argparse
 import heapq
 import itertools
 import random
@@ -230,20 +229,3 @@ def miss(world):
         return f"delivers {share:.2f} of the ideal" if share < 0.6 else None
     wait_s, ideal_s = (each.longest_wait_s(JUDGED_FROM_S) for each in (real, ideal))
     return f"waits {wait_s:.0f} s, and the ideal {ideal_s:.0f} s" if wait_s > ideal_s + 15 else None
-
-
-def main():
-    parser = argparse.ArgumentParser(description=__doc__)
-    parser.add_argument("first", type=int, help="the first seed")
-    parser.add_argument("count", type=int, help="how many worlds")
-    arguments = parser.parse_args()
-    missed = 0
-    for world in map(drawn, range(arguments.first, arguments.first + arguments.count)):
-        if how := miss(world):
-            missed += 1
-            print(f"{world}: {how}", flush=True)  # noqa: T201
-    print(f"{missed} of {arguments.count} worlds missed")  # noqa: T201
-
-
-if __name__ == "__main__":
-    main()

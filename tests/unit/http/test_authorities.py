@@ -1,4 +1,4 @@
-"""A file of authorities gives the same result on every Python. `make matrix` runs these tests on each."""
+"""A file of authorities gives the same result on every Python. tools/matrix.py runs these tests on each."""
 
 import asyncio
 import ssl

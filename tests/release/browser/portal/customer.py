@@ -1,14 +1,12 @@
 """What a customer does in the portal, and the events that they find there."""
 
 import json
-from pathlib import Path
 
 from aiohttp import web
 
 from tests.support.table import rows
 from tests.support.waiting import eventually
 
-BRAND = {"name": "Parcelry", "logo_file": str(Path(__file__).with_name("logo.svg")), "accent": "#0f766e"}
 INSERT = "INSERT INTO outbox.job (tenant, topic, entity_key, idempotency_key, payload) VALUES ('acme', %s, %s, %s, %s)"
 
 

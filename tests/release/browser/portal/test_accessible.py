@@ -1,4 +1,4 @@
-"""`make browser`: every page of the portal by axe, light on a desktop and dark on a phone, and the keyboard."""
+"""Every page of the portal by axe, light on a desktop and dark on a phone, and the keyboard."""
 
 import pytest
 from playwright.async_api import expect

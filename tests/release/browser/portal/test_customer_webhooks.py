@@ -1,4 +1,4 @@
-"""`make browser`: the project of docs/produce/customer-webhooks.md, deployed as the page says, behind a real nginx."""
+"""The project of docs/produce/customer-webhooks.md, deployed as the page says, behind a real nginx."""
 
 import asyncio
 import re

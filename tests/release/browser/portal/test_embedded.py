@@ -1,11 +1,10 @@
-"""`make browser`: the portal in an iframe on another site, and below the path of a real nginx."""
+"""The portal in an iframe on another site, and below the path of a real nginx."""
 
 import contextlib
 
 from aiohttp import web
 from playwright.async_api import expect
 
-from tests.release.browser.portal.customer import BRAND
 from tests.support.endpoints.rows import URL, added
 from tests.support.nginx import nginx
 from tests.support.pages import snippet
@@ -13,6 +12,7 @@ from tests.support.ports import free_port
 from tests.support.receiver import Receiver
 from tests.support.web.chromium import enter, tab
 from tests.support.web.portal import site
+from tests.support.web.portal_history import BRAND
 
 IFRAME = snippet("docs/produce/portal.md", "iframe")
 # A browser refuses a page with this header in a window that has inherited a sandbox.

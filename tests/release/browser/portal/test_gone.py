@@ -1,4 +1,4 @@
-"""`make browser`: a customer whose endpoint has answered 410 enables it, and misses nothing."""
+"""A customer whose endpoint has answered 410 enables it, and misses nothing."""
 
 from playwright.async_api import expect
 

@@ -1,4 +1,4 @@
-"""`make browser`: forms under Back, Reload and a double click, with the back/forward cache on."""
+"""Forms under Back, Reload and a double click, with the back/forward cache on."""
 
 import contextlib
 

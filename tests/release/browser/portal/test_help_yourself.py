@@ -1,4 +1,4 @@
-"""`make browser`: what a customer does without help, in the portal of a real replica."""
+"""What a customer does without help, in the portal of a real replica."""
 
 import asyncio
 import json

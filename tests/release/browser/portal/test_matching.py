@@ -1,4 +1,4 @@
-"""`make browser`: the pages match the browser's zone, and the look that the application has chosen."""
+"""The pages match the browser's zone, and the look that the application has chosen."""
 
 from urllib.parse import parse_qs, urlsplit
 

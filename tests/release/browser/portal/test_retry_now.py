@@ -1,4 +1,4 @@
-"""`make browser`: a customer who has repaired the receiver waits for no backoff."""
+"""A customer who has repaired the receiver waits for no backoff."""
 
 import re
 

@@ -1,4 +1,4 @@
-"""Adds the surfaces of the working tree to the recorded list: `make surfaces`."""
+"""Adds the surfaces of the working tree to the recorded list."""
 
 import asyncio
 import sys
@@ -39,7 +39,3 @@ def main() -> None:
     if faults:
         sys.exit("\n".join(faults))
     print(f"added {lists.add(found)} entries to {lists.FILE}")
-
-
-if __name__ == "__main__":
-    main()

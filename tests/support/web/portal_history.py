@@ -1,0 +1,73 @@
+"""A portal in the caller's event loop, with a brand and a history of events to look at."""
+
+import contextlib
+import dataclasses
+from collections.abc import AsyncIterator
+from pathlib import Path
+
+from relay.endpoints.scope import Scope
+from relay.model.endpoints import CatalogueTopic
+from relay.operator.endpoints.catalogue import sync_catalogue
+from tests.support.endpoints.rows import (
+    BLOCKING,
+    DONE,
+    added,
+    job,
+)
+from tests.support.ports import free_port
+from tests.support.table import Connection
+from tests.support.web.portal import ServedPortal, site
+
+BRAND = {"name": "Parcelry", "logo_file": str(Path(__file__).with_name("logo.svg")), "accent": "#0f766e"}
+TOPICS = (
+    CatalogueTopic("invoice.sent", "An invoice was sent.", '{"invoice": "2026-0815", "total": "19.99"}'),
+    CatalogueTopic("order.paid", "An order was paid.", '{"order_id": 42, "items": [{"sku": "A-7", "count": 2}]}'),
+    CatalogueTopic("order.shipped", "An order has left the warehouse.", None),
+)
+_FAILURES = """
+INSERT INTO outbox.attempt (job_id, claim, attempt, failed_at, replica, error_class, detail, status, duration_s,
+                            response)
+SELECT j.id, n, n, j.created_at + n * interval '3 min', 'r1', 'status', '422 Unprocessable Entity', 422, 0.087,
+       '{"error": "unknown customer"}'
+  FROM outbox.job j, generate_series(1, j.attempts) n
+ WHERE j.status <> 'done'
+"""
+
+
+@dataclasses.dataclass
+class History:
+    """A portal in which an event of acme holds back its entity."""
+
+    site: ServedPortal
+    endpoint: str
+    blocking: int
+
+    async def link(self, tenant: str = "acme") -> str:
+        """Returns a new link."""
+        return (await self.site.sessions.link(tenant, label="Acme Ltd")).url
+
+
+@contextlib.asynccontextmanager
+async def portal_with_history(acme: Scope, connection: Connection) -> AsyncIterator[History]:
+    """No replica runs, so nothing is sent to the endpoints."""
+    await sync_catalogue(acme.database, dataclasses.replace(acme.policy, topics=TOPICS), generation=0, actor="test")
+    url = "https://erp.acme.example/webhooks/parcelry"
+    endpoint = await added(acme, url, description="Warehouse system", topics=["order.*"], on_dead="block")
+    await added(acme, "https://books.acme.example/in", description="Accounting", topics=["invoice.sent"])
+    blocked = {"status": "'blocked'"}
+    retry = {"attempts": "2", "claims": "2", "run_at": "now() + interval '270 s'"}
+    ids = []
+    for minutes, topic, entity, state in (
+        (95, "order.paid", "order-1041", BLOCKING),
+        (64, "invoice.sent", "order-1040", DONE),
+        (31, "order.shipped", "order-1041", blocked),
+        (12, "order.paid", "order-1057", retry),
+        (7, "order.shipped", "order-1057", blocked),
+        (2, "order.paid", "order-1062", DONE),
+    ):
+        created = {"created_at": f"now() - interval '{minutes} min'"}
+        ids.append(await job(connection, "acme", state | created, topic=topic, entity_key=entity))
+    await connection.execute(_FAILURES)
+    port = free_port()
+    async with site(acme, port=port, url=f"http://127.0.0.1:{port}", **BRAND) as found:
+        yield History(found, endpoint, ids[0])

@@ -1,0 +1,55 @@
+"""The options that all scenarios share, tried in a small project with the real configuration."""
+
+import re
+import shutil
+import subprocess
+import sys
+
+import pytest
+
+from tests.support.repository import ROOT
+
+# Each test starts a pytest.
+pytestmark = pytest.mark.rest
+
+SCENARIOS = """
+import pytest
+
+def test_sized(seed, length, report):
+    report(f"drew {seed} for {length(5, 500)} jobs")
+
+def test_failing(report):
+    report("lost 3 jobs")
+    assert False
+
+@pytest.mark.long
+def test_long(): pass
+"""
+
+
+@pytest.fixture
+def output(tmp_path):
+    """Runs the scenarios with these options, and returns what pytest prints."""
+    shutil.copy(ROOT / "pyproject.toml", tmp_path)
+    (tmp_path / "tests/stress").mkdir(parents=True)
+    (tmp_path / "tests/stress/test_a.py").write_text(SCENARIOS)
+
+    def run(*options):
+        argv = [sys.executable, "-m", "pytest", "-v", "--tb=no", "tests/stress", *options]
+        environment = {"PYTHONPATH": str(ROOT)}
+        return subprocess.run(argv, cwd=tmp_path, env=environment, capture_output=True, text=True, check=False).stdout
+
+    return run
+
+
+def test_by_default_a_run_is_short_and_shows_its_seed_and_the_figures_of_a_failure(output):
+    printed = output()
+    assert re.search(r"^repeat with --seed (\d+) --length short\ndrew \1 for 5 jobs$", printed, re.MULTILINE), printed
+    assert "\nlost 3 jobs\n" in printed
+    assert "test_long" not in printed
+
+
+def test_a_long_run_with_a_seed_has_that_seed_the_large_sizes_and_the_long_scenarios(output):
+    printed = output("--seed", "0", "--length", "long")
+    assert "\ndrew 0 for 500 jobs\n" in printed
+    assert "test_long PASSED" in printed

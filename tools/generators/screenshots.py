@@ -1,0 +1,104 @@
+"""Writes docs/images/*.png: the dashboard and the portal in the machine's Chromium."""
+
+import asyncio
+import contextlib
+from collections.abc import AsyncIterator
+
+from playwright.async_api import Browser, async_playwright
+
+from relay.database.connection.pool import Database
+from relay.database.schema.migrate import migrate
+from relay.endpoints.scope import Scope
+from relay.local.sandbox import Sandbox
+from tests.support.beats import beating
+from tests.support.databases import connected
+from tests.support.endpoints.policy import POLICY
+from tests.support.postgres import Postgres
+from tests.support.repository import ROOT
+from tests.support.web.chromium import dashboard_window, enter, launched, tab
+from tests.support.web.dashboard import site
+from tests.support.web.portal_history import portal_with_history
+from tests.support.web.seed import Seeded, record_traffic, seed
+
+IMAGES = ROOT / "docs" / "images"
+# The history that fits the seeded outbox: billing has failed for nine minutes, and shipping is paused.
+_OUTAGE = """
+UPDATE outbox.traffic SET delivered = 60 + delivered % 30, failed = 0, backlog = 0;
+UPDATE outbox.traffic
+   SET delivered = 0, failed = 4, backlog = 23 - 2.4 * extract(epoch FROM now() - at) / 60
+ WHERE destination = 'billing' AND at > now() - interval '9 min';
+INSERT INTO outbox.traffic (step, at, destination, backlog)
+SELECT 'minute', date_trunc('minute', now()) - ago * interval '1 min', 'shipping', 12 FROM generate_series(0, 8) ago;
+UPDATE outbox.job SET created_at = now() - interval '9 min' WHERE status = 'blocked';
+"""
+_SAMPLE = "INSERT INTO outbox.sample (latest, taken_at, taken_by, gauges) VALUES (true, now(), '', '[]')"
+
+
+@contextlib.asynccontextmanager
+async def _dashboard(dsn: str, *statements: str) -> AsyncIterator[tuple[str, Seeded]]:
+    """Seeds an empty database, changes it with the statements, and yields the origin of its dashboard."""
+    await migrate(dsn)
+    async with connected(dsn) as connection, beating(dsn):
+        seeded = await seed(connection)
+        await record_traffic(connection)
+        for statement in statements:
+            await connection.execute(statement.encode())
+        async with site(dsn) as dashboard:
+            yield dashboard.origin, seeded
+
+
+async def _overview(chromium: Browser, dsn: str) -> bytes:
+    async with _dashboard(dsn, _OUTAGE, _SAMPLE) as (origin, _), dashboard_window(chromium, origin) as page:
+        await page.goto("/admin/")
+        await page.set_viewport_size({"width": 1280, "height": 1250})
+        return await page.screenshot()
+
+
+async def _overview_on_a_phone(chromium: Browser, dsn: str) -> bytes:
+    async with _dashboard(dsn, _OUTAGE) as (origin, _), dashboard_window(chromium, origin, phone=True) as page:
+        await page.goto("/admin/")
+        return await page.screenshot()
+
+
+async def _dead_job(chromium: Browser, dsn: str) -> bytes:
+    async with _dashboard(dsn) as (origin, seeded), dashboard_window(chromium, origin, dark=True) as page:
+        await page.goto(f"/admin/jobs/{seeded.heads[0]}")
+        await page.set_viewport_size({"width": 1280, "height": 1000})
+        return await page.screenshot()
+
+
+async def _endpoint(chromium: Browser, dsn: str) -> bytes:
+    await migrate(dsn, endpoints=True)
+    async with (
+        connected(dsn) as connection,
+        Database(dsn, name="screenshots") as database,
+        portal_with_history(Scope(database, POLICY, "acme", "Ada"), connection) as history,
+        tab(chromium) as page,
+    ):
+        home = await enter(page, await history.link())
+        await page.goto(f"{home}/endpoints/{history.endpoint}")
+        return await page.screenshot(full_page=True)
+
+
+PICTURES = {
+    "overview-light": _overview,
+    "overview-phone": _overview_on_a_phone,
+    "job-dark": _dead_job,
+    "portal": _endpoint,
+}
+
+
+async def _take_all(postgres: Postgres) -> dict[str, bytes]:
+    async with async_playwright() as playwright, launched(playwright.chromium) as chromium:
+        return {
+            name: await take(chromium, postgres.create_database(name.replace("-", "_")))
+            for name, take in PICTURES.items()
+        }
+
+
+def main() -> None:
+    with Sandbox() as sandbox, Postgres(sandbox, tcp=True) as postgres:
+        taken = asyncio.run(_take_all(postgres))
+    for name, picture in taken.items():
+        (IMAGES / f"{name}.png").write_bytes(picture)
+        print(f"wrote docs/images/{name}.png")
