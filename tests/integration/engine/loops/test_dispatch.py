@@ -339,18 +339,18 @@ class TwoClaims:
     async def begin(self, *, newer: int = 1) -> None:
         """Starts the first request, then accepts the newer claims."""
         self.dispatcher.accept([self.first])
-        await self.harness.until(lambda: 1 in self.harness.running)
+        await self.dispatching.until(lambda: 1 in self.dispatching.running)
         for _ in range(newer):
             self.dispatcher.accept([self.newer])
 
     def end(self, ended: AttemptResult) -> None:
         """Ends the first request."""
-        self.harness.running.pop(1).set_result(ended)
+        self.dispatching.running.pop(1).set_result(ended)
 
     async def settled(self, number: int) -> list[tuple[str, str]]:
         """Waits for this many settlements. Returns the claim and the status of each."""
-        await self.harness.until(lambda: len(self.harness.settled) >= number)
-        return [(s.job.locked_by, s.status) for s in self.harness.settled]
+        await self.dispatching.until(lambda: len(self.dispatching.settled) >= number)
+        return [(s.job.locked_by, s.status) for s in self.dispatching.settled]
 
 
 def failed(each: Job, retry_after_s: float | None = None) -> AttemptResult:
