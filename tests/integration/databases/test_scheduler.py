@@ -57,7 +57,7 @@ class Scheduling:
 
 
 @contextlib.asynccontextmanager
-async def harness(payload_bytes=1 << 30):
+async def scheduling(payload_bytes=1 << 30):
     async with asyncio.timeout(30), asyncio.TaskGroup() as group:
         made = Scheduling(group, payload_bytes)
         yield made
@@ -72,7 +72,7 @@ def jobs(database, *ids, **fields):
 
 
 async def test_the_same_id_in_two_databases_is_two_jobs_and_each_outcome_goes_to_its_own():
-    async with harness() as it:
+    async with scheduling() as it:
         it.a.accept(jobs("a", 1))
         it.b.accept(jobs("b", 1))
         await eventually(lambda: len(it.running) == 2, every_s=0)
@@ -82,19 +82,19 @@ async def test_the_same_id_in_two_databases_is_two_jobs_and_each_outcome_goes_to
 
 
 async def test_a_claim_that_does_not_return_keeps_no_capacity_from_another():
-    async with harness() as it:
+    async with scheduling() as it:
         assert [intake.capacity("shop").jobs for intake in (it.a, it.b)] == [2, 2]
 
 
 async def test_the_connection_slots_of_a_claim_that_does_not_return_lapse():
-    async with harness() as it:
+    async with scheduling() as it:
         it.a.capacity("shop")
         assert it.slots.rule.held == 2
         await eventually(lambda: it.slots.rule.held == 0, every_s=0)
 
 
 async def test_of_claims_at_the_same_time_one_too_many_is_kept_and_the_rest_is_released():
-    async with harness() as it:
+    async with scheduling() as it:
         inlets = {"a": it.a, "b": it.b, "c": it.c}
         for intake in inlets.values():
             intake.capacity("shop")
@@ -104,14 +104,14 @@ async def test_of_claims_at_the_same_time_one_too_many_is_kept_and_the_rest_is_r
 
 
 async def test_jobs_beyond_the_payload_budget_are_released():
-    async with harness(payload_bytes=1_000) as it:
+    async with scheduling(payload_bytes=1_000) as it:
         it.a.accept(jobs("a", 1, body=b"x" * 1_001))
         it.b.accept(jobs("b", 1))
         assert it.settled == [("b", 1, "pending")]
 
 
 async def test_the_turn_of_a_database_that_does_not_claim_goes_to_the_next():
-    async with harness() as it:
+    async with scheduling() as it:
         it.c.accept(jobs("c", 1, 2))
         assert [intake.capacity("shop").jobs for intake in (it.a, it.b)] == [0, 0]
         await eventually(lambda: it.running, every_s=0)
@@ -120,7 +120,7 @@ async def test_the_turn_of_a_database_that_does_not_claim_goes_to_the_next():
 
 
 async def test_a_database_that_leaves_takes_only_its_own_jobs_along():
-    async with harness() as it:
+    async with scheduling() as it:
         it.a.accept(jobs("a", 1))
         it.b.accept(jobs("b", 1, 2))
         it.a.accept(jobs("a", 2))
@@ -132,13 +132,13 @@ async def test_a_database_that_leaves_takes_only_its_own_jobs_along():
 
 
 async def test_a_database_that_stops_may_claim_nothing():
-    async with harness() as it:
+    async with scheduling() as it:
         it.a.stop()
         assert [intake.capacity("shop").jobs for intake in (it.a, it.b)] == [0, 2]
 
 
 async def test_the_recorded_outage_of_a_removed_destination_hides_no_other():
-    async with harness() as it:
+    async with scheduling() as it:
         it.scheduler.restore([(name, FlowState("half_open")) for name in ("removed", "shop")])
         it.scheduler.hold([StoredWait(name, 3_600.0, 0.0) for name in ("removed", "shop")], 0.0)
         assert it.scheduler.held("a", retry=False) == ["shop"]
