@@ -1,13 +1,12 @@
 """The CPU time of one request with each kind of authentication, beside one without.
 
 It is that of the sender, with credentials that it already has, to a receiver in another process. The kinds take turns,
-and the median of the turns counts. It runs only in a network namespace, which `make measure` provides.
+and the median of the turns counts. It starts itself again in a network namespace.
 """
 
 import asyncio
 import os
 import statistics
-import sys
 import tempfile
 import time
 from pathlib import Path
@@ -22,7 +21,7 @@ from relay.model.delivery import Answer
 from relay.model.destination import AwsIdentity, Destination, FixedAuth, GoogleIdentity
 from relay.operator.direct_delivery import unstored_job
 from relay.rules.requests.headers import headers
-from tests.support.offline import foreign_variables, has_only_loopback
+from tests.support.offline import foreign_variables, has_only_loopback, start_again_offline
 from tests.support.stand_ins import AwsStandIn, GoogleStandIn
 
 KINDS = {
@@ -66,7 +65,7 @@ def measure(
 ) -> Figures:
     """Prints µs of CPU time for each request."""
     if not has_only_loopback():
-        sys.exit("identity needs a network namespace with only loopback: run `make measure NAME=identity`")
+        start_again_offline()
     with tempfile.TemporaryDirectory() as folder, receiver(0) as url:
         aws, google = AwsStandIn(Path(folder)), GoogleStandIn(Path(folder))
         aws.fixed = "t" * 800  # about as long as a real session token

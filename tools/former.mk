@@ -2,13 +2,13 @@
 # check that has passed.
 PYTEST := .venv/bin/pytest
 
-SCENARIOS := capacity capture chaos crowd failover faults fleet fuzz harmless histories incident replay rollout soak
+SCENARIOS := capacity capture chaos crowd failover faults fleet fuzz harmless histories replay rollout soak
 $(SCENARIOS): SUCCESSOR = $(PYTEST) tests/stress/$@ [--seed N] [--length long]
 
 SHIPPED := browser cluster
 $(SHIPPED): SUCCESSOR = $(PYTEST) tests/release/$@ [--length long]
 
-PARTS := bare identity matrix model pooled test-long test-timed versions
+PARTS := bare identity matrix pooled test-long test-timed versions
 $(PARTS): SUCCESSOR = make nightly ONLY=$(patsubst test-%,%,$@)
 
 BENCHMARKS := backlog commits databases hanging https kept lanes latest pages portal-pages profile rate retain sleep \
@@ -18,11 +18,13 @@ $(BENCHMARKS): SUCCESSOR = make measure NAME=$@
 GENERATORS := recording screenshots surfaces
 $(GENERATORS): SUCCESSOR = make generate ONLY=$@
 
-OTHERS := bodies catalog chart-test docs held help-all identity-cost image-test package-test producers receivers \
-	resources sample transport troubles
+OTHERS := bodies catalog chart-test docs held help-all identity-cost image-test incident model package-test \
+	producers receivers resources sample transport troubles
 catalog docs: SUCCESSOR = make generate
 chart-test image-test package-test: SUCCESSOR = $(PYTEST) tests/release/$(@:-test=)
 producers receivers: SUCCESSOR = $(PYTEST) tests/release/languages
+model: SUCCESSOR = $(PYTEST) tests/stress/spin [--length long]
+incident: SUCCESSOR = $(PYTEST) tests/stress/incident --length long
 resources: SUCCESSOR = $(PYTEST) tests/stress/faults
 sample: SUCCESSOR = $(PYTEST) tests/stress/limits -k sample
 held: SUCCESSOR = make measure NAME=recurring

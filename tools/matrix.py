@@ -52,10 +52,12 @@ def main() -> int:
     parser = argparse.ArgumentParser(prog="python -m tools.matrix", description=__doc__)
     parser.add_argument("--majors", nargs="+", default=MAJORS, metavar="MAJOR")
     parser.add_argument("--tests", nargs="+", default=SUITE, metavar="TESTS")
+    parser.add_argument("--quick", action="store_true", help="only the oldest PostgreSQL, with the newest Python")
     arguments = parser.parse_args()
     failed = 0
     found = pythons()
-    for name, major in pairs(list(found), arguments.majors):
+    newest = max(found, key=lambda name: [int(part) for part in name.split()[0].split(".")])
+    for name, major in [(newest, MAJORS[0])] if arguments.quick else pairs(list(found), arguments.majors):
         binaries(major)  # installed here, so that the time is that of the tests
         started_s = time.monotonic()
         done = subprocess.run(

@@ -35,7 +35,7 @@ def with_docker(folder: Path, tree: Path, tag: str) -> Path:
 
 
 def with_buildah(tree: Path, tag: str) -> Path:
-    """Builds `tree` as `make image-test` does, unless that image is in .cache."""
+    """Builds `tree` as `tests/release/image` does, unless that image is in .cache."""
     file = file_of(tree, tag)
     if file.exists():
         return file

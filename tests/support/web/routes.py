@@ -100,7 +100,7 @@ EMPTY_BODY = {
 
 
 def is_for_endpoints(path: str) -> bool:
-    """Whether tests/integration/tenants tries this route with each token."""
+    """Whether tests/integration/endpoints tries this route with each token."""
     return not {"tenants", "topics", "endpoints"}.isdisjoint(path.split("/"))
 
 

@@ -1,4 +1,4 @@
-"""The project of docs/produce/customer-webhooks.md. `make browser` deploys it behind nginx."""
+"""The project of docs/produce/customer-webhooks.md. tests/release/browser deploys it behind nginx."""
 
 import json
 import re

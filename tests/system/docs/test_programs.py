@@ -1,4 +1,4 @@
-"""The receivers of docs/receive in Python are complete programs; `make receivers` runs the others."""
+"""The receivers of docs/receive in Python are complete programs; tests/release/languages runs the others."""
 
 import sys
 from pathlib import Path

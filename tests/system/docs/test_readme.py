@@ -78,7 +78,7 @@ async def test_the_insert_of_the_readme_causes_its_request(
 @pytest.mark.long
 async def test_the_commands_for_installing_work_one_after_the_other(tmp_path: Path, new_database: str) -> None:
     [console] = blocks(INSTALLING, "console")
-    # `make package-test` installs the wheel; the database is this test's own, and a replica runs until it is told.
+    # tests/release/package installs the wheel. The database is this test's own, and a replica runs until it is told.
     typed = re.sub(r"^\$ pip install .*\n", "", console, flags=re.MULTILINE).replace(
         "postgresql://relay:…@db.example/app", new_database
     )

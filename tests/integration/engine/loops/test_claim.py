@@ -1,4 +1,4 @@
-"""The claimer and its policy on a real database. tests/unit/pipeline has the tests of the policy alone."""
+"""The claimer and its policy on a real database. tests/unit/engine has the tests of the policy alone."""
 
 import math
 from collections.abc import AsyncIterator, Sequence
