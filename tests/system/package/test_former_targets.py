@@ -9,63 +9,15 @@ from benchmarks.catalog import BENCHMARKS
 from tests.support.pages import text
 from tests.support.repository import ROOT
 
-NAMED = [
-    "backlog",
-    "bodies",
-    "browser",
-    "capacity",
-    "capture",
-    "catalog",
-    "chaos",
-    "chart-test",
-    "cluster",
-    "commits",
-    "crowd",
-    "databases",
-    "docs",
-    "failover",
-    "faults",
-    "fleet",
-    "fuzz",
-    "hanging",
-    "harmless",
-    "held",
-    "histories",
-    "https",
-    "identity",
-    "identity-cost",
-    "image-test",
-    "incident",
-    "kept",
-    "lanes",
-    "latest",
-    "matrix",
-    "model",
-    "pages",
-    "pooled",
-    "portal-pages",
-    "producers",
-    "profile",
-    "receivers",
-    "replay",
-    "resources",
-    "retain",
-    "rollout",
-    "sample",
-    "sleep",
-    "snapshot",
-    "soak",
-    "tenants",
-    "test-long",
-    "test-timed",
-    "tracing",
-    "transport",
-    "troubles",
-    "versions",
-]
+NAMED = """
+    backlog bodies browser capacity capture catalog chaos chart-test cluster commits crowd databases docs failover
+    faults fleet fuzz hanging harmless held histories https identity identity-cost image-test incident kept lanes
+    latest matrix model pages pooled portal-pages producers profile receivers replay resources retain rollout sample
+    sleep snapshot soak tenants test-long test-timed tracing transport troubles versions
+"""
 
 
-@pytest.mark.parametrize("target", NAMED)
+@pytest.mark.parametrize("target", NAMED.split())
 def test_a_former_target_fails_and_names_a_successor_that_exists(target):
     done = subprocess.run(["make", target], cwd=ROOT, capture_output=True, text=True, check=False)
     assert done.returncode != 0
