@@ -15,9 +15,9 @@ import pytest
 
 from relay.local.sandbox import Sandbox
 from tests.support.ports import free_port
+from tests.support.repository import ROOT
 from tests.support.waiting import eventually
 
-ROOT = Path(__file__).parents[3]
 Service = dict[str, Any]
 
 # The image's entrypoint, for services that do not set their own.

@@ -14,8 +14,6 @@ from standardwebhooks import Webhook, WebhookVerificationError
 
 from tests.support.npm import modules
 
-ROOT = Path(__file__).parents[3]
-
 
 @dataclass(frozen=True)
 class Delivery:
