@@ -55,7 +55,9 @@ async def history(database: Database, period: str, destination: str | None = Non
     step, steps = PERIODS[period]
     largest: dict[str, dict[datetime, int]] = {}
     if destination is None:
-        for row in await database.fetch("traffic_largest", {"step": step, "steps": steps, "most": _LARGEST}):
+        parameters = {"step": step, "steps": steps, "most": _LARGEST}
+        _, rows = await database.transact(("backlog_settings", {"timeout": None}), ("traffic_largest", parameters))
+        for row in rows:
             largest.setdefault(row.destination, {})[row.at] = row.backlog
     # The totals are read last. Stored numbers only grow, so no total is below the sum of its parts.
     return History(period, await traffic(database, period, destination), largest)

@@ -1,6 +1,6 @@
--- Prepares this transaction for backlog_count.sql or count_selected.sql, which need a bitmap scan. They get no parallel
--- workers, so that their duration is all the time that they cost the database. Hashing takes a third less time than
--- sorting. A null `timeout` keeps the session's.
+-- Prepares this transaction for backlog_count.sql, count_selected.sql or traffic_largest.sql, which need a bitmap scan.
+-- They get no parallel workers, so that their duration is all the time that they cost the database. Hashing takes a
+-- third less time than sorting. A null `timeout` keeps the session's.
 --
 -- locks   none.
 SELECT now(), set_config('enable_bitmapscan', 'on', true) AS bitmaps, set_config('work_mem', '32MB', true) AS memory,

@@ -3,8 +3,8 @@
 -- A step is not `sampled` if it has no row, or began after the latest sample: replicas add their attempts before that.
 --
 -- locks   none.
--- index   traffic_pkey, one lookup for each step. The bounds select one destination or all: no name sorts after 64
---         times z. The table sample has at most one row.
+-- index   traffic_pkey, one lookup for each step, or one range, which the lower bound of `at` keeps to the period. The
+--         bounds select one destination or all: no name sorts after 64 times z. The table sample has at most one row.
 -- order   time.
 SELECT s.at, coalesce(sum(t.delivered), 0)::integer AS delivered, coalesce(sum(t.failed), 0)::integer AS failed,
        coalesce(sum(t.backlog), 0)::integer AS backlog, coalesce(sum(t.dead), 0)::integer AS dead,
@@ -18,6 +18,7 @@ SELECT s.at, coalesce(sum(t.delivered), 0)::integer AS delivered, coalesce(sum(t
   FROM generate_series(date_trunc(%(step)s, now(), 'UTC') - (%(steps)s - 1) * ('1 ' || %(step)s)::interval,
                        date_trunc(%(step)s, now(), 'UTC'), ('1 ' || %(step)s)::interval) AS s (at)
   LEFT JOIN outbox.traffic t ON t.step = %(step)s::text AND t.at = s.at
+        AND t.at >= date_trunc(%(step)s, now(), 'UTC') - (%(steps)s - 1) * ('1 ' || %(step)s)::interval
         AND t.destination BETWEEN coalesce(%(destination)s::text, '')
                               AND coalesce(%(destination)s::text, repeat('z', 64))
  GROUP BY s.at

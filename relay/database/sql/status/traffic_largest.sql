@@ -1,7 +1,7 @@
 -- The waiting jobs in each of the last `steps` minutes or hours, of the `most` destinations with the highest peak.
 --
 -- locks   none.
--- index   traffic_pkey, one range.
+-- index   traffic_pkey, one range. A bitmap scan (backlog_settings.sql) reads each page once, however the rows lie.
 -- order   the highest peak first; within a destination, none.
 WITH waiting AS MATERIALIZED (
     SELECT t.destination, t.at, t.backlog
