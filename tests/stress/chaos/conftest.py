@@ -24,8 +24,9 @@ from tests.support.installation import Installation
 
 _PLANS = pytest.StashKey[list[Plan]]()
 _SHOWN = 20
-# Besides its random faults, a run takes two or three minutes.
-_HANGS_AFTER_S = 600
+# Besides its random faults, a run takes two or three minutes. If a job never arrives, each wait of the repair
+# lasts to its end, and the verdict comes only after more than ten minutes.
+_HANGS_AFTER_S = 900
 
 
 def pytest_addoption(parser: pytest.Parser) -> None:
