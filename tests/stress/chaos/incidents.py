@@ -66,7 +66,8 @@ INCIDENTS = {
         # The first burst is more than the receiver takes in a second, and the second one opens a breaker.
         Incident("small_receiver", (), answer=429, per_s=20, burst=("small_receiver",) * 30),
         # Only a successful retry shows that a topic works again, and with `retry_base_s` that can take an hour.
-        Incident("bad_topic", _FAILING, _RETRY, 500, bad_topic=BAD, burst=(*[BAD] * 24, "bad_topic")),
+        # The healthy job is not the last of its burst, since a probe of the newest job would find it without sifting.
+        Incident("bad_topic", _FAILING, _RETRY, 500, bad_topic=BAD, burst=(*[BAD] * 23, "bad_topic", BAD)),
         Incident("fatal", ("dead_letters",), (("dead", "redrive", "--destination={name}", "--force", "--yes"),), 422),
         Incident("paused", ("destination_paused",), (("resume", "{name}"),)),
         Incident("unrouted", ("jobs_unrouted",), (("sync",), ("route",))),

@@ -27,8 +27,13 @@ _TRIES = 4
 # The delayed jobs follow a first delivery within the second time.
 _RESUMES_S, _FOLLOWS_S = 90.0, 60.0
 _RUNNING = b"SELECT count(*) FROM outbox.job WHERE status = 'running' AND destination = ANY (%s)"
-# A replica that has left maintenance to another one comes back after 15 s.
-_LATELY_SEEN = b"SELECT 1 FROM outbox.visit WHERE seen_at > now() - interval '17 s'"
+# A replica that has left maintenance to another one comes back after 15 s. While it is connected, it beats and does
+# not visit.
+_LATELY_SEEN = b"""
+SELECT FROM outbox.visit WHERE seen_at > now() - interval '17 s'
+ UNION ALL
+SELECT FROM outbox.replica WHERE seen_at > now() - interval '17 s' AND destinations <> '{}'
+"""
 _DEAD = b"SELECT DISTINCT destination FROM outbox.job WHERE status = 'dead'"
 
 
@@ -115,12 +120,12 @@ class Standing:
         # A request that has met the broken receiver must be settled first, or its retry would come after the remedy.
         with contextlib.suppress(TimeoutError):
             await eventually(self._is_settled, within_s=3 * _PATIENCE_S, every_s=0.3)
+        # A probe, a sync or a replay wakes databases, which would hide what the other remedies fail to do.
+        await self._recover([each for each in self._incidents if each.is_outage], repaired_s)
         if experiment.plan.wakes:
             await self._fall_asleep()
-        # A sync or a replay wakes databases, which would hide what the other remedies fail to do.
         aided = [each for each in self._incidents if each.has_jobs and each.name != "unrouted" and not each.is_outage]
         await self._remedies(aided, verdict)
-        await self._recover([each for each in self._incidents if each.is_outage], repaired_s)
         await experiment.operators.replay(self._rng.choice(experiment.served()), STEADY)
         await self._all_arrived()
         if "unrouted" in self._excuses:
@@ -153,7 +158,7 @@ class Standing:
             return not await self._experiment.members[0].rows(_LATELY_SEEN)
 
         with contextlib.suppress(TimeoutError):
-            await eventually(sleeps, within_s=_PATIENCE_S / 2, every_s=1.0)
+            await eventually(sleeps, within_s=_PATIENCE_S, every_s=1.0)
 
     async def _remedies(self, incidents: list[Incident], verdict: Verdict, after_s: float = 0.0) -> None:
         """Runs the commands, which must take effect within a bound from `after_s` seconds later on."""
