@@ -56,7 +56,7 @@ def main() -> int:
     arguments = parser.parse_args()
     failed = 0
     found = pythons()
-    newest = max(found, key=lambda name: [int(part) for part in name.split()[0].split(".")])
+    *_, newest = found
     for name, major in [(newest, MAJORS[0])] if arguments.quick else pairs(list(found), arguments.majors):
         binaries(major)  # installed here, so that the time is that of the tests
         started_s = time.monotonic()

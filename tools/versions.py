@@ -68,8 +68,7 @@ def environment(which: str) -> Path:
     """Returns the interpreter of a new environment with these versions, and prints them."""
     home = ROOT / ".cache/versions" / which
     # The lowest versions have no wheels for a new Python.
-    by_age = sorted(pythons().items(), key=lambda each: [int(part) for part in each[0].split()[0].split(".")])
-    name, python = by_age[0 if which == "lowest" else -1]
+    name, python = list(pythons().items())[0 if which == "lowest" else -1]
     uv("venv", "--clear", "--python", python, home)
     fixed, everything = home / "fixed.txt", home / "requirements.txt"
     resolve = ("pip", "compile", "--python", home, "--all-extras", "pyproject.toml", "-o", everything)

@@ -12,7 +12,7 @@ USABLE = (
 
 
 def pythons() -> dict[str, Path]:
-    """Every Python >= 3.11 that can make an environment, one of each installation, by version and place."""
+    """Every Python >= 3.11 that can make an environment, one of each installation, from the oldest to the newest."""
     places = [Path(place) for place in (*os.environ["PATH"].split(os.pathsep), "/usr/local/bin", "/usr/bin")]
     places += Path.home().glob(".pyenv/versions/*/bin")
     found: dict[str, Path] = {}
@@ -22,7 +22,7 @@ def pythons() -> dict[str, Path]:
             if said.returncode == 0:
                 *version, prefix = said.stdout.split()
                 found.setdefault(f"{'.'.join(version)} in {prefix}", python)
-    return found
+    return dict(sorted(found.items(), key=lambda each: [int(part) for part in each[0].split()[0].split(".")]))
 
 
 def install(python: Path, *arguments: str | Path) -> None:
