@@ -2,16 +2,14 @@
 
 import functools
 import platform
-import shutil
 import subprocess
 import sys
-from collections.abc import Callable
 from pathlib import Path
 
 from tests.support import outside
+from tests.support.cache import CACHE, filled
 from tests.support.pythons import pythons
 
-CACHE = Path(__file__).parents[2] / ".cache"
 REQUIREMENTS = Path(__file__).parent / "requirements.txt"
 PGRELAY_REQUIREMENTS = REQUIREMENTS.with_name("requirements-pgrelay.txt")
 # Debian's Node.js is too old for these packages, so npm brings another.
@@ -22,7 +20,7 @@ PACKAGES = (f"{NODE}@22.24.0", "graphile-worker@0.18.0", "pg-boss@12.40.0", "und
 @functools.cache
 def python() -> str:
     """The interpreter of the Python peers' environment. It is the relay's, or the two would differ in their OpenSSL."""
-    home = _installed("peers", f"{sys.version}\n{REQUIREMENTS.read_text()}", _install_python)
+    home = filled(CACHE / "peers", _install_python, version=f"{sys.version}\n{REQUIREMENTS.read_text()}")
     return str(home / "bin/python")
 
 
@@ -34,7 +32,8 @@ def pgrelay_python() -> str | None:
         return None
     version = max(found)
     install = functools.partial(_install_python, base=str(found[version]), requirements=PGRELAY_REQUIREMENTS)
-    return str(_installed("peers-pgrelay", f"{version}\n{PGRELAY_REQUIREMENTS.read_text()}", install) / "bin/python")
+    home = filled(CACHE / "peers-pgrelay", install, version=f"{version}\n{PGRELAY_REQUIREMENTS.read_text()}")
+    return str(home / "bin/python")
 
 
 def has_npm() -> bool:
@@ -45,20 +44,8 @@ def has_npm() -> bool:
 @functools.cache
 def node() -> str:
     """Node.js, which finds the peers' packages from where it is."""
-    home = _installed("peers-node", "\n".join(PACKAGES), _install_node)
+    home = filled(CACHE / "peers-node", _install_node, version="\n".join(PACKAGES))
     return str(home / "node_modules" / NODE / "bin/node")
-
-
-def _installed(name: str, packages: str, install: Callable[[Path], None]) -> Path:
-    """The folder `name` of the cache, filled anew when `packages` are not what it was filled with."""
-    home = CACHE / name
-    ready = home / ".ready"
-    if not ready.exists() or ready.read_text() != packages:
-        shutil.rmtree(home, ignore_errors=True)
-        home.mkdir(parents=True)
-        install(home)
-        ready.write_text(packages)
-    return home
 
 
 def _install_python(home: Path, base: str = sys.executable, requirements: Path = REQUIREMENTS) -> None:
@@ -69,6 +56,7 @@ def _install_python(home: Path, base: str = sys.executable, requirements: Path =
 
 
 def _install_node(home: Path) -> None:
+    home.mkdir()
     npm = ["npm", "install", "--loglevel=error", "--no-audit", "--no-fund", "--ignore-scripts"]
     no_address = ["--no-package-lock", "--omit-lockfile-registry-resolved"]
     subprocess.run([*npm, *no_address, "--prefix", str(home), *PACKAGES], stdout=subprocess.DEVNULL, check=True)

@@ -1,12 +1,12 @@
 """Released versions of the relay, taken from the repository's history and installed with their own dependencies."""
 
-import shutil
 import subprocess
 import sys
 from pathlib import Path
 
 from relay.database.schema.migration import migrations
 from relay.local.sandbox import Sandbox
+from tests.support.cache import CACHE, filled
 from tests.support.git import git
 from tests.support.installation import Installation
 from tests.support.pythons import install
@@ -30,17 +30,15 @@ OLDER = {commit: schema for commit, schema in RELEASES.items() if schema < len(m
 
 def installed(commit: str) -> Path:
     """Returns a folder with the files of a release, and its `.venv`. Both are kept for the next run."""
-    folder = ROOT / ".cache" / "releases" / commit
-    if (folder / ".ready").exists():
-        return folder
-    archive = git(ROOT, "archive", commit)
-    shutil.rmtree(folder, ignore_errors=True)
-    folder.mkdir(parents=True)
+    return filled(CACHE / "releases" / commit, _install)
+
+
+def _install(folder: Path) -> None:
+    archive = git(ROOT, "archive", folder.name)
+    folder.mkdir()
     subprocess.run(["tar", "-x"], input=archive, cwd=folder, check=True)
     subprocess.run([sys.executable, "-m", "venv", "--without-pip", ".venv"], cwd=folder, check=True)
     install(folder / ".venv/bin/python", "--require-hashes", "-r", folder / "requirements.txt")
-    (folder / ".ready").touch()
-    return folder
 
 
 def installation_of(commit: str, sandbox: Sandbox, folder: Path, dsn: str) -> Installation:

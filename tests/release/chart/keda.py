@@ -3,25 +3,24 @@
 It stays out of .venv because its pytest plugin would be loaded by every test run.
 """
 
-import fcntl
 import subprocess
 import sys
 from importlib import import_module
+from pathlib import Path
 
 from pydantic import ValidationError
 
+from tests.support.cache import CACHE, filled
 from tests.support.chart.helm import Manifest
-from tests.support.repository import ROOT
 
-CACHE = ROOT / ".cache/keda"
 PACKAGES = ("cloudcoil==0.6.0", "cloudcoil-models-keda==2.16.1.0")
 
 
 def faults(manifest: Manifest) -> list[str]:
     """Returns what KEDA refuses in an object, with paths. Unknown fields are refused."""
-    _install()
-    if str(CACHE) not in sys.path:
-        sys.path.append(str(CACHE))
+    folder = str(filled(CACHE / "keda", _install, version=" ".join(PACKAGES)))
+    if folder not in sys.path:
+        sys.path.append(folder)
     try:
         getattr(import_module("cloudcoil.models.keda.v1alpha1"), manifest["kind"]).model_validate(
             manifest, extra="forbid"
@@ -31,12 +30,6 @@ def faults(manifest: Manifest) -> list[str]:
     return []
 
 
-def _install() -> None:
-    CACHE.mkdir(parents=True, exist_ok=True)
-    with (CACHE / "lock").open("w") as lock:
-        fcntl.flock(lock, fcntl.LOCK_EX)  # other test processes use the same folder
-        complete = CACHE / "complete"
-        if not complete.exists():
-            install = [sys.executable, "-m", "pip", "install", "--quiet", "--disable-pip-version-check", "--no-deps"]
-            subprocess.run([*install, "--upgrade", "--target", CACHE, *PACKAGES], check=True, timeout=120)
-            complete.touch()
+def _install(folder: Path) -> None:
+    install = [sys.executable, "-m", "pip", "install", "--quiet", "--disable-pip-version-check", "--no-deps"]
+    subprocess.run([*install, "--target", folder, *PACKAGES], check=True, timeout=120)

@@ -1,0 +1,46 @@
+import fcntl
+
+import pytest
+
+from tests.support.cache import filled
+
+
+def _writing(name):
+    def fill(folder):
+        folder.mkdir()
+        (folder / name).touch()
+
+    return fill
+
+
+def _files(folder):
+    return [each.name for each in folder.glob("[!.]*")]
+
+
+def test_a_folder_is_filled_once(tmp_path):
+    filled(tmp_path / "tool", _writing("first"))
+    assert _files(filled(tmp_path / "tool", _writing("second"))) == ["first"]
+
+
+def test_another_version_replaces_the_folder(tmp_path):
+    filled(tmp_path / "tool", _writing("first"), version="1")
+    assert _files(filled(tmp_path / "tool", _writing("second"), version="2")) == ["second"]
+
+
+def test_what_a_failure_has_left_is_replaced(tmp_path):
+    def fail(folder):
+        _writing("half")(folder)
+        raise OSError("no space")
+
+    with pytest.raises(OSError, match="no space"):
+        filled(tmp_path / "tool", fail)
+    assert _files(filled(tmp_path / "tool", _writing("whole"))) == ["whole"]
+
+
+def test_another_process_must_wait_while_the_folder_is_filled(tmp_path):
+    def fill(folder):
+        folder.mkdir()
+        with (tmp_path / "tool.lock").open() as lock, pytest.raises(BlockingIOError):
+            fcntl.flock(lock, fcntl.LOCK_EX | fcntl.LOCK_NB)
+
+    assert filled(tmp_path / "tool", fill).is_dir()
