@@ -21,8 +21,8 @@ from typing import Any, Protocol
 class Request:
     """What a receiver saw of one attempt. Requests without times count as begun in the order in which they are given.
 
-    `job` rises within its `lane`, which is None for a job without order. `ended_s` is None if it is not known, and
-    infinite for a request that is still open. `source` is the scenario's own record of the request.
+    `job` is unique in its `database`, and rises within its `lane`, which is None for a job without order. The request
+    was open at least until `ended_s`, if that is known. `source` is the scenario's own record of the request.
     """
 
     job: int
@@ -31,6 +31,7 @@ class Request:
     ended_s: float | None = None
     is_accepted: bool = True
     is_redrive: bool = False
+    database: str | None = None
     source: Any = field(default=None, compare=False, repr=False)
 
 
@@ -41,6 +42,7 @@ class Recorded(Protocol):
     headers: Any
     started: float
     ended: float | None
+    awaited: float | None
     status: int | None
 
 
@@ -51,9 +53,10 @@ def seen(arrivals: Iterable[Recorded]) -> list[Request]:
             int(each.headers["Relay-Sequence"]),
             _lane(each),
             each.started,
-            each.ended,
+            each.awaited if each.ended is None else each.ended,
             is_accepted=each.status is not None and 200 <= each.status < 300,
             is_redrive="Relay-Redrive" in each.headers,
+            database=each.headers.get("Relay-Database"),
             source=each,
         )
         for each in arrivals
@@ -66,18 +69,22 @@ def _lane(arrival: Recorded) -> Hashable | None:
 
 
 def lost(requests: Iterable[Request], committed: Iterable[int]) -> list[int]:
-    """The committed jobs of one database that the receiver never accepted."""
-    return sorted(set(committed) - {each.job for each in requests if each.is_accepted})
+    """The jobs that the receiver never accepted. They count as committed in each database that has sent a request."""
+    accepted: dict[str | None, set[int]] = defaultdict(set)
+    for each in requests:
+        accepted[each.database].update([each.job] if each.is_accepted else [])
+    in_all = set.intersection(*accepted.values()) if accepted else set()
+    return sorted(set(committed) - in_all)
 
 
 def duplicates(requests: Iterable[Request]) -> list[Request]:
     """The requests for a job that was accepted before, except redrives."""
     accepted, again = set(), []
     for each in _by_time(requests):
-        if (each.lane, each.job) in accepted and not each.is_redrive:
+        if (job := (each.database, each.lane, each.job)) in accepted and not each.is_redrive:
             again.append(each)
         if each.is_accepted:
-            accepted.add((each.lane, each.job))
+            accepted.add(job)
     return again
 
 

@@ -26,7 +26,8 @@ HEADERS = [("Content-Type", "application/json"), ("User-Agent", "outbox-relay/te
 class Arrival:
     """One request; times are the monotonic clock's (s); `ended` and `status` are None until answered.
 
-    `target` is path and query as they were sent.
+    `target` is path and query as they were sent. `awaited` is the last time at which another request of its lane came
+    while its sender still waited for the answer.
     """
 
     path: str
@@ -37,6 +38,7 @@ class Arrival:
     status: int | None = None
     target: str = ""
     method: str = "POST"
+    awaited: float | None = None
     transport: asyncio.Transport | None = field(default=None, compare=False, repr=False)
 
     def is_abandoned(self) -> bool:
@@ -50,7 +52,7 @@ class Arrival:
         if (descriptor := self.transport.get_extra_info("socket").fileno()) < 0:
             return True
         ends = select.poll()
-        ends.register(descriptor, select.POLLRDHUP)
+        ends.register(descriptor, getattr(select, "POLLRDHUP", 0))
         return bool(ends.poll(0))
 
     @property
@@ -158,6 +160,7 @@ class Receiver:
     listener: socket.socket | None = None
     cancels: bool = False
     connections: list[Connection] = field(default_factory=list)
+    _open: dict[tuple[str, str], list[Arrival]] = field(default_factory=dict, repr=False)
     _changed: asyncio.Condition = field(default_factory=asyncio.Condition, repr=False)
     _tasks: set[asyncio.Task[None]] = field(default_factory=set, repr=False)
     _stack: contextlib.AsyncExitStack = field(default_factory=contextlib.AsyncExitStack, repr=False)
@@ -205,12 +208,23 @@ class Receiver:
             transport=request.transport,
         )
         self.arrivals.append(arrival)
+        self._note_open_requests(arrival)
         await self._notify()
         response = await self.answer(arrival)
         arrival.status = response.status
         arrival.ended = time.monotonic()
         await self._notify()
         return response
+
+    def _note_open_requests(self, new: Arrival) -> None:
+        """A request that is never answered has no end, by which the oracle could tell what it has overlapped."""
+        if (entity_key := new.headers.get("Relay-Entity-Key")) is None:
+            return
+        earlier = self._open.get((new.path, entity_key), [])
+        still_open = [each for each in earlier if each.ended is None and not each.is_abandoned()]
+        for each in still_open:
+            each.awaited = time.monotonic()
+        self._open[new.path, entity_key] = [*still_open, new]
 
     async def _notify(self) -> None:
         async with self._changed:

@@ -1,8 +1,14 @@
 """The oracle finds each breach of its rules, and nothing in a clean record."""
 
+import asyncio
+
+import pytest
+
 from tests.support import oracle
+from tests.support.answers import never
 from tests.support.oracle import Request
 from tests.support.receiver import Arrival
+from tests.support.waiting import eventually
 
 
 def in_turn(*jobs, lane="a"):
@@ -51,3 +57,30 @@ def test_a_lane_is_an_entity_of_one_database_at_one_path():
     apart = [arrival(3, "/a", "shop"), arrival(2, "/b", "shop"), arrival(1, "/a", "bank")]
     assert oracle.inversions(oracle.seen(apart)) == []
     assert [each.job for each in oracle.inversions(oracle.seen([*apart, arrival(1, "/a", "shop")]))] == [1]
+
+
+def test_a_job_is_lost_although_another_database_has_delivered_its_id():
+    assert oracle.lost([Request(1, database="shop"), Request(1, is_accepted=False, database="bank")], [1]) == [1]
+
+
+def test_the_same_id_from_two_databases_is_no_duplicate():
+    assert oracle.duplicates([Request(1, database="shop"), Request(1, database="bank")]) == []
+
+
+@pytest.mark.parametrize(("gives_up", "pairs"), [(False, [(1, 2)]), (True, [])])
+async def test_a_request_without_an_answer_overlaps_until_its_sender_gives_up(receiver, gives_up, pairs):
+    async def send(job):
+        _, writer = await asyncio.open_connection(receiver.host, receiver.port)
+        writer.write(f"POST / HTTP/1.1\r\nHost: a\r\nRelay-Sequence: {job}\r\nRelay-Entity-Key: a\r\n\r\n".encode())
+        await receiver.wait_arrived(job)
+        return writer
+
+    receiver.answer = never
+    first = await send(1)
+    if gives_up:
+        first.close()
+        await eventually(receiver.arrivals[0].is_abandoned)
+    second = await send(2)
+    first.close()
+    second.close()
+    assert [(a.job, b.job) for a, b in oracle.overlaps(oracle.seen(receiver.arrivals))] == pairs
