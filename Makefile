@@ -11,7 +11,7 @@ DEMO := .venv/.demo
 SITE := .venv/.site
 # The gate's tests. `make nightly` has the others.
 GATE := -m 'not long and not timed'
-SUITES := tests/unit tests/integration tests/system tests/promises
+SUITES := tests/unit tests/integration tests/system tests/promises tests/stress/checks
 # Paths in ARGS replace those of a target, unless they are the value of an option.
 WORDS = $(subst --ignore ,--ignore=,$(subst --deselect ,--deselect=,$(subst ',,$(subst ",,$(ARGS)))))
 PATHS = $(filter tests tests/% ./tests/% $(CURDIR)/tests/%,$(WORDS))
@@ -128,7 +128,7 @@ coverage: $(READY) ## list the lines and branches of relay/ that the targets OF=
 
 ### Benchmarks
 
-MEASURE = $(if $(QUICK),--length short) $(if $(JSON),--json) $(if $(ONLY),--only '$(ONLY)') $(ARGS)
+MEASURE = $(if $(QUICK),--length short) $(if $(JSON),--json) $(if $(ONLY),--only $(ONLY)) $(ARGS)
 
 bench: $(READY) ## compare the relay with a textbook queue and with peers; QUICK=1 JOBS= JSON=1
 	@exec $(BIN)/python -m benchmarks bench $(if $(JOBS),--jobs $(JOBS)) $(MEASURE)

@@ -23,7 +23,7 @@ import inspect
 import json
 import random
 import sys
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from typing import Annotated, Any, get_args, get_origin
 
 from benchmarks.catalog import BENCHMARKS, TESTS, listing
@@ -47,6 +47,19 @@ def _option(parameter: inspect.Parameter) -> dict[str, Any]:
     return {"type": kind, "default": default, "help": "; ".join(filter(None, notes))}
 
 
+def _options(parser: argparse.ArgumentParser, measure: Callable[..., object], words: Sequence[str]) -> dict[str, Any]:
+    """Adds an option for each parameter of `measure`, and returns the values of all options."""
+    parameters = inspect.signature(measure, eval_str=True).parameters
+    for parameter in parameters.values():
+        parser.add_argument(f"--{parameter.name.replace('_', '-')}", **_option(parameter))
+    if "--length" in words and "length" not in parameters:
+        parser.error("this benchmark has one length: leave out QUICK=1 or --length")
+    options = vars(parser.parse_args(words))
+    if "length" in options:
+        options["length"] = Length(options["length"])
+    return options
+
+
 def main(words: Sequence[str]) -> int:
     """Returns the exit code: 1 for a wrong result, and 2 for a wrong command."""
     if not words or words[0].startswith("-"):
@@ -61,12 +74,8 @@ def main(words: Sequence[str]) -> int:
     module = importlib.import_module(BENCHMARKS[name].module_of(name))
     parser.description = module.__doc__
     parser.add_argument("--json", action="store_true", help="end with a line of JSON")
-    for parameter in inspect.signature(module.measure, eval_str=True).parameters.values():
-        parser.add_argument(f"--{parameter.name.replace('_', '-')}", **_option(parameter))
-    options = vars(parser.parse_args(rest))
+    options = _options(parser, module.measure, rest)
     as_json = options.pop("json")
-    if "length" in options:
-        options["length"] = Length(options["length"])
     if "seed" in options:
         print(f"repeat with --seed {options['seed']}", flush=True)
 

@@ -1,12 +1,11 @@
 """Seeded histories of two replicas and more databases than they may keep awake.
 
 Each database goes through the stories in an order of its own, one at a time, so that no story wakes it for another.
-A seed decides the choices, but not how the processes interleave. RELAY_TEST_SLEEP_SEEDS=20 runs the seeds 1 to 20.
+A seed decides the choices, but not how the processes interleave.
 """
 
 import asyncio
 import contextlib
-import os
 import random
 import signal
 import time
@@ -16,10 +15,10 @@ import pytest
 
 from tests.support import oracle
 from tests.support.databases import run
+from tests.support.scenario import Length
 from tests.support.waiting import eventually
 from tests.system.sleep.sleepers import RETRY_S, SLEEP_AFTER_S, Job, Sleepers
 
-SEEDS = range(1, 1 + int(os.environ.get("RELAY_TEST_SLEEP_SEEDS", "1")))
 NAMES = ("north", "south", "east", "west")
 REPLICAS = ("one", "two")
 VISIT_S = 1.5
@@ -149,14 +148,18 @@ async def told(sleepers: Sleepers, several, seed: int) -> list[History]:
     return histories
 
 
-@pytest.mark.parametrize("seed", SEEDS)
+def pytest_generate_tests(metafunc):
+    """The gate has the seed 1. With `--seed`, there are that seed and the following ones."""
+    first, length = metafunc.config.getoption("seed"), Length(metafunc.config.getoption("length"))
+    metafunc.parametrize("seed", [1] if first is None else range(first, first + length(3, 20)))
+
+
 async def test_every_job_arrives_in_order(sleepers, several, seed):
     await told(sleepers, several, seed)
     assert oracle.inversions(requests(sleepers)) == []
 
 
 @pytest.mark.timed
-@pytest.mark.parametrize("seed", SEEDS)
 async def test_no_visit_passes_a_job_over(sleepers, several, seed):
     """Visits come at fixed times, so their number limits how long a waking may take."""
     histories = await told(sleepers, several, seed)
