@@ -20,6 +20,7 @@ from relay.local.stand import POSTGRES_PORT
 from tests.support.beats import beating
 from tests.support.fixtures import installation  # noqa: F401 - a fixture
 from tests.support.majors import binaries
+from tests.support.modes import mode  # noqa: F401 - a fixture
 from tests.support.pgpool import pgpool
 from tests.support.pooler import pgbouncer
 from tests.support.postgres import Postgres

@@ -1,4 +1,3 @@
 """The fixtures of the promises."""
 
 from tests.support.engine.fixtures import _roles, jobs, open_database, replica, role, store  # noqa: F401 - fixtures
-from tests.support.modes import mode  # noqa: F401 - a fixture

@@ -8,8 +8,8 @@
 | `sleeping` | a configured destination  | at visits, and sleeps between them       |
 | `run`      | a configured destination  | by `relay run --until-idle`              |
 
-A test with the marker `modes` uses `Mode` to configure, insert and start. Without it, a test gets the modes that need
-only `installation.configure` and `installation.start`.
+A test with the decorator `modes` uses `Mode` to configure, insert and start. Without it, a test gets the modes that
+need only `installation.configure` and `installation.start`.
 """
 
 import contextlib

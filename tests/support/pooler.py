@@ -13,6 +13,7 @@ from relay.database.statements import SQL
 from relay.local.sandbox import Sandbox
 from tests.support import outside
 from tests.support.ports import free_port
+from tests.support.waiting import eventually_sync
 
 #: For `further`: two server connections, which take turns, so that a client's next transaction gets the other one.
 TWO_SESSIONS = "default_pool_size = 2\nserver_round_robin = 1\n"
@@ -87,10 +88,12 @@ def _own_settings() -> list[str]:
 
 
 def _wait_until_ready(server: "subprocess.Popen[bytes]", dsn: str) -> None:
-    while True:
+    def connects() -> bool:
         assert server.poll() is None, "pgbouncer did not start"
         try:
             psycopg.connect(dsn).close()
         except psycopg.OperationalError:
-            continue
-        return
+            return False
+        return True
+
+    eventually_sync(connects, "pgbouncer")

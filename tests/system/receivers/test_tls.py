@@ -28,7 +28,7 @@ async def refused(receivers: Receivers, destination: Hostile, server: ssl.SSLCon
     return await receivers.detail(result.job)
 
 
-async def test_a_certificate_for_another_host_is_not_trusted(receivers: Receivers, authority: Authority) -> None:
+async def test_the_reason_for_an_untrusted_certificate_is_stored(receivers: Receivers, authority: Authority) -> None:
     detail = await refused(receivers, receivers.destination("wrong-host"), authority.server("other.example"))
     assert "Hostname mismatch" in detail
 

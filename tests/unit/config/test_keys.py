@@ -147,7 +147,7 @@ def test_plain_http_is_allowed_on_loopback(loaded: Load, host: str) -> None:
     loaded(f"destinations: {{a: {{url: 'http://{host}/x', signed: false}}}}")
 
 
-def test_plain_http_to_other_hosts_requires_insecure_http(loaded: Load) -> None:
+def test_insecure_http_allows_plain_http_to_other_hosts(loaded: Load) -> None:
     loaded("destinations: {a: {url: 'http://a.svc', insecure_http: true, signed: false}}")
 
 

@@ -1,8 +1,11 @@
 """The import contract against imports of test files, on a graph made for the test."""
 
+import re
+
 import pytest
 from grimp import ImportGraph
 
+from tests.support.repository import ROOT
 from tools.contracts import FilesOfTests
 
 
@@ -22,3 +25,9 @@ def test_an_import_of_a_file_that_pytest_loads_breaks_the_contract(imported: str
 @pytest.mark.parametrize("imported", ["tests.unit.helper", "relay.test_event"])
 def test_an_import_of_a_plain_module_keeps_the_contract(imported: str) -> None:
     assert broken_by(imported) == []
+
+
+def test_the_shared_fixtures_import_only_the_kit() -> None:
+    """No contract sees this file, since it lies in none of the root packages."""
+    text = (ROOT / "tests/conftest.py").read_text()
+    assert set(re.findall(r"^\s*(?:from|import) (tests\b(?:\.\w+)?)", text, re.MULTILINE)) == {"tests.support"}
