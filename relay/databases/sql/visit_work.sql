@@ -90,7 +90,7 @@ due AS MATERIALIZED (
                 THEN now()
                 ELSE least((SELECT min(p.at) FROM pending p WHERE NOT p.held),
                            (SELECT r.resumes_at FROM registry r),
-                           (SELECT min(t.run_at) FROM outbox.timer t WHERE t.failed_at IS NULL),
+                           (SELECT t.run_at FROM outbox.timer t WHERE t.failed_at IS NULL ORDER BY t.run_at LIMIT 1),
                            (SELECT min(j.locked_until)
                               FROM outbox.job j
                              WHERE j.status = 'running'
@@ -115,7 +115,7 @@ SELECT (SELECT extract(epoch FROM d.at - now())::float8 FROM due d WHERE isfinit
            AND (isfinite(s.taken_at) OR r.paused IS NOT NULL)
         OR s.taken_at NOT BETWEEN now() - %(tidy_s)s::float8 * interval '1 s' AND clock_timestamp()
            AND (n.job_at IS NOT NULL
-                OR (SELECT min(a.failed_at) FROM outbox.attempt a) IS NOT NULL
+                OR (SELECT a.failed_at FROM outbox.attempt a ORDER BY a.failed_at LIMIT 1) IS NOT NULL
                 OR EXISTS (SELECT FROM outbox.endpoint e WHERE e.state = 'paused')
                 OR EXISTS (SELECT FROM outbox.erasure x WHERE x.awaited IS NOT NULL))
         OR (SELECT true

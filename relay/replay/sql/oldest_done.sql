@@ -2,4 +2,4 @@
 --
 -- locks   none.
 -- index   job_finished.
-SELECT min(j.finished_at) FROM outbox.job j WHERE j.status IN ('done', 'discarded')
+SELECT (SELECT j.finished_at FROM outbox.job j WHERE j.status IN ('done', 'discarded') ORDER BY j.finished_at LIMIT 1)

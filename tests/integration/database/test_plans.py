@@ -1,5 +1,6 @@
 """No statement scans a whole table or costs more in a larger one, whatever the planner's statistics are."""
 
+import re
 from collections.abc import Iterator
 from contextlib import closing
 from functools import cache
@@ -8,16 +9,30 @@ from typing import get_args
 import psycopg
 import pytest
 
-from relay.database.statements import Parameters
+from relay.database.statements import SQL, Parameters
 from tests.integration.plans.engine import CASES, COUNTS, SEARCHES, Case
 from tests.support.engine.backlog import fill, fill_unseen, freeze
-from tests.support.engine.plan import Mode, Planner, Statistics, buffers, indexes, named_indexes, nodes, scanned
+from tests.support.engine.plan import (
+    Mode,
+    Planner,
+    Statistics,
+    buffers,
+    indexes,
+    named_indexes,
+    nodes,
+    numbered,
+    scanned,
+)
 from tests.support.postgres import Postgres
 
 pytestmark = pytest.mark.rest
 
 MANY, FEW = 30_000, 200
 UNSEEN = 20_000
+_EXTREME = re.compile(rb"SELECT (min|max)\(\w\.\w+\)\s+FROM outbox")
+#: Only commands run these, so their plans do not outlive an empty table.
+_OF_COMMANDS = {"script_follows", "sequences"}
+WITH_EXTREMES = sorted({name for name, text in SQL.items() if _EXTREME.search(text)} - _OF_COMMANDS)
 modes = pytest.mark.parametrize("mode", get_args(Mode))
 knowledge = pytest.mark.parametrize("statistics", get_args(Statistics))
 
@@ -53,6 +68,16 @@ def surprised(postgres: Postgres, template: str) -> Iterator[Planner]:
             with planner.knowing("analysed"):
                 planner.explain(case.statement, case.parameters(planner), "generic")
         fill_unseen(producer, UNSEEN)
+        yield planner
+
+
+@pytest.fixture(scope="session")
+def emptied(postgres: Postgres, template: str) -> Iterator[Planner]:
+    """A session on tables that are known to be empty."""
+    dsn = postgres.create_database("emptied", template=template)
+    with psycopg.connect(dsn, autocommit=True) as connection:
+        connection.execute("VACUUM ANALYZE")
+    with closing(Planner(dsn)) as planner:
         yield planner
 
 
@@ -102,6 +127,19 @@ def test_a_plan_made_for_an_empty_table_suits_a_full_one(small: Planner, surpris
     case = CASES[name]
     ordinary = cost(small, case, "generic", "analysed")
     assert cost(surprised, case, "generic", "analysed") <= 1.5 * ordinary + case.extra
+
+
+@pytest.mark.parametrize("name", WITH_EXTREMES)
+def test_a_plan_made_for_an_empty_table_reads_no_whole_index_for_its_first_or_last_entry(
+    emptied: Planner, name: str
+) -> None:
+    """For min() or max() of a table without rows, PostgreSQL 14 and 15 find it as cheap to read them all."""
+    with emptied.knowing("analysed"):
+        plan = emptied.explain(name, dict.fromkeys(numbered(name)[1]), "generic")
+    aggregated = [child for node in nodes(plan) if node.get("Strategy") == "Plain" for child in node["Plans"]]
+    whole = {each["Index Name"] for each in aggregated if "Index Name" in each and "Index Cond" not in each}
+    # The slots of the replicas limit the running jobs.
+    assert whole <= {"job_running"}
 
 
 @pytest.mark.parametrize("mode", get_args(Mode))

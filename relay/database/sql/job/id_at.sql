@@ -7,7 +7,7 @@
 -- locks   none.
 -- index   job_pkey.
 WITH RECURSIVE search AS (
-    SELECT 0::bigint AS low, coalesce((SELECT max(j.id) FROM outbox.job j), 0) + 1 AS high
+    SELECT 0::bigint AS low, coalesce((SELECT j.id FROM outbox.job j ORDER BY j.id DESC LIMIT 1), 0) + 1 AS high
      UNION ALL
     SELECT CASE WHEN p.earlier THEN p.id + 1 ELSE s.low END, CASE WHEN p.earlier THEN s.high ELSE m.id END
       FROM search s

@@ -29,4 +29,4 @@ SELECT ARRAY(SELECT n.destination FROM newest n GROUP BY n.destination ORDER BY 
          ORDER BY e.probe_at
          LIMIT 1) AS probe_in_s,
        (SELECT e.name FROM outbox.endpoint e WHERE e.changed ORDER BY e.name LIMIT 1) IS NOT NULL AS changed,
-       (SELECT min(c.name) FROM outbox.endpoint_chore c) IS NOT NULL AS chores
+       (SELECT c.name FROM outbox.endpoint_chore c ORDER BY c.name LIMIT 1) IS NOT NULL AS chores
