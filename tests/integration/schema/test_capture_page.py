@@ -9,6 +9,7 @@ from typing import Any
 import pytest
 from alembic.migration import MigrationContext
 from alembic.operations import Operations
+from django.db.backends.postgresql.features import DatabaseFeatures
 from psycopg.conninfo import conninfo_to_dict, make_conninfo
 from sqlalchemy import create_engine
 
@@ -125,6 +126,8 @@ def test_a_migration_of_alembic_starts_and_stops_it(new_shop: Shop) -> None:
 
 
 def test_a_migration_of_django_starts_and_stops_it(shop: Shop, tmp_path: Path) -> None:
+    if shop.admin.info.server_version < DatabaseFeatures.minimum_database_version[0] * 10_000:
+        pytest.skip("this Django refuses so old a PostgreSQL")
     folder = tmp_path / "shop/migrations"
     folder.mkdir(parents=True)
     for name, text in {"__init__": "", "0001_initial": INITIAL, "0002_capture": snippet(PAGE, "django")}.items():
