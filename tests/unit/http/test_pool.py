@@ -56,12 +56,14 @@ async def test_only_idle_connections_are_closed_after_a_while(
     rounds = Rounds(2)
     async with receiving(rounds) as receiver:
         await asyncio.gather(*(send(sender, receiver) for _ in range(2)))
-        rounds.barrier = asyncio.Barrier(1)
-        first, second = receiver.connections
+        busy = asyncio.create_task(send(sender, receiver))
+        while not rounds.barrier.n_waiting:
+            await asyncio.sleep(0)
+        [idle] = (each for each in receiver.connections if each.number != rounds.served[-1])
         start_clock()
-        while not (first.reader.at_eof() or second.reader.at_eof()):
-            assert isinstance(await send(sender, receiver), Answer)
-        assert first.reader.at_eof() != second.reader.at_eof()
+        await asyncio.wait_for(idle.lost.wait(), CLOSE_S)
+        await rounds.barrier.wait()
+        assert isinstance(await busy, Answer)
         for connection in receiver.connections:
             await asyncio.wait_for(connection.lost.wait(), CLOSE_S)
     assert len(receiver.connections) == 2
