@@ -1,5 +1,7 @@
 """The table of the soak test, and how its findings and alerts are judged."""
 
+from dataclasses import replace
+
 import pytest
 import yaml
 
@@ -49,6 +51,13 @@ def test_a_sign_must_show_from_its_second_to_the_end_of_its_phase(times):
 def test_a_sign_at_another_time_or_about_another_subject_is_a_fault(sign, times, phase):
     [fault] = faults({**RIGHT, sign: times})
     assert fault.startswith(f"{phase}: {sign} has no place here")
+
+
+def test_a_sign_may_linger_for_as_long_as_its_phase_says():
+    night, outage, evening = PERIODS
+    periods = [night, replace(outage, phase=replace(outage.phase, lingers={FINDING: 50})), evening]
+    assert faults({**RIGHT, FINDING: range(110, 250)}, periods) == []
+    assert len(faults({**RIGHT, FINDING: range(110, 255)}, periods)) == 1
 
 
 def test_a_phase_without_a_look_shows_no_sign():

@@ -20,8 +20,9 @@ USUAL, PEAK = 6, 30
 class Phase:
     """`act` names a method of `Acts`. The phase lasts for `seconds`, or until that has returned.
 
-    `must` has the second from which a sign has to show until the phase ends; it may show before that. `load` is the
-    application's transactions in a second. `waiting` has the receivers, or a receiver's topic, whose jobs may be late.
+    `must` has the second from which a sign has to show until the phase ends; it may show before that. `lingers` has
+    the seconds for which such a sign may outlast the phase. `load` is the application's transactions in a second.
+    `waiting` has the receivers, or a receiver's topic, whose jobs may be late.
     """
 
     name: str
@@ -32,6 +33,7 @@ class Phase:
     load: int = USUAL
     must: Mapping[str, float] = field(default_factory=dict)
     may: Collection[str] = ()
+    lingers: Mapping[str, float] = field(default_factory=dict)
     waiting: Collection[str] = ()
     seconds: float = 0.0
 
@@ -44,6 +46,8 @@ _OUTAGE = {
     "RelayBreakerOpen billing": 300 + 90,
     "RelayBacklogOld billing": 300 + 300 + 90,
 }
+# Each replica's circuit breaker stays open until its own probe, which may come 75 s after the repair.
+_LAST_BREAKER = {"destination_failing billing": 75 + 15}
 # A burst starts with all slots, and a receiver that is short of CPU time lets some of those handshakes time out.
 _BURST = ("jobs_overdue search", "jobs_failing search", "destination_failing search")
 
@@ -69,7 +73,7 @@ DAY = (
     ),
     Phase(
         "outage", 75, 780, "billing's gunicorn is down, so nginx answers 502", "stop_billing",
-        must=_OUTAGE, waiting=[BILLING],
+        must=_OUTAGE, lingers=_LAST_BREAKER, waiting=[BILLING],
     ),
     Phase(
         "backlog", 25, 240, "billing is back, and no operator acts", "start_billing",

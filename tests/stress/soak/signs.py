@@ -64,7 +64,7 @@ def _unexpected(period: Period, periods: Sequence[Period], looks: Sequence[Look]
 def _is_allowed(sign: str, at_s: float, periods: Sequence[Period]) -> bool:
     outlasts_s = _ALERT_OUTLASTS_S + _RANGES_S.get(sign.split(maxsplit=1)[0], 0.0) if is_alert(sign) else _OUTLASTS_S
     return any(
-        each.began_s <= at_s < each.ended_s + outlasts_s
+        each.began_s <= at_s < each.ended_s + each.phase.lingers.get(sign, outlasts_s)
         for each in periods
         if sign in each.phase.must or sign in each.phase.may
     )
