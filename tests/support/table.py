@@ -1,5 +1,6 @@
 """Queries of the tests."""
 
+import contextlib
 from pathlib import Path
 from typing import Any
 
@@ -11,6 +12,7 @@ from tests.support.waiting import eventually
 
 #: Empties a migrated database.
 EMPTY = Path(__file__).with_name("empty.sql").read_bytes()
+_JOBS = "SELECT destination, status, count(*), sum(attempts) FROM outbox.job GROUP BY 1, 2 ORDER BY 1, 2 LIMIT 100"
 
 Connection = psycopg.AsyncConnection[TupleRow]
 
@@ -38,8 +40,13 @@ async def value(connection: Connection, query: str | sql.Composed, *parameters: 
 
 
 async def until(connection: Connection, query: str, *parameters: object) -> None:
-    """Repeats the query until its one value is true."""
-    await eventually(lambda: value(connection, query, *parameters), query)
+    """Repeats the query until its one value is true. A TimeoutError says which jobs the table had."""
+    try:
+        await eventually(lambda: value(connection, query, *parameters), query)
+    except TimeoutError as error:
+        with contextlib.suppress(psycopg.Error):
+            error.add_note(f"destination, status, jobs and attempts: {await rows(connection, _JOBS)}")
+        raise
 
 
 async def counts(connection: Connection) -> dict[str, int]:
