@@ -17,6 +17,7 @@ from relay.model.delivery import Answer, Job, Settlement
 from relay.model.destination import Destination, OAuth2, RequestForm
 from relay.rules.requests.headers import valid_traceparent
 from relay.telemetry.traces import Traces
+from tests.support.answers import first_attempt_of
 from tests.support.installation import Installation
 from tests.support.ports import free_port
 from tests.support.receiver import Arrival, Receiver
@@ -226,10 +227,10 @@ async def test_a_replica_counts_each_job_with_an_invalid_context_once(
 ) -> None:
     web = Web(free_port())
     traced.environment |= {"OTEL_TRACES_SAMPLER": "parentbased_always_off", "RELAY_WEB_PORT": str(web.port)}
-    answers = iter([500])
+    is_first_of_a_malformed_job = first_attempt_of(1)
 
-    async def fail_once(_arrival: Arrival) -> http.StreamResponse:
-        return http.Response(status=next(answers, 204))
+    async def fail_once(arrival: Arrival) -> http.StreamResponse:
+        return http.Response(status=500 if is_first_of_a_malformed_job(arrival) else 204)
 
     receiver.answer = fail_once
     traced.configure({"shop": {"url": receiver.url()}})
