@@ -26,12 +26,12 @@ producers receivers: SUCCESSOR = $(PYTEST) tests/release/languages
 model: SUCCESSOR = $(PYTEST) tests/stress/spin [--length long]
 incident: SUCCESSOR = $(PYTEST) tests/stress/incident --length long
 resources: SUCCESSOR = $(PYTEST) tests/stress/faults
-pages: SUCCESSOR = $(PYTEST) tests/stress/limits/test_pages.py, and for the figures: make measure NAME=pages
-retain: SUCCESSOR = $(PYTEST) tests/stress/limits/test_retention.py, and for the figures: make measure NAME=retain
+pages: SUCCESSOR = $(PYTEST) tests/stress/limits -k test_pages (the figures: make measure NAME=pages)
+retain: SUCCESSOR = $(PYTEST) tests/stress/limits -k test_retention (the figures: make measure NAME=retain)
 sample: SUCCESSOR = $(PYTEST) tests/stress/limits -k sample
 held: SUCCESSOR = make measure NAME=recurring
 identity-cost: SUCCESSOR = make measure NAME=identity
-bodies transport troubles: SUCCESSOR = other benchmarks, which are listed by: make measure
+bodies transport troubles: SUCCESSOR = make measure
 help-all: SUCCESSOR = make help
 
 FORMER := $(SCENARIOS) $(SHIPPED) $(PARTS) $(BENCHMARKS) $(GENERATORS) $(OTHERS)
