@@ -3,11 +3,13 @@
 import asyncio
 
 import pytest
+from psycopg.conninfo import conninfo_to_dict, make_conninfo
 
 from relay.maintenance.deletion import retain_jobs
 from tests.support import oracle
 from tests.support.answers import Hold, first_attempt_of
 from tests.support.databases import connected
+from tests.support.distance import Distance
 from tests.support.engine.jobs import Jobs, claim, dead, retry
 from tests.support.engine.lane import deliver
 from tests.support.engine.store import Store
@@ -16,6 +18,7 @@ from tests.support.modes import Mode, modes
 from tests.support.postgres import Postgres
 from tests.support.receiver import Receiver, accept, status
 from tests.support.table import Connection, counts, rows, until, value
+from tests.support.waiting import eventually
 
 AGE = """
 UPDATE outbox.job
@@ -76,6 +79,38 @@ async def test_a_job_that_fails_max_attempts_times_stays_as_a_dead_letter_with_i
     [later] = await mode.insert("shop")
     await mode.go_on()
     assert len(await receiver.wait_until(lambda arrivals: arrivals[-1].sequence == later)) == 5
+
+
+# Only the database of these two modes is behind the test's proxy, and stays awake between jobs.
+@modes("single", "endpoint", without=["several", "sleeping", "run"])
+async def test_a_job_that_commits_late_is_delivered_in_steady_traffic_from_a_distant_database(
+    mode: Mode, connection: Connection, receiver: Receiver, database: str
+) -> None:
+    """At a distance all claims count as slow, so each starts at most 2 s before the last job that was claimed."""
+
+    async def deliver_another() -> list[int]:
+        [job] = await mode.insert("shop")
+        arrivals = await receiver.wait_until(lambda arrivals: any(each.sequence == job for each in arrivals))
+        return [each.sequence for each in arrivals]
+
+    async def late_job_has_arrived() -> bool:
+        return late in await deliver_another()
+
+    installation = mode.installation
+    await mode.configure("shop")
+    async with Distance(int(conninfo_to_dict(installation.dsn)["port"]), 0, 50) as far, connected(database) as producer:
+        installation.environment["RELAY_DATABASE_DSN"] = make_conninfo(installation.dsn, port=far.port)
+        replica = await mode.start()
+        async with producer.transaction():
+            [late] = await mode.insert("shop", into=producer)
+            while await value(producer, "SELECT clock_timestamp() < now() + interval '3 s'"):
+                await deliver_another()
+            await deliver_another()
+
+        await eventually(late_job_has_arrived)
+
+        assert await replica.stop() == 0
+    assert await value(connection, "SELECT attempts FROM outbox.job WHERE id = %s", late) == 1
 
 
 async def test_rows_of_an_unknown_destination_stay_unchanged(

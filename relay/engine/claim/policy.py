@@ -161,6 +161,10 @@ class ClaimPolicy:
         """Sets whether a destination's next claim may search only the first attempts of the default priority."""
         self._schedules[name].search.only_usual = only_usual
 
+    def rewind(self, name: str) -> None:
+        """Makes a destination's next search read from the start, since a due job may lie before earlier searches."""
+        self._schedules[name].search.rewind()
+
     def rests(self, name: str) -> bool:
         """Whether no claim is planned for a destination, because no due job of it is known."""
         return name not in self._active and not self._schedules[name].parked

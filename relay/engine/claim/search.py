@@ -89,6 +89,7 @@ class Search:
         "_first_due",
         "_overlap",
         "_read_up_to",
+        "_rewound",
         "_turn",
         "_width",
         "only_usual",
@@ -99,6 +100,7 @@ class Search:
         self.only_usual = False
         self._width = 0
         self._turn = 0
+        self._rewound = False
         self._began_s = 0.0
         self._overlap = Overlap(long_every_s=_LONG_OVERLAP_EVERY_S)
         # While a search goes on over several claims: the last row read in each range that has more.
@@ -128,6 +130,8 @@ class Search:
         reach = self._overlap.reach(self._began_s, force_long=rested)
         self._overlap.record(reach)
         overlap = timedelta(seconds=reach.overlap_s)
+        if self._rewound and not self._continue_after:
+            slow = self._rewound = False
         ranges, only_usual, self.only_usual = [], self.only_usual and not self._continue_after, False
         for key in [_USUAL] if only_usual else _range_keys(self._turn):
             width = self._rows(capacity, retries=key.retries)
@@ -174,6 +178,13 @@ class Search:
         self._first_due[key] = due.before
         if key in self._backlog:
             self._backlog[key] = due.before
+
+    def rewind(self) -> None:
+        """Makes the next search read from the start, even while claims are slow.
+
+        This replaces `include` for a poller that knows of a due row, but not of its position.
+        """
+        self._rewound = True
 
     def _start(self, key: _RangeKey, overlap: timedelta) -> Cursor:
         # Not merged into `_read_up_to`: a claim under way, which does not know of this row, would overwrite it.

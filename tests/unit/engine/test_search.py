@@ -97,6 +97,24 @@ def test_a_claim_under_way_keeps_the_row_found_by_the_poller() -> None:
     assert next_range(search, 1).after == SHORTLY_BEFORE
 
 
+def test_one_slow_claim_reads_from_the_start_after_a_rewind_although_another_was_under_way() -> None:
+    search = Search()
+    record(search, 8)
+    next_range(search, 1)
+    search.rewind()
+    record(search, 8)
+    assert [next_range(search, 1).after for _ in range(2)] == [START, SHORTLY_BEFORE]
+
+
+def test_a_rewind_waits_for_the_end_of_a_search_that_continues() -> None:
+    search = Search()
+    assert record(search, 8, full=False)
+    search.rewind()
+    assert next_range(search, 1).after == Cursor(NOW, 7)
+    record(search, 1, full=False)
+    assert next_range(search, 1).after == START
+
+
 def test_a_row_that_the_next_claim_reads_anyway_changes_nothing() -> None:
     search = Search()
     record(search, 4, full=False)
