@@ -20,6 +20,11 @@ CREATE TABLE outbox.attempt (
     duration_s  double precision NOT NULL,
     response    bytea            NOT NULL DEFAULT '', -- the start of the response's body
     trace_id    text,
+    -- The wait that the receiver has asked of the whole destination.
+    retry_after_s      double precision,
+    -- When the replica had last delivered a job of this destination, which tells a bad job from an outage. NULL if it
+    -- knows of none, and for the refusal of a full receiver, which says nothing about the job.
+    other_delivered_at timestamptz,
     CONSTRAINT attempt_pkey PRIMARY KEY (job_id, claim),
     CONSTRAINT attempt_response_is_at_most_4_kib CHECK (octet_length(response) <= 4096),
     CONSTRAINT attempt_trace_id_is_32_hex_digits CHECK (trace_id ~ '^[0-9a-f]{32}$')

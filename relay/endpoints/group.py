@@ -16,7 +16,7 @@ from relay.config.endpoints.keyring import Keyring
 from relay.database.statements import Statement
 from relay.endpoints.budgets import EndpointBudgets
 from relay.endpoints.cache import EndpointCache
-from relay.endpoints.outcome import concealed, judged
+from relay.endpoints.outcome import concealed
 from relay.endpoints.poller import EndpointPoller
 from relay.endpoints.queue import EndpointQueue
 from relay.endpoints.sealing import seal
@@ -73,7 +73,7 @@ class EndpointGroup:
             name=engine.source,
         )
         self.dispatcher.sources[engine.source] = Source(
-            deliver=engine.deliver_with(_concealing(sender), judged),
+            deliver=engine.deliver_with(_concealing(sender), LoopName.ENDPOINT_CLAIM),
             settle=self._on_outcome,
             remaining_s=engine.leases.remaining_s,
             look_ahead=lambda job, _: self.dispatcher.on_seen(job, None),

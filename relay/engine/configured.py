@@ -57,7 +57,7 @@ class ConfiguredGroup:
         self._flag = flag
         self._intake = intake
         dispatcher.sources[engine.source] = Source(
-            deliver=engine.deliver_with(send),
+            deliver=engine.deliver_with(send, LoopName.CLAIM),
             settle=engine.settle,
             remaining_s=engine.leases.remaining_s,
             look_ahead=look_ahead,
@@ -71,6 +71,7 @@ class ConfiguredGroup:
             clock=time.monotonic,
             rng=context.rng,
         )
+        self.early = early = engine.early_tries(dispatcher, LoopName.CLAIM)
         self._fleet = Fleet(engine.database, engine.destinations, name=context.locked_by, reported=reported)
         self.heartbeat = Heartbeat(
             self._fleet,
@@ -84,8 +85,8 @@ class ConfiguredGroup:
             fingerprint_after_s=fingerprint_after_s,
             times_commit=lambda: flag.needs_measurement,
             on_measured=flag.on_measured,
+            on_resumed=early.on_resumed,
         )
-        self.early = early = engine.early_tries(dispatcher, LoopName.CLAIM)
         marked_poll = MarkedPoll(engine.database, engine.destinations)
         poller = Poller(store, policy, marked_poll=marked_poll, held_rows=held_rows, on_retrying=early.on_polled)
         loops.add(LoopName.CLAIM, engine.claim_step(policy, dispatcher.payloads, early))

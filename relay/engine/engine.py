@@ -7,6 +7,7 @@ import random
 import time
 from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import dataclass, field
+from functools import partial
 from typing import TYPE_CHECKING, Any, Protocol
 
 from relay.config.sections import ReplicaSection, RetentionSection
@@ -18,11 +19,10 @@ from relay.engine.claim.loops import Claimer
 from relay.engine.claim.notify import FlagKeeper
 from relay.engine.claim.policy import ClaimPolicy
 from relay.engine.claim.store import ClaimStore
-from relay.engine.deliver.attempt import Deliverer, Review, Send
+from relay.engine.deliver.attempt import Deliverer, Send
 from relay.engine.dispatch.budgets import PayloadBudget
 from relay.engine.dispatch.dispatcher import Deliver, Dispatcher
 from relay.engine.early.loop import EarlyTries, Memory
-from relay.engine.early.outcome import of_failure
 from relay.engine.early.store import EarlyStore
 from relay.engine.leases.keeper import LeaseKeeper
 from relay.engine.leases.store import LeaseStore
@@ -32,7 +32,7 @@ from relay.engine.owner import LeaseOwner
 from relay.engine.settle.settler import Settler
 from relay.engine.settle.store import SettleStore
 from relay.model.claim import Settled
-from relay.model.delivery import AttemptResult, Job, Result, Settlement
+from relay.model.delivery import Job, Settlement
 from relay.model.destination import Destination
 from relay.model.discard import Discarded
 from relay.model.loop import LoopName
@@ -197,15 +197,8 @@ class Engine:
 
         return self.settler.hold_back(step)
 
-    def deliver_with(self, send: Send, review: Review | None = None) -> Deliver:
-        """Returns the function that makes one attempt through `send`. `review` has the last word on each outcome."""
-
-        def reviewed(attempt: AttemptResult, result: Result, destination: Destination) -> AttemptResult:
-            if attempt.settlement.failure is not None:
-                delivers = self.context.memory.delivers(destination.name)
-                attempt = of_failure(attempt, destination, delivers=delivers, rng=self.context.rng.random())
-            return attempt if review is None else review(attempt, result, destination)
-
+    def deliver_with(self, send: Send, claim_loop: LoopName) -> Deliver:
+        """Returns the function that makes one attempt through `send`, for the group that claims in this loop."""
         deliverer = Deliverer(
             send,
             self.context.rng,
@@ -213,7 +206,7 @@ class Engine:
             epoch_s=self.clock.epoch_s,
             has_jumped=self.clock.has_jumped,
             remaining_s=self.leases.remaining_s,
-            review=reviewed,
+            others=partial(self.context.memory.others, claim_loop),
         )
         return deliverer.deliver
 

@@ -4,7 +4,7 @@ import enum
 import math
 from collections.abc import Mapping
 from dataclasses import dataclass, field
-from typing import Any, Literal, TypeVar, dataclass_transform
+from typing import Any, Literal, NamedTuple, TypeVar, dataclass_transform
 
 from relay.model.destination import Learned
 from relay.model.discard import Discard
@@ -14,6 +14,7 @@ _T = TypeVar("_T")
 
 #: Ids are of the type bigint, so no row has a larger one.
 LARGEST_ID = 2**63 - 1
+_MOST_FREE_CLAIMS = 25
 
 JobStatus = Literal["pending", "running", "blocked", "done", "dead", "discarded", "unrouted"]
 # Identifies one claim of one job: (id, claims, locked_by). Unique even if a crash of the database loses a claim.
@@ -47,9 +48,38 @@ class ErrorClass(enum.StrEnum):
     LEASE_EXPIRED = "lease_expired"
 
 
-#: With these, a request has had no effect.
-HARMLESS_STATUSES = frozenset({401, 403, 404, 429, 503})
-HARMLESS_CLASSES = frozenset({ErrorClass.DNS, ErrorClass.CONNECT, ErrorClass.EGRESS, ErrorClass.TOKEN})
+class Way(NamedTuple):
+    """How an attempt has failed. `cause` is its status, or else its error class."""
+
+    cause: int | str
+    has_retry_after: bool = False
+
+
+class EarlyTry(NamedTuple):
+    """Why a job is tried early. It first failed at `first_s` on the monotonic clock, and last in this `way`."""
+
+    is_timed: bool = False
+    is_suspect: bool = False
+    first_s: float = 0.0
+    way: Way | None = None
+
+
+class Others(NamedTuple):
+    """What a destination's other jobs have got at this replica when an attempt fails; see `relay.engine.early`."""
+
+    #: How long ago one of the same database was delivered, if that is known.
+    delivered_ago_s: float | None = None
+    #: The refusals after which one was delivered lately.
+    overcame: frozenset[Way] = frozenset()
+    #: Whether an early try has delivered one lately.
+    recover: bool = False
+    #: Whether several have just begun to be refused, while some are delivered.
+    are_refused: bool = False
+    #: Whether one was delivered since this job first got no token.
+    have_token: bool = False
+
+
+NO_OTHERS = Others()
 
 
 @_value
@@ -89,7 +119,7 @@ class Job:
     endpoint_version: int | None = None
     source: str = ""
     extra: bool = field(default=False, compare=False)
-    early: bool = field(default=False, compare=False)
+    early: EarlyTry | None = field(default=None, compare=False)
     #: The fencing token that every statement about this claim must match.
     token: Token = field(init=False, repr=False, compare=False)
     #: Identifies the job across its claims. The id alone does not: a database that loses a row reuses its id.
@@ -101,6 +131,11 @@ class Job:
         self.token = self.id, self.claims, self.locked_by
         self.key = self.id, self.idempotency_key, self.source
         self.is_retry = self.attempts > 1
+
+    @property
+    def has_free_claims(self) -> bool:
+        """Whether so few of its claims have used no attempt that a refusal may still be free."""
+        return self.claims - self.attempts < _MOST_FREE_CLAIMS
 
     def is_same_event(self, other: "Job") -> bool:
         """Whether a receiver would get the same topic, entity, tenant and payload from both jobs."""
@@ -179,7 +214,10 @@ Outcome = Delivered | Failed | Refused | Gone | Unauthorized
 
 @dataclass(frozen=True, slots=True)
 class Failure:
-    """What `outbox.attempt` stores about a failed attempt. `trace_id` is that of its span, 32 hex digits."""
+    """What `outbox.attempt` stores about a failed attempt. `trace_id` is that of its span, 32 hex digits.
+
+    `retry_after_s` is the wait that the receiver has asked for, and `delivered_ago_s` is that of `Others`.
+    """
 
     error_class: ErrorClass
     detail: str
@@ -187,6 +225,13 @@ class Failure:
     status: int | None = None
     response: bytes = field(default=b"", repr=False)
     trace_id: str | None = None
+    retry_after_s: float | None = None
+    delivered_ago_s: float | None = None
+
+    @property
+    def way(self) -> Way:
+        """How the attempt has failed."""
+        return Way(self.error_class if self.status is None else self.status, self.retry_after_s is not None)
 
 
 @_value
@@ -213,8 +258,7 @@ class Settlement:
     """The outcome of one attempt, as it is written to the database.
 
     A `pending` job is due `delay_s` seconds after the database's now(), but no sooner than before its claim. The
-    attempt is not counted unless `charged`, and its `failure` gets no row in outbox.attempt unless `stores_failure`.
-    A `refused` job has met a receiver that is full, but delivers other jobs.
+    attempt is not counted unless `charged`. A `refused` job has met a receiver that is full, but delivers other jobs.
 
     A `dead` job with `holds_lane` blocks its lane. `pauses` pauses the destination for all replicas. `chain` lets the
     lane's next job start at once on this replica. `duration_s` is None if nothing was sent. A `done` job has the HTTP
@@ -238,7 +282,6 @@ class Settlement:
     health: Health | None = None
     linger_s: float = field(default=0.0, compare=False)
     keeps_run_at: bool = field(default=False, compare=False)
-    stores_failure: bool = True
     refused: bool = False
 
     @property
@@ -271,7 +314,6 @@ class Settlement:
             self.health,
             self.linger_s,
             self.keeps_run_at,
-            self.stores_failure,
             self.refused,
         )
 

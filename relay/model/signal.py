@@ -1,4 +1,4 @@
-"""What an attempt says about its destination. `relay.engine.deliver.signal` decides it, and flow control reads it.
+"""What an attempt says about its destination. `relay.rules.outcomes.meaning` has that of each failure.
 
 | signal      | the attempt ended with                      | which says that                                     |
 |-------------|---------------------------------------------|-----------------------------------------------------|

@@ -6,6 +6,8 @@ from collections.abc import Iterable
 from relay.model.delivery import Answer, Delivered, ErrorClass, Gone, Outcome, Refused, Result, Unauthorized
 from relay.model.destination import Auth, AwsIdentity, AzureIdentity, GoogleIdentity
 from relay.rules.diagnosis.destination_condition import LastError
+from relay.rules.outcomes.classify import meaning_of
+from relay.rules.outcomes.meaning import DENIED, FORBIDDEN, RATE_LIMITED, UNAVAILABLE
 from relay.rules.outcomes.redact import redacted
 
 _FAULTS = {
@@ -31,15 +33,16 @@ _SIGNATURE = (
     "The receiver does not accept the signature or the credentials: it needs a secret of this destination, the body as "
     "it arrives, and a clock that is at most 5 minutes off. Check `headers` too."
 )
+_MEANINGS = {
+    **dict.fromkeys(DENIED, _SIGNATURE),
+    RATE_LIMITED: "The receiver has no capacity at the moment.",
+    UNAVAILABLE: "The receiver has no capacity at the moment, or does not run behind its proxy.",
+}
 _STATUSES = {
-    401: _SIGNATURE,
-    403: _SIGNATURE,
     404: "The host answers, but has nothing at this path: check the path in `url`.",
     405: "The host answers, but accepts no {method} at this path: check the path in `url`.",
     410: "The receiver says that this webhook is gone.",
-    429: "The receiver has no capacity at the moment.",
     502: "A proxy answered, because it got no answer from the receiver: check that the receiver runs.",
-    503: "The receiver has no capacity at the moment, or does not run behind its proxy.",
     504: "A proxy answered, because the receiver took too long.",
 }
 _CLASSES = {
@@ -89,10 +92,10 @@ def remedy_for(error: LastError | str | None) -> str:
     """Returns what to check after a stored error, or after its detail alone, as a part of a sentence."""
     detail = error.detail if isinstance(error, LastError) else error or ""
     if status := int(found[0]) if (found := _STATUS.match(detail)) else None:
-        if status in {401, 403}:
+        if (meant := meaning_of(Answer(status, {}, b""))) in DENIED:
             check = "check that the receiver has this destination's secret, then its credentials and clock"
-            return check if status == 401 else f"{check}, unless its response says that it throttles, as AWS does"
-        meaning = _of_status(status, detail, "such request")
+            return f"{check}, unless its response says that it throttles, as AWS does" if meant is FORBIDDEN else check
+        meaning = _MEANINGS.get(meant) or _of_status(status, detail, "such request")
     elif "httpx.auth " in detail:
         meaning = "Check the code of `httpx.auth`, and the servers that it asks."
     else:
@@ -106,7 +109,7 @@ def probe_advice(result: Result, outcome: Outcome, auth: Auth | None = None) -> 
     status = result.status if isinstance(result, Answer) else 0
     if status == 404:
         meaning = "The host answers. Either `url` is wrong, or the receiver serves only other methods or paths."
-    elif status in {400, 403}:
+    elif status == 400 or meaning_of(result) is FORBIDDEN:
         other = _meaning(result, outcome, "OPTIONS", auth)
         meaning = (
             "The receiver may refuse only OPTIONS, as S3 and API Gateway do whatever the permissions are, and still "
@@ -126,9 +129,9 @@ def _meaning(result: Result, outcome: Outcome, method: str, auth: Auth | None) -
     if isinstance(outcome, Delivered):
         return _warning(result)
     if isinstance(result, Answer):
-        if result.status in {401, 403} and (remedy := _permission(auth)):
+        if (meant := meaning_of(result)) in DENIED and (remedy := _permission(auth)):
             return f"The receiver does not accept the relay's identity, or its signature: {remedy}."
-        return _of_status(result.status, outcome.detail, method)
+        return _MEANINGS.get(meant) or _of_status(result.status, outcome.detail, method)
     return _FAULTS.get(result.error_class, "")
 
 

@@ -10,11 +10,10 @@ from typing import TYPE_CHECKING
 
 from relay.config.cross_checks import LEASE_MARGIN_S
 from relay.engine.deliver.outcome import decide
-from relay.engine.deliver.signal import ended
 from relay.errors import UnsentError
 from relay.http.resources.cpu_wait import Wait
 from relay.http.resources.shortage import shortage
-from relay.model.delivery import AttemptResult, ErrorClass, Fault, Job, Result, Settlement
+from relay.model.delivery import NO_OTHERS, AttemptResult, ErrorClass, Fault, Job, Others, Result, Settlement
 from relay.model.destination import Destination, RequestForm
 from relay.model.signal import Signal
 from relay.rules.matching.discard import expires_s
@@ -36,7 +35,6 @@ _SETTLE_S = LEASE_MARGIN_S - 1.0
 _LINGERS_AFTER_S, _LINGER_SHARE, _LONGEST_LINGER_S = 0.02, 0.25, 0.05
 
 Send = Callable[[Destination, list[tuple[str, str]], bytes, float, Wait, RequestForm], Awaitable[Result]]
-Review = Callable[[AttemptResult, Result, Destination], AttemptResult]
 
 
 class Deliverer:
@@ -45,8 +43,7 @@ class Deliverer:
     `epoch_s` returns the time in seconds since the epoch, for signatures and for dates in Retry-After, and `has_jumped`
     says whether that time is in doubt. With `traces`, each attempt has a span, and the receiver gets its context
     instead of the producer's. `remaining_s` returns how long a job's lease still lasts, which limits how long its
-    attempt may wait for the replica's CPU. With `review`, destinations that have rules of their own can change each
-    outcome.
+    attempt may wait for the replica's CPU. `others` returns what the other jobs of a job's destination have got.
     """
 
     def __init__(
@@ -58,9 +55,9 @@ class Deliverer:
         epoch_s: Callable[[], float] = time.time,
         has_jumped: Callable[[], bool] = lambda: False,
         remaining_s: Callable[[Job], float] = lambda _job: math.inf,
-        review: Review | None = None,
+        others: Callable[[Job], Others] = lambda _job: NO_OTHERS,
     ) -> None:
-        self._review = review
+        self._others = others
         self._send = send
         self._epoch_s = epoch_s
         self._has_jumped = has_jumped
@@ -124,7 +121,7 @@ class Deliverer:
             )
             result = Fault(ErrorClass.INTERNAL, f"{type(bug).__name__} in the relay; its log has the traceback")
         waited_s = wait.spent_s
-        settlement = decide(
+        outcome = decide(
             job,
             result,
             destination,
@@ -133,12 +130,11 @@ class Deliverer:
             rng=self._rng.random(),
             now_epoch_s=now_epoch_s,
             form=form,
+            others=self._others(job) if isinstance(result, Fault) or not 200 <= result.status <= 299 else NO_OTHERS,
         )
         if waited_s > _LINGERS_AFTER_S:
-            settlement = replace(settlement, linger_s=min(_LINGER_SHARE * waited_s, _LONGEST_LINGER_S))
-        outcome = ended(settlement, result, destination.permanent_statuses, now_epoch_s)
-        if self._review is not None:
-            outcome = self._review(outcome, result, destination)
+            linger_s = min(_LINGER_SHARE * waited_s, _LONGEST_LINGER_S)
+            outcome = replace(outcome, settlement=replace(outcome.settlement, linger_s=linger_s))
         return outcome if attempt is None else replace(outcome, settlement=_traced(attempt, result, outcome.settlement))
 
     async def _shaped(self, job: Job, destination: Destination, form: RequestForm) -> tuple[Job, Wait]:

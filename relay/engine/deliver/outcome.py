@@ -1,42 +1,62 @@
-"""Decides what becomes of a job after an attempt:
+"""Decides what an attempt of any kind means for its job and for its destination. No I/O.
 
-| outcome      | the receiver                                 | the job becomes                                       |
-|--------------|----------------------------------------------|-------------------------------------------------------|
-| Delivered    | answers 2xx                                  | done                                                  |
-| Failed       | gives any other answer, or none              | pending after the backoff; dead if no attempt is left |
-| Refused      | answers one of `permanent_statuses`          | dead at once                                          |
-| Gone         | answers 410                                  | pending, not charged; the destination is paused       |
-| Unauthorized | is not asked, since there is no access token | pending, not charged                                  |
+The first row that fits applies. An attempt is *charged* if it counts towards `max_attempts`.
 
-An attempt is *charged* if it counts towards `max_attempts`. A job that has no usable path or body is Refused too.
+| the attempt                                       | the job is                                | charged |
+|---------------------------------------------------|-------------------------------------------|---------|
+| gets 2xx                                          | done                                      |         |
+| is a probe that an endpoint fails                 | due at the next probe                     | no      |
+| is an early try                                   | due at its planned time                   | no      |
+| gets 410, which pauses the destination            | due after the first delay                 | no      |
+| has no access token, and other jobs have none too | due after the first delay                 | no      |
+| is a retry that a full receiver refuses           | due after the first delay                 | no      |
+| fails, and the job has attempts left              | due after the backoff                     | yes     |
+| is an *extra* one, beside an open breaker         | due after the backoff: all jobs may fail  | yes     |
+| is the last, or no retry can help                 | dead                                      | yes     |
+
+A Retry-After prevails over each delay. No retry can help after one of `permanent_statuses`, or if the job has no usable
+path or body.
 
 A dead job blocks its lane if the destination's `on_dead` is `block`. The exception is a job marked as a *redrive*: an
 operator has queued it again after later jobs of its lane were delivered.
-
-No outcome loses a job. An *extra* attempt is one that flow control allows although the breaker is open. It never makes
-a job dead, since the receiver may be failing every job; the job keeps one more attempt.
 """
 
-from typing import assert_never
+from dataclasses import replace
 
 from relay.model.delivery import (
+    NO_OTHERS,
     Answer,
+    AttemptResult,
     ErrorClass,
     Failed,
     Failure,
     Gone,
+    Health,
     Job,
+    Others,
     Refused,
     Result,
     Settlement,
     Unauthorized,
+    Way,
 )
-from relay.model.destination import Destination, RequestForm
+from relay.model.destination import Destination, Httpx, RequestForm
+from relay.model.flow import STORED_WAIT_S
+from relay.model.signal import Signal
 from relay.rules.backoff import delay_s
-from relay.rules.outcomes.classify import classify_failure, delivers
+from relay.rules.outcomes.classify import classify_failure, delivers, requested_wait_s
+from relay.rules.outcomes.meaning import FORBIDDEN, REFUSALS, meaning
 from relay.rules.outcomes.redact import credentials
 from relay.rules.outcomes.response_body import kept_body
 from relay.rules.requests.method_and_path import PLAIN, with_path
+
+# After a 410 a short hold is enough: the settle pauses the destination, and claims then find none of its jobs.
+_GONE_HOLD_S = 1.0
+# The job that got a 410 must be due when a person has enabled the endpoint. It still waits a little, because the
+# endpoint is not disabled while an application has locked its row.
+_GONE_DELAY_S = 5.0
+
+_Undelivered = Failed | Refused | Gone | Unauthorized
 
 
 def decide(
@@ -48,53 +68,121 @@ def decide(
     rng: float,
     now_epoch_s: float,
     form: RequestForm = PLAIN,
-) -> Settlement:
-    """Returns the settlement of an attempt that ended with `result` after `duration_s` seconds.
+    others: Others = NO_OTHERS,
+) -> AttemptResult:
+    """Returns what to write about an attempt that ended with `result` after `duration_s`, and its signal.
 
-    `job.attempts` includes this attempt. The job's own `max_attempts`, if set, replaces the destination's. `rng`
-    (0 <= rng < 1) feeds the jitter. `now_epoch_s` is used only if Retry-After is a date. `form` is how the job was
-    sent.
+    `job.attempts` includes this attempt. `rng` (0 <= rng < 1) feeds the jitter. `now_epoch_s` is used only if
+    Retry-After is a date. `form` is how the job was sent.
     """
+    tenancy = destination.tenancy
     if isinstance(result, Answer) and delivers(result, form.also_delivered):
-        return Settlement(job, "done", duration_s=duration_s, answer=result.status)
+        health = None
+        if tenancy is not None:
+            health = Health(tenancy.version, answered=True, gone=False, wait_s=None, reopens=tenancy.probing)
+        done = Settlement(job, "done", duration_s=duration_s, answer=result.status, health=health)
+        return AttemptResult(done, "success")
+
     withheld, url = credentials(destination, result), with_path(destination.url, form.path)
     outcome = classify_failure(result, destination.permanent_statuses, now_epoch_s, withheld, url)
+    if isinstance(outcome, Unauthorized) and others.have_token and isinstance(destination.auth, Httpx):
+        outcome = Failed(ErrorClass.TOKEN, outcome.detail)
+    failure = _failure(result, outcome, destination, duration_s, now_epoch_s)
+    is_full = isinstance(outcome, Failed) and _is_full(job, failure, destination, others)
+    signal = _signal(job, outcome, failure, destination, is_full=is_full)
+    health = _health(outcome, failure, signal, destination)
+    due_in_s, charged = _next_attempt(job, outcome, failure, destination, health, rng, is_full=is_full)
+    is_dead, is_gone = due_in_s is None, isinstance(outcome, Gone)
+    settlement = Settlement(
+        job,
+        "dead" if is_dead else "pending",
+        delay_s=due_in_s or 0.0,
+        charged=charged,
+        holds_lane=is_dead and destination.on_dead == "block" and job.entity_key is not None and not job.redrive,
+        pauses=is_gone and tenancy is None,
+        # A full receiver's refusal must not make the job a bad one.
+        failure=failure if is_full else replace(failure, delivered_ago_s=others.delivered_ago_s),
+        duration_s=duration_s,
+        health=health,
+        refused=is_full,
+    )
+    return AttemptResult(settlement, signal, _GONE_HOLD_S if is_gone else failure.retry_after_s)
 
-    def failure(error_class: ErrorClass, detail: str) -> Failure:
-        if isinstance(result, Answer):
-            response = kept_body(result, credentials(destination, result))
-            return Failure(error_class, detail, duration_s, result.status, response)
-        return Failure(error_class, detail, duration_s)
 
-    retry = destination.retry
-    max_attempts = retry.max_attempts if job.max_attempts is None else job.max_attempts
-    holds_lane = destination.on_dead == "block" and job.entity_key is not None and not job.redrive
+def _failure(
+    result: Result, outcome: _Undelivered, destination: Destination, duration_s: float, now_epoch_s: float
+) -> Failure:
+    if not isinstance(result, Answer):
+        return Failure(result.error_class, outcome.detail, duration_s)
+    # An operator who lists 403 as permanent has said that it is no rate limit.
+    is_final = isinstance(outcome, Refused) and meaning(Way(result.status)) is FORBIDDEN
+    wait_s = None if is_final else requested_wait_s(result, now_epoch_s)
+    response = kept_body(result, credentials(destination, result))
+    return Failure(ErrorClass.STATUS, outcome.detail, duration_s, result.status, response, retry_after_s=wait_s)
 
-    match outcome:
-        case Failed(error_class, detail, retry_after_s) if job.attempts < max_attempts:
-            backoff_s = delay_s(retry, job.attempts, rng, retry_after_s)
-            return Settlement(
-                job, "pending", delay_s=backoff_s, failure=failure(error_class, detail), duration_s=duration_s
-            )
-        case Failed(error_class, detail) | Refused(error_class, detail) if job.extra:
-            backoff_s = delay_s(retry, job.attempts, rng)
-            return Settlement(
-                job, "pending", delay_s=backoff_s, failure=failure(error_class, detail), duration_s=duration_s
-            )
-        case Failed(error_class, detail) | Refused(error_class, detail):
-            return Settlement(
-                job, "dead", holds_lane=holds_lane, failure=failure(error_class, detail), duration_s=duration_s
-            )
-        case Gone(detail) | Unauthorized(detail):
-            gone = isinstance(outcome, Gone)
-            return Settlement(
-                job,
-                "pending",
-                delay_s=delay_s(retry, 1, rng),
-                charged=False,
-                pauses=gone,
-                failure=failure(ErrorClass.STATUS if gone else ErrorClass.TOKEN, detail),
-                duration_s=duration_s,
-            )
-        case impossible:
-            assert_never(impossible)
+
+def _is_full(job: Job, failure: Failure, destination: Destination, others: Others) -> bool:
+    """Whether the failure is a refusal that the receiver's limit explains, and that is free for this job."""
+    max_attempts = job.max_attempts or destination.retry.max_attempts
+    # A job's first attempt is always charged, since that makes it a retry. Otherwise jobs that are always refused would
+    # stay among the untried ones, and take their slots.
+    may_be_free = job.is_retry and job.has_free_claims and destination.retry.early and max_attempts > 1
+    if not may_be_free or meaning(failure.way) not in REFUSALS:
+        return False
+    if failure.way in others.overcame:
+        return True
+    if job.early:
+        return others.recover and not job.early.is_suspect
+    # Without proof, further requests are worth it only if they can prevent a dead letter, and cause no long hold.
+    return others.are_refused and job.attempts >= max_attempts and (failure.retry_after_s or 0) <= STORED_WAIT_S
+
+
+def _signal(job: Job, outcome: _Undelivered, failure: Failure, destination: Destination, *, is_full: bool) -> Signal:
+    meant = meaning(failure.way)
+    if isinstance(outcome, Gone):
+        return "failure"
+    if isinstance(outcome, Failed) and meant.signal == "outage":
+        return "neutral"  # only this job gets no token
+    if job.early and not (is_full or failure.retry_after_s):
+        # A failure that was to be expected is no news, and must not open the breaker for other jobs.
+        was_expected = job.early.is_timed or job.early.is_suspect or meant.signal in {"success", "error"}
+        return "neutral" if was_expected else meant.signal
+    return "error" if meant.fails_endpoint and destination.tenancy else meant.signal
+
+
+def _health(outcome: _Undelivered, failure: Failure, signal: Signal, destination: Destination) -> Health | None:
+    """Returns what the failure says about an endpoint; see `relay.endpoints.outcome`."""
+    if signal == "neutral" or (tenancy := destination.tenancy) is None:
+        return None
+    return Health(
+        tenancy.version,
+        answered=signal == "success",
+        gone=isinstance(outcome, Gone),
+        wait_s=min(failure.retry_after_s or 0.0, destination.retry.retry_after_cap_s) or None,
+        erred=signal == "error",
+        reopens=signal == "success" and tenancy.probing,
+    )
+
+
+def _next_attempt(
+    job: Job,
+    outcome: _Undelivered,
+    failure: Failure,
+    destination: Destination,
+    health: Health | None,
+    rng: float,
+    *,
+    is_full: bool,
+) -> tuple[float | None, bool]:
+    """Returns the seconds until the job is due, or None if it is dead, and whether this attempt is charged."""
+    retry, tenancy, asked_s = destination.retry, destination.tenancy, failure.retry_after_s
+    if health and tenancy and tenancy.probing and not (health.answered or job.extra):
+        return 0.0, False
+    if job.early:
+        # settle.sql keeps the job's planned time if that is later.
+        return min(asked_s or 0.0, retry.retry_after_cap_s), False
+    if is_full or isinstance(outcome, Gone | Unauthorized):
+        first_s = delay_s(retry, 1, rng, asked_s)
+        return min(first_s, _GONE_DELAY_S) if health and health.gone else first_s, False
+    has_attempts = isinstance(outcome, Failed) and job.attempts < (job.max_attempts or retry.max_attempts)
+    return delay_s(retry, job.attempts, rng, asked_s) if has_attempts or job.extra else None, True

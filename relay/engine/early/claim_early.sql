@@ -1,4 +1,4 @@
--- Claims the first `jobs` of these waiting retries that may start, although they are not due. As in claim_few.sql, a job
+-- Claims the first `jobs` of these waiting retries that may start, even if they are not due. As in claim_few.sql, a job
 -- with an entity key starts only if it is the holder of its lane, and no other row changes. So the lane protocol is the
 -- one of claim.sql.
 --
@@ -22,7 +22,7 @@ waiting AS MATERIALIZED (
              FROM outbox.job k
             WHERE k.id = c.id AND k.claims = c.claims
               AND (k.status = 'pending' AND k.destination = %(destination)s::text AND k.attempts > 0
-                   AND k.run_at > now() AND num_nonnulls(k.payload, k.body) = 1) IS TRUE
+                   AND num_nonnulls(k.payload, k.body) = 1) IS TRUE
               FOR UPDATE SKIP LOCKED
            ) j
      WHERE NOT EXISTS (SELECT

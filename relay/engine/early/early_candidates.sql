@@ -1,21 +1,12 @@
--- Reads a page of at most `width` waiting retries of one destination, after the given position. Says of each whether it
--- `may_try` early, and in how many seconds. claim_early.sql relies on that for as long as the job has these `claims`.
+-- Reads a page of at most `width` retries of one destination after the given position, with the failures by which
+-- history.py judges each. claim_early.sql relies on that for as long as the job has these `claims`. Unless `with_due`,
+-- the jobs that are due within `soon_s` are left out.
 --
--- A job gets no early try if:
---   - it is due within `soon_s`, or has no attempt left;
---   - its last failure was a permanent status;
---   - it has had `max_attempts` early tries that may have had an effect. Those left a row in outbox.attempt, and were
---     not charged, so that the next attempt got the same number. If retention has deleted rows, all claims that were
---     not charged count instead;
---   - its history has the 50 rows that outbox.forget_attempts keeps, so that one more could push out a charged attempt;
---   - its last claim left no row, and it is due within the deadline. Its request may have been cut off by a stop, after
---     which the receiver may still be at work.
+-- `may_try` is false if the job has no attempt left, or if its last claim left no row and it waits for at most the
+-- deadline. Its request may then have been cut off by a stop, after which the receiver may still be at work.
 --
--- It waits `rest_s` after its last failure, so that a Retry-After has reached every replica by then. After a broken
--- connection it waits for the deadline, as after a stop.
---
--- `after_outage` is about its last failure, apart from early tries that got no answer. Otherwise a replica that is
--- killed during a try, or one timeout of a receiver that is starting, would end the job's timed tries.
+-- `failures` has an entry for each way in which the job has failed since its first attempt or its redrive, the latest
+-- last. All times are in seconds from now. If retention has deleted the first failure, the job's age stands for it.
 --
 -- locks   none.
 -- index   job_due, one range for each priority; attempt_pkey.
@@ -24,12 +15,13 @@ WITH page AS MATERIALIZED (
     SELECT j.*
       FROM generate_series(%(priority)s::integer, 3) AS p (priority)
      CROSS JOIN LATERAL (
-           SELECT k.id, k.priority, k.run_at, k.attempts, k.claims,
+           SELECT k.id, k.priority, k.run_at, k.attempts, k.claims, coalesce(k.scheduled_at, k.created_at) AS due_at,
                   coalesce(k.max_attempts, %(max_attempts)s::integer) AS max_attempts
              FROM outbox.job k
             WHERE k.status = 'pending' AND k.destination = %(destination)s::text AND k.priority = p.priority::smallint
               AND (k.attempts > 0) = true
-              AND (k.run_at, k.id) > (greatest(now() + %(soon_s)s::float8 * interval '1 s',
+              AND (k.run_at, k.id) > (greatest(CASE WHEN %(with_due)s::boolean THEN '-infinity'
+                                                    ELSE now() + %(soon_s)s::float8 * interval '1 s' END,
                                                CASE WHEN p.priority = %(priority)s::integer THEN %(run_at)s::timestamptz END),
                                       %(id)s::bigint)
             ORDER BY k.run_at, k.id
@@ -38,36 +30,29 @@ WITH page AS MATERIALIZED (
      ORDER BY j.priority, j.run_at, j.id
      LIMIT %(width)s::integer
 )
-SELECT j.id, j.priority, j.run_at, j.claims, j.claims - j.attempts AS uncharged,
+SELECT j.id, j.priority, j.run_at, j.claims, j.claims - j.attempts AS uncharged, j.max_attempts,
        j.attempts < j.max_attempts
-       AND (last.status = ANY (%(permanent_statuses)s::integer[])) IS NOT TRUE
-       AND CASE WHEN history.is_whole THEN history.with_effect ELSE j.claims - j.attempts END < j.max_attempts
-       AND history.rows < 50
-       AND (last.claim = j.claims OR j.run_at > now() + %(deadline_s)s::float8 * interval '1 s') IS TRUE AS may_try,
-       greatest(0, CASE WHEN last.error_class = 'read' THEN greatest(%(rest_s)s::float8, %(deadline_s)s::float8)
-                        ELSE %(rest_s)s::float8 END
-                   - greatest(0, date_part('epoch', now() - last.failed_at))) * (last.claim IS NOT NULL)::integer AS ready_in_s,
-       history.after_outage IS TRUE AS after_outage
+       AND (history.claim = j.claims
+            OR j.run_at NOT BETWEEN now() AND now() + %(deadline_s)s::float8 * interval '1 s') IS TRUE AS may_try,
+       date_part('epoch', coalesce(history.first_at, j.due_at) - now()) AS first_in_s,
+       history.failures
   FROM page j
-  LEFT JOIN LATERAL (
-       SELECT a.claim, a.failed_at, a.status, a.error_class
-         FROM outbox.attempt a
-        WHERE a.job_id = j.id
-        ORDER BY a.claim DESC
-        LIMIT 1
-       ) last ON true
  CROSS JOIN LATERAL (
-       SELECT count(*) AS rows, bool_or(h.attempt = 1) AS is_whole,
-              count(*) FILTER (WHERE h.attempt = h.next_attempt AND NOT h.is_harmless) AS with_effect,
-              (array_agg(h.is_outage ORDER BY h.claim DESC) FILTER (WHERE h.is_outage OR h.is_telling))[1] AS after_outage
-         FROM (SELECT a.claim, a.attempt, lead(a.attempt, 1, j.attempts + 1) OVER (ORDER BY a.claim) AS next_attempt,
-                      (a.status = ANY (%(harmless_statuses)s::integer[])
-                       OR a.error_class = ANY (%(harmless_classes)s::text[])) IS TRUE AS is_harmless,
-                      (a.status = ANY (%(outage_statuses)s::integer[])
-                       OR a.error_class = ANY (%(outage_classes)s::text[])) IS TRUE AS is_outage,
-                      a.status IS NOT NULL OR a.attempt <= j.attempts AS is_telling
-                 FROM outbox.attempt a
-                WHERE a.job_id = j.id
-              ) h
+       SELECT max(w.claim) AS claim, min(w.first_at) FILTER (WHERE w.attempt = 1) AS first_at,
+              json_agg(json_build_array(w.status, w.error_class, w.retry_after_s, w.attempts, w.attempt <= j.attempts,
+                                        date_part('epoch', w.first_at - now()), date_part('epoch', w.last_at - now()),
+                                        date_part('epoch', w.delivered_at - now()))
+                       ORDER BY w.claim) AS failures
+         FROM (SELECT a.status, a.error_class, max(a.retry_after_s) AS retry_after_s, count(*) AS attempts,
+                      min(a.attempt) AS attempt, max(a.claim) AS claim, min(a.failed_at) AS first_at,
+                      max(a.failed_at) AS last_at, max(a.other_delivered_at) AS delivered_at
+                 FROM (SELECT k.claim, k.attempt, k.failed_at, k.status, k.error_class, k.retry_after_s,
+                              k.other_delivered_at, max(k.claim) FILTER (WHERE k.attempt = 1) OVER () AS first_claim
+                         FROM outbox.attempt k
+                        WHERE k.job_id = j.id
+                      ) a
+                WHERE a.claim >= coalesce(a.first_claim, 0)
+                GROUP BY a.status, a.error_class, a.retry_after_s IS NULL
+              ) w
        ) history
  ORDER BY j.priority, j.run_at, j.id

@@ -3,25 +3,25 @@
 import math
 import time
 from collections import defaultdict
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Any
 
 from relay.engine.claim.policy import LARGEST_PAYLOAD, share
 from relay.engine.dispatch.dispatcher import Dispatcher
-from relay.engine.early.plan import Plan, Position, for_timed_try
+from relay.engine.dispatch.queue import DestinationQueue
+from relay.engine.early.plan import Plan
+from relay.engine.early.recent import LATELY_S, Recent
 from relay.engine.early.store import EarlyStore
-from relay.model.delivery import Job, Settlement
-from relay.model.destination import Destination
+from relay.model.delivery import NO_OTHERS, Job, Others, Settlement
+from relay.model.destination import RetryPolicy
 
-# A destination counts as delivering for this long after a delivery.
-_DELIVERS_S = 30.0
 # While flow control allows no early try, it is asked again within these bounds. That takes no statement.
 _SOONEST_S, _LATEST_S = 0.05, 5.0
-# A timed try names this many jobs, since one may wait behind an earlier job of its lane that was committed late.
-_TIMED_CHOICE = 16
 # A database stays awake for the early tries that follow within this time.
 _BUSY_S = 2.0
+# Two heartbeats convert the same time of the database slightly differently.
+_SAME_TIME_S = 0.1
 _FORGET_EVERY_S = 600.0
 
 
@@ -33,18 +33,26 @@ class Memory:
     plans: defaultdict[tuple[str, str], dict[str, Plan]] = field(default_factory=lambda: defaultdict(dict))
     #: When each destination last delivered a job of any source.
     delivered_s: dict[str, float] = field(default_factory=dict)
+    #: The outcomes of each destination that has a plan.
+    recent: defaultdict[str, Recent] = field(default_factory=lambda: defaultdict(Recent))
     #: The destinations that have had a timed try in this run with `--until-idle`.
     timed: set[str] = field(default_factory=set)
     forgotten_s: float = field(default_factory=time.monotonic)
 
-    def delivers(self, name: str) -> bool:
-        """Whether a destination has delivered a job lately."""
-        return time.monotonic() - self.delivered_s.get(name, -math.inf) <= _DELIVERS_S
+    def others(self, claim_loop: str, job: Job) -> Others:
+        """Returns what the other jobs of a job's destination have got."""
+        name = job.destination
+        if (plan := self.plans[job.source, claim_loop].get(name)) is None:
+            return NO_OTHERS
+        any_s = self.delivered_s.get(name, -math.inf)
+        return self.recent[name].others(job, time.monotonic(), delivered_s=plan.delivered_s, any_delivered_s=any_s)
 
-    def forget_old_deliveries(self) -> None:
-        """Keeps `delivered_s` small, although endpoints come and go."""
-        self.delivered_s = {name: at_s for name, at_s in self.delivered_s.items() if self.delivers(name)}
-        self.forgotten_s = time.monotonic()
+    def forget_old(self, now_s: float) -> None:
+        """Keeps the memory small, although endpoints come and go."""
+        self.delivered_s = {name: at_s for name, at_s in self.delivered_s.items() if now_s - at_s <= LATELY_S}
+        for name in set(self.recent).difference(*self.plans.values()):
+            del self.recent[name]
+        self.forgotten_s = now_s
 
 
 class EarlyTries:
@@ -79,6 +87,8 @@ class EarlyTries:
         self._next_s = math.inf
         # The destinations that have had a timed try since the source last had other work.
         self._timed: set[str] = set()
+        # When an operator last resumed each destination, as of the last heartbeat.
+        self._resumed_s: Mapping[str, float] = {}
         # When a destination was last served; infinite during that.
         self._served_s = -math.inf
         self._forgotten_s = time.monotonic()
@@ -93,9 +103,20 @@ class EarlyTries:
             if name not in self._plans:
                 self._plans[name] = Plan(now_s, inherited=is_first)
             # A database that wakes has the same retries as before, so they show no new failure.
-            if not is_first:
+            if is_first:
+                self._plans[name].resumed_s = self._resumed_s.get(name)
+            else:
                 self._plans[name].on_retries_appeared(now_s)
             self._schedule(name)
+
+    def on_resumed(self, ages_s: Mapping[str, float]) -> None:
+        """Records how long ago an operator last asked each destination to send now."""
+        now_s, known_s = time.monotonic(), self._resumed_s
+        self._resumed_s = {name: now_s - age_s for name, age_s in ages_s.items()}
+        for name, at_s in self._resumed_s.items():
+            if name in self._plans and at_s > known_s.get(name, -math.inf) + _SAME_TIME_S:
+                self._plans[name].resumed_s = at_s
+                self._schedule(name)
 
     def on_settled(self, batch: Sequence[Settlement]) -> None:
         """Records written outcomes of the group's destinations."""
@@ -109,7 +130,7 @@ class EarlyTries:
             if name in plans or each.failure or job.is_retry or (each.health and self._has_failed(each)):
                 self._record(each, now_s)
         if now_s - memory.forgotten_s > _FORGET_EVERY_S:
-            memory.forget_old_deliveries()
+            memory.forget_old(now_s)
         if now_s - self._forgotten_s > _FORGET_EVERY_S:
             self._forget_unserved(now_s)
 
@@ -123,12 +144,15 @@ class EarlyTries:
         name, health = settlement.job.destination, settlement.health
         if (plan := self._plans.get(name)) is None:
             plan = self._plans[name] = Plan(now_s, inherited=health is not None and self._has_failed(settlement))
+        job, queue = settlement.job, self._dispatcher.queues.get(name)
+        if settlement.failure or job.is_retry:
+            self._memory.recent[name].record(settlement, now_s)
         if settlement.status == "done":
-            if not plan.on_delivered(now_s, settlement.job, ends_probing=health is not None and health.reopens):
+            retry = queue.destination.retry if queue else RetryPolicy()
+            if not plan.on_delivered(now_s, job, retry, ends_probing=health is not None and health.reopens):
                 return
         else:
-            queue = self._dispatcher.queues.get(name)
-            plan.on_undelivered(now_s, settlement, is_open=queue is not None and queue.flow.state(now_s) == "open")
+            plan.on_undelivered(now_s, settlement, wait_s=queue.flow.wait_s(now_s) if queue else 0.0)
             if self._retrying is not None and settlement.status == "pending" and settlement.failure:
                 self._retrying.add(name)
         self._schedule(name)
@@ -157,6 +181,8 @@ class EarlyTries:
         """When the next timed try is due. A run with `--until-idle` makes only one."""
         if self._retrying is None or name not in self._retrying:
             return math.inf
+        if plan.resumed_s is not None:
+            return plan.resumed_s
         return math.inf if self.until_idle and name in self._memory.timed else plan.timed_s
 
     @property
@@ -177,7 +203,7 @@ class EarlyTries:
         for name in [name for name, due_s in self._due_s.items() if due_s <= now_s]:
             del self._due_s[name]
             if room := self._room(name, now_s):
-                await self._serve(self._dispatcher.queues[name].destination, room, now_s)
+                await self._serve(self._dispatcher.queues[name], room, now_s)
                 return 0.0
         self._next_s = max(now_s + _SOONEST_S, min(self._due_s.values(), default=math.inf))
         return self._next_s - now_s
@@ -187,40 +213,56 @@ class EarlyTries:
         queue, plan = self._dispatcher.queues.get(name), self._plans[name]
         if queue is None:
             return 0  # the next outcome of an endpoint brings it back
+        if plan.resumed_s is not None and queue.flow.moved_s > plan.resumed_s:
+            plan.resumed_s = None  # a due job was sent
         has_none = self._retrying is not None and name not in self._retrying and not plan.has_candidates
         if has_none or not queue.destination.retry.early:
             plan.end()
-            return 0
+            if has_none or plan.resumed_s is None:
+                return 0
+        if held := queue.flow.held(now_s):
+            plan.wait_for_due_jobs(now_s, held[1] - now_s)
         if self.sleeps and name in self._timed and plan.timed_s <= now_s:
             plan.postpone_timed_try(now_s)  # timed tries alone must not keep a database awake
         if min(plan.credit_s, self._timed_s(name, plan)) > now_s:
             self._schedule(name)
             return 0
-        payloads = share(self._dispatcher, name, destinations=1) // LARGEST_PAYLOAD
-        if (room := min(self._dispatcher.room_for_retries(name), payloads)) <= 0:
+        passes = plan.passes_breaker or self._timed_s(name, plan) <= now_s
+        if (room := self._free(queue, passes_breaker=passes)) <= 0:
             self._due_s[name] = now_s + min(max(queue.flow.wait_s(now_s), _SOONEST_S), _LATEST_S)
         return max(0, room)
 
-    async def _serve(self, destination: Destination, room: int, now_s: float) -> None:
-        plan, pause_s = self._plans[destination.name], _LATEST_S
-        self._served_s = math.inf
+    def _free(self, queue: DestinationQueue, *, passes_breaker: bool) -> int:
+        name = queue.destination.name
+        if self._dispatcher.queues.get(name) is not queue:
+            return 0  # a reload has removed it
+        admitted = passes_breaker and not queue.account.waits and queue.flow.can_admit(time.monotonic())
+        payloads = share(self._dispatcher, name, destinations=1) // LARGEST_PAYLOAD
+        return min(1 if admitted else self._dispatcher.room_for_retries(name), payloads)
+
+    async def _serve(self, queue: DestinationQueue, room: int, now_s: float) -> None:
+        name, pause_s = queue.destination.name, _LATEST_S
+        plan, self._served_s = self._plans[name], math.inf
         try:
-            if plan.credit_s <= now_s:
-                pause_s = await self._spend_credit(destination, plan, room)
-            else:
-                await self._make_timed_try(destination, plan)
+            if self._timed_s(name, plan) <= now_s:
+                await self._make_timed_tries(queue, plan)
                 pause_s = 0.0
+            else:
+                pause_s = await self._spend_credit(queue, plan, room)
         finally:
             self._served_s = time.monotonic()
-            self._schedule(destination.name, not_before_s=self._served_s + pause_s)
+            self._schedule(name, not_before_s=self._served_s + pause_s)
 
-    async def _spend_credit(self, destination: Destination, plan: Plan, room: int) -> float:
+    async def _spend_credit(self, queue: DestinationQueue, plan: Plan, room: int) -> float:
         """Claims the next jobs of a pass, or else reads a page of them. Returns the seconds to pause."""
         sent_s = time.monotonic()
         if not (taken := plan.take(sent_s, room)):
-            plan.on_page(await self._store.page(destination, plan.begin_page(sent_s)))
+            page = await self._store.page(queue.destination, plan.begin_page(sent_s))
+            plan.on_page(time.monotonic(), page)
             return 0.0
-        jobs, is_limited = await self._store.claim(destination, taken, jobs=len(taken))
+        jobs, is_limited = await self._store.claim(queue.destination, taken, jobs=len(taken))
+        if jobs and plan.passes_breaker:
+            queue.flow.admit(time.monotonic())
         plan.spend(len(jobs))
         self._on_claimed(jobs, sent_s)
         if not is_limited:
@@ -229,16 +271,22 @@ class EarlyTries:
         plan.put_back(each for each in taken if each.id not in started)
         return _SOONEST_S
 
-    async def _make_timed_try(self, destination: Destination, plan: Plan) -> None:
-        page = await self._store.page(destination, Position())
-        sent_s, name = time.monotonic(), destination.name
+    async def _make_timed_tries(self, queue: DestinationQueue, plan: Plan) -> None:
+        destination, name = queue.destination, queue.destination.name
+        position = plan.timed_page(is_closed=queue.flow.state(time.monotonic()) == "closed")
+        page = await self._store.page(destination, position)
         # Meanwhile the destination may have delivered a job, or another database may have had the run's timed try.
-        if self._timed_s(name, plan) > sent_s:
+        if self._timed_s(name, plan) > (now_s := time.monotonic()):
             return
-        plan.postpone_timed_try(sent_s)
-        if choice := for_timed_try(page.candidates, sent_s)[:_TIMED_CHOICE]:
+        tries = plan.timed_tries(now_s, page.jobs) if plan.resumed_s is None else plan.resumed_tries(now_s, page.jobs)
+        for choice in tries:
             self._timed.add(name)
             if self.until_idle:
                 self._memory.timed.add(name)
+            sent_s = time.monotonic()
             jobs, _ = await self._store.claim(destination, choice, jobs=1)
+            if jobs:
+                queue.flow.admit(time.monotonic())
             self._on_claimed(jobs, sent_s)
+            if self.until_idle or not jobs or self._free(queue, passes_breaker=True) <= 0:
+                break

@@ -1,5 +1,6 @@
 """The statements that find and claim waiting retries for early tries. Arguments and results are values."""
 
+import math
 import random
 import time
 from collections.abc import Sequence
@@ -7,24 +8,16 @@ from dataclasses import replace
 
 from relay.database.row import Row
 from relay.database.statements import Parameters
-from relay.engine.early import failures
+from relay.engine.early.history import Failures, History, judged
 from relay.engine.early.plan import Candidate, Page, Position
 from relay.engine.owner import LeaseOwner, leased_job
-from relay.model.delivery import HARMLESS_CLASSES, HARMLESS_STATUSES, Job
+from relay.model.delivery import Job, Way
 from relay.model.destination import Destination
-from relay.model.fleet import HEARTBEAT_S
+from relay.slices import slices
 
 _PAGE = 1_000
 # A job that is due so soon is not worth a further request.
 _SOON_S = 10.0
-# One heartbeat publishes a Retry-After, and the next one of another replica reads it.
-_REST_S = 2 * HEARTBEAT_S
-_OF_FAILURES: Parameters = {
-    "harmless_statuses": sorted(HARMLESS_STATUSES),
-    "harmless_classes": sorted(each.value for each in HARMLESS_CLASSES),
-    "outage_statuses": sorted(failures.OUTAGE_STATUSES),
-    "outage_classes": sorted(each.value for each in failures.OUTAGE_CLASSES),
-}
 
 
 class EarlyStore:
@@ -39,10 +32,13 @@ class EarlyStore:
         """Reads the next `width` waiting retries of a destination, and returns those that may be tried early."""
         [rows] = await self._database.transact(("early_candidates", page_parameters(destination, after, width)))
         now_s = time.monotonic()
-        candidates = [
-            row.into(Candidate, ready_s=now_s + row.ready_in_s, rank=self._rng.random()) for row in rows if row.may_try
+        jobs = [
+            job
+            async for some in slices(rows)
+            for row in some
+            if row.may_try and (job := _history(row, destination, now_s, self._rng.random()))
         ]
-        return Page(candidates, rows[-1].into(Position) if len(rows) == width else None)
+        return Page(jobs, rows[-1].into(Position) if len(rows) == width else None)
 
     async def claim(
         self, destination: Destination, candidates: Sequence[Candidate], *, jobs: int
@@ -66,7 +62,8 @@ class EarlyStore:
                 [rows], allowed = await self._database.transact(("claim_early", claim)), jobs
             else:
                 rows, allowed = await self._claim_within(destination, claim, jobs)
-            started = [replace(leased_job(row, locked_by, sent_s, owner.source), early=True) for row in rows]
+            early = {each.id: each.early for each in candidates}
+            started = [replace(leased_job(row, locked_by, sent_s, owner.source), early=early[row.id]) for row in rows]
         return started, allowed < jobs
 
     async def _claim_within(self, destination: Destination, claim: Parameters, jobs: int) -> tuple[list[Row], int]:
@@ -80,16 +77,31 @@ class EarlyStore:
             return await transaction.fetch("claim_early", {**claim, "jobs": allowed}) if allowed else [], allowed
 
 
+def _history(row: Row, destination: Destination, now_s: float, rank: float) -> History | None:
+    """Judges a row of early_candidates.sql. After the clock was set back, a failure may lie in the future."""
+    failures = [
+        Failures(
+            Way(error_class if status is None else status, wait_s is not None),
+            attempts,
+            first_s=now_s + first_s,
+            last_s=now_s + min(0.0, last_s),
+            delivered_s=-math.inf if delivered_s is None else now_s + min(0.0, delivered_s),
+            retry_after_s=wait_s or 0.0,
+            has_charged=has_charged,
+        )
+        for status, error_class, wait_s, attempts, has_charged, first_s, last_s, delivered_s in row.failures or ()
+    ]
+    job = History(row.id, row.claims, row.uncharged, rank, None, now_s + row.first_in_s)
+    return judged(job, failures, destination, row.max_attempts)
+
+
 def page_parameters(destination: Destination, after: Position, width: int) -> Parameters:
     """Returns the parameters of early_candidates.sql."""
     return {
         **after._asdict(),
-        **_OF_FAILURES,
         "destination": destination.name,
         "width": width,
         "soon_s": _SOON_S,
-        "rest_s": _REST_S,
         "deadline_s": destination.deadline_s,
         "max_attempts": destination.retry.max_attempts,
-        "permanent_statuses": sorted(destination.permanent_statuses),
     }

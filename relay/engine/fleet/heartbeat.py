@@ -29,7 +29,8 @@ class Heartbeat:
     changed, and `wake` for each maintenance loop that has work. `clock` has the database's time, and `source` is the
     name of that database. `other_state` returns further entries for the row's column `state`, under keys that no
     destination can have. No fingerprint is computed before `fingerprint_after_s`. While `times_commit` returns true,
-    `on_measured` gets the monotonic time and how long the heartbeat's commit took.
+    `on_measured` gets the monotonic time and how long the heartbeat's commit took. `on_resumed` gets how long ago an
+    operator resumed each destination.
     """
 
     def __init__(
@@ -46,6 +47,7 @@ class Heartbeat:
         fingerprint_after_s: float = 0.0,
         times_commit: Callable[[], bool] = bool,
         on_measured: Callable[[float, CommitTime], None] = lambda _now_s, _commit: None,
+        on_resumed: Callable[[Mapping[str, float]], None] = lambda _ages_s: None,
     ) -> None:
         self._fleet = fleet
         self._shares = Shares(fleet.name)
@@ -58,6 +60,7 @@ class Heartbeat:
         self._other_state = other_state
         self._times_commit = times_commit
         self._on_measured = on_measured
+        self._on_resumed = on_resumed
         self._fingerprints_failed = False
         self._fingerprint_from_s = time.monotonic() + fingerprint_after_s
 
@@ -74,6 +77,7 @@ class Heartbeat:
         changed |= apply_waits(self._queues(), self._fleet.waits, self._clock.epoch_s())
         for name in changed:
             self._on_change(name)
+        self._on_resumed(self._fleet.resumed)
         for loop in self._fleet.due:
             self._wake(loop)
         await self.report()

@@ -137,6 +137,17 @@ class FlowControl:
             free = min(free, bucket.whole(now_s))
         return max(0, min(free, self._slots_for_retries(now_s)) if retry else free)
 
+    def can_admit(self, now_s: float) -> bool:
+        """Whether the breaker is not closed, and nothing else would stop a request. An endpoint's row admits none."""
+        if self._breaker.is_closed or not self._plans_waits or self.held(now_s) or self.is_short(now_s):
+            return False
+        return self.in_flight < self._window.most and all(bucket.whole(now_s) > 0 for bucket in self._buckets)
+
+    def admit(self, now_s: float) -> None:
+        """Lets the next job start although the breaker is not closed, if `can_admit` says so."""
+        if self.can_admit(now_s):
+            self._breaker.admit(now_s)
+
     def next_change_s(self, now_s: float) -> float | None:
         """Seconds until `free` may become positive: 0 if it is now.
 

@@ -140,9 +140,7 @@ def discarded_parameters(batch: Sequence[Settlement], *, patient: bool = True) -
 def failure_parameters(batch: Sequence[Settlement]) -> Parameters:
     """Returns the parameters with which settle.sql writes the batch's failed attempts to outbox.attempt."""
     failed: list[tuple[int, int, Failure]] = [
-        (ordinal, s.job.attempts, s.failure)
-        for ordinal, s in enumerate(batch, 1)
-        if s.failure is not None and s.stores_failure
+        (ordinal, s.job.attempts, s.failure) for ordinal, s in enumerate(batch, 1) if s.failure is not None
     ]
     failures = [failure for _, _, failure in failed]
     return {
@@ -155,6 +153,8 @@ def failure_parameters(batch: Sequence[Settlement]) -> Parameters:
         "durations_s": [f.duration_s for f in failures],
         "responses": [f.response for f in failures],
         "trace_ids": [f.trace_id for f in failures],
+        "retry_afters_s": [f.retry_after_s for f in failures],
+        "delivered_ago_s": [f.delivered_ago_s for f in failures],
     }
 
 

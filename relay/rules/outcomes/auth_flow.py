@@ -10,31 +10,31 @@
 
 A 2xx does not count after a failure, since the flow may have read in it that its session had ended.
 
-Early tries are not counted if their result says that they had no effect. So such a result becomes an `internal` fault
-if an earlier request of the job may have had one.
+A job gets more early tries after a result that is cheap for the receiver. So such a result becomes an `internal` fault
+if an earlier request of the job was not cheap.
 """
 
 from collections.abc import Sequence
 from dataclasses import replace
 
-from relay.model.delivery import HARMLESS_CLASSES, HARMLESS_STATUSES, Answer, ErrorClass, Fault, Result
-
-_UNAUTHENTICATED = frozenset({401, 403})
+from relay.model.delivery import Answer, ErrorClass, Fault, Result
+from relay.rules.outcomes.classify import meaning_of
+from relay.rules.outcomes.meaning import DENIED
 
 
 def concluded(results: Sequence[Result], failure: str | None) -> Result:
     """Return the attempt's result. `results` are those of the job's requests, and `failure` is how the flow failed."""
     result = _of_last(results[-1] if results else None, failure)
-    earlier = next((each for each in results if not is_harmless(each)), None)
-    if isinstance(earlier, Answer) and is_harmless(result):
+    earlier = next((each for each in results if not is_cheap(each)), None)
+    if isinstance(earlier, Answer) and is_cheap(result):
         end = result.detail if isinstance(result, Fault) else f"status {result.status}"
         return Fault(ErrorClass.INTERNAL, f"httpx.auth sent the job again after status {earlier.status}; then {end}")
     return result
 
 
-def is_harmless(result: Result) -> bool:
-    """Whether a request with this result has certainly had no effect."""
-    return result.status in HARMLESS_STATUSES if isinstance(result, Answer) else result.error_class in HARMLESS_CLASSES
+def is_cheap(result: Result) -> bool:
+    """Whether a request with this result has seldom reached the application. One with 2xx has."""
+    return meaning_of(result).is_cheap
 
 
 def _of_last(last: Result | None, failure: str | None) -> Result:
@@ -43,6 +43,6 @@ def _of_last(last: Result | None, failure: str | None) -> Result:
     if failure is None or isinstance(last, Fault):
         return last
     detail = f"the receiver answered {last.status}; then {failure}"
-    if last.status in _UNAUTHENTICATED:
+    if meaning_of(last) in DENIED:
         return Fault(ErrorClass.TOKEN, detail)
     return Fault(ErrorClass.INTERNAL, detail) if 200 <= last.status <= 299 else replace(last, flow_error=failure)

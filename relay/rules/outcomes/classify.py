@@ -35,7 +35,9 @@ from relay.model.delivery import (
     Refused,
     Result,
     Unauthorized,
+    Way,
 )
+from relay.rules.outcomes.meaning import GONE, NO_TOKEN, UNSENDABLE, Meaning, meaning
 from relay.rules.outcomes.redact import CREDENTIAL_LENGTH, redacted
 
 DETAIL_CHARACTERS = 500
@@ -88,26 +90,29 @@ def classify_failure(
     result: Result, permanent_statuses: frozenset[int], now_epoch_s: float, withheld: Iterable[str], url: str
 ) -> Failed | Refused | Gone | Unauthorized:
     """Like `classify`, for a result that is known not to deliver the job."""
+    meant = meaning_of(result)
     if isinstance(result, Fault):
         detail = _one_line(result.detail)
-        if result.error_class in {ErrorClass.PATH, ErrorClass.BODY}:
+        if meant is UNSENDABLE:
             return Refused(result.error_class, detail)
-        return Unauthorized(detail) if result.error_class is ErrorClass.TOKEN else Failed(result.error_class, detail)
+        return Unauthorized(detail) if meant is NO_TOKEN else Failed(result.error_class, detail)
     withheld = tuple(withheld)
     detail = _status_line(result, withheld, url)
     if result.flow_error:
         detail += f"; then {_one_line(result.flow_error)}"
     if result.status in permanent_statuses:
         return Refused(ErrorClass.STATUS, detail)
-    if result.status == 410:
+    if meant is GONE:
         return Gone(detail)
     detail += _invalid_retry_after(result, withheld)
     return Failed(ErrorClass.STATUS, detail, requested_wait_s(result, now_epoch_s))
 
 
-def is_rate_limited(answer: Answer) -> bool:
-    """Whether the answer is a 429, or a 403 with a valid Retry-After, which GitHub and others send in its place."""
-    return answer.status == 429 or (answer.status == 403 and requested_wait_s(answer, 0.0) is not None)
+def meaning_of(result: Result) -> Meaning:
+    """Return the meaning of a result that does not deliver the job."""
+    if isinstance(result, Fault):
+        return meaning(Way(result.error_class))
+    return meaning(Way(result.status, requested_wait_s(result, 0.0) is not None))
 
 
 def requested_wait_s(result: Result, now_epoch_s: float) -> float | None:
@@ -126,7 +131,7 @@ def requested_wait_s(result: Result, now_epoch_s: float) -> float | None:
 
 def _retry_after(answer: Answer) -> list[str]:
     """Return the values of Retry-After if the status is one with which it is used."""
-    joined = answer.headers.get("retry-after") if answer.status in {403, 429, 503} else None
+    joined = answer.headers.get("retry-after") if meaning(Way(answer.status)).may_hold else None
     return [] if joined is None else _COMMA.split(joined)
 
 

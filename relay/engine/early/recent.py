@@ -1,0 +1,77 @@
+"""What the jobs of one destination have got lately at this replica, by which it judges the next failure. No I/O.
+
+A receiver that is *full* and one that refuses certain jobs for good give the same answers. They differ in one thing:
+the full one takes a job later that it has refused before.
+"""
+
+import math
+
+from relay.model.delivery import Job, Key, Others, Settlement, Way
+from relay.rules.outcomes.meaning import NO_TOKEN, REFUSALS, meaning
+
+#: This outlasts a quota for each minute, and the longest wait of a circuit breaker.
+LATELY_S = 90.0
+_SEVERAL = 3
+_MOST_REMEMBERED = 1_024
+
+
+class Recent:
+    """The recent outcomes of one destination, from all sources. `now_s` is any monotonic clock in seconds."""
+
+    def __init__(self) -> None:
+        # How and when each job was last refused, and when each first got no token.
+        self._refused: dict[Key, tuple[Way, float]] = {}
+        self._no_token_s: dict[Key, float] = {}
+        # When a job was last delivered after each way of refusal, and by an early try.
+        self._overcome_s: dict[Way, float] = {}
+        self._recovered_s = -math.inf
+        # When a job last failed in each way.
+        self._failed_s: dict[Way, float] = {}
+        # The current series of refusals: its jobs, its last refusal, and since when none of its jobs was delivered.
+        self._jobs = 0
+        self._refused_s = self._unproven_s = -math.inf
+
+    def record(self, settlement: Settlement, now_s: float) -> None:
+        """Records an outcome. The caller may leave out a first attempt that has delivered its job."""
+        if settlement.failure is not None:
+            self._on_failed(settlement.job, settlement.failure.way, now_s)
+        elif settlement.status == "done" and settlement.job.is_retry:
+            self._on_retry_delivered(settlement.job, now_s)
+
+    def _on_failed(self, job: Job, way: Way, now_s: float) -> None:
+        self._failed_s[way] = now_s
+        if meaning(way) in REFUSALS:
+            if now_s - self._refused_s > LATELY_S:
+                self._jobs, self._unproven_s = 0, now_s
+            self._jobs += job.key not in self._refused
+            self._refused[job.key], self._refused_s = (way, now_s), now_s
+        elif meaning(way) is NO_TOKEN:
+            self._no_token_s.setdefault(job.key, now_s)
+        for remembered in (self._refused, self._no_token_s):
+            if len(remembered) > _MOST_REMEMBERED:
+                del remembered[next(iter(remembered))]
+
+    def _on_retry_delivered(self, job: Job, now_s: float) -> None:
+        if job.early:
+            self._recovered_s = now_s
+        if refused := self._refused.pop(job.key, None):
+            self._overcome_s[refused[0]] = self._unproven_s = now_s
+        elif self._jobs >= _SEVERAL:
+            # The job may have failed at another replica. If all jobs fail in one way here, it has failed in that way.
+            ways = [way for way, at_s in self._failed_s.items() if now_s - at_s <= LATELY_S]
+            if len(ways) == 1:
+                self._overcome_s[ways[0]] = self._unproven_s = now_s
+
+    def others(self, job: Job, now_s: float, *, delivered_s: float, any_delivered_s: float) -> Others:
+        """Returns what the other jobs have got. The times are of the last delivery from its source, and from any."""
+        lately_s = since_s = now_s - LATELY_S
+        if (refused := self._refused.get(job.key)) and refused[0].has_retry_after:
+            # Each refusal of this job stops all others, so each needs new proof.
+            since_s = max(since_s, refused[1])
+        return Others(
+            delivered_ago_s=now_s - delivered_s if math.isfinite(delivered_s) else None,
+            overcame=frozenset(way for way, at_s in self._overcome_s.items() if at_s > since_s),
+            recover=self._recovered_s > since_s,
+            are_refused=self._jobs >= _SEVERAL and min(self._unproven_s, any_delivered_s) > lately_s,
+            have_token=delivered_s > self._no_token_s.get(job.key, math.inf),
+        )

@@ -1,0 +1,78 @@
+"""What each status and each error class means. No other file groups the failures of an attempt.
+
+A meaning cannot say whether the job or the receiver is at fault. Only other jobs tell that; see `relay.engine.early`.
+"""
+
+from dataclasses import dataclass
+
+from relay.model.delivery import ErrorClass, Way
+from relay.model.signal import Signal
+
+
+@dataclass(frozen=True, slots=True, eq=False)
+class Meaning:
+    """What a kind of failure tells the relay."""
+
+    #: What flow control learns from it.
+    signal: Signal
+    #: Whether a receiver that is down or misconfigured can look like this, so that timed tries follow.
+    may_be_outage: bool = True
+    #: Whether the request has seldom reached the application, so that it may be repeated more often.
+    is_cheap: bool = False
+    #: Whether its Retry-After applies to the whole destination. That of any other answer is ignored.
+    may_hold: bool = False
+    #: Whether an abandoned endpoint answers every job so. At an endpoint, the signal is then "error".
+    fails_endpoint: bool = False
+
+
+MISDIRECTED = Meaning("success", fails_endpoint=True)
+NOT_FOUND = Meaning("success", is_cheap=True, fails_endpoint=True)
+UNAUTHENTICATED = Meaning("success", is_cheap=True, fails_endpoint=True)
+FORBIDDEN = Meaning("success", is_cheap=True, may_hold=True, fails_endpoint=True)
+NOT_PASSED_ON = Meaning("success")
+REJECTED = Meaning("success", may_be_outage=False)
+GONE = Meaning("success", may_be_outage=False)
+RATE_LIMITED = Meaning("refusal", may_be_outage=False, is_cheap=True, may_hold=True)
+UNAVAILABLE = Meaning("unavailable", is_cheap=True, may_hold=True)
+SERVER_ERROR = Meaning("error")
+UNANSWERED = Meaning("failure")
+UNREACHABLE = Meaning("failure", is_cheap=True)
+TIMED_OUT = Meaning("timeout")
+NO_TOKEN = Meaning("outage", is_cheap=True)
+UNSENDABLE = Meaning("neutral", may_be_outage=False)
+OF_RELAY = Meaning("neutral")
+
+#: The receiver does not accept the signature or the credentials.
+DENIED = frozenset({UNAUTHENTICATED, FORBIDDEN})
+#: The receiver may be full.
+REFUSALS = frozenset({RATE_LIMITED, UNAVAILABLE})
+
+# A later line replaces an earlier one. Any other status is a SERVER_ERROR.
+_TABLE: dict[int | str, Meaning] = {
+    **dict.fromkeys(range(300, 400), MISDIRECTED),
+    **dict.fromkeys(range(400, 500), REJECTED),
+    401: UNAUTHENTICATED,
+    403: FORBIDDEN,
+    404: NOT_FOUND,
+    405: MISDIRECTED,
+    **dict.fromkeys((407, 408, 421), NOT_PASSED_ON),
+    410: GONE,
+    429: RATE_LIMITED,
+    # A gateway answers with these in place of the receiver. 520 to 526 and 530 are Cloudflare's forms of 502 and 504.
+    **dict.fromkeys((502, 504, *range(520, 527), 530), UNANSWERED),
+    503: UNAVAILABLE,
+    **dict.fromkeys((ErrorClass.DNS, ErrorClass.CONNECT, ErrorClass.EGRESS), UNREACHABLE),
+    **dict.fromkeys((ErrorClass.TLS, ErrorClass.WRITE, ErrorClass.READ, ErrorClass.PROTOCOL), UNANSWERED),
+    ErrorClass.STATUS: UNANSWERED,  # without a status
+    ErrorClass.DEADLINE: TIMED_OUT,
+    ErrorClass.TOKEN: NO_TOKEN,
+    **dict.fromkeys((ErrorClass.PATH, ErrorClass.BODY), UNSENDABLE),
+    **dict.fromkeys((ErrorClass.INTERNAL, ErrorClass.LEASE_EXPIRED), OF_RELAY),
+}
+
+
+def meaning(way: Way) -> Meaning:
+    """Returns the meaning of a way to fail."""
+    found = _TABLE.get(way.cause, SERVER_ERROR)
+    # GitHub and others send a 403 with Retry-After in place of a 429.
+    return RATE_LIMITED if found is FORBIDDEN and way.has_retry_after else found

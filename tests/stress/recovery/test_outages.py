@@ -1,0 +1,87 @@
+"""Outages of ten minutes and of three hours, and bad jobs, with default settings on the fast clock.
+
+tests/unit/engine/test_recoveries.py checks the exact bounds. These allow a minute more, for the machine's stalls.
+"""
+
+import math
+
+import pytest
+
+from tests.stress.recovery.fleet import Fleet
+from tests.support.troubles import HANGS, RESETS, Reply, Trouble, burst, steady
+
+pytestmark = pytest.mark.timed
+
+SLACK_S, DEADLINE_S = 60, 15
+DOWN = (*map(Reply, (401, 500, 502, 503, 504)), HANGS, RESETS)
+
+
+def outages(length_s, every_s):
+    traffic = {
+        "one-job": burst(1),
+        "three-entities": steady(every_s, length_s, entities=3),
+        "unordered": steady(every_s, length_s),
+    }
+    return {f"{kind}-{down}": Trouble(jobs, down, ((0, length_s),)) for down in DOWN for kind, jobs in traffic.items()}
+
+
+def late(receivers, bound_s, report):
+    """Reports each recovery, and returns those that have begun after `bound_s(trouble)`."""
+    found = []
+    for name, each in receivers.items():
+        after_s, requests = each.after_repair_s(), sum(map(len, each.requests_s))
+        report(f"{name}: resumed after {after_s[0]:.0f} s, last job after {after_s[-1]:.0f} s, {requests} requests")
+        if after_s[0] > bound_s(each.trouble) + DEADLINE_S * (each.trouble.down == HANGS) + SLACK_S:
+            found.append(name)
+    return found
+
+
+def missing(receivers):
+    return [name for name, each in receivers.items() if math.inf in each.after_repair_s()]
+
+
+@pytest.mark.parametrize("replicas", [1, 2, 3])
+async def test_delivery_resumes_within_90_s_after_ten_minutes(replicas, report):
+    receivers = await Fleet(replicas, speed=20).lived(outages(600, 40), 900)
+    assert late(receivers, lambda _trouble: 90, report) == []
+    assert missing(receivers) == []
+
+
+async def test_delivery_resumes_within_a_quarter_of_three_hours_and_six_minutes(report):
+    receivers = await Fleet().lived(outages(10_800, 900), 14_000)
+    assert late(receivers, lambda trouble: 360 + 2_700 * (trouble.down.status not in {401, 503}), report) == []
+    assert missing(receivers) == []
+
+
+@pytest.mark.parametrize("bad", [422, 500])
+async def test_delivery_resumes_within_90_s_beside_500_bad_jobs(bad, report):
+    inserts = burst(0, 500, is_bad=True) + steady(5, 380) + burst(410, 10)
+    troubles = {f"down-{down}": Trouble(inserts, Reply(down), ((400, 1_000),), Reply(bad)) for down in (500, 503)}
+    assert late(await Fleet(speed=20).lived(troubles, 1_400), lambda _trouble: 90, report) == []
+
+
+async def test_bad_jobs_stay_cheap_and_arrive_after_their_repair(report):
+    one_bad = burst(3, is_bad=True) + steady(2, 1_200)
+    troubles = {
+        "holds": Trouble(one_bad, bad=Reply(429, 30)),
+        "three-attempts": Trouble(one_bad[:150], bad=Reply(503), max_attempts=3),
+        "flaky": Trouble(burst(0, 5, is_bad=True) + steady(2, 1_200), bad=Reply(500), bad_until_s=900, flaky=0.1),
+    }
+    found = await Fleet(speed=20).lived(troubles, 1_300)
+    for name, each in found.items():
+        report(f"{name}: a bad job had {each.most_requests_of_bad_job()} requests")
+        report(f"{name}: {each.accepted_s.count(math.inf)} of {len(each.accepted_s)} jobs have not arrived")
+    assert found["holds"].accepted_s.count(math.inf) == 1
+    assert found["holds"].most_requests_of_bad_job() <= 6  # five attempts are planned in that time
+    assert found["three-attempts"].most_requests_of_bad_job() <= 6
+    # The jobs rest for a quarter of their age, and the next pass takes up to 30 s.
+    assert late({"flaky": found["flaky"]}, lambda _trouble: 900 / 4 + 30, report) == []
+
+
+async def test_hardly_a_job_with_three_attempts_dies_of_the_refusals_of_a_full_receiver(report):
+    troubles = {
+        f"full-{n}": Trouble(burst(0, 180), quota=1, period_s=1, tells_wait=n > 3, max_attempts=3) for n in range(6)
+    }
+    dead = [each.accepted_s.count(math.inf) for each in (await Fleet(speed=5).lived(troubles, 450)).values()]
+    report(f"of 180 jobs for each receiver, these have not arrived: {dead}")
+    assert max(dead) <= 2

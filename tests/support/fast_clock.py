@@ -1,0 +1,98 @@
+"""Runs a scenario, its PostgreSQL and its unchanged replicas on one clock that is many times fast, by libfaketime.
+
+Sleeps and timeouts shrink, but work does not. At a speed of 40, a stall of 125 ms looks like one of 5 s, and a start
+takes minutes. So judge in minutes, and send at most a few jobs in each second of that clock.
+"""
+
+import asyncio
+import os
+import pickle
+import signal
+import subprocess
+import sys
+from collections.abc import Awaitable, Callable, Mapping, Sequence
+from pathlib import Path
+from typing import Any, TypeVar
+
+from relay.database.schema.migrate import migrate
+from relay.local.sandbox import Sandbox
+from tests.support import outside
+from tests.support.installation import Installation
+from tests.support.postgres import Postgres
+from tests.support.program import ended, environment_with
+from tests.support.surroundings import OPTIONS, new_sandbox
+from tests.support.waiting import eventually
+
+Result = TypeVar("Result")
+
+_START_S = 3_600
+
+
+async def on_fast_clock(
+    scenario: Callable[..., Awaitable[Result]], *arguments: object, speed: int = 40, endpoints: bool = False
+) -> Result:
+    """Returns `await scenario(installation, *arguments)`, from another process; all of these must be picklable.
+
+    The installation has default settings, and a database of its own that is migrated, if need be for `endpoints`.
+    """
+    with new_sandbox() as sandbox:
+        # Migrations have timeouts, so they run in real time.
+        with Postgres(sandbox, options=OPTIONS) as postgres:
+            await migrate(postgres.create_database("relay"), endpoints=endpoints)
+        file, log = sandbox.path / "scenario", sandbox.path / "scenario.log"
+        file.write_bytes(pickle.dumps((postgres.binaries, postgres.home, scenario, arguments)))
+        argv = [str(outside.program("faketime")), "-m", "-f", f"+0 x{speed}", sys.executable, "-m", __name__, str(file)]
+        process = sandbox.start(argv, log=log, env=environment_with())
+        try:
+            assert await ended(sandbox, process) == 0, log.read_text()[-5_000:]
+        finally:
+            if process.poll() is None:
+                os.killpg(process.pid, signal.SIGKILL)  # faketime passes no signal on to its child
+        return pickle.loads(file.read_bytes())
+
+
+async def start(installation: Installation, replicas: int) -> None:
+    """Starts replicas one by one. One that gives up, since its database seems not to answer, is started again."""
+
+    async def has_started(name: str) -> bool:
+        if name not in installation.latest or not installation.latest[name].is_alive:
+            await installation.spawn(name)
+        return bool(installation.latest[name].logged("replica_started"))
+
+    for number in range(replicas):
+        await eventually(lambda name=f"r{number}": has_started(name), "a start", within_s=_START_S, every_s=5)
+
+
+class _SharingClock(Sandbox):
+    """Passes the clock on even to a child with an environment of its own, such as PostgreSQL."""
+
+    def start(
+        self, argv: Sequence[str], *, env: Mapping[str, str] | None = None, **options: Any
+    ) -> subprocess.Popen[bytes]:
+        clock = {name: value for name, value in os.environ.items() if name.startswith(("FAKETIME", "LD_PRELOAD"))}
+        return super().start(argv, env={**(env or os.environ), **clock}, **options)
+
+
+async def _main(file: Path) -> None:
+    binaries, home, scenario, arguments = pickle.loads(file.read_bytes())
+    # The processes agree on the clock's start through these two files, and PostgreSQL may run as another user.
+    semaphore, memory = (name.removeprefix("/") for name in os.environ["FAKETIME_SHARED"].split())
+    for name in (f"sem.{semaphore}", memory):
+        os.chown(Path("/dev/shm", name), home.stat().st_uid, -1)
+    with _SharingClock() as sandbox:
+        postgres = Postgres(sandbox, binaries=binaries, options=OPTIONS, tcp=True)
+        postgres.home = home
+        postgres.start()
+        installation = Installation(sandbox, sandbox.path, postgres.dsn("relay"), fresh=True)
+        installation.usual = {}
+        try:
+            result = await scenario(installation, *arguments)
+        except Exception as error:
+            error.add_note(installation.last_words())
+            raise
+        await installation.close()
+    file.write_bytes(pickle.dumps(result))
+
+
+if __name__ == "__main__":
+    asyncio.run(_main(Path(sys.argv[1])))
