@@ -105,9 +105,9 @@ async def resume(
 ) -> int:
     """Let every replica send to DESTINATION again.
 
-    With --now, each replica sends one request within 5 s, even if its circuit breaker is open or the receiver asked for
-    a longer wait. If it succeeds, the replica sends more. A database that sleeps must wake first: without web.wake_url,
-    that takes until the next visit.
+    With --now, a waiting job is sent within 5 s, even if its retry is not due, a circuit breaker is open, or the
+    receiver asked for a longer wait. Each replica sends at most one, and more if that succeeds. A database that sleeps
+    must wake first: without web.wake_url, that takes until the next visit.
 
     \b
     Example: relay resume --now billing
@@ -129,6 +129,6 @@ async def resume(
 
 def _probes(settings: Settings, *, asleep: bool) -> str:
     if not asleep:
-        return f"; every replica sends it a request within {HEARTBEAT_S:g} s"
+        return f"; a replica sends it a request within {HEARTBEAT_S:g} s"
     when = "after the wake request" if settings.web.wake_url else "at the next visit, or after a wake request"
     return f"; the database sleeps, so a replica sends it a request {when}"

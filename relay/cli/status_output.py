@@ -155,6 +155,7 @@ def _configuration(configured: Configured) -> list[tuple[str, str | None]]:
         ("max per second", ", ".join(f"{rate:g} {whose}" for rate, whose in rates if rate) or "no limit"),
         ("attempts", str(retry.max_attempts)),
         ("retries", delays),
+        ("early tries", _why_no_early_tries(configured.early_off_by)),
         ("permanent statuses", ", ".join(map(str, configured.permanent_statuses)) or None),
         ("on dead", configured.on_dead),
         ("max age", None if configured.max_age_s is None else duration(configured.max_age_s)),
@@ -162,6 +163,13 @@ def _configuration(configured: Configured) -> list[tuple[str, str | None]]:
         ("filter", configured.filter),
         *((f"request for {escaped(each.topic)}", _request_text(each)) for each in configured.requests),
     ]
+
+
+def _why_no_early_tries(keys: Sequence[str]) -> str | None:
+    if "early" in keys:
+        return "off, because retry.early is false"
+    named = ", ".join(f"retry.{key}" for key in keys)
+    return f"off, because the configuration sets {named}; `retry.early: true` turns them on" if keys else None
 
 
 def _request_text(form: RequestForm) -> str:

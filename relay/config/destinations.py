@@ -52,7 +52,7 @@ class Retry(Section):
     """Longest wait that a receiver can request with Retry-After."""
     early: bool | None = None
     """Whether a waiting job is tried before its time when the receiver may work again, and whether a 429 or 503 is free
-    while other jobs are delivered. Without it, both hold unless `base_s`, `factor` or `cap_s` is set."""
+    while the receiver is full. Without it, both hold unless `base_s`, `factor` or `cap_s` is set."""
 
     @property
     def own_delays(self) -> set[str]:

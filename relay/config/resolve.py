@@ -78,6 +78,7 @@ def resolve_destination(name: str, settings: DestinationSettings, problems: list
         **credentials.resolve(name, settings, path, problems),
         proxy=_proxy(settings, (*path, "proxy"), problems),
         retry=_retry(settings.retry),
+        early_off_by=_early_off_by(settings.retry),
         retention=model.Keep(**settings.retention.model_dump()),
         tls=model.Tls(**settings.tls.model_dump(), contents=tuple((key, file_digest(file)) for key, file in files)),
         requests=resolve_requests(settings),
@@ -86,9 +87,14 @@ def resolve_destination(name: str, settings: DestinationSettings, problems: list
 
 
 def _retry(section: Retry) -> model.RetryPolicy:
-    """Return the policy. Whoever has chosen the delays keeps them exactly, unless `early` says otherwise."""
-    early = not section.own_delays if section.early is None else section.early
-    return model.RetryPolicy(**section.model_dump(exclude={"early"}), early=early)
+    return model.RetryPolicy(**section.model_dump(exclude={"early"}), early=not _early_off_by(section))
+
+
+def _early_off_by(section: Retry) -> tuple[str, ...]:
+    """Return the keys that turn early tries off. Whoever has chosen delays keeps them, unless `early` is true."""
+    if section.early is None:
+        return tuple(sorted(section.own_delays))
+    return () if section.early else ("early",)
 
 
 def resolve_requests(settings: DestinationSettings) -> tuple[model.RequestForm, ...]:

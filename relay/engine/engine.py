@@ -175,7 +175,8 @@ class Engine:
             self._early_store,
             dispatcher,
             self.context.memory,
-            plans=self.context.memory.plans[self.source, claim_loop],
+            source=self.source,
+            claim_loop=claim_loop,
             wake=lambda: self.loops.wake(claim_loop),
             on_claimed=self._on_claimed,
         )

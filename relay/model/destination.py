@@ -255,3 +255,5 @@ class Destination:
     filter: Filter | None = None
     requests: tuple[RequestForm, ...] = ()
     tenancy: Tenancy | None = None
+    #: The keys of `retry` that have turned early tries off.
+    early_off_by: tuple[str, ...] = field(default=(), compare=False)

@@ -17,11 +17,11 @@ from relay.model.delivery import NO_OTHERS, Job, Others, Settlement
 from relay.model.destination import RetryPolicy
 
 # While flow control allows no early try, it is asked again within these bounds. That takes no statement.
-_SOONEST_S, _LATEST_S = 0.05, 5.0
+_SOONEST_S, _SOONEST_TIMED_S, _LATEST_S = 0.05, 2.0, 5.0
 # A database stays awake for the early tries that follow within this time.
 _BUSY_S = 2.0
-# Two heartbeats convert the same time of the database slightly differently.
-_SAME_TIME_S = 0.1
+# Two statements convert the same time of the database slightly differently.
+_SAME_TIME_S = 0.5
 _FORGET_EVERY_S = 600.0
 
 
@@ -33,6 +33,8 @@ class Memory:
     plans: defaultdict[tuple[str, str], dict[str, Plan]] = field(default_factory=lambda: defaultdict(dict))
     #: When each destination last delivered a job of any source.
     delivered_s: dict[str, float] = field(default_factory=dict)
+    #: For each source, when an operator last resumed each destination, as far as heartbeats have shown.
+    resumed_s: defaultdict[str, dict[str, float]] = field(default_factory=lambda: defaultdict(dict))
     #: The outcomes of each destination that has a plan.
     recent: defaultdict[str, Recent] = field(default_factory=lambda: defaultdict(Recent))
     #: The destinations that have had a timed try in this run with `--until-idle`.
@@ -46,6 +48,12 @@ class Memory:
             return NO_OTHERS
         any_s = self.delivered_s.get(name, -math.inf)
         return self.recent[name].others(job, time.monotonic(), delivered_s=plan.delivered_s, any_delivered_s=any_s)
+
+    def new_resumes(self, source: str, ages_s: Mapping[str, float], asked_s: float) -> dict[str, float]:
+        """Returns the times of the resumes that no heartbeat has shown, given their ages as of `asked_s`."""
+        known_s = self.resumed_s[source]
+        found = ((name, asked_s - age_s) for name, age_s in ages_s.items())
+        return {name: at_s for name, at_s in found if at_s > known_s.get(name, -math.inf) + _SAME_TIME_S}
 
     def forget_old(self, now_s: float) -> None:
         """Keeps the memory small, although endpoints come and go."""
@@ -68,7 +76,8 @@ class EarlyTries:
         dispatcher: Dispatcher[Any],
         memory: Memory,
         *,
-        plans: dict[str, Plan],
+        source: str,
+        claim_loop: str,
         wake: Callable[[], None],
         on_claimed: Callable[[Sequence[Job], float], None],
     ) -> None:
@@ -77,7 +86,8 @@ class EarlyTries:
         self._store = store
         self._dispatcher = dispatcher
         self._memory = memory
-        self._plans = plans
+        self._source = source
+        self._plans = memory.plans[source, claim_loop]
         self._wake = wake
         self._on_claimed = on_claimed
         # The destinations that have retries, as of the last poll or failure; None in a group without polls.
@@ -87,8 +97,6 @@ class EarlyTries:
         self._next_s = math.inf
         # The destinations that have had a timed try since the source last had other work.
         self._timed: set[str] = set()
-        # When an operator last resumed each destination, as of the last heartbeat.
-        self._resumed_s: Mapping[str, float] = {}
         # When a destination was last served; infinite during that.
         self._served_s = -math.inf
         self._forgotten_s = time.monotonic()
@@ -102,19 +110,17 @@ class EarlyTries:
         for name in appeared:
             if name not in self._plans:
                 self._plans[name] = Plan(now_s, inherited=is_first)
+                self._plans[name].resumed_s = self._memory.resumed_s[self._source].get(name)
             # A database that wakes has the same retries as before, so they show no new failure.
-            if is_first:
-                self._plans[name].resumed_s = self._resumed_s.get(name)
-            else:
+            if not is_first:
                 self._plans[name].on_retries_appeared(now_s)
             self._schedule(name)
 
     def on_resumed(self, ages_s: Mapping[str, float]) -> None:
         """Records how long ago an operator last asked each destination to send now."""
-        now_s, known_s = time.monotonic(), self._resumed_s
-        self._resumed_s = {name: now_s - age_s for name, age_s in ages_s.items()}
-        for name, at_s in self._resumed_s.items():
-            if name in self._plans and at_s > known_s.get(name, -math.inf) + _SAME_TIME_S:
+        for name, at_s in self._memory.new_resumes(self._source, ages_s, time.monotonic()).items():
+            self._memory.resumed_s[self._source][name] = at_s
+            if name in self._plans:
                 self._plans[name].resumed_s = at_s
                 self._schedule(name)
 
@@ -189,6 +195,8 @@ class EarlyTries:
     def is_busy(self) -> bool:
         """Whether early tries are being claimed, or follow each other closely. The database then stays awake."""
         now_s = time.monotonic()
+        if any(due_s == self._plans[name].resumed_s for name, due_s in self._due_s.items()):
+            return True  # `step` has not seen the resume yet
         if now_s - self._served_s > _BUSY_S:
             return False
         return self._served_s > now_s or any(self._plans[name].credit_s <= now_s + _BUSY_S for name in self._due_s)
@@ -227,18 +235,25 @@ class EarlyTries:
         if min(plan.credit_s, self._timed_s(name, plan)) > now_s:
             self._schedule(name)
             return 0
-        passes = plan.passes_breaker or self._timed_s(name, plan) <= now_s
-        if (room := self._free(queue, passes_breaker=passes)) <= 0:
-            self._due_s[name] = now_s + min(max(queue.flow.wait_s(now_s), _SOONEST_S), _LATEST_S)
+        is_timed = self._timed_s(name, plan) <= now_s
+        if (room := self._free(queue, plan, is_timed=is_timed)) <= 0:
+            soonest_s = _SOONEST_TIMED_S if is_timed and queue.flow.state(now_s) != "closed" else _SOONEST_S
+            self._due_s[name] = now_s + min(max(queue.flow.wait_s(now_s), soonest_s), _LATEST_S)
         return max(0, room)
 
-    def _free(self, queue: DestinationQueue, *, passes_breaker: bool) -> int:
-        name = queue.destination.name
-        if self._dispatcher.queues.get(name) is not queue:
-            return 0  # a reload has removed it
-        admitted = passes_breaker and not queue.account.waits and queue.flow.can_admit(time.monotonic())
-        payloads = share(self._dispatcher, name, destinations=1) // LARGEST_PAYLOAD
-        return min(1 if admitted else self._dispatcher.room_for_retries(name), payloads)
+    def _free(self, queue: DestinationQueue, plan: Plan, *, is_timed: bool) -> int:
+        name, flow, now_s = queue.destination.name, queue.flow, time.monotonic()
+        if self._dispatcher.queues.get(name) is not queue or queue.account.waits:
+            return 0
+        # A run's probe stands for its timed try.
+        passes = not (self.until_idle and flow.moved_s > -math.inf) if is_timed else plan.passes_breaker
+        if passes and flow.can_admit(now_s):
+            room = 1
+        elif is_timed and plan.resumed_s is None and flow.state(now_s) != "closed":
+            room = 0  # its failure would not open the breaker again, so it must not be the probe
+        else:
+            room = self._dispatcher.room_for_retries(name)
+        return min(room, share(self._dispatcher, name, destinations=1) // LARGEST_PAYLOAD)
 
     async def _serve(self, queue: DestinationQueue, room: int, now_s: float) -> None:
         name, pause_s = queue.destination.name, _LATEST_S
@@ -288,5 +303,5 @@ class EarlyTries:
             if jobs:
                 queue.flow.admit(time.monotonic())
             self._on_claimed(jobs, sent_s)
-            if self.until_idle or not jobs or self._free(queue, passes_breaker=True) <= 0:
+            if self.until_idle or not jobs or self._free(queue, plan, is_timed=True) <= 0:
                 break

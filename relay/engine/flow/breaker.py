@@ -10,7 +10,8 @@ Any success closes it. A receiver that answers with errors is up, and may take o
 three attempts has ended with an error, the breaker *sifts*: it also allows five *extra* first attempts a second. A job
 that has failed is a retry and waits for a probe, so a bad job gets at most one extra attempt.
 
-An early try may be *admitted* as an extra attempt too, so that it neither waits for a probe nor uses one up.
+An early try may be *admitted* as an extra attempt too, so that it neither waits for a probe nor uses one up. Each
+database has early tries of its own, so the breaker admits at most three a minute.
 """
 
 import math
@@ -30,6 +31,7 @@ _EXTRAS_BURST = 1.25
 _FAILURES_TO_END_SIFTING = 3
 # An admitted job may first have to be checked for a newer version.
 _ADMITTED_S = 2.0
+_ADMITS_EVERY_S = 20.0
 
 
 class Breaker:
@@ -49,7 +51,8 @@ class Breaker:
         # Until when the probe that is in flight keeps the next one from starting.
         self._probe_until_s = -math.inf
         self._failures_since_error = math.inf
-        self._admits_until_s = -math.inf
+        #: From when `admit` may be called. After a pause, that allows two requests at once.
+        self.admits_from_s = self._admits_until_s = -math.inf
         self._extras = TokenBucket(EXTRAS_PER_S, _EXTRAS_BURST)
 
     @property
@@ -65,6 +68,7 @@ class Breaker:
     def admit(self, now_s: float) -> None:
         """Allows one extra request now."""
         self._admits_until_s = now_s + _ADMITTED_S
+        self.admits_from_s = max(self.admits_from_s + _ADMITS_EVERY_S, now_s)
 
     def allows_at_s(self, now_s: float) -> float:
         """When the next request may start while it is not closed; infinite if time alone does not decide that."""
@@ -96,7 +100,7 @@ class Breaker:
         """Records a success."""
         self.is_closed, self.is_down, self.failures, self.probes = True, False, 0, 0
         self.open_s, self._failures_since_error = 0.0, math.inf
-        self.until_s = self._probe_until_s = -math.inf
+        self.until_s = self._probe_until_s = self.admits_from_s = -math.inf
 
     def fail(self, permit: Permit, signal: Signal, now_s: float, rng: float, *, in_flight: int) -> None:
         """Records a failed attempt, beside which `in_flight` others are open. `rng` (0 to 1) feeds the jitter."""

@@ -138,10 +138,11 @@ class FlowControl:
         return max(0, min(free, self._slots_for_retries(now_s)) if retry else free)
 
     def can_admit(self, now_s: float) -> bool:
-        """Whether the breaker is not closed, and nothing else would stop a request. An endpoint's row admits none."""
-        if self._breaker.is_closed or not self._plans_waits or self.held(now_s) or self.is_short(now_s):
+        """Whether a request may pass a breaker that is not closed, and nothing else stops it. Never at an endpoint."""
+        if self._breaker.is_closed or now_s < self._breaker.admits_from_s or not self._plans_waits:
             return False
-        return self.in_flight < self._window.most and all(bucket.whole(now_s) > 0 for bucket in self._buckets)
+        has_room = self.in_flight < self._window.most and not self.is_short(now_s)
+        return has_room and not self.held(now_s) and all(bucket.whole(now_s) > 0 for bucket in self._buckets)
 
     def admit(self, now_s: float) -> None:
         """Lets the next job start although the breaker is not closed, if `can_admit` says so."""

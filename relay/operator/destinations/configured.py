@@ -32,7 +32,7 @@ class Configured:
 
     The URL is shown without its query, and only its host if it is a secret. The limits whose name ends in `_total`
     apply to all replicas together, the others to each. The `filter` is JSON text. The first of
-    `requests` that matches a job's topic applies.
+    `requests` that matches a job's topic applies. `early_off_by` has the keys of `retry` that turn early tries off.
     """
 
     url: str
@@ -48,6 +48,7 @@ class Configured:
     latest_only: Sequence[str]
     filter: str | None
     requests: Sequence[RequestForm]
+    early_off_by: Sequence[str]
 
 
 @dataclass(frozen=True, slots=True)
@@ -74,6 +75,7 @@ def configured(destination: Destination) -> Configured:
         list(destination.latest_only),
         destination.filter.text if destination.filter else None,
         list(map(_shown_form, destination.requests)),
+        list(destination.early_off_by),
     )
 
 

@@ -55,8 +55,8 @@ class _Resume(Input):
     misleading = (*SELECTING, "for")
 
     now: bool = False
-    """Also end the waits of open circuit breakers and of a Retry-After: every replica sends one request within 5 s, and
-    more if it succeeds."""
+    """Also end the waits of open circuit breakers and of a Retry-After: a waiting job is sent within 5 s, even if its
+    retry is not due, and more follow if it succeeds."""
     dry_run: DryRun = False
     why: Why = ""
     by: By = ""
