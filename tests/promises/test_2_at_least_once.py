@@ -12,7 +12,8 @@ from tests.support import oracle
 from tests.support.answers import never
 from tests.support.modes import Mode, modes
 from tests.support.receiver import Arrival, Receiver, accept
-from tests.support.table import Connection, rows
+from tests.support.retries import let_wait
+from tests.support.table import Connection, rows, until
 
 # An endpoint gets no more requests at once before it has answered.
 SLOTS = 4
@@ -62,3 +63,26 @@ async def test_a_retry_has_the_same_key_and_body(mode: Mode, receiver: Receiver)
 
     assert [each.headers["Relay-Attempt"] for each in receiver.arrivals] == ["1", "2", "3"]
     assert len({(each.key, each.body, each.sequence) for each in receiver.arrivals}) == 1
+
+
+# Endpoints get no timed tries, and no sleeping database is woken for one.
+@modes("single", without=["endpoint", "sleeping", "run"])
+async def test_an_early_try_that_a_crash_has_cut_off_is_repeated_with_the_same_key(
+    mode: Mode, connection: Connection, receiver: Receiver
+) -> None:
+    await mode.configure("shop")
+    receiver.answer = never
+    await let_wait(connection, await mode.insert("shop"))
+    killed = await mode.start("killed")
+    await receiver.wait_arrived(1)
+
+    await killed.kill()
+    await connection.execute("UPDATE outbox.job SET locked_until = now()")
+    receiver.answer = accept
+    await mode.start("other")
+    await until(connection, "SELECT count(*) = 1 FROM outbox.attempt WHERE error_class = 'lease_expired'")
+    await connection.execute("UPDATE outbox.job SET run_at = now()")
+    await mode.delivered()
+
+    first, second = ((each.key, each.body, each.headers["Relay-Attempt"]) for each in receiver.arrivals)
+    assert first == second

@@ -18,6 +18,7 @@ from tests.support.engine.lane import deliver
 from tests.support.engine.store import Store
 from tests.support.modes import Mode, modes
 from tests.support.receiver import Arrival, Receiver
+from tests.support.retries import let_recover
 from tests.support.table import Connection, value
 
 JOBS, ENTITIES = 480, 24
@@ -85,3 +86,22 @@ async def test_enqueue_ordered_gives_ids_in_the_order_of_commits(store: Store, j
         await slow.commit()
         assert first < await second
     assert await deliver(store) == [first, await second]
+
+
+@modes("single", "endpoint")
+async def test_an_early_try_passes_no_earlier_job_of_its_entity(
+    mode: Mode, connection: Connection, receiver: Receiver
+) -> None:
+    await mode.configure("shop")
+    waiting = await mode.insert("shop", 10, entities=10)
+    # The second job has failed before the first was committed, which is not due yet.
+    [scheduled, behind] = await mode.insert("shop", 2, entity_key="late")
+    await connection.execute("UPDATE outbox.job SET run_at = now() + interval '1 day' WHERE id = %s", [scheduled])
+    await let_recover(connection, [*waiting, behind])
+    committed = waiting + await mode.insert("shop", 20, entities=10)
+
+    await mode.start()
+    await receiver.wait_for(len(committed))
+
+    assert oracle.faults(oracle.seen(receiver.arrivals), committed) == []
+    assert await value(connection, "SELECT claims FROM outbox.job WHERE id = %s", behind) == 3

@@ -116,7 +116,8 @@ async def test_an_entity_that_waits_for_a_retry_blocks_no_other(
     await mode.go_on()
     await until(connection, DONE, len(others))
 
-    assert [each.sequence for each in receiver.arrivals] == [refused, *others]
+    # On a slow machine, the refused job may have had an early try by now.
+    assert [*dict.fromkeys(each.sequence for each in receiver.arrivals)] == [refused, *others]
 
 
 # An endpoint gets only four requests at once before it has answered.

@@ -4,6 +4,7 @@ import base64
 import hashlib
 import hmac
 
+import pytest
 from standardwebhooks import Webhook
 
 from relay import __version__
@@ -11,6 +12,7 @@ from tests.support.installation import SECRET, Installation
 from tests.support.modes import Mode, modes
 from tests.support.payloads import BYTES, JSON
 from tests.support.receiver import Arrival, Receiver
+from tests.support.retries import let_recover
 from tests.support.table import Connection, rows, until
 
 
@@ -62,8 +64,9 @@ def is_signed(arrival: Arrival) -> bool:
 
 
 @modes("single", "endpoint")
+@pytest.mark.parametrize("attempt", ["first", "early"])
 async def test_every_payload_and_body_arrives_unchanged_and_signed(
-    mode: Mode, connection: Connection, receiver: Receiver
+    mode: Mode, connection: Connection, receiver: Receiver, attempt: str
 ) -> None:
     await mode.configure("shop")
     inserted = {}
@@ -73,6 +76,8 @@ async def test_every_payload_and_body_arrives_unchanged_and_signed(
     for name, body in BYTES.items():
         [job] = await mode.insert("shop", body=body, content_type="image/x-raw")
         inserted[job] = name, ("image/x-raw", body)
+    if attempt == "early":
+        await let_recover(connection, [*inserted])
 
     await mode.start()
     await mode.delivered()
@@ -82,4 +87,4 @@ async def test_every_payload_and_body_arrives_unchanged_and_signed(
         name, expected = inserted[arrival.sequence]
         assert (arrival.headers["Content-Type"], arrival.body) == expected, name
         assert is_signed(arrival), name
-    assert await rows(connection, "SELECT DISTINCT attempts FROM outbox.job") == [(1,)]
+    assert await rows(connection, "SELECT DISTINCT attempts FROM outbox.job") == [(4 if attempt == "early" else 1,)]

@@ -7,16 +7,15 @@ docs/reference/early-tries.md. tests/system/runtime/test_early_tries.py has thos
 import asyncio
 from collections import Counter
 
+import pytest
 from aiohttp import web
 
 from tests.support import oracle
+from tests.support.installation import Installation
 from tests.support.modes import Mode, modes
 from tests.support.receiver import Arrival, Receiver, accept, status
 from tests.support.retries import insert_waiting
 from tests.support.table import Connection, until
-
-#: Delays that are set in the configuration would turn early tries off.
-DEFAULT_DELAYS = {"retry": {}, "groups": {"defaults": {"retry": {}}}}
 
 
 # Endpoints get no timed tries, and no sleeping database is woken for one.
@@ -24,7 +23,7 @@ DEFAULT_DELAYS = {"retry": {}, "groups": {"defaults": {"retry": {}}}}
 async def test_a_timed_try_ends_an_outage_in_which_every_entity_waits_for_an_hour(
     mode: Mode, connection: Connection, receiver: Receiver
 ) -> None:
-    await mode.configure("shop", **DEFAULT_DELAYS)
+    await mode.configure("shop")
     committed = []
     for lane in (f"order-{number}" for number in range(30)):
         committed += await insert_waiting(connection, status=401, lane=lane)
@@ -44,7 +43,7 @@ async def test_one_retry_that_succeeds_brings_the_others_past_bad_jobs(
     async def refuse_bad(arrival: Arrival) -> web.StreamResponse:
         return web.Response(status=500 if arrival.sequence in bad else 204)
 
-    await mode.configure("shop", **DEFAULT_DELAYS)
+    await mode.configure("shop")
     tenant = "shop" if mode.name == "endpoint" else None
     waiting = await insert_waiting(connection, jobs=63, topic="order.paid", tenant=tenant)
     bad, good = waiting[:3], waiting[3:]
@@ -73,3 +72,17 @@ async def test_an_open_breaker_closes_and_the_jobs_of_every_database_arrive(mode
     accepted = Counter(each.sequence for each in receiver.arrivals if each.status == 204)
     assert accepted == dict.fromkeys(committed, len(mode.connections))
     assert oracle.faults(oracle.seen(receiver.arrivals)) == []
+
+
+@pytest.mark.parametrize("answer", [500, 504])
+async def test_a_single_job_is_tried_past_the_bad_jobs_that_have_met_the_same_outage(
+    installation: Installation, connection: Connection, receiver: Receiver, answer: int
+) -> None:
+    installation.configure({"shop": {"url": receiver.url()}})
+    healthy = await insert_waiting(connection, status=answer)
+    await insert_waiting(connection, jobs=50, status=answer)
+    await connection.execute("UPDATE outbox.attempt SET status = 422 WHERE attempt < 3 AND job_id <> %s", healthy)
+
+    await installation.succeed("run", "--until-idle")
+
+    assert [each.sequence for each in receiver.arrivals[:1]] == healthy

@@ -25,7 +25,8 @@ from tests.support.waiting import eventually
 
 Result = TypeVar("Result")
 
-_START_S = 3_600
+#: This ends a start that hangs, on the fast clock.
+START_S = 3_600
 
 
 async def on_fast_clock(
@@ -48,7 +49,7 @@ async def on_fast_clock(
         finally:
             if process.poll() is None:
                 os.killpg(process.pid, signal.SIGKILL)  # faketime passes no signal on to its child
-        return pickle.loads(file.read_bytes())
+        return _load(file)
 
 
 async def start(installation: Installation, replicas: int) -> None:
@@ -60,7 +61,7 @@ async def start(installation: Installation, replicas: int) -> None:
         return bool(installation.latest[name].logged("replica_started"))
 
     for number in range(replicas):
-        await eventually(lambda name=f"r{number}": has_started(name), "a start", within_s=_START_S, every_s=5)
+        await eventually(lambda name=f"r{number}": has_started(name), "a start", within_s=START_S, every_s=5)
 
 
 class _SharingClock(Sandbox):
@@ -73,12 +74,19 @@ class _SharingClock(Sandbox):
         return super().start(argv, env={**(env or os.environ), **clock}, **options)
 
 
-async def _main(file: Path) -> None:
-    binaries, home, scenario, arguments = pickle.loads(file.read_bytes())
-    # The processes agree on the clock's start through these two files, and PostgreSQL may run as another user.
+def _load(file: Path) -> Any:
+    return pickle.loads(file.read_bytes())  # noqa: S301 - only this module writes the file
+
+
+def _share_with_owner_of(home: Path) -> None:
+    """The processes agree on the clock's start through two files, and PostgreSQL may run as another user."""
     semaphore, memory = (name.removeprefix("/") for name in os.environ["FAKETIME_SHARED"].split())
     for name in (f"sem.{semaphore}", memory):
         os.chown(Path("/dev/shm", name), home.stat().st_uid, -1)
+
+
+async def _run(binaries: Path, home: Path, scenario: Callable[..., Awaitable[Result]], arguments: tuple) -> Result:
+    _share_with_owner_of(home)
     with _SharingClock() as sandbox:
         postgres = Postgres(sandbox, binaries=binaries, options=OPTIONS, tcp=True)
         postgres.home = home
@@ -91,8 +99,9 @@ async def _main(file: Path) -> None:
             error.add_note(installation.last_words())
             raise
         await installation.close()
-    file.write_bytes(pickle.dumps(result))
+    return result
 
 
 if __name__ == "__main__":
-    asyncio.run(_main(Path(sys.argv[1])))
+    exchange = Path(sys.argv[1])
+    exchange.write_bytes(pickle.dumps(asyncio.run(_run(*_load(exchange)))))

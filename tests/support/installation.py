@@ -29,6 +29,8 @@ PATIENT: Groups = {
     "retention": {"sweep_s": 0.5},
     "defaults": {"deadline_s": 60, "retry": {"base_s": 0.05, "factor": 2, "cap_s": 1}},
 }
+#: A part of `retry`, for a test that needs a failed job to wait for its planned time, however slow the machine is.
+UNTIL_DUE = {"early": False}
 
 Event = dict[str, Any]
 
@@ -140,6 +142,8 @@ class Installation:
         self.heartbeat_s = HEARTBEAT_S
         #: The settings that differ from the relay's defaults. A scenario or a benchmark empties this.
         self.usual: Groups = PATIENT
+        #: Whether early tries stay on although the test has delays of its own, unless it sets `retry.early`.
+        self.keeps_early_tries = python == sys.executable
         #: Settings that `configure` adds to each configuration.
         self.groups: Groups = {}
         self.replicas: list[Replica] = []
@@ -174,6 +178,9 @@ class Installation:
         content = merged({"database": database, **self.usual}, groups)
         if content.get("replica", {}).get("drain_s", 0) is None:
             del content["replica"]["drain_s"]
+        for group in (content.get("defaults", {}), content.get("endpoints", {})):
+            if self.keeps_early_tries and "base_s" in group.get("retry", {}):
+                group["retry"] = {"early": True, **group["retry"]}
         content["destinations"] = {
             name: {"secrets": [{"env": "SECRET"}], **settings} for name, settings in destinations.items()
         }

@@ -140,3 +140,8 @@ def for_twins(seed: int, every_s: float) -> dict[str, Trouble]:
     for name, tells_wait in (("quota", False), ("quota-after", True)):
         found[name] = Trouble(healthy, Reply(401), ((60, 660),), quota=180 / every_s, tells_wait=tells_wait)
     return found
+
+
+def is_clearly_later(wait_s: float, twin_s: float, *, slack_s: float) -> bool:
+    """Whether a mean wait exceeds its twin's by more than the jitter of retries and probes, which is a quarter."""
+    return wait_s > 1.25 * twin_s + slack_s

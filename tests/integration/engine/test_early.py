@@ -7,12 +7,10 @@ import pytest
 
 from relay.database.statements import SQL
 from relay.engine.deliver.outcome import decide
-from relay.engine.deliver.signal import ended
-from relay.engine.early.outcome import of_failure
-from relay.engine.early.plan import Position
+from relay.engine.early.plan import Candidate, Position
 from relay.engine.early.store import EarlyStore, page_parameters
 from relay.engine.owner import LeaseOwner
-from relay.model.delivery import Answer, Settlement
+from relay.model.delivery import NO_OTHERS, Answer, EarlyTry, Others, Settlement
 from relay.model.destination import Destination, RetryPolicy
 from tests.support.engine.plan import buffers
 from tests.support.retries import insert_waiting
@@ -27,8 +25,12 @@ async def early(open_database):
     return EarlyStore(LeaseOwner(await open_database(), "first", 60.0), random.Random(1))
 
 
+async def histories(early, destination=SHOP):
+    return (await early.page(destination, Position())).jobs
+
+
 async def candidates(early, destination=SHOP):
-    return (await early.page(destination, Position())).candidates
+    return [Candidate(0.0, 0.0, each.id, each.claims, EarlyTry()) for each in await histories(early, destination)]
 
 
 async def claim(early, destination=SHOP):
@@ -36,11 +38,10 @@ async def claim(early, destination=SHOP):
     return jobs
 
 
-async def fail(store, job, status, destination=SHOP, **headers):
+async def fail(store, job, status, destination=SHOP, others=NO_OTHERS, **headers):
     answer = Answer(status, {name.replace("_", "-"): text for name, text in headers.items()}, b"")
-    settlement = decide(job, answer, destination, duration_s=0.1, rng=0.0, now_epoch_s=0.0)
-    attempt = ended(settlement, answer, destination.permanent_statuses, 0.0)
-    await store.settle([of_failure(attempt, destination, delivers=False, rng=0.0).settlement])
+    ended = decide(job, answer, destination, duration_s=0.1, rng=0.0, now_epoch_s=0.0, others=others)
+    await store.settle([ended.settlement])
 
 
 async def tries_until_none(early, store, statuses, destination=SHOP):
@@ -94,9 +95,49 @@ async def test_a_retry_after_beyond_the_planned_time_prevails(early, store, conn
     assert await value(connection, "SELECT run_at > now() + interval '119 min' FROM outbox.job")
 
 
-async def test_only_the_tries_that_may_have_had_an_effect_count_for_the_cap(early, store, connection):
+@pytest.mark.parametrize(("status", "tries", "is_costly"), [(500, 11, False), (500, 12, True), (503, 12, False)])
+async def test_only_tries_that_may_reach_the_application_make_a_job_costly(
+    early, store, connection, status, tries, is_costly
+):
     await insert_waiting(connection)
-    assert await tries_until_none(early, store, [503, 401, 404, 429, 403, 500] * 13) == 6 * 12
+    await tries_until_none(early, store, [status] * tries)
+    assert [each.is_costly for each in await histories(early)] == [is_costly]
+
+
+@pytest.mark.parametrize(
+    ("status", "others", "is_bad"),
+    [
+        (503, Others(delivered_ago_s=60), True),
+        (503, Others(delivered_ago_s=600), False),
+        (503, Others(), False),
+        (500, Others(delivered_ago_s=60), False),
+        (503, Others(delivered_ago_s=60, recover=True), False),
+    ],
+    ids=["a delivery between", "a delivery before", "no delivery", "another failure", "a full receiver"],
+)
+async def test_a_job_is_bad_if_it_fails_alike_before_and_after_a_delivery(
+    early, store, connection, status, others, is_bad
+):
+    await insert_waiting(connection, status=503)
+    await fail(store, *await claim(early), status, others=others)
+    assert [(each.is_bad, each.is_suspect) for each in await histories(early)] == [(is_bad, is_bad)]
+
+
+async def test_a_bad_job_that_meets_an_outage_stays_a_suspect(early, store, connection):
+    await insert_waiting(connection)
+    await fail(store, *await claim(early), 500, others=Others(delivered_ago_s=60))
+    await fail(store, *await claim(early), 503, others=Others(delivered_ago_s=60))
+    assert [(each.is_bad, each.is_suspect) for each in await histories(early)] == [(False, True)]
+
+
+async def test_the_failures_before_a_redrive_do_not_count(early, connection):
+    await insert_waiting(connection)
+    await connection.execute("UPDATE outbox.attempt SET failed_at = now() - interval '1 day' WHERE claim < 3")
+    await connection.execute("UPDATE outbox.attempt SET other_delivered_at = failed_at")
+    [before] = await histories(early)
+    await connection.execute("UPDATE outbox.attempt SET attempt = 1 WHERE claim = 3")
+    [after] = await histories(early)
+    assert (before.is_bad, round(before.rest_s / 3_600), after.is_bad, after.rest_s) == (True, 6, False, 55)
 
 
 async def test_every_uncharged_claim_counts_once_retention_has_deleted_the_history(early, connection):
@@ -104,12 +145,12 @@ async def test_every_uncharged_claim_counts_once_retention_has_deleted_the_histo
     await connection.execute("UPDATE outbox.job SET claims = attempts + 10 + id")
     await connection.execute("DELETE FROM outbox.attempt")
 
-    assert [each.uncharged for each in await candidates(early)] == [11]
+    assert [each.uncharged for each in await histories(early)] == [11]
 
 
-async def test_the_tries_end_when_the_history_is_full(early, store, connection):
+async def test_a_full_history_prevents_no_try(early, store, connection):
     await insert_waiting(connection, attempts=1)
-    assert await tries_until_none(early, store, [500] * 50, replace(SHOP, retry=RetryPolicy(max_attempts=99))) == 49
+    assert await tries_until_none(early, store, [500] * 55) == 55
 
 
 async def test_a_full_history_forgets_early_tries_before_charged_attempts(early, store, connection):
@@ -160,9 +201,9 @@ async def test_a_job_rests_after_its_last_failure(early, connection):
     await connection.execute("UPDATE outbox.attempt SET failed_at = now() WHERE job_id > 1")
     await connection.execute("UPDATE outbox.attempt SET error_class = 'read', status = NULL WHERE job_id = 3")
 
-    old, failed, broken = (each.ready_s for each in await candidates(early, replace(SHOP, deadline_s=300)))
+    old, failed, broken = (each.ready_s(0.0) for each in await histories(early, replace(SHOP, deadline_s=300)))
 
-    assert 0 < failed - old <= 10 < broken - old <= 300
+    assert (failed - old, broken - failed) == (pytest.approx(300, abs=60), pytest.approx(290))
 
 
 async def test_only_the_holder_of_a_lane_starts(early, connection):
@@ -201,23 +242,18 @@ async def test_pages_return_each_job_of_each_priority_once(early, connection):
 
 async def test_the_last_failure_says_whether_time_alone_may_cause_a_try(early, store, connection):
     await insert_waiting(connection, jobs=3, status=503)
-    for job, status in zip(sorted(await claim(early), key=lambda job: job.id), (401, 502, 500), strict=True):
+    for job, status in zip(sorted(await claim(early), key=lambda job: job.id), (500, 429, 422), strict=True):
         await fail(store, job, status)
 
-    assert [each.after_outage for each in await candidates(early)] == [True, True, False]
+    assert [each.may_be_outage for each in await histories(early)] == [True, True, False]
 
 
 @pytest.mark.parametrize(
-    ("error_class", "status", "is_charged", "after_outage"),
-    [
-        ("lease_expired", None, False, True),
-        ("deadline", None, False, True),
-        ("deadline", None, True, False),
-        ("status", 500, False, False),
-    ],
+    ("error_class", "status", "is_charged", "goes_on"),
+    [("lease_expired", None, False, True), ("deadline", None, True, True), ("status", 429, True, False)],
 )
-async def test_an_early_try_without_an_answer_does_not_end_the_timed_tries(
-    early, connection, error_class, status, is_charged, after_outage
+async def test_an_attempt_without_an_answer_does_not_end_the_timed_tries(
+    early, connection, error_class, status, is_charged, goes_on
 ):
     [id_] = await insert_waiting(connection, status=503)
     await connection.execute("UPDATE outbox.job SET claims = 4, attempts = %s", (3 + is_charged,))
@@ -226,7 +262,7 @@ async def test_an_early_try_without_an_answer_does_not_end_the_timed_tries(
         " VALUES (%s, 4, 4, 'other', %s, 'it failed', %s, 0.1)",
         (id_, error_class, status),
     )
-    assert [each.after_outage for each in await candidates(early)] == [after_outage]
+    assert [each.may_be_outage for each in await histories(early)] == [goes_on]
 
 
 async def test_a_page_costs_no_more_among_many_waiting_jobs(connection):

@@ -51,7 +51,7 @@ def _judge(text: bytes, cuts: int) -> int | None:
         return None
     if isinstance(result, Answer):
         _bounded(result, text)
-    settlement = decide(_JOB, result, _DESTINATION, duration_s=0.0, rng=0.5, now_epoch_s=1.8e9)
+    settlement = decide(_JOB, result, _DESTINATION, duration_s=0.0, rng=0.5, now_epoch_s=1.8e9).settlement
     assert 0 <= settlement.delay_s <= 2 * 86_400
     if settlement.failure is not None:
         assert settlement.failure.detail.isprintable()

@@ -7,8 +7,9 @@ from dataclasses import dataclass, field
 from psycopg import errors
 
 from relay.database.connection.faults import CONFLICTS
+from relay.engine.early.plan import Candidate, Position
 from relay.model.claim import Range
-from relay.model.delivery import Job, Settlement
+from relay.model.delivery import EarlyTry, Job, Settlement
 from relay.model.destination import Destination
 from tests.stress.histories.rules import Rules
 from tests.support.engine.jobs import settled_ids
@@ -48,14 +49,16 @@ class Replica:
         self._record = record
         self._rng = rng
 
-    async def claim(self, free: int, width: int, *, certain: bool = False) -> bool:
+    async def claim(self, free: int, width: int, *, certain: bool = False, early: bool = False) -> bool:
         """Claims jobs. Returns whether there were any. The reply may be lost unless `certain`."""
         ranges = [
             Range(self._policy.name, priority, free, width, retries=retries)
             for priority in (0, 1, 2, 3)
             for retries in (False, True)
         ]
-        if not certain and self._rng.random() < 0.3:
+        if early:
+            jobs = await self._claim_early(free)
+        elif not certain and self._rng.random() < 0.3:
             jobs, _ = await self._claims.claim_few(self._policy.name, width=width)
         else:
             jobs = (await self._claims.claim(ranges, payload_bytes=1 << 30)).jobs
@@ -69,6 +72,15 @@ class Replica:
         self._record.moves.append(f"{self.number} has claimed {[job.id for job in jobs]}")
         return bool(jobs)
 
+    async def _claim_early(self, free: int) -> list[Job]:
+        """Names every retry, also those that are not the holders of their lanes."""
+        page = await self._claims.early.page(self._policy, Position(with_due=True))
+        candidates = [Candidate(0.0, 0.0, each.id, each.claims, EarlyTry()) for each in page.jobs]
+        self._rng.shuffle(candidates)
+        jobs, _ = await self._claims.early.claim(self._policy, candidates, jobs=free)
+        self._record.tally["early tries"] += len(jobs)
+        return jobs
+
     def outcomes(self) -> list[Settlement]:
         """Takes some of its running jobs and returns a random outcome for each."""
         batch = self._rng.sample(self.held, self._rng.randint(1, len(self.held)))
@@ -78,7 +90,7 @@ class Replica:
     def _outcome(self, job: Job) -> Settlement:
         chance, chain = self._rng.random(), self._rng.random() < 0.5
         if chance < 0.14:
-            return Settlement(job, "pending")
+            return Settlement(job, "pending", charged=not job.early)
         if chance < 0.22:
             return Settlement(job, "pending", charged=False)
         if chance < 0.36:

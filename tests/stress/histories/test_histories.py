@@ -100,6 +100,7 @@ async def test_no_interleaving_loses_strands_or_reorders_a_job(
     assert histories.errors == {}, histories.first_moves(histories.errors)
     assert [point.name for point in STOP_POINTS if not histories.stops[point.name]] == [], "gates that do not work"
     assert [reason for reason in DISCARD_REASONS if not histories.tally[reason]] == [], "rules that never applied"
+    assert histories.tally["early tries"]
 
 
 async def test_a_settle_whose_statements_share_a_snapshot_is_caught(

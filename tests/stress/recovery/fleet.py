@@ -10,7 +10,7 @@ from aiohttp import web
 
 from tests.support import fast_clock
 from tests.support.databases import connected
-from tests.support.endpoints.installation import enable
+from tests.support.endpoints.installation import KEY, SECTION
 from tests.support.installation import SECRET, Installation
 from tests.support.receiver import Arrival, Receiver
 from tests.support.troubles import HANGS, RESETS, Trouble, Troubled
@@ -66,7 +66,11 @@ class Fleet:
                 }
             )
             return
-        await enable(installation, {"retry": retry, "deadline_s": 15})
+        needed = {key: SECTION[key] for key in ("keys", "topics", "egress", "insecure_http")}
+        installation.environment["ENDPOINT_KEY"] = KEY
+        installation.configure({}, endpoints={**needed, "retry": retry})
+        synced = await installation.command("sync", within_s=fast_clock.START_S)
+        assert synced.code == 0, synced.error
         async with connected(installation.dsn) as connection:
             for name in receivers:
                 add = "SELECT outbox.add_endpoint(%s, %s, secret => %s)"

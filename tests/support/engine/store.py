@@ -1,7 +1,10 @@
 """All statements of the lane protocol on one object, with which a test acts as a replica."""
 
+import random
+
 from relay.database.connection.pool import Database
 from relay.engine.claim.store import ClaimStore
+from relay.engine.early.store import EarlyStore
 from relay.engine.leases.store import LeaseStore
 from relay.engine.owner import LeaseOwner
 from relay.engine.settle.store import SettleStore
@@ -15,3 +18,4 @@ class Store(ClaimStore, SettleStore, LeaseStore):
         ClaimStore.__init__(self, owner)
         SettleStore.__init__(self, owner, keep_done=keep_done)
         LeaseStore.__init__(self, owner)
+        self.early = EarlyStore(owner, random.Random(1))

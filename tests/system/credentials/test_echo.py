@@ -31,7 +31,7 @@ def configured(loaded: Load, keys: str, secret: str) -> Destination:
 
 def stored(result: Result, destination: Destination) -> Failure:
     """What `outbox.attempt` gets."""
-    failure = decide(JOB, result, destination, duration_s=0, rng=0, now_epoch_s=0).failure
+    failure = decide(JOB, result, destination, duration_s=0, rng=0, now_epoch_s=0).settlement.failure
     assert failure is not None
     return failure
 

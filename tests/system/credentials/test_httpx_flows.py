@@ -14,12 +14,12 @@ import pytest
 from aiohttp import web
 
 from relay.engine.deliver.outcome import decide
-from relay.engine.early.failures import is_harmless
 from relay.errors import ExpiredError
 from relay.model.delivery import Answer, ErrorClass, Fault
 from relay.model.destination import Httpx, RequestForm
 from relay.operator.direct_delivery import unstored_job
 from relay.rules.outcomes.auth_flow import concluded
+from relay.rules.outcomes.meaning import meaning
 from relay.rules.requests.headers import headers
 from relay.rules.requests.method_and_path import filled
 from tests.support.clock import skip_time
@@ -47,7 +47,7 @@ def send(sender, receiver, monkeypatch):
 
 
 def settled(result, receiver):
-    return decide(JOB, result, receiver.destination(), duration_s=0, rng=0, now_epoch_s=0)
+    return decide(JOB, result, receiver.destination(), duration_s=0, rng=0, now_epoch_s=0).settlement
 
 
 def in_turn(*statuses):
@@ -210,7 +210,7 @@ def test_no_attempt_counts_as_harmless_once_one_of_its_requests_may_have_had_an_
         settlement = settled(concluded([first, last], failure), receiver)
         if first.status in {200, 302, 500} and settlement.failure is not None:
             assert settlement.charged
-            assert not is_harmless(settlement.failure), (first, last, failure)
+            assert not meaning(settlement.failure.way).is_cheap, (first, last, failure)
 
 
 async def test_a_login_without_a_connection_is_not_charged(send, receiver):

@@ -105,7 +105,7 @@ def test_a_response_that_quotes_a_secret_url_is_redacted() -> None:
     url = "https://hooks.example/services/T00000000/XXXXXXXXXXXXXXXXXXXXXXXX?sig=YYYYYYYYYYYYYYYY&v=1"
     shop = Destination("shop", url, withheld=tuple(url_parts(url)))
     body = b"<pre>Cannot POST /services/T00000000/XXXXXXXXXXXXXXXXXXXXXXXX</pre>, sig YYYYYYYYYYYYYYYY"
-    failure = decide(JOB, Answer(404, {}, body), shop, duration_s=0, rng=0, now_epoch_s=0).failure
+    failure = decide(JOB, Answer(404, {}, body), shop, duration_s=0, rng=0, now_epoch_s=0).settlement.failure
     assert failure is not None
     assert failure.response == b"<pre>Cannot POST [withheld]</pre>, sig [withheld]"
 

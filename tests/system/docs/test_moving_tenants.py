@@ -16,7 +16,7 @@ from aiohttp import web
 from tests.support.configuration import named
 from tests.support.endpoints.installation import enable
 from tests.support.endpoints.tenants import add, ends, insert, numbers, set_state
-from tests.support.installation import Installation
+from tests.support.installation import UNTIL_DUE, Installation
 from tests.support.pages import snippet
 from tests.support.receiver import Arrival, status
 from tests.support.table import Connection, rows, until, value
@@ -73,7 +73,7 @@ class Shards:
 @pytest.fixture
 async def shards(sandbox, postgres, dsns, receiver, tmp_path) -> AsyncIterator[Shards]:
     relay = Installation(sandbox, tmp_path, "")
-    quick, slow = {"max_attempts": 1000, "base_s": 0.05, "cap_s": 0.2}, {"base_s": 3600, "cap_s": 3600}
+    quick, slow = {"max_attempts": 1000, "base_s": 0.05, "cap_s": 0.2}, {"base_s": 3600, "cap_s": 3600, **UNTIL_DUE}
     await enable(
         relay,
         {"reveal": ["sequence"]},

@@ -5,12 +5,13 @@ from aiohttp import web
 
 from tests.support.endpoints.installation import enable
 from tests.support.endpoints.tenants import add, ends, insert, numbers
+from tests.support.installation import UNTIL_DUE
 from tests.support.receiver import status
 from tests.support.table import until, value
 
 GOOD = 1_000
 #: After its first probes, an endpoint that has failed for long gets the next in an hour.
-PATIENT = {"retry": {"base_s": 3_600, "cap_s": 3_600}, "probe_cap_s": 3_600}
+PATIENT = {"retry": {"base_s": 3_600, "cap_s": 3_600, **UNTIL_DUE}, "probe_cap_s": 3_600}
 SEALED = "SELECT bool_and(unsealed IS NULL AND NOT changed) FROM outbox.endpoint"
 FAILING = """UPDATE outbox.endpoint
                 SET probing = true, failures = 10, failing_since = now(), failed_for_s = %s, version = version + 1,

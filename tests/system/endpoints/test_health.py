@@ -7,6 +7,7 @@ import pytest
 from relay.model.codes import DisabledCode, disabled_code
 from tests.support.endpoints.installation import enable
 from tests.support.endpoints.tenants import add, ends, insert, numbers, set_state
+from tests.support.installation import UNTIL_DUE
 from tests.support.receiver import accept, status
 from tests.support.table import counts, rows, until, value
 from tests.system.endpoints.events import EVENTS, SUBSCRIBE
@@ -84,7 +85,7 @@ async def test_410_disables_the_endpoint_and_enabling_sends_the_kept_jobs_in_ord
 
 
 async def test_the_job_that_got_the_410_keeps_no_long_backoff(installation, connection, receiver):
-    await enable(installation, {"retry": {"base_s": 3600}})
+    await enable(installation, {"retry": {"base_s": 3600, **UNTIL_DUE}})
     await add(connection, "acme", receiver.url())
     await insert(connection, "acme", 0, "order-1")
     receiver.answer = status(410)

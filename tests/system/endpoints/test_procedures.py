@@ -3,6 +3,7 @@
 from relay.config.endpoints.section import EndpointsSection
 from tests.support.endpoints.installation import SECTION, enable
 from tests.support.endpoints.tenants import add, ends, insert, numbers
+from tests.support.installation import UNTIL_DUE
 from tests.support.pages import inline_code, snippet, table
 from tests.support.receiver import status
 from tests.support.table import rows, until
@@ -57,7 +58,7 @@ async def test_a_job_of_a_removed_topic_is_sent_once_the_topic_is_back(installat
 
 
 async def test_turning_endpoints_off_leaves_no_job(installation, connection, receiver):
-    await enable(installation, {"retry": {"base_s": 3600}})
+    await enable(installation, {"retry": {"base_s": 3600, **UNTIL_DUE}})
     name = await add(connection, "acme", receiver.url())
     receiver.answer = status(400)
     await insert(connection, "acme", 0)

@@ -6,10 +6,11 @@ import pytest
 
 from tests.support.endpoints.installation import enable
 from tests.support.endpoints.tenants import add, ends, insert, numbers
+from tests.support.installation import UNTIL_DUE
 from tests.support.receiver import accept, status
 from tests.support.table import until, value
 
-SLOW = {"retry": {"base_s": 3_600, "cap_s": 3_600}, "probe_cap_s": 3_600}
+SLOW = {"retry": {"base_s": 3_600, "cap_s": 3_600, **UNTIL_DUE}, "probe_cap_s": 3_600}
 WAITS = "SELECT status = 'pending' AND run_at > now() + interval '50 min' FROM outbox.job WHERE id = %s"
 CHANGE_URL = "SELECT outbox.change_endpoint('acme', %s, url => %s)"
 GO_AWAY = status(429, Retry_After="99999999")

@@ -11,6 +11,7 @@ from pathlib import Path
 
 from tests.support.configuration import SINGLE, merged, serving
 from tests.support.databases import connected, run
+from tests.support.installation import UNTIL_DUE
 from tests.support.ports import free_port
 from tests.support.table import until
 from tests.support.waiting import eventually
@@ -20,7 +21,7 @@ from tests.support.web.server import client, origin_of
 MODES = ("single", "several", "sleeping")
 TOKEN = "the-token-of-the-operator"
 #: A failed job stays failed until the test acts.
-HOURS = {"base_s": 7_200, "cap_s": 7_200}
+HOURS = {"base_s": 7_200, "cap_s": 7_200, **UNTIL_DUE}
 _CONFIRMED = ("job retry", "job cancel", "dead redrive", "dead discard", "timer cancel")
 _SHOWN = re.compile(r'data-finding="(\w+)"')
 

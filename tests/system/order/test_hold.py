@@ -2,7 +2,7 @@
 
 from aiohttp import web
 
-from tests.support.installation import Installation
+from tests.support.installation import UNTIL_DUE, Installation
 from tests.support.receiver import Arrival, Receiver
 from tests.support.table import Connection, rows, until
 
@@ -28,7 +28,11 @@ async def test_pauses_open_breakers_and_retry_after_hold_jobs_back(
     # Failed jobs are not retried within this test.
     installation.configure(
         {
-            name: {"url": receiver.url(f"/{name}"), "max_in_flight": slots, "retry": {"base_s": 600, "cap_s": 600}}
+            name: {
+                "url": receiver.url(f"/{name}"),
+                "max_in_flight": slots,
+                "retry": {"base_s": 600, "cap_s": 600, **UNTIL_DUE},
+            }
             for name, slots in {"paused": 10, "broken": 10, "busy": 1, "fine": 10}.items()
         }
     )

@@ -1,11 +1,13 @@
 """Where early tries end: in a run, at a Retry-After, an expiry or a stop. tests/promises shows that they recover."""
 
 import json
+import re
 import signal
 
 import pytest
 
 from tests.support.answers import never
+from tests.support.modes import modes
 from tests.support.receiver import accept, status
 from tests.support.retries import insert_waiting
 from tests.support.table import counts, rows, until, value
@@ -102,17 +104,69 @@ async def test_an_early_try_that_is_cut_off_leaves_a_failure_and_the_plan(instal
     assert await value(connection, "SELECT error_class FROM outbox.attempt WHERE claim = 4") == "read"
 
 
-async def test_a_job_outlives_more_refusals_than_it_has_attempts(shop, installation, connection, receiver):
+@pytest.mark.parametrize(("jobs", "ends"), [(1, "dead"), (4, "done")])
+async def test_only_jobs_that_are_refused_together_outlive_their_attempts(
+    shop, installation, connection, receiver, jobs, ends
+):
     async def answer(arrival):
-        refusals = sum(each.status == 429 for each in receiver.arrivals)
-        return await (status(429) if arrival.headers["Relay-Topic"] == "refused" and refusals < 5 else accept)(arrival)
+        requests = sum(each.sequence == arrival.sequence for each in receiver.arrivals)
+        return await (status(429) if arrival.sequence > 1 and requests <= 2 else accept)(arrival)
 
-    shop(retry={"max_attempts": 2, "base_s": 0.2, "early": True})
+    shop(retry={"max_attempts": 2, "base_s": 1, "early": True})
     receiver.answer = answer
-    await connection.execute(INSERT, ("t", "order-1", 1))
-    await connection.execute(INSERT, ("refused", "order-1", 1))
+    await connection.execute(INSERT, ("t", None, 1 + jobs))
     await installation.start()
 
     await until(connection, "SELECT bool_and(finished_at IS NOT NULL) FROM outbox.job")
 
-    assert await rows(connection, "SELECT status, attempts FROM outbox.job ORDER BY id") == [("done", 1), ("done", 2)]
+    assert await rows(connection, "SELECT DISTINCT status, attempts FROM outbox.job WHERE id > 1") == [(ends, 2)]
+
+
+@pytest.mark.usefixtures("shop")
+async def test_a_bad_job_with_a_retry_after_stops_its_destination_only_once(installation, connection, receiver):
+    async def answer(arrival):
+        return await (status(429, Retry_After="30") if arrival.sequence == bad else accept)(arrival)
+
+    receiver.answer = answer
+    [bad] = await insert_waiting(connection, status=429)
+    await connection.execute("UPDATE outbox.attempt SET retry_after_s = 30")
+    for _ in range(2):
+        # The delivery of a retry is evidence, and that of the second job shows that a pass has followed.
+        [due, _] = await insert_waiting(connection, jobs=2, status=429)
+        await connection.execute("UPDATE outbox.job SET run_at = now() WHERE id = %s", [due])
+        replica = await installation.start()
+        await until(connection, "SELECT bool_and(status = 'done' OR id = %s) FROM outbox.job", bad)
+        await replica.stop()
+        await connection.execute("DELETE FROM outbox.replica")  # and with it the hold
+        await connection.execute("UPDATE outbox.attempt SET failed_at = failed_at - interval '10 min'")
+
+    assert [each.status for each in receiver.arrivals if each.sequence == bad] == [429]
+
+
+@modes("single", "sleeping", "run", without=["endpoint"])
+@pytest.mark.parametrize("early", [True, False])
+async def test_resume_now_sends_a_job_although_all_wait_for_a_retry(mode, connection, receiver, early):
+    await mode.configure("shop", retry={"early": early})
+    receiver.answer = status(422)
+    await insert_waiting(connection, jobs=3, status=422)
+    before = await rows(connection, "SELECT status, attempts, run_at FROM outbox.job ORDER BY id")
+    replica = await mode.start()
+    await (replica.ended() if mode.name == "run" else mode.rest())
+
+    await mode.installation.succeed("resume", "--now", "shop")
+    await mode.go_on()
+
+    await until(connection, "SELECT count(*) = 1 FROM outbox.attempt WHERE claim = 4")
+    assert await rows(connection, "SELECT status, attempts, run_at FROM outbox.job ORDER BY id") == before
+    assert len(receiver.arrivals) == 1
+
+
+@pytest.mark.parametrize(
+    ("retry", "why"),
+    [({}, None), ({"early": False}, "retry.early is false"), ({"cap_s": 60}, "the configuration sets retry.cap_s")],
+)
+async def test_the_status_says_why_early_tries_are_off(shop, installation, retry, why):
+    shop(retry=retry)
+    await installation.succeed("sync")
+    found = re.search(r"early tries +off, because ([^;\n]+)", (await installation.command("status", "shop")).output)
+    assert (found and found[1]) == why

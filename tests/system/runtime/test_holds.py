@@ -2,7 +2,7 @@
 
 from aiohttp import web
 
-from tests.support.installation import Installation
+from tests.support.installation import UNTIL_DUE, Installation
 from tests.support.modes import Mode
 from tests.support.receiver import Arrival, Receiver, accept, status
 from tests.support.table import Connection, counts, rows, until, value
@@ -76,7 +76,7 @@ async def test_an_open_breaker_costs_waiting_jobs_no_attempt(
     receiver.answer = status(503)
     # Failed jobs are not retried within this test.
     installation.configure(
-        {"shop": {"url": receiver.url(), "max_in_flight": 10, "retry": {"base_s": 600, "cap_s": 600}}}
+        {"shop": {"url": receiver.url(), "max_in_flight": 10, "retry": {"base_s": 600, "cap_s": 600, **UNTIL_DUE}}}
     )
     await installation.start()
     await connection.execute(INSERT, ("shop", 200))
@@ -106,7 +106,7 @@ async def test_a_repaired_receiver_gets_its_backlog_in_two_commands(
         return web.Response(status=503, headers={"Retry-After": "3600"})
 
     receiver.answer = busy
-    hours = {"base_s": 20_000, "cap_s": 20_000}
+    hours = {"base_s": 20_000, "cap_s": 20_000, **UNTIL_DUE}
     installation.configure({"shop": {"url": receiver.url(), "max_in_flight": 4, "retry": hours}})
     await installation.start_two()
     await connection.execute(INSERT, ("shop", 20))
@@ -141,7 +141,7 @@ async def test_failures_in_a_row_open_the_breaker_although_they_come_one_by_one(
     installation: Installation, connection: Connection, receiver: Receiver, mode: Mode
 ) -> None:
     receiver.answer = status(500)
-    installation.configure({"shop": {"url": receiver.url(), "retry": {"base_s": 600, "cap_s": 600}}})
+    installation.configure({"shop": {"url": receiver.url(), "retry": {"base_s": 600, "cap_s": 600, **UNTIL_DUE}}})
     replica = await installation.start()
     for number in (4, 8, 10):
         await mode.rest()

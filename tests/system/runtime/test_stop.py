@@ -14,7 +14,7 @@ from aiohttp import web
 
 from tests.support.cases import long_except
 from tests.support.guard import network_guard
-from tests.support.installation import Installation, Replica
+from tests.support.installation import UNTIL_DUE, Installation, Replica
 from tests.support.postgres import Postgres
 from tests.support.proxies.silencing import Proxy
 from tests.support.receiver import Arrival, Receiver
@@ -135,7 +135,7 @@ async def test_with_ten_seconds_of_grace_a_job_that_is_cut_off_holds_its_lane_un
 async def test_sigterm_waits_no_longer_than_the_deadline(
     busy: Busy, connection: Connection, receiver: Receiver
 ) -> None:
-    replica = await busy(deadline_s=1, retry={"base_s": 60, "cap_s": 60})
+    replica = await busy(deadline_s=1, retry={"base_s": 60, "cap_s": 60, **UNTIL_DUE})
     replica.signal(signal.SIGTERM)
     assert await replica.ended() == 0
     assert not replica.logged("drain_cut_off")

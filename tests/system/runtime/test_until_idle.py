@@ -14,7 +14,7 @@ from relay.model.fleet import HEARTBEAT_S
 from tests.support import databases
 from tests.support.configuration import serving
 from tests.support.endpoints.installation import enable
-from tests.support.installation import Installation
+from tests.support.installation import UNTIL_DUE, Installation
 from tests.support.listing import Control
 from tests.support.ports import free_port
 from tests.support.receiver import Arrival, Receiver, accept, status
@@ -26,7 +26,7 @@ INSERT = (
     "INSERT INTO outbox.job (topic, destination, entity_key, payload)"
     " SELECT 't', %s, 'entity-' || n %% nullif(%s, 0), '{}' FROM generate_series(1, %s) n"
 )
-LATE_RETRY = {"base_s": 3_600, "cap_s": 3_600}
+LATE_RETRY = {"base_s": 3_600, "cap_s": 3_600, **UNTIL_DUE}
 WAITED = "UPDATE outbox.job SET (run_at, created_at) = (SELECT t, t FROM (VALUES (now() - %s::interval)) v (t))"
 AGE_ROWS = "UPDATE outbox.replica SET seen_at = seen_at - interval '10 minutes'"
 
@@ -400,7 +400,7 @@ async def test_one_failed_attempt_that_waits_for_the_next_run_is_no_finding_but_
     installation: Installation, connection: Connection, receiver: Receiver
 ) -> None:
     receiver.answer = status(503)
-    shop = {"url": receiver.url(), "retry": {"base_s": 35, "cap_s": 35}}
+    shop = {"url": receiver.url(), "retry": {"base_s": 35, "cap_s": 35, **UNTIL_DUE}}
     installation.configure({"shop": shop}, database={"visit_s": "1h"})
     await installation.command("sync")
     await connection.execute(INSERT, ("shop", 0, 1))

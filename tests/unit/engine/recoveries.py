@@ -127,7 +127,8 @@ class _Fleet:
             plan.wait_for_due_jobs(now_s, held[1] - now_s)
         while (next_s := min(plan.credit_s, plan.timed_s)) <= now_s:
             passes = plan.passes_breaker or plan.timed_s <= now_s
-            if not (room := 1 if passes and flow.can_admit(now_s) else flow.free_for_retries(now_s)):
+            room = 0 if plan.timed_s <= now_s and flow.state(now_s) != "closed" else flow.free_for_retries(now_s)
+            if not (room := 1 if passes and flow.can_admit(now_s) else room):
                 return now_s + min(max(flow.wait_s(now_s), 0.05), 5.0)
             if plan.timed_s <= now_s:
                 jobs = self._page(plan.timed_page(is_closed=flow.state(now_s) == "closed"))

@@ -7,13 +7,18 @@ import math
 import random
 from collections import deque
 from dataclasses import dataclass, field
-from functools import partial
+from functools import cache, partial
 
-from relay.engine.deliver.signal import signal
 from relay.engine.flow.flow_control import FlowControl
-from relay.model.delivery import Answer
+from tests.unit.engine.attempts import attempt, job
 
 DEADLINE_S = 15.0
+
+
+@cache
+def _signal(status, retry_after_s):
+    ended = attempt(job(), status, retry_after_s=retry_after_s)
+    return ended.signal, ended.retry_after_s
 
 
 def at(value, now_s):
@@ -199,8 +204,7 @@ class Simulation:
         self._later(self._unless_stalled(flow, takes_s), partial(self._end, flow, permit, status))
 
     def _end(self, flow, permit, status):
-        outcome = "timeout" if status is None else signal(Answer(status, {}, b""))
-        wait_s = self._retry_after_s if status in {429, 503} else None
+        outcome, wait_s = _signal(status or "hangs", self._retry_after_s)
         flow.finish(permit, outcome, self._now_s, self._rng.random(), wait_s, took_s=self._now_s - permit.began_s)
         self._ended.append((self._now_s, status == 200))
         self._plan_next(flow)

@@ -18,7 +18,7 @@ def answer(status: int, **headers: str) -> Answer:
 
 
 def settle(job: Job, result: Answer | Fault, destination: Destination = SHOP, rng: float = 0.0) -> Settlement:
-    return decide(job, result, destination, duration_s=0.5, rng=rng, now_epoch_s=0.0)
+    return decide(job, result, destination, duration_s=0.5, rng=rng, now_epoch_s=0.0).settlement
 
 
 def test_a_delivered_job_is_done_without_a_failure() -> None:

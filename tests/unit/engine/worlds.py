@@ -8,14 +8,15 @@ of the ideal sender's backlog, or if in steady traffic a first attempt waits 15 
 
 import heapq
 import itertools
+import math
 import random
 from collections import Counter, deque
 from dataclasses import dataclass
 from functools import partial
 
-from relay.engine.deliver.signal import signal
+from relay.engine.early.recent import Recent
 from relay.engine.flow.flow_control import FlowControl
-from relay.model.delivery import Answer
+from tests.unit.engine import attempts
 
 DEADLINE_S = 15.0
 INCIDENT_FROM_S, INCIDENT_UNTIL_S, JUDGED_FROM_S, END_S = 30, 70, 160, 280
@@ -148,17 +149,21 @@ class _IdealSender:
 class _Job:
     created_s: float
     is_bad: bool
+    id: int
     attempts: int = 0
+    uncharged: int = 0
 
 
 class Life:
-    """One sender's way through a world. Jobs have no entities, and retry with the default backoff."""
+    """One sender's way through a world. Jobs have no entities, and no early tries."""
 
     def __init__(self, world, *, is_ideal=False):
         self._world, self._rng = world, random.Random(world.seed)
         self._receiver = _Receiver(world, self._rng)
         self._senders = [_IdealSender(self._receiver) if is_ideal else FlowControl(64) for _ in range(world.replicas)]
         self._events, self._serials = [], itertools.count()
+        self._recent = {each: Recent() for each in self._senders}
+        self._delivered_s = dict.fromkeys(self._senders, -math.inf)
         self._fresh, self._retries = deque(), deque()
         self._now_s = self._timer_s = 0.0
         self._is_turn_of_retries = False
@@ -184,7 +189,7 @@ class Life:
 
     def _new_job(self):
         noise = self._world.noise
-        self._fresh.append(_Job(self._now_s, noise.of_topic and self._rng.random() < noise.share))
+        self._fresh.append(_Job(self._now_s, noise.of_topic and self._rng.random() < noise.share, next(self._serials)))
 
     def _insert(self):
         self._new_job()
@@ -212,13 +217,21 @@ class Life:
             self._at(self._timer_s, lambda: None)
 
     def _end(self, sender, permit, job, status, retry_after_s, took_s):
-        outcome = "timeout" if status == HANGS else signal(Answer(status, {}, b""))
-        sender.finish(permit, outcome, self._now_s, self._rng.random(), retry_after_s, took_s=took_s)
+        now_s, recent, delivered_s = self._now_s, self._recent[sender], self._delivered_s[sender]
+        sent, jitter = attempts.job(job.id, attempts=job.attempts, uncharged=job.uncharged), self._rng.random()
         if status == 200:
-            self.delivered += self._now_s > JUDGED_FROM_S
+            ended = attempts.attempt(sent, status)
+            self._delivered_s[sender] = now_s
+            self.delivered += now_s > JUDGED_FROM_S
         else:
-            delay_s = 5 * 4 ** (job.attempts - 1) * self._rng.uniform(1, 1.25)
-            self._at(self._now_s + delay_s, partial(self._retries.append, job))
+            others = recent.others(sent, now_s, delivered_s=delivered_s, any_delivered_s=delivered_s)
+            how = "hangs" if status == HANGS else status
+            ended = attempts.attempt(sent, how, retry_after_s=retry_after_s, others=others, rng=self._rng.random())
+            if not ended.settlement.charged:
+                job.attempts, job.uncharged = job.attempts - 1, job.uncharged + 1
+            self._at(now_s + ended.settlement.delay_s, partial(self._retries.append, job))
+        sender.finish(permit, ended.signal, now_s, jitter, ended.retry_after_s, took_s=took_s)
+        recent.record(ended.settlement, now_s)
 
 
 def miss(world):

@@ -23,6 +23,7 @@ def answer(status: int, **headers: str) -> Answer:
         (answer(400), "The receiver refuses the request", "would be retried later."),
         (answer(401), "The receiver does not accept the signature", "would be retried later."),
         (answer(403), "The receiver does not accept the signature", "would be retried later."),
+        (answer(403, **{"retry-after": "30"}), "The receiver has no capacity", "would get nothing for 30 s."),
         (answer(410), "The receiver says that this webhook is gone.", "would be paused until `relay resume`."),
         (answer(422), "The receiver refuses the request", "`permanent_statuses` has this status."),
         (answer(500), "The receiver failed", "would be retried later."),

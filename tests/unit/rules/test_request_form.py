@@ -19,7 +19,7 @@ SEARCH = Destination("search", "https://search.example/docs", requests=(PUT,), p
 
 
 def decided(result, form=PUT):
-    return decide(JOB, result, SEARCH, duration_s=0.0, rng=0.0, now_epoch_s=0.0, form=form)
+    return decide(JOB, result, SEARCH, duration_s=0.0, rng=0.0, now_epoch_s=0.0, form=form).settlement
 
 
 @pytest.mark.parametrize(

@@ -15,7 +15,7 @@ from relay.telemetry.prometheus import name_of
 from tests.integration.telemetry.metrics.promtool import Course, alerting, all_panels, finds
 from tests.support.configuration import named
 from tests.support.databases import dbname, insert, run
-from tests.support.installation import Installation
+from tests.support.installation import UNTIL_DUE, Installation
 from tests.support.listing import Control
 from tests.support.ports import free_port
 from tests.support.receiver import Receiver, status
@@ -106,7 +106,9 @@ async def test_a_database_that_leaves_with_jobs_is_counted_and_loses_its_series(
     dsns, receiver.answer = several("stays", "busy"), status(500)
     for name, dsn in dsns.items():
         await control.add(name, dsn)
-    installation.configure(shop(receiver), databases=control.section, defaults={"retry": {"base_s": 600, "cap_s": 600}})
+    installation.configure(
+        shop(receiver), databases=control.section, defaults={"retry": {"base_s": 600, "cap_s": 600, **UNTIL_DUE}}
+    )
     await insert(dsns["busy"])
     await installation.start()
     await web.scraped(

@@ -9,6 +9,7 @@ from relay.operator.endpoints.portal_links import PortalSessions
 from tests.release.browser.portal.customer import follow, insert, press, refuse, settled
 from tests.support.endpoints.installation import SECTION
 from tests.support.endpoints.rows import added
+from tests.support.installation import UNTIL_DUE
 from tests.support.ports import free_port
 from tests.support.receiver import accept, status
 from tests.support.table import until
@@ -23,7 +24,9 @@ async def page(chromium, installation, acme, receiver):
     """The overview of acme's endpoint. A failed event waits for six hours."""
     port = free_port()
     url = f"http://127.0.0.1:{port}"
-    installation.configure({}, endpoints={**SECTION, "retry": {"base_s": 21_600}}, portal={"url": url, "port": port})
+    installation.configure(
+        {}, endpoints={**SECTION, "retry": {"base_s": 21_600, **UNTIL_DUE}}, portal={"url": url, "port": port}
+    )
     await installation.start()
     await added(acme, receiver.url(), description="ERP")
     link = await PortalSessions(acme.database, policy(url=url), KEYS).link("acme")

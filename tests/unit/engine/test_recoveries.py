@@ -1,0 +1,103 @@
+"""The bounds of recovery and the cost of bad jobs, with default settings on the simulated clock of recoveries.py."""
+
+import math
+import random
+from statistics import fmean
+
+import pytest
+
+from tests.support.troubles import (
+    HANGS,
+    REPLIES,
+    RESETS,
+    TWINS_END_S,
+    Reply,
+    Trouble,
+    burst,
+    for_twins,
+    is_clearly_later,
+    steady,
+)
+from tests.unit.engine.recoveries import lived
+
+DOWN = (*map(Reply, (401, 500, 502, 503, 504, 529)), HANGS, RESETS)
+FLEETS = (1, 2, 3)
+LIFE_S = 42 * 3_600
+
+
+def some(cases, *of_gate):
+    """Leaves all other cases to the nightly run."""
+    return [pytest.param(each, id=str(each), marks=() if str(each) in of_gate else pytest.mark.long) for each in cases]
+
+
+def resumes_within(bound_s, trouble, replicas):
+    bound_s += 15 * (trouble.down == HANGS)
+    return lived(trouble, trouble.repaired_s + bound_s, replicas=replicas).after_repair_s()[0] <= bound_s
+
+
+@pytest.mark.parametrize("down", DOWN, ids=str)
+def test_delivery_resumes_within_90_s_after_up_to_ten_minutes(down):
+    rng = random.Random(str(down))
+    for replicas in FLEETS:
+        for length_s in (600, rng.uniform(10, 600)):
+            for jobs in (burst(0), steady(10, 600, entities=3), steady(30, 600)):
+                assert resumes_within(90, Trouble(jobs, down, ((0, length_s),)), replicas), (replicas, length_s)
+
+
+@pytest.mark.parametrize("down", DOWN, ids=str)
+def test_a_single_job_is_tried_in_time_whenever_its_outage_ends(down):
+    for replicas in FLEETS:
+        [tries_s] = lived(Trouble(burst(0), down, ((0, math.inf),)), 6 * 3_600, replicas=replicas).requests_s
+        for repaired_s, resumed_s in zip(tries_s, [*tries_s[1:], 6 * 3_600], strict=True):
+            later_s = 360 if down.status in {401, 503} else 360 + repaired_s / 4
+            assert resumed_s - repaired_s <= (90 if repaired_s <= 600 else later_s), (replicas, repaired_s)
+
+
+@pytest.mark.parametrize("replicas", some(FLEETS, "1"))
+@pytest.mark.parametrize("bad", some((422, 500, 503), "500"))
+@pytest.mark.parametrize("down", some(DOWN, "500"))
+def test_delivery_resumes_within_90_s_beside_500_bad_jobs(down, bad, replicas):
+    jobs = burst(0, 500, is_bad=True) + steady(5, 400) + burst(410, 10)
+    assert resumes_within(90, Trouble(jobs, down, ((400, 1_000),), Reply(bad)), replicas)
+
+
+@pytest.mark.parametrize("down", [Reply(500), Reply(503)], ids=str)
+def test_delivery_resumes_within_90_s_after_a_long_outage_has_returned(down):
+    first_s = min(lived(Trouble(burst(0, 3), down, ((0, 7_200),)), 12_000).accepted_s)
+    assert resumes_within(90, Trouble(burst(0, 3), down, ((0, 7_200), (first_s + 0.01, first_s + 600))), 1)
+
+
+@pytest.mark.parametrize("every_s", some((60, 900), "900"))
+@pytest.mark.parametrize("bad", some(REPLIES, "422", "500", "503"))
+def test_a_bad_job_gets_at_most_50_requests_in_its_life(bad, every_s):
+    trouble = Trouble(burst(3, is_bad=True) + steady(every_s, LIFE_S), bad=bad)
+    assert all(12 <= lived(trouble, LIFE_S, replicas=each).most_requests_of_bad_job() <= 50 for each in FLEETS)
+
+
+@pytest.mark.parametrize("bad", REPLIES, ids=str)
+def test_a_bad_job_with_three_attempts_gets_at_most_six_requests(bad):
+    trouble = Trouble(burst(3, is_bad=True) + steady(4, 200), bad=bad, max_attempts=3)
+    assert all(3 <= lived(trouble, 600, replicas=each).most_requests_of_bad_job() <= 6 for each in FLEETS)
+
+
+def test_bad_jobs_at_a_flaky_receiver_still_get_a_try_after_their_repair():
+    trouble = Trouble(burst(0, 5, is_bad=True) + steady(3, 1_300), bad=Reply(422), bad_until_s=900, flaky=0.1)
+    assert resumes_within(900 / 4 + 60, trouble, 2)
+
+
+@pytest.mark.parametrize("replicas", some(FLEETS, "2"))
+@pytest.mark.parametrize("tells_wait", [False, True])
+def test_no_job_with_three_attempts_dies_of_the_refusals_of_a_full_receiver(tells_wait, replicas):
+    trouble = Trouble(burst(0, 180), quota=1, period_s=1, tells_wait=tells_wait, max_attempts=3)
+    assert math.inf not in lived(trouble, 900, replicas=replicas).accepted_s
+
+
+@pytest.mark.parametrize("every_s", some((5, 30), "30"))
+@pytest.mark.parametrize("name", some(for_twins(0, 30), "one-429-after-30", "account-429-after-1", "quota"))
+def test_healthy_jobs_are_not_clearly_later_than_without_early_tries(name, every_s):
+    def wait_s(seed, early):
+        trouble = for_twins(seed, every_s)[name]
+        return lived(trouble, TWINS_END_S, replicas=1 + seed % 3, early=early, seed=seed).mean_wait_s(TWINS_END_S)
+
+    with_s, without_s = (fmean(wait_s(seed, early) for seed in range(6)) for early in (True, False))
+    assert not is_clearly_later(with_s, without_s, slack_s=2)
