@@ -17,6 +17,7 @@ from relay.http.auth.authenticator import Authenticator, Headers, Request
 from relay.http.connections.dial import Dialler, uses_tls
 from relay.http.connections.pool import Pool
 from relay.http.connections.resolver import Resolver
+from relay.http.connections.response_parser import BODY_BYTES, READ_BYTES
 from relay.http.httpx_transport import ClientTransport
 from relay.http.resources.cpu_wait import Wait
 from relay.http.resources.shortage import raise_if_short, require_descriptor
@@ -25,11 +26,12 @@ from relay.http.tls_context import tls_context, why_unusable
 from relay.http.transport import Transport, opening
 from relay.model.codes import timed_out
 from relay.model.delivery import ErrorClass, Fault, Result
-from relay.model.destination import Destination, RequestForm, Tls
+from relay.model.destination import Destination, Httpx, RequestForm, Tls
 from relay.rules.connection_budget import MOST
 from relay.rules.requests.method_and_path import PLAIN, with_path
 
-Route = tuple[str, Tls, str | None, str | tuple[str, ...], float]
+_Login = tuple[str, str, Httpx]
+Route = tuple[str, Tls, str | None, str | tuple[str, ...], float, _Login | None]
 
 
 @dataclass(frozen=True, slots=True)
@@ -84,8 +86,9 @@ class Sender:
     """Sends requests for all destinations of a replica; an async context manager for one event loop.
 
     It has at most `budget` connections, if the caller runs at most as many `send` calls at a time. Destinations share
-    connections if their scheme, host, port, TLS files, proxy, egress policy and maximum connection age are equal. TLS
-    files are read at first use. When a file changes, its destination has a different `Tls` and gets new connections.
+    connections if their scheme, host, port, TLS files, proxy, egress policy and maximum connection age are equal, and
+    they have no `httpx.auth`. TLS files are read at first use. When a file changes, its destination has a different
+    `Tls` and gets new connections.
     """
 
     def __init__(self, budget: int = MOST) -> None:
@@ -218,6 +221,7 @@ class Sender:
             resolver=self._resolver,
             pool=self.pool,
             handshakes=self.handshakes,
+            body_bytes=READ_BYTES if _login(destination) else BODY_BYTES,  # a flow may parse the response
         )
 
     async def load_authorities(self, tls: Tls) -> None:
@@ -246,7 +250,14 @@ def _route(destination: Destination, url: httpx.URL) -> Route:
 
 def route_of(destination: Destination, origin: str) -> Route:
     """Return what destinations that share connections have in common."""
-    return origin, destination.tls, destination.proxy, destination.egress, destination.connection_max_age_s
+    max_age_s = destination.connection_max_age_s
+    return origin, destination.tls, destination.proxy, destination.egress, max_age_s, _login(destination)
+
+
+def _login(destination: Destination) -> _Login | None:
+    """Return what identifies the destination's `httpx.Auth`. A receiver may bind its login to the connection."""
+    auth = destination.auth
+    return (destination.name, destination.url, auth) if isinstance(auth, Httpx) and auth.factory else None
 
 
 def _unusable(tls: Tls, error: OSError) -> Fault:

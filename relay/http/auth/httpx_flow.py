@@ -1,7 +1,7 @@
 """Sends a job through `httpx.AsyncClient`, which runs the flow of the user's `httpx.Auth`.
 
-The client's transport tells the job's request from the flow's own ones, such as a login. The job's request goes over
-the same connections as every delivery, and `relay.rules.outcomes.auth_flow` makes one result from its answers.
+The client's transport tells the job's request from the flow's own ones, such as a login. The job's request is sent
+as every delivery is, and `relay.rules.outcomes.auth_flow` makes one result from its answers.
 """
 
 import asyncio
@@ -15,8 +15,10 @@ import httpx
 from relay.errors import ShortageError, UnsentError
 from relay.http.auth.authenticator import Post, Request
 from relay.http.auth.httpx_request import FlowError, JobRequest
+from relay.http.auth.httpx_thread import unblocking
 from relay.http.auth.user_code import make_auth
 from relay.http.connections.dial import authority, host
+from relay.http.connections.response_parser import BODY_BYTES
 from relay.http.httpx_transport import ClientTransport, response_of
 from relay.http.resources.cpu_wait import Wait
 from relay.http.resources.shortage import shortage
@@ -30,6 +32,8 @@ _SendOther = Callable[[httpx.Request, float, Wait], Awaitable[Answer]]
 _LATE = "httpx.auth had not finished at the deadline"
 # How long a cancelled attempt waits for a flow that goes on after its request was closed.
 _CLOSE_S = 1.0
+# A response counts even if it ends at the deadline, so the flow's thread gets this long to read it.
+_READ_S = 1.0
 _NO_STREAM = httpx.ByteStream(b"")
 
 # httpx logs each URL, which may be a secret, and the user's module may lower the level of the root logger.
@@ -43,7 +47,7 @@ class HttpxAuthenticator:
     """
 
     def __init__(self, setting: Httpx, transport: Callable[[], ClientTransport]) -> None:
-        self._auth = None if setting.factory is None else make_auth(setting.factory, setting.arguments)
+        self._auth = None if setting.factory is None else unblocking(make_auth(setting.factory, setting.arguments))
         self._insecure_http = setting.insecure_http
         self._make_transport = transport
         self._transport: ClientTransport | None = None
@@ -168,7 +172,8 @@ class _Attempt(httpx.AsyncBaseTransport):
         finally:
             self._is_sending = False
             if not self._is_over:
-                self._timeout.reschedule(self._end_s)
+                read_until_s = asyncio.get_running_loop().time() + _READ_S if self._results else 0.0
+                self._timeout.reschedule(max(self._end_s, read_until_s))
         self._responses.append(response_of(answer))
         return self._responses[-1]
 
@@ -187,7 +192,7 @@ class _Attempt(httpx.AsyncBaseTransport):
         if isinstance(result, Fault):
             self._results.append(result)
             raise FlowError(result.detail)
-        self._results.append(replace(result, withheld=self._withheld))
+        self._results.append(replace(result, body=result.body[:BODY_BYTES], withheld=self._withheld))
         return result
 
     def _is_unsent_too_late(self) -> bool:

@@ -4,12 +4,17 @@ import sys
 
 import httpx
 
-#: The flow that `Scripted` runs. A test sets it.
+#: The flow that `Scripted` or `Plain` runs. A test sets it.
 script = None
 
 
 class Scripted(httpx.Auth):
     def async_auth_flow(self, request):
+        return script(request)
+
+
+class Plain(httpx.Auth):
+    def auth_flow(self, request):
         return script(request)
 
 

@@ -8,6 +8,7 @@ import json
 import logging
 import sys
 import time
+from dataclasses import replace
 
 import httpx
 import pytest
@@ -352,6 +353,35 @@ async def test_what_the_flow_has_added_is_withheld_from_the_response(send, recei
 
     receiver.answer = echo
     assert settled(await send(flow), receiver).failure.response == b"/hook?sig=[withheld] id=[withheld]"
+
+
+async def test_the_flow_can_parse_a_long_response_of_which_the_relay_keeps_the_start(send, receiver):
+    async def flow(request):
+        (yield request).json()
+
+    async def long(_arrival):
+        return web.json_response("x" * 64_000)
+
+    receiver.answer = long
+    result = await send(flow)
+    assert (result.status, len(result.body)) == (200, 4_096)
+
+
+async def test_a_connection_serves_one_login(sender, receiver):
+    def keyed(name, key):
+        return replace(receiver.destination(), name=name, auth=Httpx(f"{flows.__name__}:Keyed", f'{{"key": "{key}"}}'))
+
+    async def record(arrival):
+        used.append(arrival.transport)
+        return web.Response()
+
+    used, receiver.answer = [], record
+    destinations = [keyed("a", "ada"), keyed("b", "ada"), receiver.destination()]
+    for reloaded in (destinations, destinations, [keyed("a", "bob")]):
+        sender.configure(reloaded)
+        for each in reloaded:
+            await sender.send(each, [], b"{}")
+    assert [used.index(each) for each in used] == [0, 1, 2, 0, 1, 2, 6]
 
 
 async def test_httpx_logs_no_url(send, caplog):

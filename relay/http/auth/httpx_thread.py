@@ -1,0 +1,150 @@
+"""Runs the steps of a plain `auth_flow` in a thread, since they may block. httpx would run them in the event loop.
+
+A destination has one thread, so its `httpx.Auth` need not be thread-safe, and a provider that hangs costs one thread.
+"""
+
+import asyncio
+import contextlib
+import contextvars
+import threading
+import weakref
+from collections import deque
+from collections.abc import AsyncGenerator, Callable, Generator
+
+import httpx
+
+_NEVER_BLOCK = (httpx.Auth, httpx.BasicAuth, httpx.DigestAuth, httpx.NetRCAuth)
+
+_Call = Callable[[], None]
+
+
+def unblocking(auth: httpx.Auth) -> httpx.Auth:
+    """Return `auth` with a thread, unless it is one of httpx's own or was written for an event loop."""
+    is_plain = getattr(auth.async_auth_flow, "__func__", None) is httpx.Auth.async_auth_flow
+    return _Threaded(auth) if is_plain and type(auth) not in _NEVER_BLOCK else auth
+
+
+class _Worker:
+    """Runs calls one at a time. Unlike an executor, it lets the process exit while one hangs, and can forget a call."""
+
+    def __init__(self) -> None:
+        self._urgent = deque[_Call]()
+        self._others = deque[_Call]()
+        self._changed = threading.Condition()
+        self._has_thread = self._is_closed = False
+
+    def add(self, call: _Call, *, urgent: bool) -> None:
+        """`call` must not raise. Raises RuntimeError if the thread cannot be started."""
+        if not self._has_thread:
+            threading.Thread(target=self._work, name="httpx.auth", daemon=True).start()
+            self._has_thread = True
+        with self._changed:
+            (self._urgent if urgent else self._others).append(call)
+            self._changed.notify()
+
+    def withdraw(self, call: _Call) -> bool:
+        """Forget a call unless it has begun; return whether it was forgotten."""
+        with self._changed:
+            for calls in (self._urgent, self._others):
+                if call in calls:
+                    calls.remove(call)
+                    return True
+        return False
+
+    def close(self) -> None:
+        """End the thread after the calls that wait."""
+        with self._changed:
+            self._is_closed = True
+            self._changed.notify()
+
+    def _work(self) -> None:
+        while call := self._next():
+            call()
+            del call  # an idle thread must keep no payload in memory
+
+    def _next(self) -> _Call | None:
+        with self._changed:
+            self._changed.wait_for(lambda: self._urgent or self._others or self._is_closed)
+            calls = self._urgent or self._others
+            return calls.popleft() if calls else None
+
+
+class _Threaded(httpx.Auth):
+    def __init__(self, auth: httpx.Auth) -> None:
+        self._auth = auth
+        self._worker = _Worker()
+        # A reload may remove the destination while its attempts still need the thread.
+        weakref.finalize(self, self._worker.close)
+
+    async def async_auth_flow(self, request: httpx.Request) -> AsyncGenerator[httpx.Request, httpx.Response]:
+        """Unlike httpx's own method it reads no body, since the relay's requests and responses are in memory."""
+        flow = _Flow(self._worker, self._steps(request))
+        try:
+            response = None
+            while following := await flow.step(response):
+                response = yield following
+        finally:
+            flow.close()
+
+    def _steps(self, request: httpx.Request) -> Generator[httpx.Request, httpx.Response, None]:
+        # `auth_flow` may be a function that blocks before it returns a generator.
+        yield from self._auth.auth_flow(request)
+
+
+class _Flow:
+    """One run of `auth_flow`. Only the worker's thread runs its code, `finally` included."""
+
+    def __init__(self, worker: _Worker, steps: Generator[httpx.Request, httpx.Response, None]) -> None:
+        self._worker = worker
+        self._steps = steps
+        self._context = contextvars.copy_context()
+        self._is_open = False
+        self._error: BaseException | None = None
+
+    async def step(self, response: httpx.Response | None) -> httpx.Request | None:
+        """Return the flow's next request, or None at its end. Raises what the flow raises."""
+        loop = asyncio.get_running_loop()
+        stepped: asyncio.Future[httpx.Request | None] = loop.create_future()
+
+        def finish(request: httpx.Request | None) -> None:
+            if not stepped.cancelled():
+                stepped.set_result(request)
+
+        def call() -> None:
+            request = self._context.run(self._advance, response)
+            with contextlib.suppress(RuntimeError):  # the event loop has been closed
+                loop.call_soon_threadsafe(finish, request)
+
+        # Behind the slow first steps of other jobs, one that was accepted would miss its deadline and be sent again.
+        self._worker.add(call, urgent=response is not None)
+        try:
+            request = await stepped
+        except asyncio.CancelledError:
+            self._is_open |= not self._worker.withdraw(call)
+            raise
+        self._is_open = request is not None
+        try:
+            if self._error is not None:
+                raise self._error
+        finally:
+            self._error = None  # its traceback refers to this object
+        return request
+
+    def close(self) -> None:
+        """End a flow that has begun, without waiting for it."""
+        if self._is_open:
+            self._worker.add(self._close, urgent=True)
+
+    def _advance(self, response: httpx.Response | None) -> httpx.Request | None:
+        try:
+            if response is None:
+                return next(self._steps)
+            with contextlib.suppress(StopIteration):
+                return self._steps.send(response)
+        except BaseException as error:  # noqa: BLE001 - `step` raises it again
+            self._error = error
+        return None
+
+    def _close(self) -> None:
+        with contextlib.suppress(BaseException):  # the attempt has its result, and the message may contain a secret
+            self._context.run(self._steps.close)
