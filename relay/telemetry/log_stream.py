@@ -38,7 +38,8 @@ class LogStream:
         """Takes a whole line."""
         data = memoryview(line.encode(sys.stderr.encoding, sys.stderr.errors or "backslashreplace"))
         with self._changed:
-            while data and not self._waiting and _has_room(timeout_ms=0):
+            # A terminal reports room even for a single byte, and then blocks until it has taken all.
+            while data and not self._waiting and not os.isatty(_STDERR) and _has_room(timeout_ms=0):
                 data = data[_write_some(data) :]
             if data and self._waiting_bytes >= BUFFER_BYTES:
                 self.dropped += 1

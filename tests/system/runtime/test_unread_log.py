@@ -1,6 +1,7 @@
 """A log whose reader hangs holds up nothing, and says how many lines it has lost."""
 
 import json
+import os
 import subprocess
 import sys
 from collections.abc import Iterator
@@ -46,3 +47,14 @@ def test_lines_beyond_the_buffer_are_dropped_whole_and_counted(size: int, blocki
 def test_a_process_ends_although_its_log_is_never_read() -> None:
     with logging(200, 1_000) as (process, dropped):
         assert (process.wait(PATIENCE_S), dropped) == (0, 0)
+
+
+def test_a_terminal_that_is_never_read_holds_up_nothing() -> None:
+    argv = [sys.executable, "-c", PROGRAM.format(lines=200, size=3_000, blocking=True)]
+    reader, terminal = os.openpty()
+    try:
+        subprocess.run(argv, stdout=subprocess.DEVNULL, stderr=terminal, timeout=PATIENCE_S, check=True)
+        assert b'"event"' in os.read(reader, 1_000)
+    finally:
+        os.close(reader)
+        os.close(terminal)
