@@ -15,6 +15,7 @@ from relay.cli.lists import Found, print_list
 from relay.cli.options import (
     BULK_OPTIONS,
     JOB_ID,
+    LIMIT,
     all_of,
     discard_reason_option,
     error_option,
@@ -55,7 +56,7 @@ def dead() -> None:
 
 @dead.command(name="list")
 @all_of(*_FILTER_OPTIONS)
-@click.option("--limit", default=100, show_default=True, type=click.IntRange(min=1), help="List at most this many.")
+@click.option("--limit", default=100, show_default=True, type=LIMIT, help="List at most this many.")
 @json_option
 @async_command
 async def list_(context: click.Context, /, *, as_json: bool, **filters: Any) -> int:

@@ -13,6 +13,7 @@ from relay.cli.job_output import attempt_text
 from relay.cli.lists import Found, print_list
 from relay.cli.options import (
     JOB_ID,
+    LIMIT,
     complete_destination,
     destination_option,
     json_option,
@@ -161,7 +162,7 @@ async def tail(context: click.Context, *, destination: str | None, entity_key: s
 @click.command()
 @destination_option
 @click.option("--job", "job_id", metavar="ID", type=JOB_ID, help="Only for this job.")
-@click.option("--limit", default=100, show_default=True, type=click.IntRange(min=1), help="List at most this many.")
+@click.option("--limit", default=100, show_default=True, type=LIMIT, help="List at most this many.")
 @json_option
 @async_command
 async def operations(

@@ -16,6 +16,15 @@ from relay.text.times import parse_duration, parse_time
 
 Option = Callable[[Any], Any]
 
+
+class _Limit(click.IntRange):
+    """Any positive number. One beyond PostgreSQL's bigint is lowered, which selects the same rows."""
+
+    def convert(self, value: Any, param: click.Parameter | None, ctx: click.Context | None) -> int:
+        return min(int(super().convert(value, param, ctx)), LARGEST_ID)
+
+
+LIMIT = _Limit(min=1)
 JOB_ID = click.IntRange(1, LARGEST_ID)
 JOB_ID.name = "job id"
 
@@ -120,7 +129,7 @@ def filter_options(event: str) -> tuple[Option, ...]:
 
 
 BULK_OPTIONS = (
-    click.option("--limit", type=click.IntRange(min=1), help="Select at most this many jobs."),
+    click.option("--limit", type=LIMIT, help="Select at most this many jobs."),
     click.option(
         "--rate", "rate_per_s", type=click.FloatRange(min=0, min_open=True), help="At most this many jobs per second."
     ),

@@ -7,7 +7,7 @@ import click
 from relay.cli import output
 from relay.cli.endpoints import text
 from relay.cli.endpoints.session import change_options, name_argument, of_endpoint
-from relay.cli.options import all_of, ids_argument, json_option, since_option, topic_option
+from relay.cli.options import LIMIT, all_of, ids_argument, json_option, since_option, topic_option
 from relay.cli.runner import async_command, report_on_error
 from relay.endpoints.scope import Scope
 from relay.errors import NotFoundError
@@ -44,7 +44,7 @@ async def send_test(
 @click.option("--entity", "entity_key", metavar="KEY", help="Only with this entity key.")
 @click.option("--key", "idempotency_key", metavar="KEY", help="Only with this idempotency key.")
 @all_of(topic_option, since_option("Inserted"))
-@click.option("--limit", default=50, show_default=True, type=click.IntRange(min=1), help="List at most this many.")
+@click.option("--limit", default=50, show_default=True, type=LIMIT, help="List at most this many.")
 @json_option
 @async_command
 async def jobs(

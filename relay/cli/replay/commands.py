@@ -10,6 +10,7 @@ from relay.cli.databases.choice import one_database
 from relay.cli.groups import Verbs
 from relay.cli.lists import Found, print_list
 from relay.cli.options import (
+    LIMIT,
     all_of,
     by_option,
     dry_run_option,
@@ -33,7 +34,7 @@ _ID = click.argument("replay_id", metavar="ID", type=click.IntRange(1, LARGEST_I
 
 @click.group(cls=Verbs, invoke_without_command=True)
 @all_of(*filter_options("Delivered"))
-@click.option("--limit", type=click.IntRange(min=1), help="Select at most this many jobs, the oldest deliveries first.")
+@click.option("--limit", type=LIMIT, help="Select at most this many jobs, the oldest deliveries first.")
 @click.option(
     "--rate",
     "rate_per_s",
