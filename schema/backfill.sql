@@ -105,7 +105,7 @@ COMMENT ON FUNCTION outbox.reserve_ids IS 'Reserves ids for the copies of a back
 -- new destination. The copy replaces the duplicate, so that all jobs up to `cut_id` are in the source's order. A job
 -- and its duplicate are equal in topic, entity key, idempotency key and the start of their transaction. If several jobs
 -- match, the nearest one by id is the duplicate, because routing draws the ids of an event in the order of its
--- destinations' names.
+-- destinations' names. The search goes by `run_at`, which for a timer's job is later than its `scheduled_at`.
 --
 -- A job that was discarded at the source is copied only if it has a duplicate, from which the copy then gets its
 -- content. The others are counted as `lacking` if a rule has discarded them.
@@ -129,7 +129,7 @@ BEGIN
     RETURN QUERY
     WITH scanned AS MATERIALIZED (
         SELECT j.id, j.destination = b.source AS is_source, j.status = 'discarded' AS is_discarded, j.topic,
-               j.entity_key, j.idempotency_key, j.created_at, coalesce(j.scheduled_at, j.created_at) AS due_at,
+               j.entity_key, j.idempotency_key, j.created_at, greatest(j.scheduled_at, j.created_at) AS due_at,
                j.discard_reason,
                CASE WHEN j.destination = b.source
                     THEN coalesce(pg_column_size(j.payload), pg_column_size(j.body), 0) ELSE 0 END AS bytes

@@ -208,6 +208,9 @@ COMMENT ON FUNCTION outbox.unschedule IS 'Takes a timer back. Returns false if t
 -- Turns these timers into jobs, whether they are due or not, and returns their number. The caller has locked the rows,
 -- so their addresses are stable. A timer from before its tenant's erasure gets no job, which a later tenant of the same
 -- name would receive.
+--
+-- `scheduled_at` lets the job's age count from the timer's time, however late it fires. With `keep_time`, the content can
+-- be newer than that time, and must not expire for it.
 CREATE FUNCTION outbox.fire_timers(timers tid[]) RETURNS integer
     LANGUAGE plpgsql
     SECURITY DEFINER
@@ -222,9 +225,10 @@ BEGIN
         DELETE FROM outbox.timer t WHERE t.ctid = ANY (timers) RETURNING t.*
     )
     INSERT INTO outbox.job (tenant, topic, priority, max_attempts, expires_at, destination, entity_key, idempotency_key,
-                            content_type, traceparent, tracestate, headers, payload, body)
+                            content_type, traceparent, tracestate, headers, payload, body, scheduled_at)
     SELECT nullif(f.tenant, ''), f.topic, f.priority, f.max_attempts, f.expires_at, f.destination, f.entity_key,
-           f.idempotency_key, f.content_type, f.traceparent, f.tracestate, f.headers, f.payload, f.body
+           f.idempotency_key, f.content_type, f.traceparent, f.tracestate, f.headers, f.payload, f.body,
+           CASE WHEN greatest(f.run_at, f.created_at) < now() THEN greatest(f.run_at, f.created_at) END
       FROM fired f
      WHERE (f.created_at <= (SELECT x.erased_at FROM outbox.erasure x WHERE x.tenant = f.tenant)) IS NOT TRUE
      ORDER BY f.run_at, f.created_at;

@@ -23,6 +23,7 @@ RELEASES = {
     "a4dd9a32": 51,
     "c0f955fa": 52,
     "43172ece": 56,
+    "7672e10a": 59,
 }
 #: The releases whose database needs a migration.
 OLDER = {commit: schema for commit, schema in RELEASES.items() if schema < len(migrations())}

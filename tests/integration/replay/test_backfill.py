@@ -147,6 +147,20 @@ async def test_a_job_that_is_discarded_at_the_source_meanwhile_keeps_its_place(
     assert await jobs.value(CONTENT, backfilling.name) == {"e": ['"1"', '"2"', '"3"']}
 
 
+async def test_a_timer_that_fires_meanwhile_is_not_doubled(jobs: Jobs, backfilling: Backfilling, begin: Begin) -> None:
+    await jobs.connection.execute("SELECT outbox.schedule('t', 'a', now(), '1', entity_key => 'e')")
+    before = await begin()
+    task = asyncio.create_task(backfilling.run())
+    await backfilling.waits_for(before)
+    blind = await begin(IsolationLevel.SERIALIZABLE)
+    await before.commit()
+    await backfilling.waits_for(blind)
+    await jobs.connection.execute("SELECT outbox.fire_due_timers()")
+    await blind.commit()
+    assert await task == 1
+    assert await jobs.value(CONTENT, backfilling.name) == {"e": ["1"]}
+
+
 async def test_a_backfill_that_dies_after_every_step_ends_the_same(
     jobs: Jobs, backfilling: Backfilling, monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -97,6 +97,16 @@ async def test_scheduling_again_replaces_the_content_and_may_keep_the_time(conne
     assert await rows(connection, "SELECT run_at, payload, entity_key FROM outbox.timer") == [(second, 2, None)]
 
 
+async def test_new_content_is_not_as_old_as_the_overdue_time_that_it_keeps(connection, producer, replica):
+    await schedule(producer)
+    await connection.execute(AGE)
+    await schedule(producer, keep_time=True)
+    replaced_at = await value(connection, "SELECT created_at FROM outbox.timer")
+    await fire(replica)
+
+    assert await value(connection, "SELECT scheduled_at FROM outbox.job") == replaced_at
+
+
 async def test_each_firing_has_a_new_key_unless_the_producer_gave_one(connection, producer, replica):
     for key in (None, None, "mine"):
         await schedule(producer, idempotency_key=key)
