@@ -14,6 +14,7 @@ from relay.database.schema.upgrade import (
     CORRECTIONS,
     CREATE_TABLE,
     NEEDS_FINITE_TIMES,
+    completions,
     locks,
     preparations,
     record,
@@ -74,6 +75,7 @@ async def _apply(
                 await connection.execute(record(migration))
                 # In one message, so that the time for which tables are locked includes only one more round trip.
                 statements = [*locks(files), *preparations(migration), *texts]
+                statements += completions(migration, one_login=one_login)
                 await connection.execute(b";\n".join(statements))
         else:
             # Such a file can be run again: it drops a half-built index before it builds one.

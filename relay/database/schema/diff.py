@@ -14,6 +14,10 @@ _HASHED = frozenset({"function", "view"})
 # Only a database with objects that depend on a replaced function has such a function; see keep_function.sql.
 _FORWARDER = re.compile(r"\boutbox\.\w+_before_\d{4}\(")
 _ONE_LOGIN = ("table", "one_login")
+#: An administrator may revoke these grants, since no policy checks a timer.
+OF_TIMERS = re.compile(r"to outbox_producer on outbox\.(un)?schedule\(")
+# Producers got this grant in the same release. A restore loses all or none, so it tells a REVOKE from a loss.
+_WITH_TIMERS = ("grant", "to outbox_producer on outbox.default_priority()")
 OF_CAPTURE = re.compile(r"(^| on )outbox_capture(\.|$)")
 
 
@@ -67,6 +71,8 @@ def differences(rows: Iterable[tuple[object, ...]]) -> list[Difference]:
     wanted = _catalog()
     if found.pop(_ONE_LOGIN, None):
         wanted = {key: each for key, each in wanted.items() if not key[1].startswith("to outbox_")}
+    if _WITH_TIMERS in found:
+        wanted = {key: each for key, each in wanted.items() if key in found or not OF_TIMERS.match(key[1])}
     # The first capture fills its schema, which an administrator may have created before.
     has_captured = any(kind == "function" and OF_CAPTURE.search(name) for kind, name in found)
     return [

@@ -21,7 +21,9 @@ _SENTENCES = {
     "rows": "row-level security hides rows of outbox.{table} from this user: ALTER TABLE outbox.{table} DISABLE ROW "
     "LEVEL SECURITY, or CREATE POLICY relay ON outbox.{table} TO outbox_relay USING (true)",
     "policies": "row-level security is on for outbox.{table}: this user sees every row, but producers can only insert "
-    "what a policy lets them",
+    "what a policy lets them; no policy checks the events of a table that they capture",
+    "timers": "no policy of outbox.{table} checks a timer, so producers can schedule what they may not insert: unless "
+    "they need timers, REVOKE EXECUTE ON FUNCTION outbox.schedule, outbox.unschedule FROM outbox_producer",
     "rule": "rule {name} rewrites the statements on outbox.{table}: DROP RULE {name} ON outbox.{table}",
     "child": "{name} inherits from outbox.{table}, whose indexes and triggers do not cover its rows: "
     "ALTER TABLE {name} NO INHERIT outbox.{table}",
@@ -47,7 +49,7 @@ _SENTENCES = {
     "this while the disk is almost full: enlarge it first",
     "role": "the role {name} does not exist: run `relay migrate`, which creates it with its grants",
 }
-_WARNINGS = frozenset({"policies", "mode", "read-only", "leftover", "toast leftover"})
+_WARNINGS = frozenset({"policies", "timers", "mode", "read-only", "leftover", "toast leftover"})
 _REUSED_IDS = (
     "outbox.{table} would give the id {next} again, though ids up to {highest} were used: {effect}; "
     "run `relay advance-ids`"

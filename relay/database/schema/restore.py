@@ -4,7 +4,7 @@ from collections.abc import Callable, Sequence
 
 from psycopg import AsyncConnection
 
-from relay.database.schema.diff import Difference, differences
+from relay.database.schema.diff import OF_TIMERS, Difference, differences
 from relay.database.schema.history import version_of
 from relay.database.schema.migration import Migration, known_migrations
 from relay.database.schema.migrator import Migrator
@@ -44,12 +44,15 @@ async def adopt(worker: Migrator, built: Sequence[Migration], tell: Callable[[st
 
 async def restore_grants(worker: Migrator, tell: Callable[[str], None]) -> None:
     """Creates the missing grants of this version's schema."""
-    if not any(each.is_lost_grant for each in await _differences(worker)):
+    lost = [each.name for each in await _differences(worker) if each.is_lost_grant]
+    if not lost:
         return
     async with worker.transaction() as connection:
         found = await preflight(connection)
         refuse_user(found)
         await _grant(connection, one_login=found.one_login)
+        if any(map(OF_TIMERS.match, lost)):
+            await connection.execute(SQL["timer_grants"])
     tell("restored the grants of schema outbox")
 
 
@@ -59,6 +62,8 @@ async def grant_to_roles(worker: Migrator, tell: Callable[[str], None]) -> None:
         refuse_user(await preflight(connection))
         await connection.execute(b"DROP TABLE outbox.one_login")
         await _grant(connection, one_login=False)
+        await connection.execute(SQL["timer_grants"])
+        await connection.execute(SQL["withhold_timers"])
     tell("granted outbox_producer, outbox_relay and outbox_reader their privileges")
 
 

@@ -30,6 +30,7 @@ CREATE TABLE IF NOT EXISTS outbox.migration (
 NEEDS_FINITE_TIMES = "0011_times"
 #: From this migration on, a swapped table's changes are held, and an endpoint's filter is checked only when it changes.
 CORRECTIONS = "0052_corrections"
+_ADDS_TIMERS = "0058_timers"
 # The first of these two migrations refuses topics that producers of schema 9 may use, and the second allows them again.
 # So that no producer is refused in between, the second also runs in the transaction of the first. It does no harm when
 # it runs again in its own turn.
@@ -121,6 +122,11 @@ def preparations(migration: Migration) -> list[bytes]:
     return [*_keep_dependents(migration), *([SQL["unsealed_filters"]] if migration.name == CORRECTIONS else [])]
 
 
+def completions(migration: Migration, *, one_login: bool) -> list[bytes]:
+    """Returns the statements that run just after the file, in its transaction."""
+    return [SQL["withhold_timers"]] if migration.name == _ADDS_TIMERS and not one_login else []
+
+
 def _keep_dependents(migration: Migration) -> list[bytes]:
     """Returns the statements that let a user's objects outlast the function that this migration drops, if any."""
     function = REPLACED_FUNCTIONS.get(migration.name)
@@ -166,6 +172,8 @@ def script(after: int = 0, *, one_login: bool = False) -> str:
             parts += _ended(preparations(migration))
         statements = (without_roles(migration.sql) if one_login else migration.sql).strip()
         parts.append(_QUOTED % statements if migration.version in _WITH_QUESTION_MARKS else statements)
+        if after:
+            parts += _ended(completions(migration, one_login=one_login))
     parts += _ended([_BECOME_LOGIN])
     return b"\n\n".join(parts).decode() + "\n"
 

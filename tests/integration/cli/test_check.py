@@ -202,11 +202,13 @@ async def test_row_level_security_that_hides_jobs_is_a_fault(
 ) -> None:
     dsn = await _user(connection, database, "outbox_relay")
     await connection.execute("ALTER TABLE outbox.job ENABLE ROW LEVEL SECURITY")
+    await connection.execute("REVOKE EXECUTE ON FUNCTION outbox.schedule FROM outbox_producer")
     try:
         mine = await relay("check", "--json", RELAY_DATABASE_DSN=dsn)
         owners = await relay("check", "--json")
     finally:
         await connection.execute("ALTER TABLE outbox.job DISABLE ROW LEVEL SECURITY")
+        await connection.execute("GRANT EXECUTE ON FUNCTION outbox.schedule TO outbox_producer")
     assert (mine.code, owners.code) == (1, 0)
     level, sentence = verdicts(mine)["tables"]
     assert (level, sentence.startswith("row-level security hides rows of outbox.job from this user: ")) == (

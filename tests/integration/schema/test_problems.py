@@ -142,9 +142,9 @@ async def test_a_harmless_change_is_no_problem(one: Connection, change: str) -> 
 
 async def test_row_level_security_does_not_apply_to_the_owner(one: Connection) -> None:
     await one.execute(RLS.encode())
-    [policies] = await catalog_problems(Transaction(Exchange(one)))
+    policies, timers = await catalog_problems(Transaction(Exchange(one)))
     await one.rollback()
-    assert (policies.stops, policies.fault) == (False, False)
+    assert {(each.stops, each.fault) for each in (policies, timers)} == {(False, False)}
 
 
 async def behind(dsn: str) -> list[str]:

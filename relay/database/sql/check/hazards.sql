@@ -1,5 +1,5 @@
--- Finds what can refuse, drop, misroute or slow down a producer's job, but stops no replica. Returns the kind of problem,
--- the table and a name, as problems.sql does.
+-- Finds what can refuse, drop, misroute or slow down a producer's job, or let it pass a policy, but stops no replica.
+-- Returns the kind of problem, the table and a name, as problems.sql does.
 --
 -- The relay's own sessions write even if new sessions are read-only by default (settings.sql), but those of producers do
 -- not. pg_settings has this user's default, which is the server's if neither the database nor a role has another.
@@ -7,7 +7,7 @@
 -- locks   none: reads the catalog only, and needs no privilege.
 -- order   kind, table, name.
 WITH relay_table AS (
-    SELECT c.oid, c.relname::text AS name, c.relpersistence, c.reltoastrelid
+    SELECT c.oid, c.relname::text AS name, c.relpersistence, c.reltoastrelid, c.relrowsecurity
       FROM pg_class c
      WHERE c.relnamespace = to_regnamespace('outbox')
 ),
@@ -74,6 +74,14 @@ SELECT f.kind, f.on_table, f.name, false AS stops
           FROM unnest('{outbox_producer,outbox_reader,outbox_relay}'::text[]) AS w (name)
          WHERE w.name NOT IN (SELECT r.rolname FROM pg_roles r)
            AND NOT EXISTS (SELECT FROM relay_table o WHERE o.name = 'one_login')
+         UNION ALL
+        SELECT 'timers', o.name, ''
+          FROM relay_table o
+         WHERE o.name = 'job' AND o.relrowsecurity
+           AND EXISTS (SELECT
+                         FROM pg_proc p
+                        WHERE p.pronamespace = to_regnamespace('outbox') AND p.proname = 'schedule'
+                          AND has_function_privilege(to_regrole('outbox_producer')::oid, p.oid, 'EXECUTE'))
          UNION ALL
         SELECT 'mode', o.name, t.tgname::text
           FROM relay_table o

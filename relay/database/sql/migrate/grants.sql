@@ -1,6 +1,6 @@
 -- Grants the privileges of the migrations once more, for a database that was restored without them or without the
 -- roles. tests/integration/schema/test_restore.py compares the result with a migrated database. The setting
--- `outbox.objects` has the relay's functions; a user's own keep their grants.
+-- `outbox.objects` has the relay's functions; a user's own keep their grants. timer_grants.sql has the rest.
 --
 -- locks   none that anybody waits for.
 DO $$
@@ -42,7 +42,6 @@ BEGIN
     GRANT SELECT ON outbox.snapshot TO outbox_relay, outbox_reader;
     GRANT SELECT, INSERT, UPDATE ON outbox.backlog TO outbox_relay;
     GRANT SELECT ON outbox.backlog TO outbox_reader;
-    GRANT EXECUTE ON FUNCTION outbox.schedule, outbox.unschedule TO outbox_producer;
     GRANT EXECUTE ON FUNCTION outbox.fire_timers, outbox.fire_due_timers TO outbox_relay;
     GRANT SELECT, UPDATE, DELETE ON outbox.timer TO outbox_relay;
     GRANT SELECT ON outbox.timer TO outbox_reader;

@@ -1,0 +1,68 @@
+"""No policy checks a timer, so `relay migrate` lets an administrator keep timers from the producers."""
+
+import pytest
+
+from relay.database.schema.migrate import migrate
+from relay.database.schema.migration import migrations
+from relay.database.schema.upgrade import script
+from tests.integration.schema.migrating import relay
+from tests.support.pages import snippet
+from tests.support.schema.rows import connected
+from tests.support.table import column, one
+
+BEFORE_TIMERS = 56
+POLICIES = "ALTER TABLE outbox.job ENABLE ROW LEVEL SECURITY"
+MAY_CALL = """
+SELECT has_function_privilege('outbox_producer', 'outbox.schedule'::regproc, 'EXECUTE'),
+       has_function_privilege('outbox_producer', 'outbox.unschedule'::regproc, 'EXECUTE')
+"""
+INSERT_AS_OWNER = r"""
+SELECT p.oid::regproc::text
+  FROM pg_proc p
+ WHERE p.prosecdef AND p.prosrc ~ 'INSERT INTO outbox\.(job|timer)\M|outbox\.(write_event|fire_timers)\('
+   AND has_function_privilege('outbox_producer', p.oid, 'EXECUTE')
+"""
+
+
+@pytest.mark.parametrize("lost", ["", "REVOKE ALL ON outbox.job FROM outbox_reader"], ids=["alone", "beside a repair"])
+async def test_the_manuals_revoke_stays_and_is_no_fault(copy, lost):
+    async with connected(copy) as owner:
+        await owner.execute(snippet("docs/deploy/database.md", "sql policies") + lost)
+        said = []
+        await migrate(copy, tell=said.append)
+        assert said == ["restored the grants of schema outbox" if lost else "nothing to do"]
+        assert await one(owner, MAY_CALL) == (False, False)
+    assert "schedule" not in relay(copy, "check", "--schema").stdout
+
+
+async def test_timers_that_work_beside_policies_stay_until_the_statement_of_check_is_run(copy):
+    async with connected(copy) as owner:
+        await owner.execute(POLICIES)
+        await migrate(copy)
+        assert await one(owner, MAY_CALL) == (True, True)
+        checked = relay(copy, "check")
+        [warning] = [line for line in checked.stdout.splitlines() if "REVOKE" in line]
+        await owner.execute(warning[warning.index("REVOKE") :])
+        assert (checked.returncode, await one(owner, MAY_CALL)) == (0, (False, False))
+
+
+@pytest.mark.parametrize(
+    "way", ["command", pytest.param("script", marks=pytest.mark.long), pytest.param("roles", marks=pytest.mark.long)]
+)
+async def test_producers_under_policies_do_not_get_timers_by_an_upgrade(new_database, way):
+    await migrate(new_database, migrations()[:BEFORE_TIMERS], roles=way != "roles")
+    async with connected(new_database) as owner:
+        await owner.execute(POLICIES)
+        if way == "script":
+            async with owner.transaction():
+                await owner.execute(script(BEFORE_TIMERS))
+        await migrate(new_database, roles=True)
+        assert await one(owner, MAY_CALL) == (False, False)
+
+
+async def test_only_timers_and_captures_let_a_producer_insert_as_the_owner(copy):
+    async with connected(copy) as owner:
+        await owner.execute("SELECT outbox.prepare_capture()")
+        found = await column(owner, INSERT_AS_OWNER)
+    # The second has the text of the third.
+    assert set(found) == {"outbox.schedule", "outbox.prepare_capture", "outbox_capture.write"}
