@@ -40,6 +40,7 @@ from relay.operator.jobs.listing import SORTS, STATUS_FILTERS, JobPage, ListedJo
 from relay.operator.jobs.search import search
 from relay.operator.jobs.selection import IndexPosition, Selection
 from relay.operator.jobs.single import REACH, Jobs, with_request
+from relay.operator.timers import timer_search
 from relay.tasks import until
 from relay.text.counts import counted
 
@@ -126,9 +127,11 @@ async def list_(context: click.Context, /, *, limit: int, as_json: bool, **optio
     async def read(own: Settings) -> Found[ListedJob]:
         async with open_database(own) as database:
             selection, time_range = await announce_range(database, Selection(**options), "inserted")
+            command = await timer_search(database, entity_key=selection.entity_key, tenant=selection.tenant)
+            of_timers = [f"timers are not listed here; see `{command}`"] if command else []
 
             def keep(page: JobPage) -> None:
-                remarks = list(_remarks_on(page, selection, payloads=bool(how["payload"])))
+                remarks = [*of_timers, *_remarks_on(page, selection, payloads=bool(how["payload"]))]
                 so_far[own.database.name] = Found(page.jobs, time_range, remarks)
 
             try:

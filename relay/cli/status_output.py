@@ -36,6 +36,7 @@ def status_text(status: Status, *, details: bool = False) -> str:
     lines = destination_lines(found) or [addressed(_UNREGISTERED)]
     if status.endpoints and status.endpoints.counts.failing:
         lines.append(addressed(_FAILING_ENDPOINTS))
+    lines += map(addressed, timer_lines([status]))
     lanes = [_lane_row(each, status.cap) for each in status.lanes if details or (each.behind and each.age_s >= LATE_S)]
     return sections(
         findings_lines(status.findings),
@@ -44,6 +45,12 @@ def status_text(status: Status, *, details: bool = False) -> str:
         titled(("LONGEST-WAITING ENTITIES", "WAITS FOR", "WHY", "BEHIND", "AGE"), lanes),
         [_sleep_line(status.asleep) if status.asleep else _replicas_line(status)],
     )
+
+
+def timer_lines(statuses: Sequence[Status]) -> list[str]:
+    """Says that timers wait in these databases, since no number of the tables includes them."""
+    times = [each.next_timer_at for each in statuses if each.next_timer_at]
+    return [f"the next timer is due at {instant(min(times))}; see `relay timer list`"] if times else []
 
 
 def sections(*parts: Sequence[str]) -> str:

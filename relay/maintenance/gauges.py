@@ -188,9 +188,10 @@ class Sampler:
         held_back = vacuum.lasting and vacuum.dead_rows >= DEAD_ROWS
         mark, listing = await self._marker.move(transaction, last) if held_back else (None, None)
         [endpoints] = await transaction.fetch(*census_statement(CAP))
-        of_jobs = await _of_jobs(transaction, listing, self._count)
+        [scope] = await transaction.fetch("sample_scope", {"cap": CAP})
+        of_jobs = await _of_jobs(transaction, scope, listing, self._count)
         census = corrected_census(endpoints.into(Census), self._count)
-        return [*of_jobs, *_of_endpoints(census), *_of_vacuum(vacuum, marked=held_back)], mark
+        return [*of_jobs, *_of_timers(scope), *_of_endpoints(census), *_of_vacuum(vacuum, marked=held_back)], mark
 
     def _report_clock(self) -> None:
         """Logs once when this machine's clock and the database's differ, and once when they agree again."""
@@ -206,13 +207,12 @@ def cap_of_each(registered: int) -> int:
     return min(CAP, share(CAP_OF_ALL, registered, least=CAP_AT_LEAST))
 
 
-async def _of_jobs(transaction: Transaction, listing: Listing | None, count: Count | None) -> list[Gauge]:
+async def _of_jobs(transaction: Transaction, scope: Row, listing: Listing | None, count: Count | None) -> list[Gauge]:
     """Returns the gauges of jobs and lanes, without those that are 0: thousands of destinations may have no jobs.
 
     `listing` has the unfinished jobs, if a mark has given them.
     """
-    [(registered, compared)] = await transaction.fetch("sample_scope", {})
-    cap = cap_of_each(registered)
+    cap = cap_of_each(scope.registered)
     rows = await transaction.fetch("status", what_to_count(listing, cap=cap, running=False))
     names, gauges = list[str](), list[Gauge]()
     async for part in slices(rows):
@@ -227,7 +227,7 @@ async def _of_jobs(transaction: Transaction, listing: Listing | None, count: Cou
     [(unrouted,)] = await transaction.fetch("unrouted", {"cap": CAP})
     unrouted, more = corrected_unrouted(unrouted, count) if unrouted >= CAP else (unrouted, False)
     of_lanes = _of_lanes(lanes)
-    disagreeing = disagreements(await transaction.fetch(*FINGERPRINTS) if compared else [])
+    disagreeing = disagreements(await transaction.fetch(*FINGERPRINTS) if scope.compared else [])
     return [
         *gauges,
         *of_lanes,
@@ -236,6 +236,13 @@ async def _of_jobs(transaction: Transaction, listing: Listing | None, count: Cou
         *([Gauge(_CAPPED, "", "unrouted", 1.0)] if more else []),
         *(Gauge(_CAPPED, name, "lanes", 1.0) for name in sorted({each.destination for each in of_lanes})),
         Gauge("relay.count.age", "", "", count.age_s if count else 0.0),
+    ]
+
+
+def _of_timers(scope: Row) -> list[Gauge]:
+    return [
+        Gauge("relay.timers.lateness", "", "", scope.timer_late_s or 0.0),
+        Gauge("relay.timers.set_aside", "", "", scope.timers_set_aside),
     ]
 
 

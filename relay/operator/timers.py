@@ -9,6 +9,7 @@ from typing import Literal
 from relay.database.connection.pool import Database
 from relay.errors import StoppedError
 from relay.operator.progress import Progress, unobserved
+from relay.text.commands import shell_word
 from relay.text.counts import counted
 
 #: How many timers one statement examines, and how many one transaction deletes.
@@ -118,6 +119,17 @@ class Timers:
                 return
             examined += WIDTH
             self._progress("timers examined", examined, None)
+
+
+async def timer_search(database: Database, *, entity_key: str | None, tenant: str | None) -> str | None:
+    """Returns the command that lists the timers of an entity or a tenant; None without either, or without any timer.
+
+    A list of jobs only suggests that search, since it may read all timers.
+    """
+    options = [f"--{name} {shell_word(text)}" for name, text in (("tenant", tenant), ("entity", entity_key)) if text]
+    if options and await Timers(database, TimerSelection()).first(1):
+        return " ".join(["relay timer list", *options])
+    return None
 
 
 def _position(timer: Timer) -> tuple[bool, datetime, datetime]:

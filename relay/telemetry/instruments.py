@@ -444,6 +444,8 @@ INSTRUMENTS = (
     ),
     _sampled("relay.jobs.unrouted", "{job}", (), "Jobs that wait for a subscriber, or for their routing."),
     _sampled("relay.jobs.orphaned", "{job}", _DESTINATION, "Unfinished jobs of unregistered or retired destinations."),
+    _while_awake("relay.timers.lateness", "s", (), "Time for which the next timer has been due."),
+    _sampled("relay.timers.set_aside", "{timer}", (), "Timers whose jobs were refused, up to 5,000."),
     _sampled("relay.endpoints", "{endpoint}", ("state",), "Endpoints that are active, failing, paused or disabled."),
     _sampled("relay.endpoint.backlog", "{job}", (), "Pending and blocked jobs of all endpoints."),
     _sampled("relay.endpoint.dead_letters", "{job}", (), "Dead letters of all endpoints."),

@@ -216,6 +216,22 @@ groups:
         annotations:
           summary: Jobs{{ with $labels.database }} in database {{ . }}{{ end }} wait for {{ $labels.destination }}, which is not registered, is retired, or is configured on no replica
 
+      - alert: RelayTimersOverdue
+        expr: max by (namespace, job, database) (relay_timers_lateness_seconds) > 60
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: A timer{{ with $labels.database }} in database {{ . }}{{ end }} has been due for {{ $value | humanizeDuration }}, and has not fired
+
+      - alert: RelayTimersSetAside
+        # The range bridges samples by older replicas, which lack the gauge.
+        expr: max by (namespace, job, database) (max_over_time(relay_timers_set_aside[5m])) > 0
+        labels:
+          severity: warning
+        annotations:
+          summary: The jobs of timers{{ with $labels.database }} in database {{ . }}{{ end }} were refused; `relay timer list --set-aside` has the errors
+
       - alert: RelayConfigurationRefused
         expr: max by (namespace, job) (relay_config_outdated) > 0
         for: 5m

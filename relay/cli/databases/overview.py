@@ -5,7 +5,7 @@ from dataclasses import asdict, dataclass, replace
 
 from relay.cli.findings_output import merged_lines
 from relay.cli.output import json_line, table
-from relay.cli.status_output import NUMBERS, destination_lines, detail_sections, number_cells, sections
+from relay.cli.status_output import NUMBERS, destination_lines, detail_sections, number_cells, sections, timer_lines
 from relay.databases.fan_out import Done, Duplicate, Outcome
 from relay.databases.findings import of_unread
 from relay.endpoints import counts as endpoint_counts
@@ -107,7 +107,7 @@ def overview_text(databases: Sequence[Seen], of_list: Sequence[Finding], *, deta
     total += "; `relay status --database NAME` shows one in full"
     destinations = destination_lines(merged([_rows(status) for status in statuses]))
     more = [_details(each.database, each.status) for each in databases[:SHOWN] if details and each.status]
-    return sections(findings, destinations, lines, *more, [*_endpoints(statuses), total])
+    return sections(findings, destinations, lines, *more, [*_endpoints(statuses), *timer_lines(statuses), total])
 
 
 def _rows(status: Status) -> list[DestinationRow]:

@@ -38,7 +38,7 @@ async def examine(database: Database, expected: Expected, *, may_count: bool = F
     found = [*of_outbox.findings(status, facts), *of_destination.findings(status, facts)]
     if of_vacuum := of_outbox.of_vacuum(status.vacuum_holder, await _aged_table(database)):
         found.append(of_vacuum)
-    return replace(status, findings=worst_first(found))
+    return replace(status, findings=worst_first(found), next_timer_at=facts.next_timer_at)
 
 
 async def sampled_jobs(database: Database) -> frozenset[int]:

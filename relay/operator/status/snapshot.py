@@ -150,7 +150,7 @@ class Status:
     sample of its others. `vacuum_holder` is None unless somebody holds back vacuum. `destinations` and `lanes` leave
     the endpoints out. `endpoints` has them all together, and is None if they are not enabled and none exists. `asleep`
     is None unless the database sleeps: then it has no `replicas`, and is served nevertheless. Only
-    `relay.operator.findings.reading.examine` fills `findings`.
+    `relay.operator.findings.reading.examine` fills `findings` and `next_timer_at`.
     """
 
     cap: int
@@ -165,6 +165,7 @@ class Status:
     findings: list[Finding] = field(default_factory=list)
     counted_at: datetime | None = None
     unrouted_more: bool = False
+    next_timer_at: datetime | None = None
 
     @property
     def is_served(self) -> bool:

@@ -167,6 +167,7 @@ class OutboxPages(Pages):
             progress=progress,
             counts=await self._service.job_counts(shared),
             shared=shared,
+            timer_search=await self._service.timer_search(filters.get("entity"), filters.get("tenant")),
             names=await self._service.destination_names(),
             discard_reasons=ALL_REASONS,
             revocable=REVOCABLE_REASONS,
@@ -179,7 +180,10 @@ class OutboxPages(Pages):
             return self._guard.redirect(found[0].path)
         if not found and (path := await unsearched_history(self._service, sought)):
             return self._guard.redirect(path)
-        return self._templating.page(session, "find.html", 200 if found else 409, sought=sought, meanings=found)
+        timer_search = await self._service.timer_search(sought)
+        return self._templating.page(
+            session, "find.html", 200 if found else 409, sought=sought, meanings=found, timer_search=timer_search
+        )
 
     async def job(self, request: Request, session: Session) -> Response:
         """Shows one job."""

@@ -54,6 +54,7 @@ from relay.operator.status.audit_log import Operation, audit_log
 from relay.operator.status.snapshot import LiveReplica, WaitingLane
 from relay.operator.status.traffic import History, Step, history, traffic
 from relay.operator.status.vacuum import VacuumHolder
+from relay.operator.timers import timer_search
 from relay.operator.trials.ping import Pinged, PingRequest, ping, record, request
 from relay.text.commands import on_database
 from relay.web.admin.local import LocalState
@@ -184,6 +185,11 @@ class AdminService:
             status.counted_at,
             status.unrouted_more,
         )
+
+    async def timer_search(self, entity_key: str | None, tenant: str | None = None) -> str | None:
+        """Returns the command that lists their timers, if there may be any."""
+        command = await timer_search(self._database, entity_key=entity_key, tenant=tenant)
+        return f"{command} --database {self.name}" if command and self.name else command
 
     async def sampled_jobs(self) -> frozenset[int]:
         """Returns the hashes by which a copy of this database is recognised."""

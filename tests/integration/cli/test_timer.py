@@ -103,6 +103,7 @@ async def test_the_list_covers_several_databases(dsns, shards, connection):
     query(dsns["south"], "SELECT outbox.schedule('a', 'z', now(), '{}')")
     listed = (await shards("timer", "list", "--json")).lines
     assert [(each["database"], each["name"]) for each in listed] == [("north", "a"), ("south", "z")]
+    assert "the next timer is due at" in (await shards("status")).out
 
 
 async def test_an_erasure_without_discard_refuses_a_timer(relay, connection):
@@ -127,3 +128,8 @@ async def test_an_erasure_by_key_deletes_that_timer_and_one_by_id_none(relay, co
     for selection in (["--idempotency-key", key], [str(await insert(entity_key="ada"))]):
         assert (await relay("job", "erase", *selection, "--discard", "--yes", "--why", "request 17")).code == 0
     assert await column(connection, NAMES) == list("acd")
+
+
+async def test_status_and_the_jobs_of_an_entity_point_to_the_timers(relay):
+    assert "the next timer is due at" in (await relay("status")).out
+    assert "`relay timer list --entity 'a b'`" in (await relay("job", "list", "--entity", "a b")).err

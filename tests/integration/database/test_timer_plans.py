@@ -20,6 +20,7 @@ TENANT = {"tenant": "tenant-7", "erased_at": None}
 STATEMENTS = {
     "finding_outbox": {},
     "may_have_findings": may_have_findings(Expected({}, 0))[1],
+    "sample_scope": {"cap": 5_000},
     "timer_next": {"most": 5, "set_aside": False},
     "timer_scan": dict.fromkeys(TimerSelection.__slots__)
     | {"set_aside": False, "after_tenant": "tenant-7", "after_topic": "", "after_name": "", "width": 5, "most": 5},

@@ -52,6 +52,8 @@ TROUBLE = {
     "RelayLeasesLost",
     "RelayOrphanedJobs",
     "RelayReplicasDisagree",
+    "RelayTimersOverdue",
+    "RelayTimersSetAside",
     "RelayUnroutedGrowing",
     "RelayVacuumHeldBack",
 }
@@ -237,15 +239,20 @@ async def trouble(
     await connection.execute("INSERT INTO outbox.destination (name) VALUES ('elsewhere')")
     await insert(connection, "elsewhere")
     await disagree(connection, "closed")
+    await connection.execute("SELECT outbox.schedule('t', n, '2222-02-02', '{}') FROM unnest('{a,b}'::text[]) n")
+    await connection.execute("UPDATE outbox.timer SET failed_at = now() WHERE name = 'a'")
     async with await type(connection).connect(database) as idle:
         await idle.execute("SET TRANSACTION ISOLATION LEVEL REPEATABLE READ")
         await idle.execute("SELECT 1 FROM outbox.job")
+        await idle.execute("SELECT FROM outbox.timer FOR KEY SHARE")
+        await connection.execute("UPDATE outbox.timer SET run_at = now() - interval '1 h'")
         first = await web.scraped(
             lambda s: (
                 "relay_backlog_due" in s.names  # the sampled gauges are missing until the first sample
                 and max(s.value("relay_breaker_state", destination="broken", reason=r) for r in ("open", "half_open"))
                 and s.value("relay_lanes_blocked", destination="refusing", reason="dead") == 1
                 and s.value("relay_vacuum_held_seconds") > 0
+                and s.value("relay_timers_lateness_seconds") > 0
                 and s.value("relay_backlog_age_seconds", destination="slow") > 0
                 and s.value("relay_slots_used", destination="slow") == 1
                 and s.value("relay_destination_failing", destination="broken") == 1
