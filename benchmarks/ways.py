@@ -19,6 +19,7 @@ WAYS: dict[str, dict[str, object]] = {
     "own client": {},
     "httpx": {"httpx": {}},
     "httpx, Basic": {"httpx": {"auth": "httpx:BasicAuth", "arguments": {"username": "shop", "password": "bench"}}},
+    "httpx, thread": {"httpx": {"auth": "httpx_auth:HeaderApiKey", "arguments": {"api_key": "bench"}}},
 }
 WARM_UP = 500
 _INSERT = b"""
