@@ -1,4 +1,4 @@
--- Finds what can refuse, drop, misroute or slow down a producer's job, or let it pass a policy, but stops no replica.
+-- Finds what can refuse, drop, misroute or slow down a producer's job, or let it bypass a policy, but stops no replica.
 -- Returns the kind of problem, the table and a name, as problems.sql does.
 --
 -- The relay's own sessions write even if new sessions are read-only by default (settings.sql), but those of producers do

@@ -1,5 +1,5 @@
 -- Runs in the transaction in which producers first get timers, and takes them back if the job table has row-level
--- security. A timer's job is inserted as the owner, so it would pass the producers' policies.
+-- security. A timer's job is inserted as the owner, so it would bypass the producers' policies.
 --
 -- locks   none that anybody waits for.
 DO $$
