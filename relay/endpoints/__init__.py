@@ -5,7 +5,8 @@ The feature enters the engine with `group.EndpointGroup`, a destination group wh
 
 | files                               | for                                                                |
 |-------------------------------------|--------------------------------------------------------------------|
-| poller, store, cache, destination   | finding the endpoints with due jobs, and loading them              |
+| poller, store                       | finding the endpoints with due jobs                                |
+| load_queue, cache, destination      | loading them                                                       |
 | group, queue, outcome               | sending to an endpoint, and recording its health                   |
 | budgets, tenant_slots               | how tenants share connections and memory                           |
 | input, sealing                      | checking what a tenant enters, and encrypting credentials          |

@@ -45,7 +45,8 @@ class Screened(NamedTuple):
 class EndpointCache:
     """Keeps the loaded endpoints in `served`.
 
-    Beside those without work, it holds at most `most_busy` endpoints for which `is_busy` is true.
+    Beside those without work, it holds at most `most_busy` endpoints for which `is_busy` is true, and those for which
+    `is_new` is true because they still wait for their first turn.
     """
 
     def __init__(
@@ -55,6 +56,7 @@ class EndpointCache:
         keyring: Keyring,
         *,
         is_busy: Callable[[str], bool],
+        is_new: Callable[[str], bool],
         most_busy: int,
         epoch_s: Callable[[], float],
     ) -> None:
@@ -62,6 +64,7 @@ class EndpointCache:
         self._policy = policy
         self._keyring = keyring
         self._is_busy = is_busy
+        self._is_new = is_new
         self._most_busy = most_busy
         self._epoch_s = epoch_s
         # When each endpoint last had work, the earliest first.
@@ -154,7 +157,8 @@ class EndpointCache:
         for name, used_s in self._used_s.items():
             if len(busy) >= _BUSY_IN_A_TRIM or (len(dropped) >= surplus and now_s - used_s < _KEPT_S):
                 break
-            (busy if len(dropped) >= surplus - self._most_busy and self._is_busy(name) else dropped).append(name)
+            stays = self._is_busy if len(dropped) >= surplus - self._most_busy else self._is_new
+            (busy if stays(name) else dropped).append(name)
         for name in busy:
             self._use(name, now_s)
         self.drop(dropped)

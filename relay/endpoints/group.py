@@ -91,7 +91,13 @@ class EndpointGroup:
             rng=context.rng,
         )
         self.cache = EndpointCache(
-            served, policy, self._keyring, is_busy=self._is_busy, most_busy=budget, epoch_s=engine.clock.epoch_s
+            served,
+            policy,
+            self._keyring,
+            is_busy=self._is_busy,
+            is_new=self._claims.awaits_first_turn,
+            most_busy=budget,
+            epoch_s=engine.clock.epoch_s,
         )
         self._poller = EndpointPoller(
             EndpointStore(engine.database, self._keyring.ids, lease_s=replica.lease_s),

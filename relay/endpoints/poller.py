@@ -16,6 +16,7 @@ from typing import Protocol
 
 from relay.config.sections import ReplicaSection
 from relay.endpoints.cache import EndpointCache
+from relay.endpoints.load_queue import AT_ONCE, LoadQueue
 from relay.endpoints.store import FIRST, EndpointStore
 from relay.engine.claim.search import Overlap
 from relay.model.endpoints import NAME_LENGTH
@@ -28,15 +29,9 @@ _PAUSE_FACTOR = 3
 _LONG_OVERLAP_EVERY_S = 0.5
 _POLLED_JOBS = 1_000
 _WALKED = 1_000
-# No endpoint is loaded while `_AT_ONCE` wait for their claim, and no probe is taken while `_MOST_PROBES` are under way.
-_AT_ONCE = 200
+# No probe is taken while so many are under way.
 _MOST_PROBES = 200
-# To load and claim for 200 endpoints stops the event loop for tens of milliseconds. That gains nothing while requests
-# already wait for handshakes, and one event for all tenants would do it many times in a row.
-_AT_ONCE_IF_CONGESTED = 20
 _FULL_PAUSE_S = 0.005
-# How many endpoints may wait to be loaded. The walk finds those that do not fit.
-_MOST_WANTED = 2_000
 # A failing endpoint that sifts (gets first attempts between its probes) is loaded again at this interval, since another
 # replica may have had a success.
 _RELOAD_S = 1.0
@@ -49,7 +44,9 @@ class Claims(Protocol):
     def announced(self) -> bool: ...
 
     @property
-    def due(self) -> int: ...
+    def turns(self) -> int: ...
+
+    def due(self, *, most: int) -> int: ...
 
     def wake(self, name: str) -> None: ...
 
@@ -88,9 +85,7 @@ class EndpointPoller:
         self._congested = congested
         self._in_crowd = in_crowd
         self._next_reload_s = math.inf
-        # The endpoints to load for a new job, the latest last; and those of the walk, with whether a job is overdue.
-        self._wanted: dict[str, None] = {}
-        self._walked: dict[str, bool] = {}
+        self._found = LoadQueue()
         self._overlap = Overlap(long_every_s=_LONG_OVERLAP_EVERY_S, now_s=time.monotonic())
         self._pause_s = self._next_poll_s = self._earliest_poll_s = self._next_walk_s = 0.0
         self._walked_to = FIRST
@@ -105,10 +100,7 @@ class EndpointPoller:
             self._claims.wake(name)
             return False
         # Any session can send a NOTIFY with any payload.
-        if len(name) == NAME_LENGTH:
-            self._wanted[name] = self._wanted.pop(name, None)
-        if len(self._wanted) > _MOST_WANTED:
-            self._wanted = dict.fromkeys(list(self._wanted)[_MOST_WANTED // 2 :])
+        if len(name) == NAME_LENGTH and self._found.want(name):
             self.hurry()
         return True
 
@@ -127,16 +119,13 @@ class EndpointPoller:
         """Polls, walks and loads, as far as each is due; returns the seconds until the next step."""
         if time.monotonic() >= max(self._next_poll_s, self._earliest_poll_s):
             await self._poll_and_plan()
-        if time.monotonic() >= self._next_walk_s and not self._walked:
+        if time.monotonic() >= self._next_walk_s and not self._found.has_walked:
             await self._walk()
-        at_once = _AT_ONCE_IF_CONGESTED if self._congested() else _AT_ONCE
-        room = at_once - self._claims.due
-        # Waiting for more room gives larger batches.
-        if 0 < min(len(self._wanted) + len(self._walked), at_once // 2) <= room:
-            await self._load_found(room)
+        if self._found:
+            await self._load_found()
         await self._reload_sifting()
         self._cache.trim()
-        if self._wanted or self._walked:
+        if self._found:
             return _FULL_PAUSE_S
         next_s = min(max(self._next_poll_s, self._earliest_poll_s), self._next_walk_s, self._next_reload_s)
         return max(0.0, next_s - time.monotonic())
@@ -187,10 +176,10 @@ class EndpointPoller:
 
     async def _take_changed(self) -> bool:
         """Seals and loads endpoints that were added or changed; returns whether the next poll may find more."""
-        changed = await self._store.changed(limit=_AT_ONCE)
+        changed = await self._store.changed(limit=AT_ONCE)
         self._want_all(changed.due)
         sealed = await self._seal(changed.unsealed) if changed.unsealed else 0
-        return sealed > 0 or changed.endpoints == _AT_ONCE
+        return sealed > 0 or changed.endpoints == AT_ONCE
 
     async def _take_probes(self) -> float:
         """Loads endpoints whose probe is due; returns the seconds until it should be called again."""
@@ -199,10 +188,10 @@ class EndpointPoller:
 
     async def _walk(self) -> None:
         began_s = time.monotonic()
-        walked = await self._store.walk(self._walked_to, limit=_WALKED, wanted=_AT_ONCE, sifts=not self._in_crowd(0))
+        walked = await self._store.walk(self._walked_to, limit=_WALKED, wanted=AT_ONCE, sifts=not self._in_crowd(0))
         took_s = time.monotonic() - began_s
         overdue = set(walked.overdue)
-        self._walked = {name: name in overdue for name in walked.due if name not in self._cache}
+        self._found.add_walked({name: name in overdue for name in walked.due if name not in self._cache})
         # Slow claims start near the last job that they took, and nothing else leads them back to a late commit. The
         # walk sees only an endpoint's first job, so a late one may also hide behind a job that is not overdue.
         for name in walked.due:
@@ -219,14 +208,12 @@ class EndpointPoller:
             pause_s = max(usual_s, self._walk_cooldown.after(took_s))
         self._next_walk_s = time.monotonic() + pause_s
 
-    async def _load_found(self, room: int) -> None:
-        """Loads up to `room` endpoints: half for the latest new jobs and half for the walk, so neither starves."""
+    async def _load_found(self) -> None:
         # The names are removed first, since a NOTIFY during the statement needs another load. If the statement fails,
         # the walk finds these endpoints.
-        latest = min(len(self._wanted), max(room // 2, room - len(self._walked)))
-        names = [self._wanted.popitem()[0] for _ in range(latest)]
-        walked = dict(self._walked.popitem() for _ in range(min(len(self._walked), room - latest)))
-        if any(map(walked.get, await self._load([*names, *walked]))):
+        due = self._claims.due(most=AT_ONCE)
+        overdue = self._found.take(due=due, turns=self._claims.turns, congested=self._congested())
+        if overdue and any(map(overdue.get, await self._load(list(overdue)))):
             self.hurry()
 
     async def _load(self, names: Sequence[str], *, probes: int = 0) -> list[str]:

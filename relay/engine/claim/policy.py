@@ -10,6 +10,7 @@ import random
 from collections import defaultdict
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
+from itertools import islice
 from typing import NamedTuple, Protocol
 
 from relay.config.sections import ReplicaSection
@@ -123,6 +124,8 @@ class ClaimPolicy:
         rng: random.Random,
         repeats_claims: bool = True,
     ) -> None:
+        #: How many turns all destinations together have had in claims.
+        self.turns = 0
         self._repeats = repeats_claims
         self._destinations = destinations
         self._poll_s = replica.poll_s
@@ -151,11 +154,10 @@ class ClaimPolicy:
         """Whether a NOTIFY tells this replica of every job that an INSERT makes due."""
         return self._flag.announces
 
-    @property
-    def due(self) -> int:
-        """How many destinations wait for their turn."""
+    def due(self, *, most: int) -> int:
+        """How many destinations wait for their turn, counted up to `most`."""
         now_s = self._clock()
-        return sum(each.next_claim_s <= now_s for each in self._active.values())
+        return sum(islice((1 for each in self._active.values() if each.next_claim_s <= now_s), most))
 
     def expect(self, name: str, *, only_usual: bool) -> None:
         """Sets whether a destination's next claim may search only the first attempts of the default priority."""
@@ -164,6 +166,10 @@ class ClaimPolicy:
     def rewind(self, name: str) -> None:
         """Makes a destination's next search read from the start, since a due job may lie before earlier searches."""
         self._schedules[name].search.rewind()
+
+    def awaits_first_turn(self, name: str) -> bool:
+        """Whether a destination has had no turn since it was added."""
+        return self._schedules[name].is_new
 
     def rests(self, name: str) -> bool:
         """Whether no claim is planned for a destination, because no due job of it is known."""
@@ -248,10 +254,11 @@ class ClaimPolicy:
         return max(0.0, next_claim_s - self._clock())
 
     def _begin_turns(self) -> list[Turn]:
-        """Returns the destinations whose claim is due and that have free capacity; those that were woken come first."""
+        """Returns the destinations whose claim is due and that have free capacity, the longest waiting first."""
         now_s = self._clock()
         due = [(name, schedule) for name, schedule in self._active.items() if schedule.is_due(now_s)]
-        due.sort(key=lambda each: each[1].next_claim_s)
+        # Only the claims that come early move back. The others keep the order of the round robin, woken or not.
+        due.sort(key=lambda each: each[1].next_claim_s > now_s)
         if len(due) > _MOST_DESTINATIONS:
             # Half of the claim is for those that asked last, so a new job does not wait for thousands of backlogs.
             half = _MOST_DESTINATIONS // 2
@@ -274,6 +281,7 @@ class ClaimPolicy:
                 schedule.skip_turn(until_s=now_s + self._poll_s)
                 if turn.capacity.jobs:
                     self._dispatcher.report_backlog(name, more=True, retries=False, limit="payload")
+        self.turns += len(turns)
         return turns
 
     def _plan_short(self, turns: Sequence[Turn]) -> ShortClaim | None:

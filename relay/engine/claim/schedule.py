@@ -31,6 +31,7 @@ class Schedule:
         "_rested",
         "_woken",
         "asked_s",
+        "is_new",
         "search",
     )
 
@@ -39,6 +40,8 @@ class Schedule:
         self.search = Search()
         #: When it was last woken, or when due jobs were first found.
         self.asked_s = 0.0
+        #: Whether no turn has ended yet.
+        self.is_new = True
         self._next_claim_s = 0.0
         self._pause_s = poll_s
         # Whether the destination has no free capacity. The dispatcher wakes it when a slot is free.
@@ -149,6 +152,7 @@ class Schedule:
         self._end_turn(math.inf)
 
     def _end_turn(self, next_claim_s: float) -> None:
+        self.is_new = False
         # A claim may have begun before the commit that woke the destination, so another one has to follow at once.
         self._next_claim_s = 0.0 if self._woken else next_claim_s
 

@@ -56,10 +56,10 @@ class Overlap:
 PRIORITIES = (0, 1, 2, 3)
 RANGES = 2 * len(PRIORITIES)
 WIDEST = 4_096
-# Every eighth claim searches the least urgent priority first, so that none starves.
-_PRIORITY_TURNS = 8
-# Every third claim searches retries before first attempts, so that neither starves the other where rate tokens, not
-# slots, are scarce. 3 and 8 have no common divisor, so every combination of the two orders occurs.
+# Every eighth claim begins with the ranges that have waited longest, so that none starves.
+_FAIR_TURNS = 8
+# Every third claim searches retries before first attempts, so that they share the rate tokens where those, not slots,
+# are scarce.
 _RETRY_TURNS = 3
 # While vacuum is held back, a claim starts shortly before the last row that an earlier one read, which skips the dead
 # entries in front. The poller finds jobs that commit too late even for the long overlap.
@@ -77,6 +77,8 @@ class _RangeKey(NamedTuple):
 
 
 _USUAL = _RangeKey(priority=1, retries=False)
+_FIRST_ATTEMPTS_FIRST = [_RangeKey(priority, retries) for priority in PRIORITIES for retries in (False, True)]
+_RETRIES_FIRST = [_RangeKey(priority, retries) for priority in PRIORITIES for retries in (True, False)]
 
 
 class Search:
@@ -87,6 +89,7 @@ class Search:
         "_began_s",
         "_continue_after",
         "_first_due",
+        "_led",
         "_overlap",
         "_read_up_to",
         "_rewound",
@@ -100,6 +103,8 @@ class Search:
         self.only_usual = False
         self._width = 0
         self._turn = 0
+        # The last turn in which each range was the first one with due rows, and so could take all the capacity.
+        self._led: dict[_RangeKey, int] = {}
         self._rewound = False
         self._began_s = 0.0
         self._overlap = Overlap(long_every_s=_LONG_OVERLAP_EVERY_S)
@@ -133,9 +138,9 @@ class Search:
         if self._rewound and not self._continue_after:
             slow = self._rewound = False
         ranges, only_usual, self.only_usual = [], self.only_usual and not self._continue_after, False
-        for key in [_USUAL] if only_usual else _range_keys(self._turn):
+        for key in [_USUAL] if only_usual else self._range_keys():
             width = self._rows(capacity, retries=key.retries)
-            if width and (not self._continue_after or key in self._continue_after):
+            if width:
                 after = self._continue_after.get(key) or (
                     self._start(key, overlap) if slow else self._backlog.get(key, START)
                 )
@@ -155,6 +160,9 @@ class Search:
 
         `full` means that the claim left no capacity, `retries_full` that it left none for retries.
         """
+        found = {_RangeKey(each.priority, each.retries) for each in scanned}
+        if first := next(filter(found.__contains__, self._range_keys()), None):
+            self._led[first] = self._turn
         self._read_up_to |= {
             _RangeKey(each.priority, each.retries): each.last.run_at for each in scanned if each.last.run_at
         }
@@ -185,6 +193,15 @@ class Search:
         This replaces `include` for a poller that knows of a due row, but not of its position.
         """
         self._rewound = True
+
+    def _range_keys(self) -> Sequence[_RangeKey]:
+        """The ranges in the order in which the claim of this turn searches them."""
+        keys = _FIRST_ATTEMPTS_FIRST if self._turn % _RETRY_TURNS else _RETRIES_FIRST
+        if self._turn % _FAIR_TURNS == 0:
+            # The ranges that have led since the last such turn keep their usual order.
+            since = self._turn - _FAIR_TURNS + 1
+            return sorted(keys, key=lambda key: min(self._led.get(key, 0), since))
+        return [key for key in keys if key in self._continue_after] if self._continue_after else keys
 
     def _start(self, key: _RangeKey, overlap: timedelta) -> Cursor:
         # Not merged into `_read_up_to`: a claim under way, which does not know of this row, would overwrite it.
@@ -220,10 +237,3 @@ def without_newest(claimed: Claimed, newest: Sequence[FirstDue]) -> Claimed:
         return claimed
     ids = {each.before.id + 1 for each in newest}
     return replace(claimed, scanned=[each for each in claimed.scanned if each.rows > 1 or each.last.id not in ids])
-
-
-def _range_keys(turn: int) -> list[_RangeKey]:
-    """The ranges in the order in which the claim of this turn searches them."""
-    priorities = PRIORITIES if turn % _PRIORITY_TURNS else PRIORITIES[::-1]
-    kinds = (False, True) if turn % _RETRY_TURNS else (True, False)
-    return [_RangeKey(priority, retries) for priority in priorities for retries in kinds]

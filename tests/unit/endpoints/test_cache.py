@@ -18,12 +18,18 @@ OWN_JOB = replace(JOB, destination="ep.1", tenant="acme", endpoint_version=1)
 
 @pytest.fixture
 def cache(tmp_path) -> EndpointCache:
-    """A cache in which only `ep.0` has work."""
+    """A cache in which only `ep.0` has work, and `ep.new` waits for its first turn."""
     file = tmp_path / "relay.yaml"
     write(file, {"database": {"dsn": "dbname=unused"}, "endpoints": {"keys": [{"env": "KEY"}], "topics": {"a": {}}}})
     policy = load(environ={"RELAY_CONFIG": str(file), "KEY": KEY}).resolved_endpoints()
     return EndpointCache(
-        ServedDestinations(), policy, KEYRING, is_busy=lambda name: name == "ep.0", most_busy=10, epoch_s=lambda: 0.0
+        ServedDestinations(),
+        policy,
+        KEYRING,
+        is_busy=lambda name: name == "ep.0",
+        is_new=lambda name: name == "ep.new",
+        most_busy=10,
+        epoch_s=lambda: 0.0,
     )
 
 
@@ -49,3 +55,9 @@ def test_a_full_cache_drops_the_oldest_endpoints_without_work(cache: EndpointCac
     names = cache.add([stored(f"ep.{number}") for number in range(2_050)])
     cache.trim()
     assert [name for name in names if name not in cache] == ["ep.1", "ep.2"]
+
+
+def test_an_overfull_cache_drops_a_busy_endpoint_only_after_its_first_turn(cache: EndpointCache) -> None:
+    cache.add([stored(f"ep.{each}") for each in ("new", *range(2_060))])
+    cache.trim()
+    assert ("ep.new" in cache, "ep.0" in cache) == (True, False)

@@ -201,7 +201,7 @@ def test_a_claim_follows_soon_while_others_use_the_limit_of_the_fleet(left: int 
 # For which destinations
 
 
-def test_a_claim_takes_fifty_destinations_and_woken_ones_first() -> None:
+def test_a_claim_takes_fifty_destinations_and_the_one_woken_last_among_them() -> None:
     replica = Replica([replace(SHOP, name=f"{number:03}") for number in range(120)], hears=False)
     claimed = []
     for _ in range(3):
@@ -216,7 +216,7 @@ def test_a_claim_takes_fifty_destinations_and_woken_ones_first() -> None:
         replica.answer(replica.plan())
     replica.now_s += 1.0
     replica.policy.wake("119")
-    assert names(replica.plan())[0] == "119"
+    assert "119" in names(replica.plan())
 
 
 def test_destinations_with_a_limit_of_the_fleet_get_a_claim_of_their_own() -> None:
@@ -351,8 +351,10 @@ def test_no_destination_starves_its_least_urgent_jobs() -> None:
     for name in ("shop", "mail") * 8:
         replica.policy.wake(name)
         claim = replica.plan()
-        replica.answer(claim)
-        if claim.ranges[0].priority == 3:
+        first = next(each.priority for each in claim.ranges if each.priority in {0, 3} and not each.retries)
+        scanned = [Scanned(name, priority, 1, Cursor(NOW, 7)) for priority in (0, 3)]
+        replica.policy.on_long_claim(claim, Claimed([replace(job, destination=name) for job in jobs(1)], scanned))
+        if first == 3:
             least_urgent_first.append(name)
     assert least_urgent_first == ["shop", "mail"]
 

@@ -72,12 +72,20 @@ def test_a_search_with_more_rows_continues_twice_as_wide() -> None:
     widths: list[int] = []
     while len(widths) < 12:
         assert record(search, WIDEST, full=False)
-        [only] = search.ranges("shop", CAPACITY, 1 << 20, slow=False)
-        assert (only.priority, only.after) == (1, Cursor(NOW, 7))
-        widths.append(only.width)
+        continued = next_range(search, 1, slow=False)
+        assert continued.after == Cursor(NOW, 7)
+        widths.append(continued.width)
     assert widths == [min(WIDEST, 16 << n) for n in range(12)]
     assert not record(search, 1, full=False)
     assert next_range(search, 1).width == 8
+
+
+def test_a_search_that_continues_reads_the_other_ranges_in_every_eighth_claim() -> None:
+    search, ranges = Search(), []
+    for _ in range(16):
+        record(search, WIDEST, full=False)
+        ranges.append(len(search.ranges("shop", CAPACITY, 1 << 20, slow=False)))
+    assert ranges == [*[1] * 7, 8] * 2
 
 
 @pytest.mark.parametrize("full", [True, False])
