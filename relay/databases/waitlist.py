@@ -48,13 +48,16 @@ class Waitlist:
             # Databases that are awake take each slot or token at once, so none would ever be seen free.
             closed = flow.state(now_s) == "closed"
             free = {False: max(free[False], closed or flow.sifts), True: max(free[True], closed)}
-        expected = sum(self.is_expected(each, now_s) for each in self.called)
-        if expected >= free[False]:
-            return []
+        expected = [each for each in self.called if self.is_expected(each, now_s)]
+        # Only retries count against the room for retries, or the first attempts of others could fill it for ever.
+        retries_left = free[True] - sum(self.databases[each] for each in expected)
         calls: list[str] = []
         for database, retries in self.databases.items():
-            if database not in self.called and expected + len(calls) < free[retries] and may_send(database):
+            if len(expected) + len(calls) >= free[False]:
+                break
+            if database not in self.called and (retries_left > 0 or not retries) and may_send(database):
                 calls.append(database)
+                retries_left -= retries
         self.called |= dict.fromkeys(calls, now_s)
         return calls
 

@@ -4,7 +4,8 @@ This is `relay.engine.flow.fair_slots` with two additions.
 
 **A tenant has a limit** for all its endpoints together. While less than a quarter of the slots is free, the limit is no
 more than an equal share for each tenant that holds slots or waits for one. Slow endpoints leave an eighth of the slots
-to the others, so the slow endpoints of other tenants cannot push that share below the tenant's part of this eighth.
+to the others, so the slow endpoints of other tenants cannot push that share below the tenant's part of this eighth. Its
+own slow and failing endpoints may exceed the share while they hold no slot, since its quick ones could always fill it.
 
 **A tenant has one position in the wait queues**, however many endpoints it has. Its other endpoints wait behind the one
 in that position, and get no further slots meanwhile. Its failing endpoints have a second position and its slow ones a
@@ -24,10 +25,12 @@ def _position(account: Account) -> tuple[bool, bool]:
 
 
 class _Tenant:
-    __slots__ = ("behind", "held", "queued")
+    __slots__ = ("behind", "held", "held_slowly", "queued")
 
     def __init__(self) -> None:
         self.held = 0
+        # How many of these slots its slow and failing endpoints hold.
+        self.held_slowly = 0
         # The endpoints that have the tenant's positions in the shared wait queues, by `_position`.
         self.queued: dict[tuple[bool, bool], Account] = {}
         # The endpoints that wait for such a position, or for the tenant to be below its limit.
@@ -87,12 +90,18 @@ class TenantSlots(FairSlots):
             most = min(most, max(1, self._most // len(self._tenants), self._share_beside_slow(account)))
         if (tenant := self._tenants.get(account.owner)) is None:
             return most
-        return 0 if _position(account) in tenant.queued else max(0, most - tenant.held - len(tenant.queued))
+        if _position(account) in tenant.queued:
+            return 0
+        used = tenant.held + len(tenant.queued)
+        is_owed = (account.slow or account.fails) and not tenant.held_slowly and used < self._limit
+        return max(int(is_owed), most - used)
 
     def _count(self, account: Account, change: int) -> None:
         super()._count(account, change)
         tenant = self._tenant(account)
         tenant.held += change
+        if account.slow or account.fails:
+            tenant.held_slowly += change
         self._review(account.owner, tenant)
 
     def _leave_wait_queue(self, account: Account) -> None:

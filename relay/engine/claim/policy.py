@@ -98,6 +98,16 @@ _MOST_FEW = 4
 _MOST_REPORTED = 100
 
 
+def _latest_first(due: Sequence[tuple[str, Schedule]]) -> list[tuple[str, Schedule]]:
+    """Orders destinations by when they asked for a claim. Those that have only paused come last.
+
+    Backlogs ask all the time. If they are enough to leave a new job no room, their asking does not count.
+    """
+    backlogs = {name for name, schedule in due if schedule.full_claims > 1}
+    ignored = backlogs if len(backlogs) >= _MOST_DESTINATIONS // 2 else ()
+    return sorted(due, key=lambda each: (each[1].next_claim_s, 0.0 if each[0] in ignored else -each[1].asked_s))
+
+
 class ClaimPolicy:
     """Plans a claim for every destination whose turn has come and that has free capacity. It does no I/O.
 
@@ -262,7 +272,7 @@ class ClaimPolicy:
         if len(due) > _MOST_DESTINATIONS:
             # Half of the claim is for those that asked last, so a new job does not wait for thousands of backlogs.
             half = _MOST_DESTINATIONS // 2
-            due[half:] = sorted(due[half:], key=lambda each: (each[1].next_claim_s, -each[1].asked_s))
+            due[half:] = _latest_first(due[half:])
         turns: list[Turn] = []
         for name, schedule in due:
             if len(turns) == _MOST_DESTINATIONS:
@@ -374,6 +384,7 @@ class ClaimPolicy:
         retries_full = sum(job.is_retry for job in jobs) >= min(capacity.retries, allowed)
 
         schedule.forget_rest()
+        schedule.full_claims = schedule.full_claims + 1 if full else 0
         if schedule.search.record(scanned, capacity, full=full, retries_full=retries_full):
             schedule.continue_at(now_s)
         elif full:

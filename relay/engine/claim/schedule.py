@@ -31,6 +31,7 @@ class Schedule:
         "_rested",
         "_woken",
         "asked_s",
+        "full_claims",
         "is_new",
         "search",
     )
@@ -40,6 +41,8 @@ class Schedule:
         self.search = Search()
         #: When it was last woken, or when due jobs were first found.
         self.asked_s = 0.0
+        #: How many claims in a row have used up the capacity.
+        self.full_claims = 0
         #: Whether no turn has ended yet.
         self.is_new = True
         self._next_claim_s = 0.0

@@ -26,8 +26,8 @@ The first two bounds do not count the slots that a destination took before it fa
 now and then could keep these bounds full for good.
 
 A destination that gets no first slot waits in the wait queue of its standing, and the wait queues are served round
-robin. Each is first in, first out, except that of the untried destinations, which serves the latest first,
-because any number of old backlogs may belong to receivers that hang.
+robin. Each is first in, first out, except that of the untried destinations, which gives seven of eight slots to
+the one that asked last, because any number of old backlogs may belong to receivers that hang.
 
 **Further slots** never come from the last eighth.
 
@@ -65,6 +65,8 @@ UNTRIED_IN_CROWD = 2
 # A crowd gets its slots in rounds, so that its jobs share claims and settles.
 ROUND_S = 0.2
 SLOTS_A_ROUND = 10
+# Of so many untried destinations that leave their wait queue with a slot, one is that which has waited longest.
+_OLDEST_EVERY = 8
 
 
 class Account:
@@ -131,6 +133,9 @@ class FairSlots:
         self._wait_queues: dict[Standing, OrderedDict[Account, None]] = {
             standing: OrderedDict() for standing in ("answering", "untried", "slow", "faltering", "failing")
         }
+        # The untried destinations that have joined their wait queue by `take`, in the order of their last call.
+        self._asked: dict[Account, None] = {}
+        self._untried_admitted = 0
         self._round_left = self._slots_a_round
         self._next_round_s = -math.inf
 
@@ -160,7 +165,7 @@ class FairSlots:
             self.waiting += not account.waits
             account.waits, wait_queue[account] = True, None
             if account.standing == "untried":
-                wait_queue.move_to_end(account, last=False)
+                self._asked[account] = self._asked.pop(account, None)
         return granted
 
     def give_back(self, account: Account, slots: int) -> None:
@@ -202,6 +207,10 @@ class FairSlots:
         while self.waiting and (standing := self._next_wait_queue()) is not None:
             wait_queue = self._wait_queues[standing] = self._wait_queues.pop(standing)
             account = next(iter(wait_queue))
+            if standing == "untried":
+                self._untried_admitted += 1
+                if self._untried_admitted % _OLDEST_EVERY:
+                    account = next(reversed(self._asked), account)
             self._leave_wait_queue(account)
             self._grant(account, 1)
             admitted.append(account)
@@ -304,5 +313,6 @@ class FairSlots:
 
     def _leave_wait_queue(self, account: Account) -> None:
         del self._wait_queues[account.standing][account]
+        self._asked.pop(account, None)
         account.waits = False
         self.waiting -= 1

@@ -128,3 +128,21 @@ def test_no_limit_is_passed_and_everybody_waiting_is_served_in_the_end(seed):
             slots.admit(now_s)
 
     assert (slots.waiting, slots.held) == (0, 0)
+
+
+def test_a_slow_endpoint_gets_a_turn_while_its_tenants_quick_one_has_more_than_an_equal_share():
+    slots, quick, slow = TenantSlots(512, 64), Account("quick", "acme"), Account("slow", "acme")
+    in_flight = deque(each for each in slow_tenants(slots, 500) for _ in range(each.held))
+    slots.record(quick, "success", 0.0, 0.01)
+    slots.record(slow, "success", 0.0, 10.0)
+    assert (slots.take(quick, 16, 0.0), slots.take(slow, 1, 0.0)) == (16, 0)
+
+    for _ in range(2_000):
+        slots.give_back(other := in_flight.popleft(), 1)
+        slots.give_back(quick, 1)
+        in_flight += slots.admit(0.0) + [other] * slots.take(other, 10 - other.held, 0.0)
+        slots.take(quick, 1, 0.0)
+        if slow.held:
+            break
+
+    assert slow.held == 1

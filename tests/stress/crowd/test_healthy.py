@@ -1,0 +1,119 @@
+"""Beside healthy backlogs that keep a replica busy, a single job arrives within two rounds of their deliveries.
+
+In a round, each backlog gets one claim of the largest size.
+"""
+
+import asyncio
+from collections import Counter
+from collections.abc import AsyncIterator, Collection, Sequence
+from dataclasses import dataclass, field
+
+import pytest
+
+from tests.support.endpoints.installation import KEY, SECTION
+from tests.support.installation import SECRET
+from tests.support.sink import ANSWER, Sink, allow_all_files, header, listening
+from tests.support.table import Connection, rows
+from tests.support.waiting import eventually
+
+# A claim brings a job for each slot, and at most four more ahead.
+JOBS_A_SLOT = 5
+_ANSWER_S = 0.01
+_PATIENCE_S = 300
+_INSERT = """
+INSERT INTO outbox.job (topic, {column}, priority, payload)
+SELECT 'order.paid', name, %s, '{{}}' FROM generate_series(1, %s), unnest(%s::text[]) name
+RETURNING id
+"""
+_ADD_ENDPOINTS = "SELECT outbox.add_endpoint(name, %s || name, secret => %s) FROM unnest(%s::text[]) name"
+
+
+@dataclass
+class Crowd:
+    """Jobs and their receiver. `positions` has the number of jobs that arrived before each one."""
+
+    connection: Connection
+    url: str = ""
+    positions: dict[int, int] = field(default_factory=dict)
+    paths: Counter[bytes] = field(default_factory=Counter)
+
+    def take(self, sink: Sink, head: bytes, _request: bytes) -> None:
+        self.positions.setdefault(int(header(head, b"relay-sequence")), len(self.positions))
+        self.paths[head.split(maxsplit=2)[1]] += 1
+        asyncio.get_running_loop().call_later(_ANSWER_S, sink.transport.write, ANSWER)
+
+    async def insert(self, column: str, names: Sequence[str], jobs: int = 1, *, priority: int = 1) -> set[int]:
+        return {id_ for (id_,) in await rows(self.connection, _INSERT.format(column=column), priority, jobs, names)}
+
+    async def delivered(self, jobs: int) -> None:
+        await eventually(lambda: len(self.positions) >= jobs, within_s=_PATIENCE_S)
+
+    async def overtaking(self, ids: Collection[int]) -> int:
+        """How many jobs arrive from now on, before the last of these."""
+        before = len(self.positions)
+        await eventually(lambda: all(id_ in self.positions for id_ in ids), within_s=_PATIENCE_S)
+        return max(self.positions[id_] for id_ in ids) - before
+
+
+@pytest.fixture
+async def crowd(connection, installation) -> AsyncIterator[Crowd]:
+    allow_all_files()
+    installation.usual = {}
+    made = Crowd(connection)
+    async with listening(made.take, backlog=4096) as port:
+        made.url = f"http://127.0.0.1:{port}/"
+        yield made
+
+
+async def test_the_default_priority_gets_a_turn_between_two_backlogs(crowd, installation, report):
+    a_round = 8 * 64 * JOBS_A_SLOT  # seven claims of the urgent backlog, and one of the other
+    installation.configure({"shop": {"url": crowd.url}})
+    urgent = await crowd.insert("destination", ["shop"], 8 * a_round, priority=0)
+    await crowd.insert("destination", ["shop"], 2 * a_round, priority=3)
+    await installation.start()
+    await crowd.delivered(a_round)
+
+    waited = await crowd.overtaking(await crowd.insert("destination", ["shop"]))
+
+    await crowd.delivered(4 * a_round)
+    share = len(urgent & crowd.positions.keys()) / len(crowd.positions)
+    report(f"behind {waited} jobs; a round has {a_round}; {share:.2f} of the deliveries were urgent")
+    assert waited <= 2 * a_round
+    assert 0.75 <= share < 1
+
+
+async def test_other_tenants_get_a_turn_beside_500_endpoints_with_backlogs(crowd, installation, report):
+    busy, quiet = [f"busy-{n}" for n in range(500)], [f"quiet-{n}" for n in range(60)]
+    a_round = len(busy) * 16  # with so many endpoints, few are fast enough to claim ahead
+    section = {key: SECTION[key] for key in ("keys", "topics", "egress", "insecure_http")}
+    installation.environment["ENDPOINT_KEY"] = KEY
+    installation.configure({}, endpoints={**section, "reveal": ["sequence"]})
+    await installation.succeed("migrate")
+    await installation.succeed("sync")
+    await crowd.connection.execute(_ADD_ENDPOINTS, (crowd.url, SECRET, busy + quiet))
+    await crowd.insert("tenant", busy, 300)
+    await installation.start()
+    await crowd.delivered(2 * a_round)
+    served = len(crowd.paths)
+
+    waited = await crowd.overtaking(await crowd.insert("tenant", quiet))
+
+    report(f"the last was behind {waited} jobs; a round has {a_round}; two rounds had served {served} endpoints")
+    assert waited <= 2 * a_round
+    assert len(crowd.paths) == len(busy + quiet)
+
+
+async def test_a_quiet_destination_gets_a_turn_beside_200_busy_ones_without_notify(crowd, installation, report):
+    busy = [f"busy-{n}" for n in range(200)]
+    a_round = len(busy) * 4 * JOBS_A_SLOT
+    destinations = {name: {"url": crowd.url + name, "max_in_flight": 4} for name in [*busy, "quiet"]}
+    installation.configure(destinations, replica={"notify": False})
+    await crowd.insert("destination", busy, 200)
+    await installation.start()
+    await crowd.delivered(a_round)
+
+    # The first job finds the destination at rest, and the others in the pause after a claim.
+    waited = [await crowd.overtaking(await crowd.insert("destination", ["quiet"])) for _ in range(3)]
+
+    report(f"behind {waited} jobs; a round has {a_round}")
+    assert max(waited) <= 2 * a_round

@@ -1,0 +1,243 @@
+"""While all other work is saturated for ever, a due job starts within the turns that docs/design/claims.md states.
+
+The rules run in virtual time. The sizes lie on both sides of each of their constants.
+"""
+
+import math
+import random
+from collections import Counter, defaultdict, deque
+from collections.abc import Iterable
+from dataclasses import replace
+from datetime import UTC, datetime
+from itertools import product
+
+from hypothesis import example, given, settings
+from hypothesis import strategies as st
+
+from relay.databases.claim_order import ClaimOrder
+from relay.databases.server_limits import Need, Permits
+from relay.databases.waitlist import Waitlist
+from relay.endpoints.load_queue import LoadQueue
+from relay.endpoints.tenant_slots import TenantSlots
+from relay.engine.claim.search import PRIORITIES
+from relay.engine.flow.fair_slots import Account, FairSlots
+from relay.engine.flow.flow_control import FlowControl
+from relay.model.claim import START, Claimed, Cursor, FirstDue, Scanned
+from relay.model.delivery import Job
+from tests.support.engine.policy import SHOP, Surroundings
+
+Key = tuple[int, bool]
+RANGES: list[Key] = list(product(PRIORITIES, (False, True)))
+USUAL = (1, False)
+ROW = Cursor(datetime(2026, 1, 1, tzinfo=UTC), 1)
+SEEDS = st.integers(0, 1_000)
+
+
+def around(*constants: int) -> st.SearchStrategy[int]:
+    return st.sampled_from([each + step for each in constants for step in (-1, 0, 1)])
+
+
+def named(prefix: str, number: int) -> list[str]:
+    return [f"{prefix}-{each}" for each in range(number)]
+
+
+class Replica(Surroundings):
+    """A claim policy beside a table with so many `due` jobs in each range. Each destination always has one free slot."""
+
+    def __init__(self, names: Iterable[str] = ()) -> None:
+        super().__init__([replace(SHOP, name=name) for name in names], free=1)
+        self.due: defaultdict[str, dict[Key, float]] = defaultdict(dict)
+        self.started = Counter[Key]()
+
+    def claim(self) -> None:
+        """Runs the claims that are due. Each destination that got a job then asks again, as the dispatcher does."""
+        self.now_s += 0.05
+        for claim in self.policy.due_claims():
+            jobs, scanned = dict[str, Job](), list[Scanned]()
+            for each in claim.ranges:
+                name, key = each.destination, (each.priority, each.retries)
+                if not self.due[name].get(key):
+                    continue
+                scanned.append(Scanned(name, each.priority, 1, ROW, each.retries))
+                if name not in jobs:
+                    jobs[name] = Job(1, name, "t", None, "k", "x/y", b"", {}, attempts=1 + each.retries, claims=1)
+                    self.due[name][key] -= 1
+                    self.started[key] += 1
+            self.policy.on_long_claim(claim, Claimed(list(jobs.values()), scanned))
+            for name in jobs:
+                self.policy.wake(name)
+
+    def starts_within(self, claims: int, name: str, key: Key = USUAL) -> bool:
+        """Adds a job that polls report, but no NOTIFY."""
+        self.due[name][key] = 1
+        for _ in range(claims):
+            self.policy.on_polled([FirstDue(name, *key, START)], next_due_s=math.inf, took_s=0.0)
+            self.claim()
+            if not self.due[name][key]:
+                return True
+        return False
+
+
+@settings(max_examples=50)
+@given(st.sets(st.sampled_from(RANGES)), st.sampled_from(RANGES), around(1, 8, 24))
+@example({(0, False), (3, False)}, USUAL, 0)
+@example(set(RANGES), (3, True), 0)
+def test_a_range_gets_one_of_64_claims(backlogs: set[Key], key: Key, before: int) -> None:
+    replica = Replica(["shop"])
+    replica.due["shop"] = dict.fromkeys(backlogs - {key}, math.inf)
+    for _ in range(before):
+        replica.claim()
+    for _ in range(2):
+        assert replica.starts_within(64, "shop", key), "a range starves"
+
+
+@settings(max_examples=15)
+@given(st.sets(st.sampled_from(PRIORITIES), min_size=2))
+def test_the_most_urgent_backlog_gets_seven_of_eight_claims(priorities: set[int]) -> None:
+    replica = Replica(["shop"])
+    replica.due["shop"] = {(each, False): math.inf for each in priorities}
+    for _ in range(48):
+        replica.claim()
+    assert replica.started[min(priorities), False] == 42
+
+
+@settings(max_examples=20)
+@given(around(25, 50, 100, 200), st.integers(0, 20))
+@example(200, 20)
+def test_a_destination_waits_one_claim_for_each_25_others(busy: int, between: int) -> None:
+    replica = Replica([*named("busy", busy), "quiet"])
+    replica.due |= {name: {USUAL: math.inf} for name in named("busy", busy)}
+    for _ in range(2):
+        assert replica.starts_within(busy // 25 + 1, "quiet"), "a destination starves"
+        for _ in range(between):
+            replica.claim()
+
+
+def test_a_new_job_is_in_the_next_claim_although_many_backlogs_have_asked_later() -> None:
+    replica = Replica([*named("busy", 200), "quiet"])
+    replica.announce()
+    replica.due |= {name: {USUAL: math.inf} for name in named("busy", 200)}
+    for _ in range(16):
+        replica.claim()
+    for name in ("quiet", *named("busy", 200)):
+        replica.now_s += 0.001
+        replica.policy.wake(name)
+    [claim] = replica.policy.due_claims()
+    assert "quiet" in claim.shares
+
+
+def test_a_single_backlog_is_in_each_claim_while_a_thousand_others_wait() -> None:
+    replica = Replica(["busy", *named("idle", 1_000)])
+    replica.due["busy"][USUAL] = math.inf
+    for _ in range(8):
+        replica.claim()
+    assert replica.started[USUAL] == 8
+
+
+@settings(max_examples=25)
+@given(around(20, 100, 200, 500), around(1, 25, 100), st.booleans(), st.booleans())
+@example(500, 60, False, False)
+def test_an_endpoint_waits_one_load_for_each_25_before_it(busy: int, ahead: int, walked: bool, congested: bool) -> None:
+    """A load follows every fourth claim. While handshakes wait, each claim is followed by a tenth of a load."""
+    replica, queue = Replica(named("busy", busy)), LoadQueue()
+    replica.due |= {name: {USUAL: math.inf} for name in replica.served}
+    waiting = [*named("ahead", ahead), "quiet"]
+    if walked:
+        queue.add_walked(dict.fromkeys(reversed(waiting), True))
+    for claim in range(2 * (ahead // 2 + 1) if congested else 4 * (ahead // 25 + 1)):
+        # Polls report an endpoint again and again, and always more new ones than a load takes.
+        for name in (*(() if walked else waiting), *named(f"new-{claim}", 12 if congested else 80)):
+            queue.want(name)
+        if not queue.has_walked:
+            queue.add_walked(dict.fromkeys(named(f"walked-{claim}", 200), True))
+        replica.claim()
+        loaded = queue.take(due=replica.policy.due(most=200), turns=replica.policy.turns, congested=congested)
+        waiting = [name for name in waiting if name not in loaded]
+        if "quiet" in loaded:
+            break
+    assert "quiet" not in waiting, "an endpoint starves"
+
+
+# The outcome and the duration of each attempt. One that stays untried stands for a stream of new destinations.
+KINDS = {
+    "answering": ("success", 0.0),
+    "slow": ("success", 3.0),
+    "failing": ("failure", 0.0),
+    "untried": ("neutral", 0),
+}
+
+
+def longest_wait_for_a_slot(slots: FairSlots, kinds: dict[Account, str], requests: int) -> int:
+    """The most requests that end while one destination has no slot. Each always wants four."""
+    in_flight, since, longest = deque[Account](), dict.fromkeys(kinds, 0), 0
+    for account, kind in kinds.items():
+        slots.record(account, KINDS[kind][0], 0.0, KINDS[kind][1])
+        in_flight += slots.admit(0.0) + [account] * slots.take(account, 4, 0.0)
+    for ended in range(requests):
+        now_s = ended * 0.02
+        if in_flight:
+            account = in_flight.popleft()
+            longest, since[account] = max(longest, ended - since[account]), ended
+            outcome, took_s = KINDS[kinds[account]]
+            slots.record(account, outcome, now_s, took_s)
+            slots.give_back(account, 1)
+        in_flight += slots.admit(now_s) + [account] * slots.take(account, 4 - account.held, now_s)
+    return max(longest, requests - min(since.values()))
+
+
+@settings(max_examples=25)
+@given(around(9, 32), around(16, 50), st.sets(st.sampled_from(list(KINDS)), min_size=1), around(1, 4), SEEDS)
+@example(8, 50, {"untried"}, 0, 0)
+def test_a_first_slot_comes_within_eight_rounds(size: int, number: int, mix: set[str], each: int, seed: int) -> None:
+    """In a round, as many requests end as there are destinations and slots. A tenant has `each` endpoints, if any."""
+    rng, bound = random.Random(seed), 8 * (number + size)
+    kinds = {Account("", str(each and n // each)): rng.choice(sorted(mix)) for n in range(number)}
+    slots = TenantSlots(size, rng.choice([1, 3, 64])) if each else FairSlots(size)
+    assert longest_wait_for_a_slot(slots, kinds, 2 * bound) <= bound, "a connection is never granted"
+
+
+@settings(max_examples=20)
+@given(around(2, 32), SEEDS)
+def test_a_database_with_a_backlog_waits_one_turn_of_each_other(databases: int, seed: int) -> None:
+    rng, order, turns = random.Random(seed), ClaimOrder(0.1), []
+    for name in named("db", databases):
+        order.join(name)
+    while len(turns) < 2 * databases:
+        name = order.next_turn(0.0)
+        if rng.random() < 0.3:
+            order.put_back(name)
+        else:
+            order.join(name)
+            turns.append(name)
+    assert turns == named("db", databases) * 2
+
+
+@settings(max_examples=30)
+@given(around(2, 64), around(1, 48, 64, 100), st.booleans())
+@example(64, 100, True)
+def test_a_database_on_a_waitlist_waits_one_call_of_each_before_it(slots: int, ahead: int, retries: bool) -> None:
+    waitlist, called = Waitlist(FlowControl(slots)), deque[str]()
+    for name in named("db", ahead):
+        waitlist.join(name)
+    waitlist.join("quiet", retries=retries)
+    for _ in range(ahead + 1):
+        called += waitlist.call(0.0, has_rivals=False, may_send=bool)
+        waitlist.leave(name := called.popleft())
+        waitlist.join(name)
+    assert name == "quiet", "a database is never called"
+
+
+@settings(max_examples=30)
+@given(around(2, 16), around(20, 50), SEEDS)
+def test_a_database_gets_a_permit_within_two_rounds_of_its_queue(size: int, databases: int, seed: int) -> None:
+    """A permit is passed on each second, so each of the three queues gets at least one in four."""
+    rng, holders = random.Random(seed), deque[str]()
+    permits = Permits(size, holders.append, rng.shuffle)
+    needs = {name: rng.choice([Need.ASKED, Need.DUE, Need.SPARE]) for name in named("db", databases)}
+    holders += [name for name, need in needs.items() if permits.request(name, need, 0.0)]
+    since, bound = dict.fromkeys(needs, 0), size + 2 * 4 * max(Counter(needs.values()).values())
+    for now_s in range(2 * bound):
+        permits.release(name := holders.popleft(), now_s)
+        permits.request(name, needs[name], now_s)
+        since[name] = now_s
+        assert now_s - min(since.values()) <= bound, "a database never wakes"
