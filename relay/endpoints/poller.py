@@ -52,8 +52,6 @@ class Claims(Protocol):
 
     def expect(self, name: str, *, only_usual: bool) -> None: ...
 
-    def rewind(self, name: str) -> None: ...
-
 
 class EndpointPoller:
     """The loop "endpoint_scout": it loads the endpoints that it finds into `cache`, and wakes their `claims`.
@@ -192,11 +190,6 @@ class EndpointPoller:
         took_s = time.monotonic() - began_s
         overdue = set(walked.overdue)
         self._found.add_walked({name: name in overdue for name in walked.due if name not in self._cache})
-        # Slow claims start near the last job that they took, and nothing else leads them back to a late commit. The
-        # walk sees only an endpoint's first job, so a late one may also hide behind a job that is not overdue.
-        for name in walked.due:
-            if name in self._cache:
-                self._claims.rewind(name)
         self._want_all(name for name in overdue if name in self._cache)
         self._walked_to = walked.after
         if walked.after == FIRST:

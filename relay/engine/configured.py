@@ -70,6 +70,7 @@ class ConfiguredGroup:
             wake_claim=lambda: loops.wake(LoopName.CLAIM),
             clock=time.monotonic,
             rng=context.rng,
+            held_rows=held_rows,
         )
         self._fleet = Fleet(engine.database, engine.destinations, name=context.locked_by, reported=reported)
         self.heartbeat = Heartbeat(

@@ -173,7 +173,9 @@ class Outbox:
         policy, sender, budgets = process.endpoint_policy, process.senders.endpoints, process.endpoint_budgets
         if not (policy and sender and budgets):
             return None
-        group = EndpointGroup(self.engine, policy, sender, budgets, process.group)
+        group = EndpointGroup(
+            self.engine, policy, sender, budgets, process.group, held_rows=lambda: self.sampler.held_rows
+        )
         self.engine.groups.append(group)
         endpoint_maintenance.add_loops(self.engine, discards, policy)
         return group

@@ -86,7 +86,7 @@ async def test_a_job_that_fails_max_attempts_times_stays_as_a_dead_letter_with_i
 async def test_a_job_that_commits_late_is_delivered_in_steady_traffic_from_a_distant_database(
     mode: Mode, connection: Connection, receiver: Receiver, database: str
 ) -> None:
-    """At a distance all claims count as slow, so each starts at most 2 s before the last job that was claimed."""
+    """The job lies more than 2 s before the last one that was claimed, which is beyond any overlap of claims."""
 
     async def deliver_another() -> list[int]:
         [job] = await mode.insert("shop")

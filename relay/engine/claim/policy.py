@@ -15,8 +15,8 @@ from typing import NamedTuple, Protocol
 
 from relay.config.sections import ReplicaSection
 from relay.engine.claim.idle_flag import IdleFlag
-from relay.engine.claim.schedule import Polls, Schedule, Slowness
-from relay.engine.claim.search import PRIORITIES, RANGES
+from relay.engine.claim.schedule import Polls, Schedule
+from relay.engine.claim.search import PRIORITIES, RANGES, restart_after_s
 from relay.model.claim import Capacity, Claimed, FirstDue, Limit, Range, Scanned
 from relay.model.delivery import Job
 from relay.model.served import ServedDestinations
@@ -119,7 +119,8 @@ class ClaimPolicy:
     If `repeats_claims` is false, no claim is repeated merely because a job may have arrived. Endpoints use that, since
     they are too many for repeated claims.
 
-    `wake_claim` wakes the claim loop, and `clock` returns monotonic seconds.
+    `wake_claim` wakes the claim loop, and `clock` returns monotonic seconds. `held_rows` returns how many dead rows
+    vacuum is kept from removing; while there are any, claims skip their index entries.
     """
 
     def __init__(
@@ -132,6 +133,7 @@ class ClaimPolicy:
         wake_claim: Callable[[], None],
         clock: Callable[[], float],
         rng: random.Random,
+        held_rows: Callable[[], float],
         repeats_claims: bool = True,
     ) -> None:
         #: How many turns all destinations together have had in claims.
@@ -145,7 +147,8 @@ class ClaimPolicy:
         self._rng = rng
         self._flag = flag
         self._polls = Polls(self._flag, poll_s=replica.poll_s, idle_poll_s=replica.idle_poll_s, rng=rng)
-        self._slowness = Slowness()
+        self._held_rows = held_rows
+        self._marked = False
         self._schedules = {name: Schedule(replica.poll_s) for name in destinations}
         # The schedules that have a next claim. Of thousands of destinations, all but a few may have none.
         self._active = dict(self._schedules)
@@ -172,10 +175,6 @@ class ClaimPolicy:
     def expect(self, name: str, *, only_usual: bool) -> None:
         """Sets whether a destination's next claim may search only the first attempts of the default priority."""
         self._schedules[name].search.only_usual = only_usual
-
-    def rewind(self, name: str) -> None:
-        """Makes a destination's next search read from the start, since a due job may lie before earlier searches."""
-        self._schedules[name].search.rewind()
 
     def awaits_first_turn(self, name: str) -> bool:
         """Whether a destination has had no turn since it was added."""
@@ -229,12 +228,11 @@ class ClaimPolicy:
         """Claims for the destinations in which the poller found due jobs; returns the seconds until its next poll.
 
         `first_due` has the first due row of each range. The next scheduled job becomes due in `next_due_s` seconds, and
-        the poll took `took_s` seconds. A `marked` poll (`MarkedPoll`) shows that vacuum is held back, so claims skip
-        dead rows too.
+        the poll took `took_s` seconds. A `marked` poll is one of `MarkedPoll`.
         """
         now_s = self._clock()
         pause_s = self._polls.record(now_s, first_due, next_due_s=next_due_s, took_s=took_s, marked=marked)
-        self._slowness.polled(now_s, took_s=took_s, pause_s=pause_s, marked=marked)
+        self._marked = marked
         for due in first_due:
             # The poller also finds the jobs of destinations that only other replicas serve.
             schedule = self._schedules.get(due.destination)
@@ -299,8 +297,8 @@ class ClaimPolicy:
         if len(turns) != 1:
             return None
         [turn], now_s = turns, self._clock()
-        # While claims are slow, a long one can start behind the dead index entries.
-        if not turn.schedule.rested or self._total(turn) is not None or now_s < self._slowness.until_s:
+        # While vacuum is held back, a long one can start behind the dead index entries.
+        if not turn.schedule.rested or self._total(turn) is not None or self._held_rows():
             return None
         payloads = share(self._dispatcher, turn.name, destinations=1) // LARGEST_PAYLOAD
         width = min(_MOST_FEW, min(turn.capacity.jobs, payloads) // RANGES, turn.capacity.retries // len(PRIORITIES))
@@ -312,13 +310,15 @@ class ClaimPolicy:
 
     def _plan_long(self, turns: Sequence[Turn]) -> LongClaim:
         now_s = self._clock()
-        slow = now_s < self._slowness.until_s
+        held_rows = self._held_rows()
+        # Polls from marks leave no destination out, and find each first row without passing the dead entries.
+        restart_s = math.inf if self._marked else restart_after_s(held_rows)
         shares = {turn.name: share(self._dispatcher, turn.name, destinations=len(turns)) for turn in turns}
         totals = {turn.name: total for turn in turns if (total := self._total(turn)) is not None}
         ranges: list[Range] = []
         for name, schedule, capacity in turns:
-            schedule.search.begin(now_s)
-            ranges += schedule.search.ranges(name, capacity, shares[name], slow=slow, rested=schedule.rested)
+            schedule.search.begin(now_s, restart_s=restart_s)
+            ranges += schedule.search.ranges(name, capacity, shares[name], held=held_rows > 0, rested=schedule.rested)
         return LongClaim(turns, ranges, shares, totals, now_s)
 
     def _total(self, turn: Turn) -> int | None:
@@ -333,7 +333,6 @@ class ClaimPolicy:
     def on_short_claim(self, claim: ShortClaim, jobs: Sequence[Job], *, more: bool) -> None:
         """Plans the next claim after a short one. If `more` jobs may be due, a long claim follows at once."""
         now_s, turn = self._clock(), claim.turn
-        self._slowness.claimed(now_s, took_s=now_s - claim.began_s, jobs=len(jobs))
         if not self._is_served(turn):
             return
         # This also sets the length of later pauses, so it is needed even if the next claim follows at once.
@@ -346,7 +345,6 @@ class ClaimPolicy:
     def on_long_claim(self, claim: LongClaim, claimed: Claimed) -> None:
         """Plans the next claim of each destination, from the jobs that this claim found and the capacity it left."""
         now_s = self._clock()
-        self._slowness.claimed(now_s, took_s=now_s - claim.began_s, jobs=len(claimed.jobs))
         jobs: defaultdict[str, list[Job]] = defaultdict(list)
         for job in claimed.jobs:
             jobs[job.destination].append(job)
@@ -409,7 +407,10 @@ class ClaimPolicy:
         """Ends a turn that left capacity free. No NOTIFY will announce a due row that the claim has `skipped`."""
         if found and self._flag.lowered:
             self._polls.stay_quick()
-        if not skipped and (not self._repeats or self._flag.announces):
+        if not skipped and not self._repeats:
+            # No poll reads the front of an endpoint's ranges, so a claim has to.
+            schedule.rest(until_s=schedule.search.restart_due_s())
+        elif not skipped and self._flag.announces:
             schedule.rest()
         else:
             longest_s = min(self._poll_s, _UNANNOUNCED_PAUSE_S) if self._flag.lowered else self._poll_s

@@ -1,4 +1,4 @@
-"""When to claim next for a destination, when to poll next, and whether claims count as slow. No I/O."""
+"""When to claim next for a destination, and when to poll next. No I/O."""
 
 import math
 import random
@@ -29,6 +29,7 @@ class Schedule:
         "_parked_until_s",
         "_pause_s",
         "_rested",
+        "_resting",
         "_woken",
         "asked_s",
         "full_claims",
@@ -51,7 +52,7 @@ class Schedule:
         self._full = False
         # Whether it was woken after its last turn began.
         self._woken = False
-        self._rested = False
+        self._resting = self._rested = False
         # While the destination is parked: the time from which a poll causes a turn again.
         self._parked_until_s: float | None = None
         # Whether the poller has found due jobs since it last rested.
@@ -59,7 +60,7 @@ class Schedule:
 
     @property
     def next_claim_s(self) -> float:
-        """When the next claim is due, on the policy's clock; infinite while the destination rests."""
+        """When the next claim is due, on the policy's clock; infinite if none is planned."""
         return self._next_claim_s
 
     @property
@@ -78,19 +79,19 @@ class Schedule:
 
     def is_due(self, now_s: float) -> bool:
         """Whether to claim now. A claim may come early by half its pause, to share the statement with others."""
-        return self._next_claim_s - now_s <= self._pause_s / 2
+        return self._next_claim_s - now_s <= (0.0 if self._resting else self._pause_s / 2)
 
     def wake(self, now_s: float) -> None:
         """Makes the next claim due at once, since a job may be due."""
         self.asked_s = now_s
-        self._rested = self._next_claim_s == math.inf and not self.parked
+        self._rested = self._resting and self._next_claim_s > now_s
         self._next_claim_s = 0.0
         self._pause_s = _SHORTEST_PAUSE_S
         self._woken = True
 
     def polled(self, due: FirstDue, now_s: float) -> bool:
         """Like `has_due`, and also makes the next claim search from this row."""
-        self.search.include(due)
+        self.search.include(due, now_s)
         return self.has_due(now_s)
 
     def has_due(self, now_s: float) -> bool:
@@ -105,7 +106,7 @@ class Schedule:
 
     def begin_turn(self) -> None:
         """Records that the destination's claim is about to be planned."""
-        self._woken = self._full = False
+        self._woken = self._full = self._resting = False
         self._parked_until_s = None
 
     def forget_rest(self) -> None:
@@ -149,10 +150,10 @@ class Schedule:
         self._pause_s = _SHORTEST_PAUSE_S if found else doubled_s(self._pause_s, _SHORTEST_PAUSE_S, longest_s)
         self._end_turn(now_s + self._pause_s * rng.uniform(0.9, 1.1))
 
-    def rest(self) -> None:
-        """Ends a turn, and plans no claim until the destination is woken or the poller finds a due job."""
-        self._found_by_poll = False
-        self._end_turn(math.inf)
+    def rest(self, until_s: float = math.inf) -> None:
+        """Ends a turn, and plans no claim before `until_s`, unless a wake-up comes or the poller finds a due job."""
+        self._found_by_poll, self._resting = False, True
+        self._end_turn(until_s)
 
     def _end_turn(self, next_claim_s: float) -> None:
         self.is_new = False
@@ -219,31 +220,3 @@ class Polls:
         if pause_s <= _SHORTEST_POLL_PAUSE_S:
             self._slow_since_s = now_s - took_s
         return min(pause_s, now_s - self._slow_since_s)
-
-
-# A claim or a poll counts as slow if it takes longer than this. A claim is allowed as much again for every 50 jobs.
-_SLOW_S = 0.020
-_JOBS = 50
-# For how long claims then count as slow. It is short, since the first statement on a new connection is slow too.
-_SLOW_FOR_S = 2.0
-
-
-class Slowness:
-    """Decides from the duration of claims and polls whether claims count as slow.
-
-    The usual cause is dead index entries, which `Search` then skips. `now_s` is any monotonic clock in seconds.
-    """
-
-    def __init__(self) -> None:
-        #: Claims count as slow before this time.
-        self.until_s = 0.0
-
-    def claimed(self, now_s: float, *, took_s: float, jobs: int) -> None:
-        """Records a claim that has just returned so many jobs."""
-        if took_s > _SLOW_S * (1 + jobs / _JOBS):
-            self.until_s = max(self.until_s, now_s + _SLOW_FOR_S)
-
-    def polled(self, now_s: float, *, took_s: float, pause_s: float, marked: bool = False) -> None:
-        """Records a poll. After a slow or `marked` one, claims count as slow until the next poll has returned."""
-        if marked or took_s > _SLOW_S:
-            self.until_s = now_s + pause_s + took_s + _SLOW_FOR_S

@@ -5,9 +5,11 @@ and the retries of each priority in a range of their own.
 
 A search that begins where the last one ended would miss jobs: `run_at` is the start of the producer's transaction,
 which may commit after later ones. So searches overlap. The rows in the overlap are read twice, so most searches use a
-short overlap, and only a few use a long one.
+short overlap, and only a few use a long one. A job may commit too late even for that. So a search *restarts* at the
+front of each range when no poll has reported the first rows of its destination for a while.
 """
 
+import math
 from collections.abc import Sequence
 from dataclasses import replace
 from datetime import datetime, timedelta
@@ -62,11 +64,19 @@ _FAIR_TURNS = 8
 # are scarce.
 _RETRY_TURNS = 3
 # While vacuum is held back, a claim starts shortly before the last row that an earlier one read, which skips the dead
-# entries in front. The poller finds jobs that commit too late even for the long overlap.
+# entries in front.
 _LONG_OVERLAP_EVERY_S = 0.25
 # Claims from a backlog start at the first due row that the poller found, but only if they follow each other this
 # closely. Rarer claims would save little, and a job that they miss would wait long for the next claim.
 _FREQUENT_S = 0.1
+# A restart passes the dead entries that vacuum cannot remove, so it comes a second later for each so many of them.
+_DEAD_ROWS_A_SECOND = 50_000
+_SOONEST_RESTART_S, _LATEST_RESTART_S = 1.0, 30.0
+
+
+def restart_after_s(held_rows: float) -> float:
+    """For how long claims may skip the front of a range that nothing has read, beside so many dead rows."""
+    return min(_SOONEST_RESTART_S + held_rows / _DEAD_ROWS_A_SECOND, _LATEST_RESTART_S)
 
 
 class _RangeKey(NamedTuple):
@@ -89,10 +99,12 @@ class Search:
         "_began_s",
         "_continue_after",
         "_first_due",
+        "_front_read_s",
         "_led",
         "_overlap",
         "_read_up_to",
-        "_rewound",
+        "_restart_s",
+        "_starts",
         "_turn",
         "_width",
         "only_usual",
@@ -105,29 +117,40 @@ class Search:
         self._turn = 0
         # The last turn in which each range was the first one with due rows, and so could take all the capacity.
         self._led: dict[_RangeKey, int] = {}
-        self._rewound = False
+        # When a poll or a restart last read the front of the ranges.
+        self._front_read_s = 0.0
+        self._restart_s = math.inf
         self._began_s = 0.0
         self._overlap = Overlap(long_every_s=_LONG_OVERLAP_EVERY_S)
         # While a search goes on over several claims: the last row read in each range that has more.
         self._continue_after: dict[_RangeKey, Cursor] = {}
         # The `run_at` of the last row that the latest claim read.
         self._read_up_to: dict[_RangeKey, datetime] = {}
-        # The first due row as the poller found it, until a claim has started there.
+        # Where the latest claim started in each range, if vacuum was held back.
+        self._starts: dict[_RangeKey, Cursor] = {}
+        # The latest position at which the next such claim may start, as before the first due row that a poll found.
         self._first_due: dict[_RangeKey, Cursor] = {}
         # The ranges that have more rows than claims can take, each with the row at which claims start. Once the poller
         # has found the first due row, they start there, which skips the dead entries of all jobs since the last vacuum.
         self._backlog: dict[_RangeKey, Cursor] = {}
 
-    def begin(self, now_s: float) -> None:
-        """Records that a claim begins, in seconds on the monotonic clock."""
+    def begin(self, now_s: float, *, restart_s: float) -> None:
+        """Records that a claim begins. It restarts if nothing has read the front for `restart_s` seconds."""
+        if now_s >= self._front_read_s + restart_s:
+            self._front_read_s, self._backlog = now_s, {}
+            self._first_due = dict.fromkeys(self._read_up_to, START)
         if now_s - self._began_s > _FREQUENT_S:
             self._backlog = {}
-        self._began_s = now_s
+        self._began_s, self._restart_s = now_s, restart_s
+
+    def restart_due_s(self) -> float:
+        """When a claim has to read what the latest one skipped while vacuum was held back; infinite if nothing."""
+        return self._front_read_s + self._restart_s if {*self._starts.values()} - {START} else math.inf
 
     def ranges(
-        self, name: str, capacity: Capacity, payload_bytes: int, *, slow: bool, rested: bool = False
+        self, name: str, capacity: Capacity, payload_bytes: int, *, held: bool, rested: bool = False
     ) -> list[Range]:
-        """Returns the ranges for the next claim; while claims are `slow`, they start behind the dead entries.
+        """Returns the ranges for the next claim; while vacuum is `held` back, they start behind the dead entries.
 
         `rested` says that no claim was planned until a NOTIFY arrived. Such claims are rare and take the long overlap.
         """
@@ -135,15 +158,17 @@ class Search:
         reach = self._overlap.reach(self._began_s, force_long=rested)
         self._overlap.record(reach)
         overlap = timedelta(seconds=reach.overlap_s)
-        if self._rewound and not self._continue_after:
-            slow = self._rewound = False
+        if not self._continue_after:
+            self._starts = {}
         ranges, only_usual, self.only_usual = [], self.only_usual and not self._continue_after, False
         for key in [_USUAL] if only_usual else self._range_keys():
             width = self._rows(capacity, retries=key.retries)
             if width:
-                after = self._continue_after.get(key) or (
-                    self._start(key, overlap) if slow else self._backlog.get(key, START)
-                )
+                after = self._continue_after.get(key)
+                if after is None and held:
+                    after = self._starts[key] = self._start(key, overlap)
+                elif after is None:
+                    after = self._backlog.get(key, START)
                 ranges.append(
                     Range(name, key.priority, capacity.jobs, width, after, payload_bytes, key.retries, capacity.retries)
                 )
@@ -163,6 +188,10 @@ class Search:
         found = {_RangeKey(each.priority, each.retries) for each in scanned}
         if first := next(filter(found.__contains__, self._range_keys()), None):
             self._led[first] = self._turn
+        for key, start in self._starts.items():
+            # Other ranges may have taken the capacity, so the rows that were read here may still be due.
+            if key in found and key != first and (full or (key.retries and retries_full)):
+                self._first_due.setdefault(key, start)
         self._read_up_to |= {
             _RangeKey(each.priority, each.retries): each.last.run_at for each in scanned if each.last.run_at
         }
@@ -180,19 +209,12 @@ class Search:
         self._continue_after, self._width = more, min(WIDEST, 2 * max(self._width, capacity.jobs))
         return True
 
-    def include(self, due: FirstDue) -> None:
+    def include(self, due: FirstDue, now_s: float) -> None:
         """Makes the next search of a range start no later than at its first due row, as the poller found it."""
         key = _RangeKey(due.priority, due.retries)
-        self._first_due[key] = due.before
+        self._first_due[key], self._front_read_s = due.before, now_s
         if key in self._backlog:
             self._backlog[key] = due.before
-
-    def rewind(self) -> None:
-        """Makes the next search read from the start, even while claims are slow.
-
-        This replaces `include` for a poller that knows of a due row, but not of its position.
-        """
-        self._rewound = True
 
     def _range_keys(self) -> Sequence[_RangeKey]:
         """The ranges in the order in which the claim of this turn searches them."""
@@ -208,7 +230,7 @@ class Search:
         first_due = self._first_due.pop(key, None)
         if (read_up_to := self._read_up_to.get(key)) is None:
             return first_due or START
-        if read_up_to - EARLIEST < overlap:
+        if first_due == START or read_up_to - EARLIEST < overlap:
             return START
         start = Cursor(read_up_to - overlap)
         start = min(first_due or start, start)

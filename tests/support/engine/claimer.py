@@ -30,6 +30,7 @@ class SlotClaimer:
             wake_claim=lambda: None,
             clock=time.monotonic,
             rng=random.Random(1),
+            held_rows=lambda: 0,
         )
         self.claimer = Claimer(store, self._policy, on_claimed=self._take)
 
@@ -60,5 +61,7 @@ class SlotClaimer:
             await self.claimer.step()
 
     def next_ranges(self, free: int) -> list[Range]:
-        """How it would ask next, once a claim was slow."""
-        return self._policy._schedules[self.name].search.ranges(self.name, Capacity(free, free), 1 << 40, slow=True)
+        """How it would ask between two restarts, while vacuum is held back."""
+        search = self._policy._schedules[self.name].search
+        search._first_due.clear()
+        return search.ranges(self.name, Capacity(free, free), 1 << 40, held=True)

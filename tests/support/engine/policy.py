@@ -31,6 +31,8 @@ class Surroundings:
     poll_s: float = 1.0
     notify: bool = True
     hears: bool = True
+    repeats_claims: bool = True
+    held_rows: int = 0
     now_s: float = 1_000.0
     #: Whether the last claim of each destination may have left due jobs, and the limit that stopped it.
     more: dict[str, bool] = field(default_factory=dict)
@@ -49,6 +51,8 @@ class Surroundings:
             wake_claim=lambda: self.woken.update(["claim"]),
             clock=lambda: self.now_s,
             rng=random.Random(1),
+            held_rows=lambda: self.held_rows,
+            repeats_claims=self.repeats_claims,
         )
 
     def capacity(self, name: str) -> Capacity:

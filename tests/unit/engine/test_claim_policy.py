@@ -359,42 +359,56 @@ def test_no_destination_starves_its_least_urgent_jobs() -> None:
     assert least_urgent_first == ["shop", "mail"]
 
 
-def test_fast_claims_start_at_the_front() -> None:
+def test_claims_at_a_distant_database_start_at_the_front() -> None:
     replica = Replica()
-    replica.claim(found=1, took_s=0.019)
+    replica.policy.on_polled([], next_due_s=math.inf, took_s=0.5)
+    replica.claim(found=1, took_s=0.5)
     assert start(replica.claim()) == START
 
 
-def test_after_a_slow_claim_only_the_poller_moves_the_start_back() -> None:
-    replica = Replica()
-    replica.claim(found=1, took_s=0.05)
+def test_while_vacuum_is_held_back_the_poller_moves_the_start_back() -> None:
+    replica = Replica(held_rows=10_000)
+    replica.claim(found=1)
     assert start(replica.claim()) == Cursor(NOW - timedelta(seconds=0.1))
     replica.scout(before=LATE)
     assert start(replica.claim()) == LATE
 
 
-def test_slow_claims_after_a_rest_are_long_and_start_2_s_early() -> None:
+def test_while_vacuum_is_held_back_claims_after_a_rest_are_long_and_start_2_s_early() -> None:
     replica = resting(free=8)
-    replica.claim(found=1, took_s=0.05)
+    replica.held_rows = 10_000
+    replica.claim(found=1)
     replica.free = 64
     assert start(replica.claim()) == Cursor(NOW - timedelta(seconds=2))
 
 
-def test_claims_use_marks_while_the_poller_does() -> None:
-    replica = Replica()
+@pytest.mark.parametrize(("held_rows", "every_s"), [(50_000, 2), (450_000, 10), (10**8, 30)])
+def test_without_polls_claims_restart_less_often_the_more_rows_are_dead(held_rows: int, every_s: int) -> None:
+    replica = Replica(held_rows=held_rows)
+    restarts = [second for second in range(61) if start(replica.claim(found=1, took_s=1.0)) == START]
+    assert restarts == list(range(0, 61, every_s))
+
+
+@pytest.mark.parametrize(("held_rows", "pauses_s"), [(0, []), (50_000, [2.0])])
+def test_an_endpoint_whose_last_claim_skipped_rows_gets_one_more(held_rows: int, pauses_s: list[float]) -> None:
+    replica = Replica(held_rows=held_rows, repeats_claims=False)
     replica.claim(found=1)
-    replica.now_s += replica.policy.on_polled([], next_due_s=math.inf, took_s=0.0, marked=True)
+    replica.claim()
+    assert replica.pauses_s() == pauses_s
+
+
+def test_claims_do_not_restart_while_the_poller_uses_marks() -> None:
+    replica = Replica(held_rows=10_000)
+    replica.claim(found=1, took_s=60.0)
+    replica.policy.on_polled([], next_due_s=math.inf, took_s=0.0, marked=True)
     assert start(replica.claim()) != START
 
 
-def test_a_slow_poller_makes_claims_slow_until_its_next_poll() -> None:
+def test_a_backlog_that_polls_leave_out_is_read_from_its_start_after_a_second() -> None:
     replica = Replica()
-    replica.claim(found=1)
-    replica.policy.on_polled([], next_due_s=math.inf, took_s=0.5)
-    replica.now_s += replica.policy.on_polled([], next_due_s=math.inf, took_s=0.5)
-    assert start(replica.claim()) != START
-    replica.now_s += 2.6
-    assert start(replica.claim()) == START
+    replica.claim(found=8)
+    replica.scout(before=LATE)
+    assert [start(replica.claim(found=8, took_s=1 / 16)) for _ in range(17)] == [*[LATE] * 16, START]
 
 
 @pytest.mark.parametrize(("pause_s", "after"), [(0.05, LATE), (1.0, START)])

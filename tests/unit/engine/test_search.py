@@ -1,4 +1,4 @@
-"""Which rows the next claim for a destination reads."""
+"""Which rows the next claim for a destination reads. A *held* claim is one while vacuum is held back."""
 
 from datetime import UTC, datetime, timedelta
 
@@ -14,9 +14,9 @@ SHORTLY_BEFORE = Cursor(NOW - timedelta(seconds=0.1))
 LONG_BEFORE = Cursor(NOW - timedelta(seconds=2))
 
 
-def next_range(search: Search, priority: int, *, slow: bool = True) -> Range:
+def next_range(search: Search, priority: int, *, held: bool = True) -> Range:
     """The next range of this priority's first attempts."""
-    ranges = search.ranges("shop", CAPACITY, 1 << 20, slow=slow)
+    ranges = search.ranges("shop", CAPACITY, 1 << 20, held=held)
     [only] = [each for each in ranges if each.priority == priority and not each.retries]
     return only
 
@@ -28,43 +28,43 @@ def record(search: Search, rows: int, *, full: bool = True, at: datetime = NOW) 
 
 def include(search: Search, before: Cursor) -> None:
     """Reports a due row of priority 1 behind this place, as the scout does."""
-    search.include(FirstDue("shop", 1, retries=False, before=before))
+    search.include(FirstDue("shop", 1, retries=False, before=before), 0.0)
 
 
 def test_a_claim_reads_one_row_of_each_range_per_free_slot() -> None:
-    ranges = Search().ranges("shop", CAPACITY, 1 << 20, slow=False)
+    ranges = Search().ranges("shop", CAPACITY, 1 << 20, held=False)
     assert [(each.priority, each.retries, each.width) for each in ranges] == [
         (priority, retries, 4 if retries else 8) for priority in range(4) for retries in (False, True)
     ]
 
 
 def test_no_retries_are_read_while_none_may_start() -> None:
-    assert not any(each.retries for each in Search().ranges("shop", Capacity(8, 0), 1 << 20, slow=False))
+    assert not any(each.retries for each in Search().ranges("shop", Capacity(8, 0), 1 << 20, held=False))
 
 
-def test_slow_claims_start_shortly_before_the_last_row_read() -> None:
+def test_held_claims_start_shortly_before_the_last_row_read() -> None:
     search = Search()
     record(search, 8)
     assert next_range(search, 1).after == SHORTLY_BEFORE
-    assert next_range(search, 2).after == next_range(search, 1, slow=False).after == START
+    assert next_range(search, 2).after == next_range(search, 1, held=False).after == START
 
 
-def slow_starts(*, claims: int, every_s: float) -> list[Cursor]:
-    """Where slow claims start that follow each other at this interval."""
+def held_starts(*, claims: int, every_s: float) -> list[Cursor]:
+    """Where held claims start that follow each other at this interval."""
     search, starts = Search(), []
     record(search, 8)
     for number in range(1, claims + 1):
-        search.begin(number * every_s)
+        search.begin(number * every_s, restart_s=30.0)
         starts.append(next_range(search, 1).after)
     return starts
 
 
-def test_four_slow_claims_a_second_start_2_s_before_that_row() -> None:
-    assert slow_starts(claims=64, every_s=1 / 64) == [*[SHORTLY_BEFORE] * 15, LONG_BEFORE] * 4
+def test_four_held_claims_a_second_start_2_s_before_that_row() -> None:
+    assert held_starts(claims=64, every_s=1 / 64) == [*[SHORTLY_BEFORE] * 15, LONG_BEFORE] * 4
 
 
-def test_rare_slow_claims_all_start_2_s_before_that_row() -> None:
-    assert slow_starts(claims=3, every_s=1.0) == [LONG_BEFORE] * 3
+def test_rare_held_claims_all_start_2_s_before_that_row() -> None:
+    assert held_starts(claims=3, every_s=1.0) == [LONG_BEFORE] * 3
 
 
 def test_a_search_with_more_rows_continues_twice_as_wide() -> None:
@@ -72,7 +72,7 @@ def test_a_search_with_more_rows_continues_twice_as_wide() -> None:
     widths: list[int] = []
     while len(widths) < 12:
         assert record(search, WIDEST, full=False)
-        continued = next_range(search, 1, slow=False)
+        continued = next_range(search, 1, held=False)
         assert continued.after == Cursor(NOW, 7)
         widths.append(continued.width)
     assert widths == [min(WIDEST, 16 << n) for n in range(12)]
@@ -84,7 +84,7 @@ def test_a_search_that_continues_reads_the_other_ranges_in_every_eighth_claim() 
     search, ranges = Search(), []
     for _ in range(16):
         record(search, WIDEST, full=False)
-        ranges.append(len(search.ranges("shop", CAPACITY, 1 << 20, slow=False)))
+        ranges.append(len(search.ranges("shop", CAPACITY, 1 << 20, held=False)))
     assert ranges == [*[1] * 7, 8] * 2
 
 
@@ -105,22 +105,23 @@ def test_a_claim_under_way_keeps_the_row_found_by_the_poller() -> None:
     assert next_range(search, 1).after == SHORTLY_BEFORE
 
 
-def test_one_slow_claim_reads_from_the_start_after_a_rewind_although_another_was_under_way() -> None:
-    search = Search()
-    record(search, 8)
-    next_range(search, 1)
-    search.rewind()
-    record(search, 8)
-    assert [next_range(search, 1).after for _ in range(2)] == [START, SHORTLY_BEFORE]
-
-
-def test_a_rewind_waits_for_the_end_of_a_search_that_continues() -> None:
+def test_a_restart_waits_for_the_end_of_a_search_that_continues() -> None:
     search = Search()
     assert record(search, 8, full=False)
-    search.rewind()
+    search.begin(1.0, restart_s=1.0)
     assert next_range(search, 1).after == Cursor(NOW, 7)
     record(search, 1, full=False)
     assert next_range(search, 1).after == START
+
+
+def test_held_claims_do_not_pass_the_rows_that_a_more_urgent_range_left_no_slot() -> None:
+    search = Search()
+    include(search, LONG_BEFORE)
+    for _ in range(8):
+        assert next_range(search, 1).after == LONG_BEFORE
+        scanned = [Scanned("shop", priority, 8, Cursor(NOW, 7)) for priority in (0, 1)]
+        search.record(scanned, CAPACITY, full=True, retries_full=False)
+    assert next_range(search, 1).after == SHORTLY_BEFORE
 
 
 def test_a_row_that_the_next_claim_reads_anyway_changes_nothing() -> None:
@@ -130,14 +131,14 @@ def test_a_row_that_the_next_claim_reads_anyway_changes_nothing() -> None:
     assert next_range(search, 1).after == SHORTLY_BEFORE
 
 
-def test_slow_claims_from_a_backlog_start_no_earlier_than_the_pollers_row() -> None:
+def test_held_claims_from_a_backlog_start_no_earlier_than_the_pollers_row() -> None:
     search = Search()
     record(search, 8)
     include(search, Cursor(NOW, 3))
     assert [next_range(search, 1).after for _ in range(2)] == [Cursor(NOW, 3)] * 2
 
 
-def test_the_first_slow_claim_starts_at_the_pollers_row() -> None:
+def test_the_first_held_claim_starts_at_the_pollers_row() -> None:
     search = Search()
     include(search, Cursor(NOW, 3))
     assert next_range(search, 1).after == Cursor(NOW, 3)
@@ -160,7 +161,7 @@ def with_backlog() -> Search:
 def test_claims_from_a_backlog_start_at_the_pollers_row() -> None:
     search = with_backlog()
     for _ in range(3):
-        assert next_range(search, 1, slow=False).after == Cursor(NOW, 3)
+        assert next_range(search, 1, held=False).after == Cursor(NOW, 3)
         assert not record(search, 8)
 
 
@@ -168,27 +169,27 @@ def test_a_claim_after_a_pause_reads_a_backlog_from_its_start() -> None:
     search = with_backlog()
     starts = []
     for now_s in (0.09, 0.18, 0.29):
-        search.begin(now_s)
-        starts.append(next_range(search, 1, slow=False).after)
+        search.begin(now_s, restart_s=1.0)
+        starts.append(next_range(search, 1, held=False).after)
     assert starts == [Cursor(NOW, 3), Cursor(NOW, 3), START]
 
 
 def test_the_poller_moves_the_start_of_a_backlog_back() -> None:
     search = with_backlog()
     include(search, SHORTLY_BEFORE)
-    assert next_range(search, 1, slow=False).after == SHORTLY_BEFORE
+    assert next_range(search, 1, held=False).after == SHORTLY_BEFORE
 
 
 def test_a_range_without_a_backlog_is_read_from_its_start() -> None:
     search = with_backlog()
     record(search, 7)
     include(search, Cursor(NOW, 5))
-    assert next_range(search, 1, slow=False).after == START
+    assert next_range(search, 1, held=False).after == START
 
 
 @pytest.mark.parametrize("rows", [7, 8])
 def test_one_claim_from_the_start_follows_a_backlog(rows: int) -> None:
     search = with_backlog()
     assert record(search, rows, full=False)
-    assert [each.after for each in search.ranges("shop", CAPACITY, 1 << 20, slow=False)] == [START] * 8
+    assert [each.after for each in search.ranges("shop", CAPACITY, 1 << 20, held=False)] == [START] * 8
     assert not record(search, 1, full=False)

@@ -198,10 +198,10 @@ async def test_a_late_commit_is_found_when_a_backlog_ends(claim_loop: ClaimLoop,
     assert len(claim_loop.jobs) == 11
 
 
-async def test_while_claims_are_slow_only_the_poller_finds_a_late_commit(
+async def test_while_vacuum_is_held_back_the_poller_finds_a_late_commit(
     claim_loop: ClaimLoop, connection: Connection
 ) -> None:
-    claim_loop.policy.on_polled([], next_due_s=math.inf, took_s=0.5)
+    claim_loop.held_rows = 10_000
     await insert(connection, 1)
     assert [each.id for each in await claim_loop.claim()] == [1]
     await commit_late(connection)
