@@ -55,7 +55,7 @@ class EndpointGroup:
         budgets: EndpointBudgets,
         tasks: asyncio.TaskGroup,
         *,
-        held_rows: Callable[[], float],
+        held_rows: Callable[[], float | None],
     ) -> None:
         context, loops, replica = engine.context, engine.loops, engine.context.replica
         self.prefixes: Sequence[Destination] = [replace(policy.template, name=PREFIX)]

@@ -47,7 +47,7 @@ class ConfiguredGroup:
         *,
         send: Send,
         look_ahead: Callable[[Job, Destination], None],
-        held_rows: Callable[[], float],
+        held_rows: Callable[[], float | None],
         reported: Reported,
         other_state: Callable[[], Mapping[str, object]] = dict,
         fingerprint_after_s: float = 0.0,

@@ -111,8 +111,10 @@ class Sampler:
         return time.monotonic() - self._taken_s
 
     @property
-    def held_rows(self) -> float:
-        """The dead rows of the job table if vacuum is held back, otherwise 0."""
+    def held_rows(self) -> float | None:
+        """The dead rows of the job table if vacuum is held back, otherwise 0; None before the first sample."""
+        if not self.gauges:
+            return None
         return self._dead_rows if self.mark else 0.0
 
     async def step(self) -> float:

@@ -111,7 +111,7 @@ class Poller:
         policy: ClaimPolicy,
         *,
         marked_poll: MarkedPoll,
-        held_rows: Callable[[], float],
+        held_rows: Callable[[], float | None],
         on_retrying: Callable[[set[str]], None] = lambda _names: None,
     ) -> None:
         self._on_retrying = on_retrying
@@ -124,7 +124,7 @@ class Poller:
         """Polls once, unless it was woken too soon after the last poll; returns the seconds until the next one."""
         if wait_s := self._policy.poll_allowed_in_s():
             return wait_s
-        began_s, marked = time.monotonic(), self._marked_poll.pays(self._held_rows())
+        began_s, marked = time.monotonic(), self._marked_poll.pays(self._held_rows() or 0.0)
         if marked:
             first_due, next_due_s, retrying = await self._marked_poll.first_due()
         else:

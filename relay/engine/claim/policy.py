@@ -103,7 +103,7 @@ def _latest_first(due: Sequence[tuple[str, Schedule]]) -> list[tuple[str, Schedu
 
     Backlogs ask all the time. If they are enough to leave a new job no room, their asking does not count.
     """
-    backlogs = {name for name, schedule in due if schedule.full_claims > 1}
+    backlogs = {name for name, schedule in due if schedule.has_backlog}
     ignored = backlogs if len(backlogs) >= _MOST_DESTINATIONS // 2 else ()
     return sorted(due, key=lambda each: (each[1].next_claim_s, 0.0 if each[0] in ignored else -each[1].asked_s))
 
@@ -120,7 +120,7 @@ class ClaimPolicy:
     they are too many for repeated claims.
 
     `wake_claim` wakes the claim loop, and `clock` returns monotonic seconds. `held_rows` returns how many dead rows
-    vacuum is kept from removing; while there are any, claims skip their index entries.
+    vacuum is kept from removing, or None while that is not known. If there are any, claims skip their index entries.
     """
 
     def __init__(
@@ -133,7 +133,7 @@ class ClaimPolicy:
         wake_claim: Callable[[], None],
         clock: Callable[[], float],
         rng: random.Random,
-        held_rows: Callable[[], float],
+        held_rows: Callable[[], float | None],
         repeats_claims: bool = True,
     ) -> None:
         #: How many turns all destinations together have had in claims.
@@ -318,7 +318,9 @@ class ClaimPolicy:
         ranges: list[Range] = []
         for name, schedule, capacity in turns:
             schedule.search.begin(now_s, restart_s=restart_s)
-            ranges += schedule.search.ranges(name, capacity, shares[name], held=held_rows > 0, rested=schedule.rested)
+            # A database that was just woken has no sample for seconds, in which a backlog has many claims.
+            held = schedule.has_backlog if held_rows is None else held_rows > 0
+            ranges += schedule.search.ranges(name, capacity, shares[name], held=held, rested=schedule.rested)
         return LongClaim(turns, ranges, shares, totals, now_s)
 
     def _total(self, turn: Turn) -> int | None:
@@ -382,8 +384,10 @@ class ClaimPolicy:
         retries_full = sum(job.is_retry for job in jobs) >= min(capacity.retries, allowed)
 
         schedule.forget_rest()
+        # If a backlog's claims have skipped rows only as a precaution, one from the front follows its end.
+        looks_back = schedule.has_backlog and not full and self._held_rows() is None
         schedule.full_claims = schedule.full_claims + 1 if full else 0
-        if schedule.search.record(scanned, capacity, full=full, retries_full=retries_full):
+        if schedule.search.record(scanned, capacity, full=full, retries_full=retries_full) or looks_back:
             schedule.continue_at(now_s)
         elif full:
             # A slot that becomes free in this replica wakes the destination. A slot in another replica does not, so the

@@ -73,6 +73,11 @@ class Schedule:
         """Whether a single wake-up has ended a rest, as on an idle system. Then few jobs are likely to be due."""
         return self._rested
 
+    @property
+    def has_backlog(self) -> bool:
+        """Whether the last two claims have both used up the capacity. A few new jobs may fill a single one."""
+        return self.full_claims > 1
+
     def ignores_polls(self, now_s: float) -> bool:
         """Whether the destination is still parked, so that the poller's report of due jobs would not cause a turn."""
         return self._parked_until_s is not None and now_s < self._parked_until_s

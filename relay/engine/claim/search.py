@@ -74,8 +74,10 @@ _DEAD_ROWS_A_SECOND = 50_000
 _SOONEST_RESTART_S, _LATEST_RESTART_S = 1.0, 30.0
 
 
-def restart_after_s(held_rows: float) -> float:
+def restart_after_s(held_rows: float | None) -> float:
     """For how long claims may skip the front of a range that nothing has read, beside so many dead rows."""
+    if held_rows is None:
+        return _LATEST_RESTART_S
     return min(_SOONEST_RESTART_S + held_rows / _DEAD_ROWS_A_SECOND, _LATEST_RESTART_S)
 
 

@@ -1,6 +1,6 @@
 """Beside healthy backlogs that keep a replica busy, a single job arrives within two rounds of their deliveries.
 
-In a round, each backlog gets one claim of the largest size.
+In a round, each backlog gets one claim that fills its capacity.
 """
 
 import asyncio

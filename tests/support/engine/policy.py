@@ -32,7 +32,7 @@ class Surroundings:
     notify: bool = True
     hears: bool = True
     repeats_claims: bool = True
-    held_rows: int = 0
+    held_rows: int | None = 0
     now_s: float = 1_000.0
     #: Whether the last claim of each destination may have left due jobs, and the limit that stopped it.
     more: dict[str, bool] = field(default_factory=dict)

@@ -397,6 +397,13 @@ def test_an_endpoint_whose_last_claim_skipped_rows_gets_one_more(held_rows: int,
     assert replica.pauses_s() == pauses_s
 
 
+def test_before_the_first_sample_only_the_claims_of_a_backlog_skip_rows() -> None:
+    replica = Replica(held_rows=None)
+    replica.announce()
+    assert [start(replica.claim(found)) == START for found in (8, 8, 8, 1)] == [True, True, False, False]
+    assert start(replica.plan()) == START
+
+
 def test_claims_do_not_restart_while_the_poller_uses_marks() -> None:
     replica = Replica(held_rows=10_000)
     replica.claim(found=1, took_s=60.0)

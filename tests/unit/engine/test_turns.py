@@ -42,7 +42,7 @@ def named(prefix: str, number: int) -> list[str]:
 
 
 class Replica(Surroundings):
-    """A claim policy beside a table with so many `due` jobs in each range. Each destination always has one free slot."""
+    """A claim policy beside a table with so many `due` jobs in each range. A slot is always free."""
 
     def __init__(self, names: Iterable[str] = ()) -> None:
         super().__init__([replace(SHOP, name=name) for name in names], free=1)
@@ -135,9 +135,11 @@ def test_a_single_backlog_is_in_each_claim_while_a_thousand_others_wait() -> Non
 
 
 @settings(max_examples=25)
-@given(around(20, 100, 200, 500), around(1, 25, 100), st.booleans(), st.booleans())
-@example(500, 60, False, False)
-def test_an_endpoint_waits_one_load_for_each_25_before_it(busy: int, ahead: int, walked: bool, congested: bool) -> None:
+@given(busy=around(20, 100, 200, 500), ahead=around(1, 25, 100), walked=st.booleans(), congested=st.booleans())
+@example(busy=500, ahead=60, walked=False, congested=False)
+def test_an_endpoint_waits_one_load_for_each_25_before_it(
+    busy: int, ahead: int, *, walked: bool, congested: bool
+) -> None:
     """A load follows every fourth claim. While handshakes wait, each claim is followed by a tenth of a load."""
     replica, queue = Replica(named("busy", busy)), LoadQueue()
     replica.due |= {name: {USUAL: math.inf} for name in replica.served}
@@ -213,9 +215,9 @@ def test_a_database_with_a_backlog_waits_one_turn_of_each_other(databases: int, 
 
 
 @settings(max_examples=30)
-@given(around(2, 64), around(1, 48, 64, 100), st.booleans())
-@example(64, 100, True)
-def test_a_database_on_a_waitlist_waits_one_call_of_each_before_it(slots: int, ahead: int, retries: bool) -> None:
+@given(slots=around(2, 64), ahead=around(1, 48, 64, 100), retries=st.booleans())
+@example(slots=64, ahead=100, retries=True)
+def test_a_database_on_a_waitlist_waits_one_call_of_each_before_it(slots: int, ahead: int, *, retries: bool) -> None:
     waitlist, called = Waitlist(FlowControl(slots)), deque[str]()
     for name in named("db", ahead):
         waitlist.join(name)
