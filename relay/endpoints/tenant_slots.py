@@ -5,7 +5,7 @@ This is `relay.engine.flow.fair_slots` with two additions.
 **A tenant has a limit** for all its endpoints together. While less than a quarter of the slots is free, the limit is no
 more than an equal share for each tenant that holds slots or waits for one. Slow endpoints leave an eighth of the slots
 to the others, so the slow endpoints of other tenants cannot push that share below the tenant's part of this eighth. Its
-own slow and failing endpoints may exceed the share while they hold no slot, since its quick ones could always fill it.
+own slow and failing endpoints may exceed the share while only its quick ones hold slots, which could fill it for ever.
 
 **A tenant has one position in the wait queues**, however many endpoints it has. Its other endpoints wait behind the one
 in that position, and get no further slots meanwhile. Its failing endpoints have a second position and its slow ones a
@@ -93,7 +93,8 @@ class TenantSlots(FairSlots):
         if _position(account) in tenant.queued:
             return 0
         used = tenant.held + len(tenant.queued)
-        is_owed = (account.slow or account.fails) and not tenant.held_slowly and used < self._limit
+        only_quick = tenant.held > 0 and not tenant.held_slowly
+        is_owed = only_quick and (account.slow or account.fails) and used < self._limit
         return max(int(is_owed), most - used)
 
     def _count(self, account: Account, change: int) -> None:

@@ -190,6 +190,7 @@ def longest_wait_for_a_slot(slots: FairSlots, kinds: dict[Account, str], request
 @settings(max_examples=25)
 @given(around(9, 32), around(16, 50), st.sets(st.sampled_from(list(KINDS)), min_size=1), around(1, 4), SEEDS)
 @example(8, 50, {"untried"}, 0, 0)
+@example(8, 50, set(KINDS), 3, 46)
 def test_a_first_slot_comes_within_eight_rounds(size: int, number: int, mix: set[str], each: int, seed: int) -> None:
     """In a round, as many requests end as there are destinations and slots. A tenant has `each` endpoints, if any."""
     rng, bound = random.Random(seed), 8 * (number + size)
