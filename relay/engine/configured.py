@@ -47,7 +47,7 @@ class ConfiguredGroup:
         *,
         send: Send,
         look_ahead: Callable[[Job, Destination], None],
-        held_rows: Callable[[], float],
+        held_rows: Callable[[], float | None],
         reported: Reported,
         other_state: Callable[[], Mapping[str, object]] = dict,
         fingerprint_after_s: float = 0.0,
@@ -70,6 +70,7 @@ class ConfiguredGroup:
             wake_claim=lambda: loops.wake(LoopName.CLAIM),
             clock=time.monotonic,
             rng=context.rng,
+            held_rows=held_rows,
         )
         self.early = early = engine.early_tries(dispatcher, LoopName.CLAIM)
         self._fleet = Fleet(engine.database, engine.destinations, name=context.locked_by, reported=reported)

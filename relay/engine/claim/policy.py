@@ -10,12 +10,13 @@ import random
 from collections import defaultdict
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
+from itertools import islice
 from typing import NamedTuple, Protocol
 
 from relay.config.sections import ReplicaSection
 from relay.engine.claim.idle_flag import IdleFlag
-from relay.engine.claim.schedule import Polls, Schedule, Slowness
-from relay.engine.claim.search import PRIORITIES, RANGES
+from relay.engine.claim.schedule import Polls, Schedule
+from relay.engine.claim.search import PRIORITIES, RANGES, restart_after_s
 from relay.model.claim import Capacity, Claimed, FirstDue, Limit, Range, Scanned
 from relay.model.delivery import Job
 from relay.model.served import ServedDestinations
@@ -97,6 +98,16 @@ _MOST_FEW = 4
 _MOST_REPORTED = 100
 
 
+def _latest_first(due: Sequence[tuple[str, Schedule]]) -> list[tuple[str, Schedule]]:
+    """Orders destinations by when they asked for a claim. Those that have only paused come last.
+
+    Backlogs ask all the time. If they are enough to leave a new job no room, their asking does not count.
+    """
+    backlogs = {name for name, schedule in due if schedule.has_backlog}
+    ignored = backlogs if len(backlogs) >= _MOST_DESTINATIONS // 2 else ()
+    return sorted(due, key=lambda each: (each[1].next_claim_s, 0.0 if each[0] in ignored else -each[1].asked_s))
+
+
 class ClaimPolicy:
     """Plans a claim for every destination whose turn has come and that has free capacity. It does no I/O.
 
@@ -108,7 +119,8 @@ class ClaimPolicy:
     If `repeats_claims` is false, no claim is repeated merely because a job may have arrived. Endpoints use that, since
     they are too many for repeated claims.
 
-    `wake_claim` wakes the claim loop, and `clock` returns monotonic seconds.
+    `wake_claim` wakes the claim loop, and `clock` returns monotonic seconds. `held_rows` returns how many dead rows
+    vacuum is kept from removing, or None while that is not known. If there are any, claims skip their index entries.
     """
 
     def __init__(
@@ -121,8 +133,11 @@ class ClaimPolicy:
         wake_claim: Callable[[], None],
         clock: Callable[[], float],
         rng: random.Random,
+        held_rows: Callable[[], float | None],
         repeats_claims: bool = True,
     ) -> None:
+        #: How many turns all destinations together have had in claims.
+        self.turns = 0
         self._repeats = repeats_claims
         self._destinations = destinations
         self._poll_s = replica.poll_s
@@ -132,7 +147,8 @@ class ClaimPolicy:
         self._rng = rng
         self._flag = flag
         self._polls = Polls(self._flag, poll_s=replica.poll_s, idle_poll_s=replica.idle_poll_s, rng=rng)
-        self._slowness = Slowness()
+        self._held_rows = held_rows
+        self._marked = False
         self._schedules = {name: Schedule(replica.poll_s) for name in destinations}
         # The schedules that have a next claim. Of thousands of destinations, all but a few may have none.
         self._active = dict(self._schedules)
@@ -151,19 +167,18 @@ class ClaimPolicy:
         """Whether a NOTIFY tells this replica of every job that an INSERT makes due."""
         return self._flag.announces
 
-    @property
-    def due(self) -> int:
-        """How many destinations wait for their turn."""
+    def due(self, *, most: int) -> int:
+        """How many destinations wait for their turn, counted up to `most`."""
         now_s = self._clock()
-        return sum(each.next_claim_s <= now_s for each in self._active.values())
+        return sum(islice((1 for each in self._active.values() if each.next_claim_s <= now_s), most))
 
     def expect(self, name: str, *, only_usual: bool) -> None:
         """Sets whether a destination's next claim may search only the first attempts of the default priority."""
         self._schedules[name].search.only_usual = only_usual
 
-    def rewind(self, name: str) -> None:
-        """Makes a destination's next search read from the start, since a due job may lie before earlier searches."""
-        self._schedules[name].search.rewind()
+    def awaits_first_turn(self, name: str) -> bool:
+        """Whether a destination has had no turn since it was added."""
+        return self._schedules[name].is_new
 
     def rests(self, name: str) -> bool:
         """Whether no claim is planned for a destination, because no due job of it is known."""
@@ -213,12 +228,11 @@ class ClaimPolicy:
         """Claims for the destinations in which the poller found due jobs; returns the seconds until its next poll.
 
         `first_due` has the first due row of each range. The next scheduled job becomes due in `next_due_s` seconds, and
-        the poll took `took_s` seconds. A `marked` poll (`MarkedPoll`) shows that vacuum is held back, so claims skip
-        dead rows too.
+        the poll took `took_s` seconds. A `marked` poll is one of `MarkedPoll`.
         """
         now_s = self._clock()
         pause_s = self._polls.record(now_s, first_due, next_due_s=next_due_s, took_s=took_s, marked=marked)
-        self._slowness.polled(now_s, took_s=took_s, pause_s=pause_s, marked=marked)
+        self._marked = marked
         for due in first_due:
             # The poller also finds the jobs of destinations that only other replicas serve.
             schedule = self._schedules.get(due.destination)
@@ -248,14 +262,15 @@ class ClaimPolicy:
         return max(0.0, next_claim_s - self._clock())
 
     def _begin_turns(self) -> list[Turn]:
-        """Returns the destinations whose claim is due and that have free capacity; those that were woken come first."""
+        """Returns the destinations whose claim is due and that have free capacity, the longest waiting first."""
         now_s = self._clock()
         due = [(name, schedule) for name, schedule in self._active.items() if schedule.is_due(now_s)]
-        due.sort(key=lambda each: each[1].next_claim_s)
+        # Only the claims that come early move back. The others keep the order of the round robin, woken or not.
+        due.sort(key=lambda each: each[1].next_claim_s > now_s)
         if len(due) > _MOST_DESTINATIONS:
             # Half of the claim is for those that asked last, so a new job does not wait for thousands of backlogs.
             half = _MOST_DESTINATIONS // 2
-            due[half:] = sorted(due[half:], key=lambda each: (each[1].next_claim_s, -each[1].asked_s))
+            due[half:] = _latest_first(due[half:])
         turns: list[Turn] = []
         for name, schedule in due:
             if len(turns) == _MOST_DESTINATIONS:
@@ -274,6 +289,7 @@ class ClaimPolicy:
                 schedule.skip_turn(until_s=now_s + self._poll_s)
                 if turn.capacity.jobs:
                     self._dispatcher.report_backlog(name, more=True, retries=False, limit="payload")
+        self.turns += len(turns)
         return turns
 
     def _plan_short(self, turns: Sequence[Turn]) -> ShortClaim | None:
@@ -281,8 +297,8 @@ class ClaimPolicy:
         if len(turns) != 1:
             return None
         [turn], now_s = turns, self._clock()
-        # While claims are slow, a long one can start behind the dead index entries.
-        if not turn.schedule.rested or self._total(turn) is not None or now_s < self._slowness.until_s:
+        # While vacuum is held back, a long one can start behind the dead index entries.
+        if not turn.schedule.rested or self._total(turn) is not None or self._held_rows():
             return None
         payloads = share(self._dispatcher, turn.name, destinations=1) // LARGEST_PAYLOAD
         width = min(_MOST_FEW, min(turn.capacity.jobs, payloads) // RANGES, turn.capacity.retries // len(PRIORITIES))
@@ -294,13 +310,17 @@ class ClaimPolicy:
 
     def _plan_long(self, turns: Sequence[Turn]) -> LongClaim:
         now_s = self._clock()
-        slow = now_s < self._slowness.until_s
+        held_rows = self._held_rows()
+        # Polls from marks leave no destination out, and find each first row without passing the dead entries.
+        restart_s = math.inf if self._marked else restart_after_s(held_rows)
         shares = {turn.name: share(self._dispatcher, turn.name, destinations=len(turns)) for turn in turns}
         totals = {turn.name: total for turn in turns if (total := self._total(turn)) is not None}
         ranges: list[Range] = []
         for name, schedule, capacity in turns:
-            schedule.search.begin(now_s)
-            ranges += schedule.search.ranges(name, capacity, shares[name], slow=slow, rested=schedule.rested)
+            schedule.search.begin(now_s, restart_s=restart_s)
+            # A database that was just woken has no sample for seconds, in which a backlog has many claims.
+            held = schedule.has_backlog if held_rows is None else held_rows > 0
+            ranges += schedule.search.ranges(name, capacity, shares[name], held=held, rested=schedule.rested)
         return LongClaim(turns, ranges, shares, totals, now_s)
 
     def _total(self, turn: Turn) -> int | None:
@@ -315,7 +335,6 @@ class ClaimPolicy:
     def on_short_claim(self, claim: ShortClaim, jobs: Sequence[Job], *, more: bool) -> None:
         """Plans the next claim after a short one. If `more` jobs may be due, a long claim follows at once."""
         now_s, turn = self._clock(), claim.turn
-        self._slowness.claimed(now_s, took_s=now_s - claim.began_s, jobs=len(jobs))
         if not self._is_served(turn):
             return
         # This also sets the length of later pauses, so it is needed even if the next claim follows at once.
@@ -328,7 +347,6 @@ class ClaimPolicy:
     def on_long_claim(self, claim: LongClaim, claimed: Claimed) -> None:
         """Plans the next claim of each destination, from the jobs that this claim found and the capacity it left."""
         now_s = self._clock()
-        self._slowness.claimed(now_s, took_s=now_s - claim.began_s, jobs=len(claimed.jobs))
         jobs: defaultdict[str, list[Job]] = defaultdict(list)
         for job in claimed.jobs:
             jobs[job.destination].append(job)
@@ -366,7 +384,10 @@ class ClaimPolicy:
         retries_full = sum(job.is_retry for job in jobs) >= min(capacity.retries, allowed)
 
         schedule.forget_rest()
-        if schedule.search.record(scanned, capacity, full=full, retries_full=retries_full):
+        # If a backlog's claims have skipped rows only as a precaution, one from the front follows its end.
+        looks_back = schedule.has_backlog and not full and self._held_rows() is None
+        schedule.full_claims = schedule.full_claims + 1 if full else 0
+        if schedule.search.record(scanned, capacity, full=full, retries_full=retries_full) or looks_back:
             schedule.continue_at(now_s)
         elif full:
             # A slot that becomes free in this replica wakes the destination. A slot in another replica does not, so the
@@ -390,7 +411,10 @@ class ClaimPolicy:
         """Ends a turn that left capacity free. No NOTIFY will announce a due row that the claim has `skipped`."""
         if found and self._flag.lowered:
             self._polls.stay_quick()
-        if not skipped and (not self._repeats or self._flag.announces):
+        if not skipped and not self._repeats:
+            # No poll reads the front of an endpoint's ranges, so a claim has to.
+            schedule.rest(until_s=schedule.search.restart_due_s())
+        elif not skipped and self._flag.announces:
             schedule.rest()
         else:
             longest_s = min(self._poll_s, _UNANNOUNCED_PAUSE_S) if self._flag.lowered else self._poll_s
