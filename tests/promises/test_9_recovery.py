@@ -1,7 +1,8 @@
 """9. Recovery needs no operator.
 
-When a receiver that was down for up to ten minutes works again, delivery resumes within 90 s, with the exceptions of
-docs/reference/early-tries.md. tests/system/runtime/test_early_tries.py has those.
+When a configured destination that was down for up to ten minutes works again, delivery resumes within 90 s, with the
+exceptions of docs/reference/early-tries.md. tests/system/runtime/test_early_tries.py has those, and
+tests/unit/engine/test_recoveries.py has the times.
 """
 
 import asyncio

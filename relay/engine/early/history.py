@@ -20,7 +20,7 @@ PAUSE_S = 2 * HEARTBEAT_S
 SHORT_REST_S, YOUNG_S = 55.0, 720.0
 _REST_SHARE = 0.25
 _HISTORY_ROWS = 50
-# When an outage begins, requests that were open may still succeed. So a delivery has to come this much later.
+# Outcomes are dated when they are written, which can swap two that are this close.
 _LATER_S = 2.0
 
 

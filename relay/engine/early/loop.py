@@ -155,7 +155,8 @@ class EarlyTries:
             self._memory.recent[name].record(settlement, now_s)
         if settlement.status == "done":
             retry = queue.destination.retry if queue else RetryPolicy()
-            if not plan.on_delivered(now_s, job, retry, ends_probing=health is not None and health.reopens):
+            took_s, reopens = settlement.duration_s or 0.0, health is not None and health.reopens
+            if not plan.on_delivered(now_s, job, retry, took_s=took_s, ends_probing=reopens):
                 return
         else:
             plan.on_undelivered(now_s, settlement, wait_s=queue.flow.wait_s(now_s) if queue else 0.0)

@@ -88,7 +88,7 @@ class Plan:
     """
 
     def __init__(self, now_s: float, *, inherited: bool = False) -> None:
-        #: When this replica last delivered a job, and when the next timed try is due.
+        #: When this replica last sent a job that was delivered, and when the next timed try is due.
         self.delivered_s = -math.inf
         self.timed_s = now_s if inherited else math.inf
         #: When an operator asked for a request that may not have been made yet.
@@ -113,10 +113,12 @@ class Plan:
 
     # What the destination's jobs have shown
 
-    def on_delivered(self, now_s: float, job: Job, retry: RetryPolicy, *, ends_probing: bool = False) -> bool:
+    def on_delivered(self, now_s: float, job: Job, retry: RetryPolicy, *, took_s: float = 0.0, ends_probing: bool = False) -> bool:
         """Records a delivery, and returns whether it is evidence. One that `ends_probing` of an endpoint always is."""
         outage_s = now_s - self._failing_s
-        self.delivered_s, self._failing_s, self.timed_s, self._is_inherited = now_s, math.inf, math.inf, False
+        # When an outage begins, the requests that are open may still succeed.
+        self.delivered_s = max(self.delivered_s, now_s - took_s)
+        self._failing_s, self.timed_s, self._is_inherited = math.inf, math.inf, False
         if not (job.is_retry or ends_probing or outage_s >= _OUTAGE_S):
             return False
         # A usual claim reads no history, so the job's last delay stands for how long it has failed.

@@ -6,6 +6,7 @@ the full one takes a job later that it has refused before.
 
 import math
 
+from relay.engine.early.history import has_outlived
 from relay.model.delivery import Job, Key, Others, Settlement, Way
 from relay.rules.outcomes.meaning import NO_TOKEN, REFUSALS, meaning
 
@@ -73,5 +74,5 @@ class Recent:
             overcame=frozenset(way for way, at_s in self._overcome_s.items() if at_s > since_s),
             recover=self._recovered_s > since_s,
             are_refused=self._jobs >= _SEVERAL and min(self._unproven_s, any_delivered_s) > lately_s,
-            have_token=delivered_s > self._no_token_s.get(job.key, math.inf),
+            have_token=has_outlived(self._no_token_s.get(job.key, math.inf), delivered_s),
         )

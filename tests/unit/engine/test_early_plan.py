@@ -1,5 +1,6 @@
 """When a destination gets early tries, and what a refusal costs, on a clock that the test moves."""
 
+import itertools
 import math
 import random
 from dataclasses import replace
@@ -142,12 +143,12 @@ def test_an_expected_failure_moves_flow_control_only_by_its_retry_after(early):
 
 
 def after(*outcomes):
-    """What job 1 finds after these outcomes of (job, attempt, status, Retry-After), which take a second each."""
+    """What job 1 finds after these outcomes of (job, attempt, status, Retry-After), which take 5 s each."""
     recent, delivered_s = Recent(), -math.inf
-    for now_s, (number, attempts, status, wait_s) in enumerate(outcomes):
+    for now_s, (number, attempts, status, wait_s) in zip(itertools.count(0, 5), outcomes):
         recent.record(attempt(job(number, attempts=attempts), status, retry_after_s=wait_s).settlement, now_s)
         delivered_s = now_s if status == 204 else delivered_s
-    return recent.others(job(), len(outcomes), delivered_s=delivered_s, any_delivered_s=delivered_s)
+    return recent.others(job(), 5 * len(outcomes), delivered_s=delivered_s, any_delivered_s=delivered_s)
 
 
 @pytest.mark.parametrize(("earlier", "is_free"), [(429, True), (503, False), (500, False)])
