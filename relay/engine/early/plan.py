@@ -113,7 +113,9 @@ class Plan:
 
     # What the destination's jobs have shown
 
-    def on_delivered(self, now_s: float, job: Job, retry: RetryPolicy, *, took_s: float = 0.0, ends_probing: bool = False) -> bool:
+    def on_delivered(
+        self, now_s: float, job: Job, retry: RetryPolicy, *, took_s: float = 0.0, ends_probing: bool = False
+    ) -> bool:
         """Records a delivery, and returns whether it is evidence. One that `ends_probing` of an endpoint always is."""
         outage_s = now_s - self._failing_s
         # When an outage begins, the requests that are open may still succeed.
