@@ -33,6 +33,13 @@ class Raising(Keyed):
         yield request
 
 
+class Choosy(httpx.Auth):
+    def auth_flow(self, request):
+        if request.headers["Relay-Topic"] == "unknown":
+            raise LookupError
+        yield request
+
+
 class OnlySync(httpx.Auth):
     def __init__(self, key):
         self.key = key
