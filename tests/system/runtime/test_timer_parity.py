@@ -289,7 +289,8 @@ async def an_unknown_destination_is_reported_before_its_time(way):
 async def the_age_limit_of_endpoints(way):
     await enable(way.installation)
     await way.connection.execute("SELECT outbox.add_endpoint('acme', %s)", [way.receiver.url()])
-    await way.says(f"endpoint pause {await value(way.connection, 'SELECT name FROM outbox.endpoint')} --why repair")
+    name = await value(way.connection, "SELECT name FROM outbox.endpoint")
+    await way.says(f"endpoint pause {name} --why repair")
     await way.schedule(topic="invoice.sent", tenant="acme", entity_key=None)
     # The end of this job shows that the replica has looked for old ones.
     await insert(way.connection, topic="invoice.sent", tenant="acme", destination=None)
