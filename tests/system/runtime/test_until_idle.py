@@ -231,7 +231,9 @@ async def test_a_retry_after_outlasts_runs_in_all_databases_until_a_resume(
     assert await databases.run(dsns["south"], "SELECT count(*) FROM outbox.replica") == [(2,)]
     receiver.answer = accept
     await installation.command("resume", "shop", "--now")
-    assert (await run(installation)).items() >= {"delivered": 5, "held": []}.items()
+    # The resume may also send the job that was refused.
+    assert (await run(installation))["held"] == []
+    assert await databases.run(dsns["north"], "SELECT status FROM outbox.job") == [("done",)] * 5
 
 
 @pytest.mark.long
