@@ -67,8 +67,9 @@ class EarlyTry(NamedTuple):
 class Others(NamedTuple):
     """What a destination's other jobs have got at this replica when an attempt fails; see `relay.engine.early`."""
 
-    #: How long ago one of the same database was delivered, if that is known.
+    #: How long ago one was delivered from the same database, and from any, if that is known.
     delivered_ago_s: float | None = None
+    any_delivered_ago_s: float | None = None
     #: The refusals after which one was delivered lately.
     overcame: frozenset[Way] = frozenset()
     #: Whether an early try has delivered one lately.

@@ -9,7 +9,7 @@ The first row that fits applies. An attempt is *charged* if it counts towards `m
 | is an early try                                   | due at its planned time                   | no      |
 | gets 410, which pauses the destination            | due after the first delay                 | no      |
 | has no access token, and other jobs have none too | due after the first delay                 | no      |
-| is a retry that a full receiver refuses           | due after the first delay                 | no      |
+| is a retry that a full receiver refuses           | due after the first delay, or after 70 s  | no      |
 | fails, and the job has attempts left              | due after the backoff                     | yes     |
 | is an *extra* one, beside an open breaker         | due after the backoff: all jobs may fail  | yes     |
 | is the last, or no retry can help                 | dead                                      | yes     |
@@ -55,6 +55,8 @@ _GONE_HOLD_S = 1.0
 # The job that got a 410 must be due when a person has enabled the endpoint. It still waits a little, because the
 # endpoint is not disabled while an application has locked its row.
 _GONE_DELAY_S = 5.0
+# Refusals are free for 90 s without proof that the receiver is full. With this delay, a job has one of them.
+_UNPROVEN_DELAY_S = 70.0
 
 _Undelivered = Failed | Refused | Gone | Unauthorized
 
@@ -88,11 +90,13 @@ def decide(
     if isinstance(outcome, Unauthorized) and others.have_token and isinstance(destination.auth, Httpx):
         outcome = Failed(ErrorClass.TOKEN, outcome.detail)
     failure = _failure(result, outcome, destination, duration_s, now_epoch_s)
-    is_full = isinstance(outcome, Failed) and _is_full(job, failure, destination, others)
+    is_full = _is_full(job, outcome, failure, destination, others)
     signal = _signal(job, outcome, failure, destination, is_full=is_full)
     health = _health(outcome, failure, signal, destination)
-    due_in_s, charged = _next_attempt(job, outcome, failure, destination, health, rng, is_full=is_full)
+    due_in_s, charged = _next_attempt(job, outcome, failure, destination, health, rng, others)
     is_dead, is_gone = due_in_s is None, isinstance(outcome, Gone)
+    # A Retry-After stops the jobs of all databases, so the deliveries of all of them count against its job.
+    delivered_ago_s = others.any_delivered_ago_s if failure.retry_after_s else others.delivered_ago_s
     settlement = Settlement(
         job,
         "dead" if is_dead else "pending",
@@ -101,7 +105,7 @@ def decide(
         holds_lane=is_dead and destination.on_dead == "block" and job.entity_key is not None and not job.redrive,
         pauses=is_gone and tenancy is None,
         # A full receiver's refusal must not make the job a bad one.
-        failure=failure if is_full else replace(failure, delivered_ago_s=others.delivered_ago_s),
+        failure=failure if is_full else replace(failure, delivered_ago_s=delivered_ago_s),
         duration_s=duration_s,
         health=health,
         refused=is_full,
@@ -121,13 +125,13 @@ def _failure(
     return Failure(ErrorClass.STATUS, outcome.detail, duration_s, result.status, response, retry_after_s=wait_s)
 
 
-def _is_full(job: Job, failure: Failure, destination: Destination, others: Others) -> bool:
+def _is_full(job: Job, outcome: _Undelivered, failure: Failure, destination: Destination, others: Others) -> bool:
     """Whether the failure is a refusal that the receiver's limit explains, and that is free for this job."""
     max_attempts = job.max_attempts or destination.retry.max_attempts
     # A job's first attempt is always charged, since that makes it a retry. Otherwise jobs that are always refused would
     # stay among the untried ones, and take their slots.
     may_be_free = job.is_retry and job.has_free_claims and destination.retry.early and max_attempts > 1
-    if not may_be_free or meaning(failure.way) not in REFUSALS:
+    if not (may_be_free and isinstance(outcome, Failed) and meaning(failure.way) in REFUSALS):
         return False
     if failure.way in others.overcame:
         return True
@@ -171,8 +175,7 @@ def _next_attempt(
     destination: Destination,
     health: Health | None,
     rng: float,
-    *,
-    is_full: bool,
+    others: Others,
 ) -> tuple[float | None, bool]:
     """Returns the seconds until the job is due, or None if it is dead, and whether this attempt is charged."""
     retry, tenancy, asked_s = destination.retry, destination.tenancy, failure.retry_after_s
@@ -181,8 +184,10 @@ def _next_attempt(
     if job.early:
         # settle.sql keeps the job's planned time if that is later.
         return min(asked_s or 0.0, retry.retry_after_cap_s), False
-    if is_full or isinstance(outcome, Gone | Unauthorized):
-        first_s = delay_s(retry, 1, rng, asked_s)
+    first_s = delay_s(retry, 1, rng, asked_s)
+    if _is_full(job, outcome, failure, destination, others):
+        return first_s if failure.way in others.overcame else max(first_s, min(_UNPROVEN_DELAY_S, retry.cap_s)), False
+    if isinstance(outcome, Gone | Unauthorized):
         return min(first_s, _GONE_DELAY_S) if health and health.gone else first_s, False
     has_attempts = isinstance(outcome, Failed) and job.attempts < (job.max_attempts or retry.max_attempts)
     return delay_s(retry, job.attempts, rng, asked_s) if has_attempts or job.extra else None, True

@@ -68,7 +68,7 @@ class History(NamedTuple):
     is_bad: bool = False
     is_suspect: bool = False
     may_be_outage: bool = False
-    #: Whether it is bad, and its answer stops all requests to the destination. It then gets no early try.
+    #: Whether it is bad, and its answer stops all requests to the destination.
     is_barred: bool = False
     #: Whether it has had as many tries that may have reached the application as it has attempts.
     is_costly: bool = False

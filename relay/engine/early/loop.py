@@ -31,7 +31,7 @@ class Memory:
 
     #: For each source and claim loop, the plans by destination. A destination has none until one of its jobs fails.
     plans: defaultdict[tuple[str, str], dict[str, Plan]] = field(default_factory=lambda: defaultdict(dict))
-    #: When each destination last delivered a job of any source.
+    #: When each destination was last sent a job that it took, of any source.
     delivered_s: dict[str, float] = field(default_factory=dict)
     #: For each source, when an operator last resumed each destination, as far as heartbeats have shown.
     resumed_s: defaultdict[str, dict[str, float]] = field(default_factory=lambda: defaultdict(dict))
@@ -57,9 +57,11 @@ class Memory:
 
     def forget_old(self, now_s: float) -> None:
         """Keeps the memory small, although endpoints come and go."""
-        self.delivered_s = {name: at_s for name, at_s in self.delivered_s.items() if now_s - at_s <= LATELY_S}
         for name in set(self.recent).difference(*self.plans.values()):
             del self.recent[name]
+        self.delivered_s = {
+            name: at_s for name, at_s in self.delivered_s.items() if name in self.recent or now_s - at_s <= LATELY_S
+        }
         self.forgotten_s = now_s
 
 
@@ -130,7 +132,7 @@ class EarlyTries:
         for each in batch:
             job, name = each.job, each.job.destination
             if each.status == "done":
-                memory.delivered_s[name] = now_s
+                memory.delivered_s[name] = now_s - (each.duration_s or 0.0)
             if self._timed and not job.early:
                 self._timed = set()
             if name in plans or each.failure or job.is_retry or (each.health and self._has_failed(each)):

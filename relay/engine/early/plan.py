@@ -298,7 +298,9 @@ class Plan:
 
     def on_page(self, now_s: float, page: Page) -> None:
         """Records the page that `begin_page` has asked for."""
-        jobs = [each for each in page.jobs if not each.is_barred]
+        # Once another job has come through a failure as long, a barred one may only have met an outage that returned.
+        proven_s = min(self._ended_s, self._recovered_s)
+        jobs = [each for each in page.jobs if not each.is_barred or (each.may_be_outage and each.rest_s <= proven_s)]
         others_s = max([now_s, *(each.ready_s(0.0) for each in jobs if not each.is_suspect)])
         for each in jobs:
             rests = each.is_bad and each.rest_s > self._ended_s

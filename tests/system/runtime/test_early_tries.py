@@ -112,7 +112,7 @@ async def test_only_jobs_that_are_refused_together_outlive_their_attempts(
         requests = sum(each.sequence == arrival.sequence for each in receiver.arrivals)
         return await (status(429) if arrival.sequence > 1 and requests <= 2 else accept)(arrival)
 
-    shop(retry={"max_attempts": 2, "base_s": 1, "early": True})
+    shop(retry={"max_attempts": 2, "base_s": 1, "cap_s": 1, "early": True})
     receiver.answer = answer
     await connection.execute(INSERT, ("t", None, 1 + jobs))
     await installation.start()

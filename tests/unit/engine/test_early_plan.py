@@ -163,6 +163,24 @@ def test_each_free_refusal_with_a_retry_after_needs_a_delivery_since_the_last():
     assert [each.settlement.refused for each in ended] == [True, False]
 
 
+def test_the_deliveries_of_another_database_count_only_against_a_job_that_stops_it_too():
+    recent, own_flow = Recent(), replace(SHOP, auth=Httpx())
+    recent.record(attempt(job(), "token").settlement, 0.0)
+    others = recent.others(job(), 20.0, delivered_s=-math.inf, any_delivered_s=15.0)
+    failures = [attempt(job(), 503, retry_after_s=each, others=others).settlement.failure for each in (None, 60)]
+    assert [each.delivered_ago_s for each in failures] == [None, 5.0]
+    assert attempt(job(), "token", own_flow, others=others).settlement.charged
+
+
+@pytest.mark.parametrize(("failed_for_s", "tries"), [(10, 0), (100, 1)])
+def test_a_barred_job_is_tried_once_another_has_come_through_a_long_failure(failed_for_s, tries):
+    plan = Plan(0.0)
+    plan.on_delivered(0.0, job(attempts=2, early=EarlyTry(first_s=-failed_for_s)), RETRY)
+    plan.begin_page(0.0)
+    plan.on_page(0.0, Page([waits(1, is_bad=True, is_suspect=True, is_barred=True)], None))
+    assert len(plan.take(0.0, 4)) == tries
+
+
 @pytest.mark.parametrize("is_between", [True, False])
 def test_a_flow_that_fails_a_job_before_and_after_a_delivery_charges_that_job(is_between):
     outcomes = [(1, 1, "token", None), (2, 1, 204, None)]

@@ -75,8 +75,9 @@ def test_a_bad_job_gets_at_most_50_requests_in_its_life(bad, every_s):
 
 
 @pytest.mark.parametrize("bad", REPLIES, ids=str)
-def test_a_bad_job_with_three_attempts_gets_at_most_six_requests(bad):
-    trouble = Trouble(burst(3, is_bad=True) + steady(4, 200), bad=bad, max_attempts=3)
+@pytest.mark.parametrize("jobs", [1, 6])
+def test_a_bad_job_with_three_attempts_gets_at_most_six_requests(bad, jobs):
+    trouble = Trouble(burst(3, jobs, is_bad=True) + steady(4, 200), bad=bad, max_attempts=3)
     assert all(3 <= lived(trouble, 600, replicas=each).most_requests_of_bad_job() <= 6 for each in FLEETS)
 
 
