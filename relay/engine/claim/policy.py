@@ -265,8 +265,8 @@ class ClaimPolicy:
         """Returns the destinations whose claim is due and that have free capacity, the longest waiting first."""
         now_s = self._clock()
         due = [(name, schedule) for name, schedule in self._active.items() if schedule.is_due(now_s)]
-        # Only the claims that come early move back. The others keep the order of the round robin, woken or not.
-        due.sort(key=lambda each: each[1].next_claim_s > now_s)
+        # A guess can wait, since a poll reports its job. The others keep the order of the round robin, woken or not.
+        due.sort(key=lambda each: each[1].is_guess)
         if len(due) > _MOST_DESTINATIONS:
             # Half of the claim is for those that asked last, so a new job does not wait for thousands of backlogs.
             half = _MOST_DESTINATIONS // 2
@@ -418,7 +418,7 @@ class ClaimPolicy:
             schedule.rest()
         else:
             longest_s = min(self._poll_s, _UNANNOUNCED_PAUSE_S) if self._flag.lowered else self._poll_s
-            schedule.pause(now_s, found=found, longest_s=longest_s, rng=self._rng)
+            schedule.pause(now_s, found=found, skipped=skipped, longest_s=longest_s, rng=self._rng)
 
     def _deactivate_if_resting(self, turn: Turn) -> None:
         if turn.schedule.next_claim_s == math.inf:

@@ -33,6 +33,7 @@ class Schedule:
         "_woken",
         "asked_s",
         "full_claims",
+        "is_guess",
         "is_new",
         "search",
     )
@@ -44,6 +45,8 @@ class Schedule:
         self.asked_s = 0.0
         #: How many claims in a row have used up the capacity.
         self.full_claims = 0
+        #: Whether the next claim is planned only because a job may have arrived.
+        self.is_guess = False
         #: Whether no turn has ended yet.
         self.is_new = True
         self._next_claim_s = 0.0
@@ -92,7 +95,7 @@ class Schedule:
         self._rested = self._resting and self._next_claim_s > now_s
         self._next_claim_s = 0.0
         self._pause_s = _SHORTEST_PAUSE_S
-        self._woken = True
+        self._woken, self.is_guess = True, False
 
     def polled(self, due: FirstDue, now_s: float) -> bool:
         """Like `has_due`, and also makes the next claim search from this row."""
@@ -103,7 +106,7 @@ class Schedule:
         """Makes the next claim due at once, unless no capacity is free. Returns whether that moved the claim."""
         if not self._found_by_poll:
             self.asked_s = now_s
-        self._rested, self._found_by_poll = False, True
+        self._rested, self._found_by_poll, self.is_guess = False, True, False
         if self._full or self.ignores_polls(now_s) or self._next_claim_s <= now_s:
             return False
         self._next_claim_s = 0.0
@@ -111,7 +114,7 @@ class Schedule:
 
     def begin_turn(self) -> None:
         """Records that the destination's claim is about to be planned."""
-        self._woken = self._full = self._resting = False
+        self._woken = self._full = self._resting = self.is_guess = False
         self._parked_until_s = None
 
     def forget_rest(self) -> None:
@@ -135,6 +138,7 @@ class Schedule:
 
     def continue_at(self, next_claim_s: float) -> None:
         """Ends a turn whose claim may have left due jobs for which capacity is free."""
+        self.is_guess = False
         self._end_turn(next_claim_s)
 
     def wait_for_capacity(self, until_s: float) -> None:
@@ -143,16 +147,17 @@ class Schedule:
         self._pause_s = _SHORTEST_PAUSE_S
         self._end_turn(until_s)
 
-    def pause(self, now_s: float, *, found: bool, longest_s: float, rng: random.Random) -> None:
+    def pause(self, now_s: float, *, found: bool, skipped: bool, longest_s: float, rng: random.Random) -> None:
         """Ends a turn whose claim left capacity free, while jobs may arrive without a wake-up.
 
         The pause is 5 ms if the claim `found` jobs, and otherwise twice the last one. If the claim after the longest
-        pause finds nothing, the destination rests.
+        pause finds nothing, the destination rests. If the claim has `skipped` a due row, the next one is no guess.
         """
         if not found and self._pause_s >= longest_s:
             self.rest()
             return
         self._pause_s = _SHORTEST_PAUSE_S if found else doubled_s(self._pause_s, _SHORTEST_PAUSE_S, longest_s)
+        self.is_guess = not (skipped or self._woken)
         self._end_turn(now_s + self._pause_s * rng.uniform(0.9, 1.1))
 
     def rest(self, until_s: float = math.inf) -> None:

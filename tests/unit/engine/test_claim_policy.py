@@ -201,7 +201,7 @@ def test_a_claim_follows_soon_while_others_use_the_limit_of_the_fleet(left: int 
 # For which destinations
 
 
-def test_a_claim_takes_fifty_destinations_and_the_one_woken_last_among_them() -> None:
+def test_a_claim_takes_fifty_destinations_and_woken_ones_first() -> None:
     replica = Replica([replace(SHOP, name=f"{number:03}") for number in range(120)], hears=False)
     claimed = []
     for _ in range(3):
@@ -216,7 +216,7 @@ def test_a_claim_takes_fifty_destinations_and_the_one_woken_last_among_them() ->
         replica.answer(replica.plan())
     replica.now_s += 1.0
     replica.policy.wake("119")
-    assert "119" in names(replica.plan())
+    assert names(replica.plan())[0] == "119"
 
 
 def test_destinations_with_a_limit_of_the_fleet_get_a_claim_of_their_own() -> None:
