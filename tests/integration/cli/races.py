@@ -43,7 +43,8 @@ def settle(job_id: int) -> tuple[bytes, dict[str, object]]:
         "ids": [job_id], "claims": [1], "locked_by": ["r1-0badcafe 1f"], "statuses": ["done"], "delays_s": [0.0],
         "charged": [True], "holds_lane": [False], "answers": [None], "replica": "r1-0badcafe", "failed_ordinals": [],
         "failed_attempts": [], "error_classes": [], "details": [], "http_statuses": [], "durations_s": [],
-        "responses": [], "trace_ids": [], "keep_done": True, "lock_timeout": "500ms",
+        "responses": [], "trace_ids": [], "retry_afters_s": [], "delivered_ago_s": [], "keep_done": True,
+        "lock_timeout": "500ms",
     }  # fmt: skip
 
 
