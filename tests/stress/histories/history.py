@@ -93,7 +93,8 @@ class History:
         for replica in self._replicas:
             if actors.claimers[replica.number].task is None:
                 moves.append((5, partial(self._claim, replica)))
-                moves.append((2, partial(self._claim_early, replica)))
+                # A usual claim would soon take the retry, which is due at once here.
+                moves.append((20 if self.record.has_new_retry else 1, partial(self._claim_early, replica)))
             if actors.settlers[replica.number].task is None and replica.held:
                 moves.append((eager, partial(self._settle, replica)))
         if any(actor.closed is not None for actor in actors.all):

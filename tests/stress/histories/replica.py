@@ -2,7 +2,7 @@
 
 import random
 from collections import Counter
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 
 from psycopg import errors
 
@@ -10,7 +10,7 @@ from relay.database.connection.faults import CONFLICTS
 from relay.engine.early.plan import Candidate, Position
 from relay.model.claim import Range
 from relay.model.delivery import EarlyTry, Job, Settlement
-from relay.model.destination import Destination
+from relay.model.destination import Destination, RetryPolicy
 from tests.stress.histories.rules import Rules
 from tests.support.engine.jobs import settled_ids
 from tests.support.engine.store import Store
@@ -27,6 +27,7 @@ class Record:
     faults: list[str] = field(default_factory=list)
     expired: set[tuple[int, int]] = field(default_factory=set)
     tally: Counter[str] = field(default_factory=Counter)
+    has_new_retry: bool = False
 
 
 class Replica:
@@ -73,8 +74,9 @@ class Replica:
         return bool(jobs)
 
     async def _claim_early(self, free: int) -> list[Job]:
-        """Names every retry, also those that are not the holders of their lanes."""
-        page = await self._claims.early.page(self._policy, Position(with_due=True))
+        """Names every retry, also those that are not the holders of their lanes, or have no attempt left."""
+        self._record.has_new_retry = False
+        page = await self._claims.early.page(replace(self._policy, retry=RetryPolicy()), Position(with_due=True))
         candidates = [Candidate(0.0, 0.0, each.id, each.claims, EarlyTry()) for each in page.jobs]
         self._rng.shuffle(candidates)
         jobs, _ = await self._claims.early.claim(self._policy, candidates, jobs=free)
@@ -117,6 +119,7 @@ class Replica:
         self.held += settled.started
         record, written = self._record, settled_ids(settled)
         record.tally["settles"] += 1
+        record.has_new_retry |= any(each.status == "pending" and each.charged for each in outcomes)
         record.tally["chained"] += len(settled.started)
         record.moves.append(
             f"{self.number} has settled {sorted(written)}, started {[job.id for job in settled.started]}"

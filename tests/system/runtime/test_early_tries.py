@@ -125,6 +125,8 @@ async def test_only_jobs_that_are_refused_together_outlive_their_attempts(
 @pytest.mark.usefixtures("shop")
 async def test_a_bad_job_with_a_retry_after_stops_its_destination_only_once(installation, connection, receiver):
     async def answer(arrival):
+        if arrival.sequence == bad + 2:  # its delivery would make the refusal look like that of a full receiver
+            await until(connection, "SELECT count(*) > 0 FROM outbox.attempt WHERE claim = 4")
         return await (status(429, Retry_After="30") if arrival.sequence == bad else accept)(arrival)
 
     receiver.answer = answer
