@@ -44,3 +44,14 @@ COMMENT ON COLUMN outbox.destination.failing_since IS
 COMMENT ON COLUMN outbox.destination.failing_why IS 'Why an attempt failed at that time, or when `failing` was set.';
 COMMENT ON COLUMN outbox.destination.failing IS
     'Whether attempts have failed for failing_after_s; true until the next delivery.';
+
+-- Heartbeats write a row here whenever its destination has taken a job. That is no column of outbox.destination, which
+-- every INSERT and every claim reads: while vacuum is held back, they would have to pass all its versions.
+CREATE TABLE outbox.last_delivery (
+    destination text        NOT NULL,
+    sent_at     timestamptz NOT NULL, -- the start of the request
+    bad_jobs    bigint[]    NOT NULL, -- up to two that have failed since; see relay/engine/fleet/verdict.py
+    CONSTRAINT last_delivery_pkey PRIMARY KEY (destination)
+);
+
+COMMENT ON TABLE outbox.last_delivery IS 'When any replica last sent each destination a job that it took.';

@@ -120,8 +120,7 @@ class SharedQueue(DestinationQueue):
 
     def forget(self, database: str) -> None:
         """Forgets the attempts of a database that has left the list."""
-        self._last_failure.pop(database, None)
-        self._delivered_s.pop(database, None)
+        self.health.of.pop(database, None)
         self._database_log.forget(database)
 
     def holds_back(self, now_s: float, *, retry: bool) -> bool:

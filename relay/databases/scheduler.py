@@ -122,16 +122,22 @@ class DatabaseScheduler:
         for name in apply_resumes(self.dispatcher.queues, ages_s, asked_s):
             self.dispatcher.reconsider(name)
 
-    def breakers(self) -> dict[str, tuple[State, float]]:
-        """Returns the state and the remaining seconds of each breaker that is not closed."""
-        now_s, found = time.monotonic(), dict[str, tuple[State, float]]()
+    def breakers(self) -> dict[str, tuple[State, float, bool]]:
+        """Returns each breaker that is not closed: its state, the remaining seconds, and whether it is excused."""
+        now_s, found = time.monotonic(), dict[str, tuple[State, float, bool]]()
         for name, each in self._backlogs.items():
             flow = each.queue.flow
-            if (state := flow.state(now_s)) != "closed":
+            if (state := each.queue.shown_state(now_s)) != "closed":
                 # The probe may be for another database, and the one that records this may sleep through its failure.
                 has_opened = flow.save(now_s).has_opened
-                found[name] = ("open" if state == "half_open" and has_opened else state, flow.wait_s(now_s))
+                state = "open" if state == "half_open" and has_opened else state
+                found[name] = state, flow.wait_s(now_s), each.queue.health.is_excused(now_s)
         return found
+
+    def awaiting_delivery(self, database: str) -> list[str]:
+        """Returns the destinations whose alarms a delivery from this database would end."""
+        now_s = time.monotonic()
+        return [name for name, each in self._backlogs.items() if each.queue.awaits_delivery(database, now_s)]
 
     def expects_call(self) -> bool:
         """Whether any destination will soon wake a database on its waitlist; see `Waitlist.expects_call`."""

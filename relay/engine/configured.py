@@ -14,7 +14,6 @@ from relay.engine.fleet.heartbeat import Heartbeat
 from relay.engine.fleet.store import Fleet
 from relay.model.delivery import Job, Settlement
 from relay.model.destination import Destination
-from relay.model.fleet import Reported
 from relay.model.loop import LoopName
 
 
@@ -32,7 +31,7 @@ class Intake(Capacities, Protocol):
 class ConfiguredGroup:
     """The `DestinationGroup` of `engine.destinations`. It adds its loops to the engine, and a source to `dispatcher`.
 
-    `look_ahead` becomes `Source.look_ahead`. `held_rows` returns how many dead rows vacuum cannot remove. `reported`,
+    `look_ahead` becomes `Source.look_ahead`. `held_rows` returns how many dead rows vacuum cannot remove.
     `other_state` and `fingerprint_after_s` are for the heartbeat.
     """
 
@@ -48,7 +47,6 @@ class ConfiguredGroup:
         send: Send,
         look_ahead: Callable[[Job, Destination], None],
         held_rows: Callable[[], float | None],
-        reported: Reported,
         other_state: Callable[[], Mapping[str, object]] = dict,
         fingerprint_after_s: float = 0.0,
     ) -> None:
@@ -73,7 +71,7 @@ class ConfiguredGroup:
             held_rows=held_rows,
         )
         self.early = early = engine.early_tries(dispatcher, LoopName.CLAIM)
-        self._fleet = Fleet(engine.database, engine.destinations, name=context.locked_by, reported=reported)
+        self._fleet = Fleet(engine.database, engine.destinations, name=context.locked_by)
         self.heartbeat = Heartbeat(
             self._fleet,
             queues=lambda: dispatcher.queues,

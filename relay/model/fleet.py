@@ -1,11 +1,8 @@
 """What replicas tell each other through the database."""
 
-import math
 from collections.abc import Mapping
-from dataclasses import dataclass, field
+from dataclasses import dataclass
 from typing import Literal
-
-from relay.model.destination import Destination
 
 #: The pause between two heartbeats, in seconds.
 HEARTBEAT_S = 5.0
@@ -25,16 +22,6 @@ class Peer:
     name: str
     knows: bool
     rate_totals: Mapping[str, float]
-
-
-@dataclass(slots=True)
-class Reported:
-    """Which of a replica's attempts it has reported to one database. This is kept while the database sleeps."""
-
-    #: The attempts that ended up to this time (monotonic) are reported.
-    until_s: float = -math.inf
-    #: Deliveries to these destinations are still to be reported, because another session had locked their rows.
-    missed: list[Destination] = field(default_factory=list)
 
 
 @dataclass(frozen=True, slots=True)

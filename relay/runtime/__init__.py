@@ -9,7 +9,7 @@ the process; the process does not know the outbox.
 | run, startup                    | the order of the start, and the first connection                    |
 | replica, process, outbox        | the parts, and how they are connected                               |
 | databases/                      | opening and closing the outbox of each database, also a single one  |
-| senders, failure_log            | the connections to receivers, and the log of their outages          |
+| senders, failure_log            | the connections to receivers, and the log of endpoints' failures    |
 | reload, registry                | applying a changed configuration, and comparing it with a database  |
 | shutdown, watchdog, until_idle  | the order of the stop, its time limit, and `--until-idle`           |
 | web, portal, sources            | the HTTP servers, and where the metrics get their values            |

@@ -34,7 +34,6 @@ from relay.maintenance.routing import Router
 from relay.model.delivery import Job
 from relay.model.destination import Destination
 from relay.model.endpoints import ALL_ENDPOINTS
-from relay.model.fleet import Reported
 from relay.model.loop import LoopName
 from relay.model.notification import Command
 from relay.model.served import ServedDestinations
@@ -78,7 +77,7 @@ class Outbox:
     """The outbox of one database, as `process` serves it.
 
     The caller enters `database`, and then calls `prepare`, `start`, `stop`, `drain` and `close`.
-    `tally` and `reported` outlast it. `on_gap` is called when the connection string may lead to another server.
+    `tally` outlasts it. `on_gap` is called when the connection string may lead to another server.
     """
 
     def __init__(
@@ -87,7 +86,6 @@ class Outbox:
         section: DatabaseSection,
         database: Database,
         tally: Tally,
-        reported: Reported,
         *,
         on_gap: Callable[[], None],
     ) -> None:
@@ -123,7 +121,7 @@ class Outbox:
         )
         discards = Discards(database, on_discarded=engine.on_discarded)
         self._intake = DatabaseIntake(process.scheduler, section.name, wake=engine.wake)
-        self.configured = self._add_configured(discards, reported)
+        self.configured = self._add_configured(discards)
         self.endpoints = self._add_endpoints(discards)
         self.configured.early.sleeps, self.configured.early.until_idle = section.sleeps, process.until_idle
         self._add_maintenance(discards)
@@ -145,7 +143,7 @@ class Outbox:
         self._claiming: asyncio.Task[None] | None = None
         self._listening: asyncio.Task[None] | None = None
 
-    def _add_configured(self, discards: Discards, reported: Reported) -> ConfiguredGroup:
+    def _add_configured(self, discards: Discards) -> ConfiguredGroup:
         process, dispatcher = self._process, self._process.scheduler.dispatcher
         superseder = Superseder(discards, on_seen=dispatcher.on_seen)
         self.loops.add(LoopName.SUPERSEDE, superseder.step)
@@ -161,7 +159,6 @@ class Outbox:
             send=process.senders.configured.send,
             look_ahead=look_ahead,
             held_rows=lambda: self.sampler.held_rows,
-            reported=reported,
             other_state=self._own_state,
             fingerprint_after_s=waking.FINGERPRINT_AFTER_S if process.settings.database.sleeps else 0.0,
         )

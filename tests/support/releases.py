@@ -24,6 +24,7 @@ RELEASES = {
     "c0f955fa": 52,
     "43172ece": 56,
     "7672e10a": 59,
+    "319db942": 61,
 }
 #: The releases whose database needs a migration.
 OLDER = {commit: schema for commit, schema in RELEASES.items() if schema < len(migrations())}

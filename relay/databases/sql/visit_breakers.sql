@@ -2,8 +2,9 @@
 -- for its turn to wake. Commands have only the database to ask, and no replica writes a heartbeat to it then. This
 -- statement follows visit_work.sql, if the replica has any such waits.
 --
--- `breakers` has the state and the remaining seconds by destination. Only those with a job that is due within `soon_s`
--- are recorded, since without one the database would not wake when the wait ends, and the record would be outdated.
+-- `breakers` has the state, the remaining seconds and whether it is excused, by destination. Only those with a job that
+-- is due within `soon_s` are recorded, since without one the database would not wake when the wait ends, and the record
+-- would be outdated.
 -- The entry has no `until`, so the next visit.sql of any release removes it.
 --
 -- locks   the row of outbox.visit.
@@ -11,7 +12,8 @@
 UPDATE outbox.visit v
    SET findings = v.findings || jsonb_build_object('(breakers)', jsonb_build_object('destinations', (
            SELECT coalesce(jsonb_object_agg(b.key, jsonb_build_object(
-                      'breaker', b.value ->> 0, 'until', extract(epoch FROM now()) + (b.value ->> 1)::float8)), '{}')
+                      'breaker', b.value ->> 0, 'until', extract(epoch FROM now()) + (b.value ->> 1)::float8,
+                      'excused', b.value -> 2)), '{}')
              FROM jsonb_each(%(breakers)s::jsonb) b
             WHERE NOT EXISTS (SELECT FROM outbox.destination d WHERE d.name = b.key AND d.paused_at IS NOT NULL)
               AND (SELECT min(first.run_at)

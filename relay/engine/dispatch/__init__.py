@@ -3,5 +3,5 @@
 dispatcher.py runs the tasks that deliver, and tells the claim policy how many more jobs to claim. queue.py has the
 waiting jobs and the flow control of one destination. budgets.py counts what all destinations share: connections, and
 the bytes of payloads. A job that cannot start soon is *released*: it becomes pending again, and its attempt is not
-counted.
+counted. health.py keeps a destination's outcomes for the heartbeat, and outage_log.py logs the verdicts on them.
 """

@@ -11,12 +11,14 @@ from dataclasses import asdict, replace
 from typing import Self
 from urllib.parse import urlsplit
 
+from relay.engine.dispatch.health import Health
+from relay.engine.dispatch.outage_log import OutageLog
 from relay.engine.flow.fair_slots import Account
 from relay.engine.flow.fleet_rate_limit import NO_SHARE
-from relay.engine.flow.flow_control import SHORTAGE_S, FlowControl
+from relay.engine.flow.flow_control import SHORTAGE_S, FlowControl, State
 from relay.engine.flow.permit import Permit
 from relay.model.claim import Capacity, Limit
-from relay.model.delivery import AttemptResult, Failure, Job, Key, Settlement, Token
+from relay.model.delivery import AttemptResult, Job, Key, Settlement, Token
 from relay.model.destination import Destination
 from relay.model.flow import StoredWait
 from relay.telemetry import event
@@ -131,10 +133,8 @@ class DestinationQueue:
         self._timer_s = math.inf
         self._log = log
         self._newest_s = -math.inf
-        # The last failed attempt with its end and its job, and the last delivery. They are kept by source, because a
-        # receiver's answer is about its job, and must not be written to another source.
-        self._last_failure: dict[str, tuple[float, Failure, int]] = {}
-        self._delivered_s: dict[str, float] = {}
+        self.health = Health()
+        self.outage_log = OutageLog(destination.name)
         self._finished = 0
         self._counted_since_s = time.monotonic()
         self._finished_per_s = 0.0
@@ -359,10 +359,7 @@ class DestinationQueue:
         if now_s - self._counted_since_s > _AHEAD_S:
             self._finished_per_s = self._rate_per_s(now_s)
             self._finished, self._counted_since_s = 0, now_s
-        if settlement.failure is not None:
-            self._last_failure[job.source] = now_s, settlement.failure, job.id
-        elif settlement.status == "done":
-            self._delivered_s[job.source] = now_s
+        self.health.record(settlement, now_s)
         if self._log is not None and (result.signal != "success" or self._log.awaits_success):
             self._log.record(self.flow, result, now_s)
         return settlement
@@ -371,16 +368,25 @@ class DestinationQueue:
         """The used slots, the limit and the flow control's state."""
         flow, now_s = self.flow, time.monotonic()
         return Slots(
-            self.destination.name, flow.in_flight, slots_of(self.destination), flow.state(now_s), flow.learned(now_s)
+            self.destination.name,
+            flow.in_flight,
+            slots_of(self.destination),
+            self.shown_state(now_s),
+            flow.learned(now_s),
         )
 
-    def outcome(self, since_s: float, source: str = "") -> tuple[Destination, str | None] | None:
-        """The outcome of a source's attempts since then, as `Fleet.report` expects it; None if none has ended."""
-        if self._delivered_s.get(source, -math.inf) > since_s:
-            return self.destination, None
-        if (last := self._last_failure.get(source)) is not None and last[0] > since_s:
-            return self.destination, last[1].detail
-        return None
+    def shown_state(self, now_s: float) -> State:
+        """The state of flow control for people. A breaker that is excused and holds up no job is shown as closed.
+
+        It is not really closed, since a replica with a fault of its own would then waste ten attempts each time.
+        """
+        state, health = self.flow.state(now_s), self.health
+        is_harmless = state == "half_open" or (state == "open" and health.has_recovered)
+        return "closed" if is_harmless and health.is_excused(now_s) else state
+
+    def awaits_delivery(self, source: str, now_s: float) -> bool:
+        """Whether another replica's delivery from this source would end an alarm of this one."""
+        return self.shown_state(now_s) != "closed" or self.outage_log.awaits_delivery(source)
 
     def abnormal(self, now_s: float, now_epoch_s: float, source: str = "") -> dict[str, object]:
         """Returns what is not normal at this destination, as the heartbeat writes it to outbox.replica.
@@ -397,14 +403,14 @@ class DestinationQueue:
             found["short_of"] = short_of
             if self.account.fails:
                 found["limited"] = True  # more replicas would not deliver its jobs either
-        if (last := self._last_failure.get(source)) is not None and now_s - last[0] < _RECENT_S:
-            failed_s, failure, job_id = last
+        outcomes = self.health.of.get(source)
+        if outcomes and (last := outcomes.last_failure) and now_s - last.at_s < _RECENT_S:
             found["error"] = {
-                "at": now_epoch_s - (now_s - failed_s),
-                "class": failure.error_class,
-                "detail": failure.detail,
-                "trace_id": failure.trace_id,
-                "job": job_id,
+                "at": now_epoch_s - (now_s - last.at_s),
+                "class": last.failure.error_class,
+                "detail": last.failure.detail,
+                "trace_id": last.failure.trace_id,
+                "job": last.job_id,
             }
         return found
 
@@ -414,10 +420,12 @@ class DestinationQueue:
             since_epoch_s, until_epoch_s = (now_epoch_s + each - now_s for each in held)
             found = {"breaker": "held", "until": until_epoch_s, "since": since_epoch_s}
             found["server"] = server_of(self.destination)
-        elif saved.breaker != "closed":
+        elif self.shown_state(now_s) != "closed":
             found = {"breaker": saved.breaker, "until": now_epoch_s + flow.wait_s(now_s)}
         elif saved.failures:
             found["failures"] = saved.failures
+        if "breaker" in found and self.health.is_excused(now_s):
+            found["excused"] = True
         if saved.sifts:
             found["sifts"] = True
         if learned := flow.learned(now_s):

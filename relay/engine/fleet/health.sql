@@ -1,20 +1,37 @@
--- Records which destinations fail, from what one replica has seen since its last heartbeat. `errors` has null for a
--- destination to which a job was delivered, and otherwise the error of the last attempt. Triggers write the events.
+-- Records what one replica has seen since its last heartbeat. Each of the `outcomes` has either `delivered_ago_s`, or a
+-- verdict (verdict.py): the `error` of the last attempt that counts, if one does, and the `bad_jobs` since the last
+-- delivery. Triggers write the events.
 --
 -- Returns the destinations that have to be paused, since they have been failing for `pause_after_s`, and the reasons. A
 -- null reason means that the destination was locked and its delivery could not be recorded.
 --
--- locks   the destinations that change, SKIP LOCKED: the next heartbeat tries again.
--- index   destination_pkey.
-WITH outcome AS MATERIALIZED (
-    SELECT o.name, o.error, now() - o.failing_after_s * interval '1 s' AS failing_before,
+-- locks   the destinations that change, SKIP LOCKED: the next heartbeat tries again. Their rows of last_delivery.
+-- index   destination_pkey; last_delivery_pkey, whose update changes no index (HOT).
+-- order   name, so that two replicas cannot deadlock.
+WITH reported AS MATERIALIZED (
+    SELECT o.name, o.error, o.bad_jobs, now() - o.delivered_ago_s * interval '1 s' AS sent_at,
+           now() - o.failing_after_s * interval '1 s' AS failing_before,
            now() - o.pause_after_s * interval '1 s' AS pause_before
-      FROM unnest(%(names)s::text[], %(errors)s::text[], %(failing_after_s)s::float8[], %(pause_after_s)s::float8[])
-           AS o (name, error, failing_after_s, pause_after_s)
+      FROM jsonb_to_recordset(%(outcomes)s::jsonb)
+           AS o (name text, delivered_ago_s float8, error text, bad_jobs bigint[], failing_after_s float8,
+                 pause_after_s float8)
+),
+stored AS (
+    INSERT INTO outbox.last_delivery AS l (destination, sent_at, bad_jobs)
+    SELECT r.name, coalesce(r.sent_at, 'epoch'), coalesce(r.bad_jobs, '{}')
+      FROM reported r
+     WHERE r.sent_at IS NOT NULL OR r.bad_jobs IS NOT NULL
+     ORDER BY r.name
+        ON CONFLICT (destination) DO UPDATE
+       -- least() replaces a time in the future, from which the clock was set back.
+       SET sent_at = greatest(least(l.sent_at, clock_timestamp()), excluded.sent_at), bad_jobs = excluded.bad_jobs
+),
+outcome AS MATERIALIZED (
+    SELECT r.* FROM reported r WHERE r.sent_at IS NOT NULL OR r.error IS NOT NULL
 ),
 changed AS MATERIALIZED (
     SELECT d.name, o.error, CASE WHEN o.error IS NOT NULL THEN coalesce(d.failing_since, now()) END AS failing_since,
-           o.error IS NOT NULL AND (d.failing OR coalesce(d.failing_since <= o.failing_before, false)) AS failing
+           o.error IS NOT NULL AND (d.failing OR coalesce(d.failing_since, now()) <= o.failing_before) AS failing
       FROM outcome o
      CROSS JOIN LATERAL (
            SELECT k.name, k.failing_since, k.failing

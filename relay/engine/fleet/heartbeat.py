@@ -6,6 +6,7 @@ from collections.abc import Callable, Mapping
 
 from relay.database.clock import Clock
 from relay.engine.dispatch.queue import DestinationQueue, apply_resumes, apply_waits
+from relay.engine.fleet.reports import report
 from relay.engine.fleet.store import Fleet, stored_waits
 from relay.engine.flow.fleet_rate_limit import Share, Shares
 from relay.model.fleet import HEARTBEAT_S
@@ -91,16 +92,7 @@ class Heartbeat:
 
     async def report(self) -> None:
         """Records which destinations have failed or delivered since the last report."""
-        began_s, reported = time.monotonic(), self._fleet.reported
-        outcomes = [
-            found
-            async for some in slices(self._queues().values())
-            for each in some
-            if (found := each.outcome(reported.until_s, self._source))
-        ]
-        for name, why in await self._fleet.report(outcomes):
-            event(logging.WARNING, "destination_paused", destination=name, why=why)
-        reported.until_s = began_s
+        await report(self._fleet.database, self._queues(), source=self._source, actor=self._fleet.name)
 
     async def leave_state(self, *, of_run: bool) -> None:
         """Stores each long Retry-After, when this replica stops serving the database.

@@ -10,7 +10,7 @@ from relay.database.statements import Parameters, as_jsonb
 from relay.database.wake import wake
 from relay.engine.fleet.fingerprints import Fingerprints
 from relay.model.destination import Destination
-from relay.model.fleet import Peer, Reported
+from relay.model.fleet import Peer
 from relay.model.flow import STORED_WAIT_S, StoredWait
 from relay.model.loop import LoopName
 from relay.model.notification import CommitTime
@@ -59,13 +59,10 @@ def stored_waits(state: Mapping[str, Any]) -> dict[str, object]:
 class Fleet:
     """The table outbox.replica, in which the replica `name` has its row."""
 
-    def __init__(
-        self, database: Database, destinations: ServedDestinations, *, name: str, reported: Reported | None = None
-    ) -> None:
-        self.reported = reported or Reported()
+    def __init__(self, database: Database, destinations: ServedDestinations, *, name: str) -> None:
         #: Unique to this process.
         self.name = name
-        self._database = database
+        self.database = database
         self._started_s = time.monotonic()
         #: How many seconds before the last heartbeat an operator ended all waits for a destination.
         self.resumed: Mapping[str, float] = {}
@@ -112,7 +109,7 @@ class Fleet:
         self.waits = [StoredWait(*each) for each in own.waits or ()] if own else []
         self.due = own.due if own else []
         self._alone = len(found) < 2
-        await wake(self._database, own.unpaused if own else ())
+        await wake(self.database, own.unpaused if own else ())
         return [Peer(row.name, row.knows, row.rate_totals) for row in found]
 
     async def fingerprint(self, now_epoch_s: float) -> None:
@@ -122,30 +119,6 @@ class Fleet:
         """
         await self._fingerprints.update(self._to_compare, now_epoch_s, alone=self._alone)
 
-    async def report(self, outcomes: Sequence[tuple[Destination, str | None]]) -> list[tuple[str, str]]:
-        """Records which destinations fail, and pauses those that have failed for their `pause_after_s`.
-
-        `outcomes` pairs each destination with the error of its last attempt, or with None if a job was delivered since
-        the last report. Returns the destinations that were paused, each with the reason.
-        """
-        # Without the missed deliveries, the next failure would look like part of a long outage.
-        delivered = [(destination, None) for destination in self.reported.missed]
-        latest = {destination.name: (destination, error) for destination, error in (*outcomes, *delivered)}
-        outcomes = list(latest.values())
-        parameters = {
-            "names": [destination.name for destination, _ in outcomes],
-            "errors": [error for _, error in outcomes],
-            "failing_after_s": [destination.failing_after_s for destination, _ in outcomes],
-            "pause_after_s": [destination.pause_after_s for destination, _ in outcomes],
-        }
-        [found] = await self._database.transact(("health", parameters)) if outcomes else [[]]
-        overdue = [(name, why) for name, why in found if why is not None]
-        missed = {name for name, why in found if why is None}
-        self.reported.missed = [destination for destination, _ in outcomes if destination.name in missed]
-        pauses = [("pause", {"name": name, "why": why, "actor": self.name}) for name, why in overdue]
-        paused = await self._database.transact(*pauses) if pauses else []
-        return [each for each, found in zip(overdue, paused, strict=True) if found]
-
     async def leave(self, *, idle: bool) -> None:
         """Leaves the fleet, since this replica starts no more jobs. If it was `idle` and the last, lowers the flag.
 
@@ -154,14 +127,14 @@ class Fleet:
         if self._own_waits:
             await self.leave_state(self._own_waits)
         else:
-            await self._database.transact(("leave", {"name": self.name}))
+            await self.database.transact(("leave", {"name": self.name}))
         if idle:
-            await self._database.transact(("leave_idle", {}))
+            await self.database.transact(("leave_idle", {}))
 
     async def leave_state(self, state: Mapping[str, object]) -> None:
         """Leaves the `state` of these destinations behind, in a row that does not count as a live replica."""
         parameters = {"name": self.name, "version": __version__, "state": as_jsonb(state)}
-        await self._database.transact(("leave_state", parameters))
+        await self.database.transact(("leave_state", parameters))
 
     async def _heartbeat(self, state: Mapping[str, object], *, idle: bool, timed: bool) -> list[_HeartbeatRow]:
         of_each = self._fingerprints.of_each
@@ -173,7 +146,7 @@ class Fleet:
             # The fingerprints of thousands of destinations are too large to be written with every heartbeat.
             "fingerprints": None if of_each and of_each is self._stored else as_jsonb(of_each),
         }
-        found, *clocks = await self._database.transact(("heartbeat", parameters), *(_TIMED_COMMIT if timed else ()))
+        found, *clocks = await self.database.transact(("heartbeat", parameters), *(_TIMED_COMMIT if timed else ()))
         self.commit = None
         if found and clocks:
             [before], _, [after] = clocks
@@ -185,7 +158,7 @@ class Fleet:
         published = self._published
         process = {"name": self.name, "version": __version__, "running_s": time.monotonic() - self._started_s}
         self._stored = None
-        [[(salt,)]] = await self._database.transact(("join", {**process, **published, "state": as_jsonb(state)}))
+        [[(salt,)]] = await self.database.transact(("join", {**process, **published, "state": as_jsonb(state)}))
         self._fingerprints.use_salt(salt)
         # The destinations may have been replaced meanwhile.
         self._joined = published is self._published

@@ -65,6 +65,7 @@ class Registration:
     failing: bool
     failing_why: str | None
     wanted: Sequence[str] = ()
+    delivered_at: datetime | None = None
 
 
 @dataclass(frozen=True, slots=True)

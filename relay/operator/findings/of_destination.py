@@ -7,7 +7,6 @@ from datetime import datetime
 from relay.engine.flow.fleet_rate_limit import first_request_s
 from relay.model.captures import FAULT_DESTINATION
 from relay.model.finding import Code, Finding, finding
-from relay.model.fleet import ALIVE_S
 from relay.operator.findings.facts import Facts, FailingTopics, NamedJobs
 from relay.operator.ping_advice import remedy_for
 from relay.operator.status.snapshot import DestinationStatus, Status
@@ -126,11 +125,17 @@ class _Rule:
     def _has_stopped(self) -> bool:
         """Whether no attempt has succeeded since the last failures, and jobs are affected."""
         it, row = self._it, self._row
-        # A job of another database may have opened the breaker, or got the Retry-After.
-        is_open = it.condition is not None and (it.condition.breaker == "open" or it.condition.wait_s >= LATE_S)
         has_failed = it.failing_since is not None or (row is not None and row.failing)
         has_victims = self._has_waiting() or (not it.retired and (it.dead or it.discarded_last_hour.get("expired")))
-        return bool(has_victims) and (is_open or (has_failed and self._is_more_than_a_retry()))
+        return bool(has_victims) and (self._is_held_back() or (has_failed and self._is_more_than_a_retry()))
+
+    def _is_held_back(self) -> bool:
+        """Whether a breaker or a Retry-After stops the jobs. A job of another database may have caused that."""
+        if (condition := self._it.condition) is None:
+            return False
+        if condition.excused:
+            return condition.breaker == "held" and condition.wait_s >= LATE_S and self._it.due > 0
+        return condition.breaker == "open" or condition.wait_s >= LATE_S
 
     def _has_waiting(self) -> bool:
         it = self._it
@@ -176,18 +181,15 @@ class _Rule:
         it, first, delivered_at = self._it, self._jobs.failing_since, self._topics.other_at
         if first is None or not self._topics.topics or self._is_full():
             return False
-        if it.condition is not None and it.condition.sifts:
-            # A heartbeat sets `failing_since` within seconds of the first failure. So if that time is much later, a
-            # delivery has reset it in between.
-            since = it.failing_since or self._facts.now
-            delivered_at = since if (since - first).total_seconds() > ALIVE_S else delivered_at
+        if it.condition is not None and it.condition.sifts and self._row is not None:
+            delivered_at = self._row.delivered_at or delivered_at
         is_recent = delivered_at is not None and delivered_at > first and self._facts.age_s(delivered_at) < STUCK_S
         return is_recent and self._sends_untried()
 
     def _is_more_than_a_retry(self) -> bool:
         it, condition = self._it, self._it.condition
         has_delivered = it.done_per_s > 0 or (it.last_hour is not None and it.last_hour.success_ratio > 0)
-        if self._is_one_job() or self._awaits_first_retry():
+        if self._awaits_first_retry():
             return False
         # A run has just delivered the retry, and its next heartbeat will record that.
         is_over = it.done_per_s > 0 and self._jobs.failing_id is None and self._facts.visit_s is not None
@@ -206,15 +208,6 @@ class _Rule:
             return False
         is_soon = (jobs.retry_at - jobs.failure.at).total_seconds() < LATE_S
         return is_soon and self._facts.age_s(jobs.retry_at) < self._late_s
-
-    def _is_one_job(self) -> bool:
-        """Whether only one job fails, and another was delivered since it first did."""
-        it, first = self._it, self._jobs.failing_since
-        if it.due + it.retrying + it.running != 1 or first is None or it.failing_since is None:
-            return False
-        # Without a delivery in between, a heartbeat would have set `failing_since` within seconds of the job's first
-        # failure.
-        return (it.failing_since - first).total_seconds() > ALIVE_S
 
     def _some_failing(self) -> Finding | None:
         """Reports jobs that keep failing while other jobs of the destination are delivered."""

@@ -44,7 +44,8 @@ class Condition:
     its next request in `wait_s`. `error` is their newest of the last 10 minutes.
     Due jobs wait for the `limit`, if there is one. If it is `asleep`, no replica is
     connected, but one that has the destination visits the database. If it `sifts`, jobs that were not tried yet are
-    still sent. `learned` is the sum of the limits that the replicas have learned from a full receiver.
+    still sent. `learned` is the sum of the limits that the replicas have learned from a full receiver. It is
+    `excused` if only bad jobs have failed at the affected replicas since the last delivery.
     """
 
     replicas: int = 0
@@ -56,6 +57,7 @@ class Condition:
     asleep: bool = False
     sifts: bool = False
     learned: Learned | None = None
+    excused: bool = False
 
 
 def summarise(replicas: int, states: Sequence[Mapping[str, Any]], now_epoch_s: float) -> Condition:
@@ -75,6 +77,7 @@ def summarise(replicas: int, states: Sequence[Mapping[str, Any]], now_epoch_s: f
         next((state[key] for key in ("short_of", "limit") for state in states if key in state), None),
         sifts=any("sifts" in state for state in affected),
         learned=learned if limits else None,
+        excused=bool(affected) and all(state.get("excused") for state in affected),
     )
 
 

@@ -27,7 +27,6 @@ from relay.databases.spare_connections import ConnectionCounts, is_exempt, lack_
 from relay.databases.visit_schedule import lacks_sync
 from relay.errors import RelayError, SchemaError
 from relay.model.databases import CachedFindings, Rest
-from relay.model.fleet import Reported
 from relay.model.loop import LoopName
 from relay.runtime.databases.visitor import Answer, Visitor, refuse_unusable
 from relay.runtime.outbox import Outbox, outbox_pool
@@ -84,7 +83,6 @@ class ServedDatabase:
         )
         self._process, self._terms, self._server, self._duplicates = process, terms, server, duplicates
         self._visitor = Visitor(process, section)
-        self._reported = Reported()
         self._compared = terms.compared
         self._was_awake = self._was_asleep = False
         # The refusal that the log has shown last, and its reason.
@@ -276,7 +274,7 @@ class ServedDatabase:
         self, stack: contextlib.AsyncExitStack, database: Database, schema: Comparison, answer: Answer
     ) -> Outbox:
         process, built_with = self._process, self._process.settings
-        outbox = Outbox(process, self.section, database, self.tally, self._reported, on_gap=self.recheck)
+        outbox = Outbox(process, self.section, database, self.tally, on_gap=self.recheck)
         stack.callback(self._forget, outbox)
         await outbox.prepare(schema)
         await self._visitor.recall_waits(database)

@@ -18,6 +18,7 @@ from relay.database.statements import Parameters, Statement, as_jsonb
 from relay.databases import visit_schedule
 from relay.databases.directory import identity
 from relay.databases.lifecycle import SOON_S, Work
+from relay.engine.fleet.reports import hear, read_health
 from relay.errors import SchemaError
 from relay.model.databases import Visited
 from relay.model.fleet import ALIVE_S
@@ -128,7 +129,16 @@ class Visitor:
             [work], *_ = await session.transact(*self._question(parameters))
         if (work.schema or 0) < known_migrations()[-1].version:
             await self._compare()
-        return self._remember(visit, work, began_s, parameters)
+        answer = self._remember(visit, work, began_s, parameters)
+        await self._hear_of_deliveries(session)
+        return answer
+
+    async def _hear_of_deliveries(self, session: Session) -> None:
+        """Reads what other replicas have delivered while this one was not connected, which may end its alarms."""
+        scheduler, database, asked_s = self._process.scheduler, self._section.name, time.monotonic()
+        if names := scheduler.awaiting_delivery(database):
+            [rows] = await session.transact(read_health(names))
+            hear(scheduler.dispatcher.queues, rows, database, asked_s)
 
     async def ask(self, database: Database, *, waking: bool = False) -> Answer:
         """Asks the database for its identity and its work through a pool. `DatabaseScheduler.held` gets `waking`."""

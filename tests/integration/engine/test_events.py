@@ -8,12 +8,11 @@ import pytest
 
 from relay.database.connection.faults import CONFLICTS
 from relay.database.connection.pool import Database
-from relay.engine.fleet.store import Fleet
 from relay.engine.lanes.repair import report_blocked
 from relay.model.delivery import Settlement
-from relay.model.served import ServedDestinations
 from relay.operator.destinations.registry import Destinations
 from tests.support.engine.jobs import FAILURE, Jobs, claim, dead, done, reclaim, settled_ids, webhook
+from tests.support.engine.reporter import Reporter
 from tests.support.engine.store import Store
 
 REFUSE = {
@@ -117,30 +116,25 @@ async def test_a_pause_that_replaces_another_makes_an_event(
 
 
 SINCE = "UPDATE outbox.destination SET failing_since = now() - interval '301 s' WHERE failing_since IS NOT NULL"
-FAILED = [(webhook(), "answered 503")]
-DELIVERED = [(webhook(), None)]
 
 
 async def test_the_fleet_reports_a_failing_destination_once(
     open_database: Callable[..., Awaitable[Database]], watched: Jobs
 ) -> None:
     connections = await open_database()
-    one, two = (
-        Fleet(connections, ServedDestinations(), name="one"),
-        Fleet(connections, ServedDestinations(), name="two"),
-    )
-    await one.report(FAILED)
-    await one.report(DELIVERED)
+    one, two = Reporter(connections), Reporter(connections)
+    await one.fails()
+    await one.delivers()
     await watched.connection.execute(SINCE)
-    await two.report(FAILED)
+    await two.fails()
     assert await events(watched, "relay.destination.failing") == []
     await watched.connection.execute(SINCE)
-    for fleet in (one, two, one):
-        await fleet.report(FAILED)
+    for replica in (one, two, one):
+        await replica.fails()
     [(_, _, data)] = await events(watched, "relay.destination.failing")
     assert data["why"] == "answered 503"
-    for fleet in (one, two):
-        await fleet.report(DELIVERED)
+    for replica in (one, two):
+        await replica.delivers()
     assert await events(watched, "relay.destination.recovered") == [("ops", "a", {})]
 
 
@@ -148,14 +142,14 @@ async def test_a_delivery_counts_though_its_destination_was_locked(
     open_database: Callable[..., Awaitable[Database]], watched: Jobs
 ) -> None:
     """Otherwise the next failure, however late, would look like the end of a long outage."""
-    fleet = Fleet(await open_database(), ServedDestinations(), name="one")
-    await fleet.report(FAILED)
+    replica = Reporter(await open_database())
+    await replica.fails()
     async with watched.connection.transaction():
         await watched.connection.execute("SELECT FROM outbox.destination WHERE name = 'a' FOR UPDATE")
-        await fleet.report(DELIVERED)
+        await replica.delivers()
     failing_since = "SELECT failing_since FROM outbox.destination WHERE name = 'a'"
     assert await watched.value(failing_since) is not None
-    await fleet.report([])
+    await replica.report()
     assert await watched.value(failing_since) is None
 
 
@@ -163,20 +157,19 @@ async def test_a_destination_that_fails_for_too_long_is_paused(
     open_database: Callable[..., Awaitable[Database]], watched: Jobs
 ) -> None:
     connections = await open_database()
-    fleet, registry = Fleet(connections, ServedDestinations(), name="one"), Destinations(connections)
-    failed = [(replace(webhook(), pause_after_s=300.0), "answered 503")]
-    await fleet.report(failed)
-    await fleet.report(failed)
+    replica, registry = Reporter(connections, pause_after_s=300.0), Destinations(connections)
+    await replica.fails()
+    await replica.fails()
     assert [each.name for each in await registry.registered() if each.paused] == []
     await watched.connection.execute(SINCE)
     for _ in range(2):
-        await fleet.report(failed)
+        await replica.fails()
     [(_, _, data)] = await events(watched, "relay.destination.paused")
     assert data["why"].startswith("no delivery since 20")
     assert data["why"].endswith("Z: answered 503")
     # After a resume it has the whole time again.
     assert await registry.resume("a")
-    await fleet.report(failed)
+    await replica.fails()
     assert [each.name for each in await registry.registered() if each.paused] == []
 
 

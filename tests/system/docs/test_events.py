@@ -7,11 +7,10 @@ from dataclasses import replace
 from jsonschema import Draft202012Validator  # type: ignore[import-untyped]
 
 from relay.database.connection.pool import Database
-from relay.engine.fleet.store import Fleet
 from relay.engine.lanes.repair import report_blocked
-from relay.model.served import ServedDestinations
 from relay.operator.destinations.registry import Destinations
 from tests.support.engine.jobs import Jobs, claim, dead, webhook
+from tests.support.engine.reporter import Reporter
 from tests.support.engine.store import Store
 from tests.support.pages import blocks, text
 from tests.support.table import Connection
@@ -36,11 +35,11 @@ async def test_every_event_is_as_its_schema_says(database: str, connection: Conn
         await jobs.add_many(2, "order-1")
         store = Store(connections, locked_by="events", lease_s=60)
         await store.settle([dead(job, blocks=True) for job in await claim(store)])
-        destination = replace(webhook(), failing_after_s=1e-6, blocked_after_s=1e-6)
+        destination = replace(webhook(), blocked_after_s=1e-6)
         await report_blocked(store.database, [destination], ("", 0), limit=10)
-        fleet = Fleet(connections, ServedDestinations(), name="events")
-        for error in ("answered 503", "answered 503", None):
-            await fleet.report([(destination, error)])
+        replica = Reporter(connections, failing_after_s=1e-6)
+        for step in (replica.fails, replica.fails, replica.delivers):
+            await step()
         await connection.execute(
             "INSERT INTO outbox.replay (destination, since, until, rate_per_s, actor, collected_up_to)"
             " VALUES ('a', now(), now(), 1, 'ada', now())"

@@ -65,7 +65,6 @@ async def main(dsn, url):
             send=sender.send,
             look_ahead=lambda job, _destination: dispatcher.on_seen(job, None),
             held_rows=lambda: 0,
-            reported=Reported(),
         )
         engine.groups.append(group)
         await engine.clock.compare(database)

@@ -7,6 +7,7 @@ WITH needed AS (
               FROM string_to_table(t.privileges, ' ') AS p (privilege)) AS granted
       FROM (VALUES ('job', 'SELECT UPDATE DELETE'),
                    ('destination', 'SELECT INSERT UPDATE'),
+                   ('last_delivery', 'SELECT INSERT UPDATE'),
                    ('attempt', 'SELECT INSERT UPDATE DELETE'),
                    ('delivery', 'SELECT INSERT DELETE'),
                    ('operation', 'SELECT INSERT'),

@@ -2,7 +2,7 @@
 -- registered. Those have nulls. `wanted` has the topics that live replicas have lately missed in the registry.
 --
 -- locks   none.
--- index   none: one row for each destination and each replica.
+-- index   last_delivery_pkey. The other tables have one row for each destination and each replica.
 -- order   none.
 WITH wanted AS MATERIALIZED (
     SELECT u.key AS name, array_agg(DISTINCT t.topic) AS topics
@@ -13,11 +13,12 @@ WITH wanted AS MATERIALIZED (
      GROUP BY u.key
 )
 SELECT d.name, d.topics, d.generation, greatest(d.registered_at, d.retired_at) AS synced_at,
-       d.paused_at, d.paused_until, d.failing, d.failing_why, coalesce(w.topics, '{}') AS wanted
+       d.paused_at, d.paused_until, d.failing, d.failing_why, coalesce(w.topics, '{}') AS wanted,
+       (SELECT l.sent_at FROM outbox.last_delivery l WHERE l.destination = d.name) AS delivered_at
   FROM outbox.destination d
   LEFT JOIN wanted w ON w.name = d.name
  UNION ALL
-SELECT n.name, NULL, NULL, NULL, NULL, NULL, NULL, NULL, NULL
+SELECT n.name, NULL, NULL, NULL, NULL, NULL, NULL, NULL, NULL, NULL
   FROM (SELECT unnest(r.destinations) AS name
           FROM outbox.replica r
          WHERE r.seen_at BETWEEN now() - %(alive)s::interval AND statement_timestamp() + %(alive)s::interval

@@ -1,0 +1,127 @@
+"""What one replica knows of a destination's deliveries and failures. No I/O. Times are monotonic, in seconds.
+
+Each heartbeat takes the news from here, and brings back what the other replicas have delivered and which failures
+*count* against the receiver; see `relay.engine.fleet.verdict`.
+"""
+
+import math
+from collections import defaultdict
+from collections.abc import Sequence
+from dataclasses import dataclass, field
+from typing import NamedTuple
+
+from relay.model.delivery import Failure, Settlement, Way
+
+# So many jobs are judged for each way to fail. They are the newest, which are the least likely to be bad.
+_SAMPLE = 4
+# This outlasts two of the breaker's longest waits, of which one may end with a bad job as the probe.
+_RELAPSE_S = 240.0
+_RELAPSES_IF_FAULTY = 3
+
+
+class FailedAttempt(NamedTuple):
+    """An attempt that has failed at `at_s`."""
+
+    job_id: int
+    at_s: float
+    failure: Failure
+    #: False for a job's first attempt, and for the refusal of a full receiver, which says nothing about the job.
+    may_be_bad: bool
+    #: Whether the job's first retry is still to come.
+    is_first: bool
+
+
+class News(NamedTuple):
+    """What is to be reported: the last delivery, and a `sample` of so many failed `attempts`."""
+
+    delivered_s: float | None = None
+    sample: Sequence[FailedAttempt] = ()
+    attempts: int = 0
+
+
+@dataclass(slots=True)
+class Outcomes:
+    """The attempts of one source. A receiver's answer is about its job, and must not be written to another source."""
+
+    last_failure: FailedAttempt | None = None
+    # The other fields have what is not reported yet.
+    delivered_s: float | None = None
+    samples: dict[tuple[Way, bool], list[FailedAttempt]] = field(default_factory=dict)
+    attempts: int = 0
+
+    def news(self) -> News | None:
+        """Returns what is not reported yet."""
+        if self.delivered_s is None and not self.samples:
+            return None
+        return News(self.delivered_s, [each for some in self.samples.values() for each in some], self.attempts)
+
+    def on_reported(self, news: News) -> None:
+        """Forgets what the source has stored. Further attempts may have ended meanwhile."""
+        if self.delivered_s == news.delivered_s:
+            self.delivered_s = None
+        later = {kind: [each for each in some if each not in news.sample] for kind, some in self.samples.items()}
+        self.samples = {kind: some for kind, some in later.items() if some}
+        self.attempts = max(0, self.attempts - news.attempts)
+
+
+class Health:
+    """The outcomes of one destination, and whether they excuse this replica's circuit breaker."""
+
+    def __init__(self) -> None:
+        self.of: defaultdict[str, Outcomes] = defaultdict(Outcomes)
+        # Of all sources: the last delivery here, the last that a database has shown, and the last failure here.
+        self._delivered_s = self._heard_s = self._failed_s = -math.inf
+        # The last failure that counts.
+        self._counted_s = -math.inf
+        # The last *relapses*: failures that count, after such a failure and then only other replicas' deliveries.
+        self._relapses_s = (-math.inf,) * _RELAPSES_IF_FAULTY
+
+    def record(self, settlement: Settlement, now_s: float) -> None:
+        """Records an attempt that has just ended."""
+        job, failure = settlement.job, settlement.failure
+        outcomes = self.of[job.source]
+        if settlement.status == "done":
+            # When an outage begins, the requests that are open may still succeed. So a delivery counts from its start.
+            outcomes.delivered_s = self._delivered_s = now_s - (settlement.duration_s or 0.0)
+        elif failure is not None:
+            is_repeated = job.is_retry or (job.claims > 1 and not settlement.charged)
+            outcomes.last_failure = failed = FailedAttempt(
+                job.id,
+                now_s,
+                failure,
+                may_be_bad=job.is_retry and not settlement.refused,
+                is_first=settlement.status == "pending" and not is_repeated,
+            )
+            kind = failure.way, failed.may_be_bad
+            others = [each for each in outcomes.samples.get(kind, ()) if each.job_id != job.id]
+            outcomes.samples[kind] = sorted([*others, failed])[-_SAMPLE:]
+            outcomes.attempts += 1
+            self._failed_s = now_s
+            if not failed.may_be_bad:
+                self.count(now_s)
+
+    def count(self, failed_s: float) -> None:
+        """Records that a failure was not that of a bad job."""
+        if self._delivered_s < self._counted_s < self._heard_s and failed_s > self._counted_s:
+            self._relapses_s = (*self._relapses_s[1:], failed_s)
+        self._counted_s = max(self._counted_s, failed_s)
+
+    def hear(self, delivered_s: float) -> None:
+        """Records the last delivery of any replica, as a database has it."""
+        self._heard_s = max(self._heard_s, delivered_s)
+
+    @property
+    def has_recovered(self) -> bool:
+        """Whether a job was delivered after this replica's last failure."""
+        return max(self._delivered_s, self._heard_s) > self._failed_s
+
+    def is_excused(self, now_s: float) -> bool:
+        """Whether at most bad jobs have failed here since the last delivery, and no relapse is recent."""
+        return max(self._delivered_s, self._heard_s) > self._counted_s and not self._has_relapsed(now_s)
+
+    def is_faulty(self, now_s: float) -> bool:
+        """Whether this replica keeps failing while others deliver, as with an outdated secret."""
+        return self._relapses_s[0] > self._delivered_s and self._has_relapsed(now_s)
+
+    def _has_relapsed(self, now_s: float) -> bool:
+        return self._relapses_s[-1] > max(self._delivered_s, now_s - _RELAPSE_S)

@@ -1,0 +1,61 @@
+"""Logs when a destination begins to fail, that it still does, and when it recovers. Times are monotonic, in seconds."""
+
+import logging
+from dataclasses import dataclass, field
+
+from relay.engine.dispatch.health import FailedAttempt
+from relay.telemetry import event
+
+_REMIND_S = 300.0
+
+
+@dataclass(slots=True)
+class _Outage:
+    began_s: float
+    attempts: int = 0
+    logged_s: float | None = None
+    #: When a job of each database has last failed. Only a later delivery from one of them ends the outage, since a
+    #: receiver may refuse the jobs of a single database.
+    failed_s: dict[str, float] = field(default_factory=dict)
+
+
+class OutageLog:
+    """Gets the verdicts of all databases, so a receiver's outage has the same lines however many there are."""
+
+    def __init__(self, destination: str) -> None:
+        self._destination = destination
+        self._outage: _Outage | None = None
+
+    def awaits_delivery(self, database: str) -> bool:
+        """Whether a delivery from this database would end an outage."""
+        return self._outage is not None and database in self._outage.failed_s
+
+    def failed(self, database: str, last: FailedAttempt, attempts: int, *, is_confirmed: bool) -> None:
+        """Records so many further failed attempts. They get a line only if the outage `is_confirmed`."""
+        outage = self._outage = self._outage or _Outage(last.at_s)
+        outage.attempts += attempts
+        if is_confirmed and outage.logged_s is None:
+            outage.failed_s.clear()
+        if is_confirmed or outage.logged_s is None:
+            outage.failed_s[database] = last.at_s
+        if is_confirmed and (outage.logged_s is None or last.at_s >= outage.logged_s + _REMIND_S):
+            self._log(outage, database, last)
+            outage.logged_s = last.at_s
+
+    def _log(self, outage: _Outage, database: str, last: FailedAttempt) -> None:
+        name, failure = self._destination, last.failure
+        about = {"database": database, "job": last.job_id, "why": failure.detail, "trace_id": failure.trace_id}
+        if outage.logged_s is None:
+            event(logging.WARNING, "destination_failing", fault=None, destination=name, **about)
+        else:
+            so_far = {"attempts": outage.attempts, "for_s": round(last.at_s - outage.began_s)}
+            event(logging.WARNING, "destination_still_failing", fault=None, destination=name, **so_far, **about)
+
+    def delivered(self, database: str, at_s: float) -> None:
+        """Records that any replica has delivered a job of this database."""
+        if (outage := self._outage) is None or at_s <= outage.failed_s.get(database, at_s):
+            return
+        self._outage = None
+        if outage.logged_s is not None:
+            name, for_s = self._destination, round(at_s - outage.began_s)
+            event(logging.INFO, "destination_recovered", destination=name, attempts=outage.attempts, for_s=for_s)

@@ -1,0 +1,37 @@
+-- Reads what verdict.py needs of the destinations in `names`. All times are in seconds from now.
+--
+-- `firsts_s` has a value for each of the destination's failed attempts, in the order of the arrays: when its job has
+-- first failed in that way since its first attempt or its redrive, as in early_candidates.sql. It is null if no such
+-- failure is stored. After the clock was set back, a delivery may lie in the future. It is then unknown, since it would
+-- excuse every failure.
+--
+-- locks   none.
+-- index   last_delivery_pkey; destination_pkey; attempt_pkey, which has at most 50 rows of a job.
+-- order   none.
+WITH failed AS MATERIALIZED (
+    SELECT f.name, array_agg(date_part('epoch', first.failed_at - now()) ORDER BY f.ordinal) AS firsts_s
+      FROM unnest(%(failed_names)s::text[], %(job_ids)s::bigint[], %(error_classes)s::text[], %(statuses)s::integer[],
+                  %(have_retry_after)s::boolean[])
+           WITH ORDINALITY AS f (name, job_id, error_class, status, has_retry_after, ordinal)
+     CROSS JOIN LATERAL (
+           SELECT min(a.failed_at) AS failed_at
+             FROM (SELECT k.claim, k.failed_at, k.error_class, k.status, k.retry_after_s,
+                          max(k.claim) FILTER (WHERE k.attempt = 1) OVER () AS first_claim
+                     FROM outbox.attempt k
+                    WHERE k.job_id = f.job_id) a
+            WHERE a.claim >= coalesce(a.first_claim, 0) AND a.error_class = f.error_class
+              AND a.status IS NOT DISTINCT FROM f.status AND (a.retry_after_s IS NOT NULL) = f.has_retry_after
+           ) first
+     GROUP BY f.name
+)
+SELECT name, coalesce(f.firsts_s, '{}') AS firsts_s, coalesce(l.bad_jobs, '{}') AS bad_jobs,
+       coalesce(date_part('epoch', l.sent_at - now()), '-infinity') AS delivered_s,
+       coalesce(date_part('epoch', d.failing_since - now()), 'infinity') AS failing_s
+  FROM unnest(%(names)s::text[]) AS n (name)
+  -- A full join is never a nested loop, which would be quadratic when thousands of destinations fail.
+  FULL JOIN failed f USING (name)
+  LEFT JOIN LATERAL (SELECT k.failing_since FROM outbox.destination k WHERE k.name = n.name LIMIT 1) d ON true
+  LEFT JOIN LATERAL (SELECT k.sent_at, k.bad_jobs
+                       FROM outbox.last_delivery k
+                      WHERE k.destination = n.name AND k.sent_at <= clock_timestamp()
+                      LIMIT 1) l ON true

@@ -1,0 +1,185 @@
+"""Which failures make a destination a failing one, in its row and in the log, when two replicas share its jobs."""
+
+import logging
+import time
+from dataclasses import replace
+
+import pytest
+
+from relay.engine.flow.breaker import FAILURES_TO_OPEN
+from tests.support.engine.jobs import FAILURE, claim, done, retry
+from tests.support.engine.reporter import Reporter
+from tests.support.engine.stage import job
+from tests.support.logged import records
+from tests.support.waiting import eventually
+
+TIMES = (("attempt", "failed_at"), ("last_delivery", "sent_at"), ("destination", "failing_since"))
+
+
+class Story:
+    def __init__(self, store, jobs, caplog):
+        self.store, self.jobs, self.caplog = store, jobs, caplog
+        self.one, self.two = (Reporter(store.database, pause_after_s=3_000) for _ in range(2))
+
+    async def fail(self, status, *ids):
+        """The first replica fails these jobs, or a new one. Returns the last id."""
+        for id_ in ids or [await self.jobs.add()]:
+            await self.jobs.change(id_, "run_at = now()")
+            [claimed] = await claim(self.store)
+            failed = replace(retry(claimed, 86_400), failure=replace(FAILURE, status=status))
+            self.one.end(failed)
+            await self.store.settle([failed])
+        await self.one.report()
+        return id_
+
+    async def wait(self, seconds):
+        for table, column in TIMES:
+            older = f"UPDATE outbox.{table} SET {column} = {column} - %s * interval '1 s'"  # noqa: S608
+            await self.jobs.connection.execute(older, [seconds])
+
+    async def bad_jobs(self, status, count):
+        """Jobs fail at one replica, and then the other delivers a job."""
+        ids = [await self.fail(status) for _ in range(count)]
+        await self.wait(30)
+        await self.two.delivers()
+        await self.one.report()
+        self.caplog.clear()
+        return ids
+
+    async def state(self):
+        return await self.jobs.value(
+            "SELECT CASE WHEN paused_at IS NOT NULL THEN 'paused' WHEN failing THEN 'event'"
+            " WHEN failing_since IS NOT NULL THEN 'failing' ELSE 'ok' END FROM outbox.destination"
+        )
+
+    def log(self):
+        return [each.getMessage().removeprefix("destination_") for each in records(self.caplog)]
+
+    def breaker(self):
+        """The first replica's breaker, in the metrics and in its row."""
+        queue = self.one.queue
+        return queue.slots().state != "closed", "breaker" in queue.abnormal(time.monotonic(), time.time())
+
+
+@pytest.fixture
+async def it(store, jobs, caplog):
+    caplog.set_level(logging.INFO, "relay")
+    await jobs.connection.execute("INSERT INTO outbox.destination (name) VALUES ('a')")
+    story = Story(store, jobs, caplog)
+    await story.two.delivers()
+    await story.wait(900)
+    return story
+
+
+@pytest.mark.parametrize(("status", "count"), [(422, 1), (422, 6), (500, 1)])
+async def test_bad_jobs_alone_are_no_outage_however_long_no_other_job_comes(it, status, count):
+    bad = await it.bad_jobs(status, count)
+    for _ in range(3):
+        await it.wait(3_600)
+        await it.fail(status, *bad)
+    assert (await it.state(), it.log()) == ("ok", [])
+
+
+async def test_400_for_all_jobs_is_an_outage_beside_jobs_that_always_got_it(it):
+    bad = await it.bad_jobs(400, 6)
+    await it.wait(60)
+    new = await it.fail(400)
+    await it.wait(300)
+    await it.fail(400, new, *bad)
+    assert (await it.state(), it.log()) == ("event", ["failing"])
+
+
+async def test_a_bad_job_that_fails_in_a_new_way_shows_an_outage(it):
+    bad = await it.bad_jobs(422, 1)
+    await it.wait(60)
+    await it.fail(503, *bad)
+    assert (await it.state(), it.log()) == ("failing", ["failing"])
+
+
+async def test_an_outage_that_returns_shows_with_the_first_new_job(it):
+    await it.bad_jobs(503, 2)
+    await it.wait(30)
+    await it.fail(503)
+    assert await it.state() == "failing"
+
+
+async def test_an_outage_that_returns_and_blocks_every_entity_shows_after_failing_after_s(it):
+    first, second = await it.bad_jobs(503, 2)
+    await it.wait(30)
+    await it.fail(503, first)
+    await it.fail(503, second)
+    assert await it.state() == "ok"
+    await it.wait(300)
+    it.one = Reporter(it.store.database)  # a run remembers nothing
+    await it.fail(503, first)
+    assert (await it.state(), it.log()) == ("event", ["failing"])
+
+
+async def test_the_deliveries_of_another_database_hide_no_outage(it):
+    failing = await it.fail(500)
+    await it.wait(300)
+    it.one.end(done(replace(job(9, destination="a"), source="south")))
+    await it.fail(500, failing)
+    assert (await it.state(), it.log()) == ("event", ["failing"])
+
+
+async def test_a_delivery_in_the_future_hides_no_outage(it):
+    await it.wait(-7_200)
+    await it.fail(503)
+    assert await it.state() == "failing"
+
+
+async def test_a_failure_that_is_reported_after_a_later_delivery_is_over(it):
+    it.one.queue.health.record(retry(job(1, destination="a")), time.monotonic() - 60)
+    await it.two.delivers()
+    await it.one.report()
+    assert await it.state() == "ok"
+
+
+async def test_a_failure_whose_first_retry_succeeds_is_not_logged(it):
+    await it.fail(500)
+    await it.one.delivers()
+    assert (await it.state(), it.log()) == ("ok", [])
+
+
+async def test_the_first_failure_before_any_delivery_is_logged(it):
+    await it.jobs.connection.execute("DELETE FROM outbox.last_delivery")
+    await it.fail(401)
+    assert it.log() == ["failing"]
+
+
+async def test_first_attempts_that_fail_for_a_minute_are_logged(it):
+    await it.fail(401)
+    await it.wait(90)
+    await it.fail(401)
+    assert it.log() == ["failing"]
+
+
+async def hears_of_delivery(it):
+    """The replicas' clocks agree only within the duration of a statement, so this may take a further delivery."""
+
+    async def has_heard():
+        await it.two.delivers()
+        await it.one.report()
+        return it.one.queue.health.has_recovered
+
+    await eventually(has_heard)
+
+
+async def test_another_replicas_delivery_ends_the_alarms_of_an_open_breaker_until_it_fails_again(it):
+    await it.fail(502, *[await it.fail(502)] * FAILURES_TO_OPEN)
+    assert it.breaker() == (True, True)
+    await hears_of_delivery(it)
+    assert (it.breaker(), it.log()) == ((False, False), ["failing", "recovered"])
+    await it.fail(502)
+    await hears_of_delivery(it)
+    assert it.breaker() == (True, True)
+
+
+async def test_a_replica_that_fails_all_jobs_beside_one_that_delivers_logs_that_once(it):
+    for _ in range(6):
+        it.one.end(retry(job(1, destination="a")))
+        it.one.queue.health.hear(time.monotonic())
+        await it.two.delivers()
+        await it.one.report()
+    assert it.log() == ["failing"]

@@ -1,0 +1,33 @@
+"""One destination at one replica, whose attempts a test ends and reports."""
+
+import time
+from dataclasses import replace
+
+from relay.engine.dispatch.queue import DestinationQueue
+from relay.engine.fleet.reports import report
+from relay.model.delivery import AttemptResult
+from relay.rules.outcomes.meaning import meaning
+from tests.support.engine.jobs import done, retry, webhook
+from tests.support.engine.stage import job
+
+
+class Reporter:
+    def __init__(self, database, **settings):
+        self.database, self.queue = database, DestinationQueue(replace(webhook(), **settings))
+
+    def end(self, settlement):
+        signal = meaning(settlement.failure.way).signal if settlement.failure else "success"
+        self.queue.start(settlement.job, time.monotonic())
+        self.queue.finish(settlement.job, AttemptResult(settlement, signal), time.monotonic(), 0.0)
+
+    async def report(self, source=""):
+        await report(self.database, {"a": self.queue}, source=source, actor="one")
+
+    async def fails(self):
+        """Reports a first attempt that has got 503."""
+        self.end(retry(job(1, destination="a")))
+        await self.report()
+
+    async def delivers(self):
+        self.end(done(job(1, destination="a")))
+        await self.report()
