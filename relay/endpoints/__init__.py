@@ -6,7 +6,8 @@ The feature enters the engine with `group.EndpointGroup`, a destination group wh
 | files                               | for                                                                |
 |-------------------------------------|--------------------------------------------------------------------|
 | poller, store                       | finding the endpoints with due jobs                                |
-| load_queue, cache, destination      | loading them                                                       |
+| load_queue, destination             | loading them                                                       |
+| cache, pins                         | which of them stay loaded                                          |
 | group, queue, outcome               | sending to an endpoint, and recording its health                   |
 | budgets, tenant_slots               | how tenants share connections and memory                           |
 | input, sealing                      | checking what a tenant enters, and encrypting credentials          |

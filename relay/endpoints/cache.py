@@ -12,6 +12,7 @@ from typing import NamedTuple
 from relay.config.endpoints.keyring import Keyring
 from relay.endpoints.destination import as_destination
 from relay.endpoints.input import checked_filter
+from relay.endpoints.pins import Pins
 from relay.errors import InvalidFieldError, UnreadableCredentialsError
 from relay.model.delivery import Job, Settlement
 from relay.model.destination import Destination, Tenancy
@@ -45,8 +46,8 @@ class Screened(NamedTuple):
 class EndpointCache:
     """Keeps the loaded endpoints in `served`.
 
-    Beside those without work, it holds at most `most_busy` endpoints for which `is_busy` is true, and those for which
-    `is_new` is true because they still wait for their first turn.
+    Beside those without work, it holds at most `most_busy` endpoints for which `is_busy` is true, those for which
+    `is_new` is true because they still wait for their first turn, and the pinned ones until `has_served_all` is true.
     """
 
     def __init__(
@@ -57,6 +58,7 @@ class EndpointCache:
         *,
         is_busy: Callable[[str], bool],
         is_new: Callable[[str], bool],
+        has_served_all: Callable[[str], bool],
         most_busy: int,
         epoch_s: Callable[[], float],
     ) -> None:
@@ -65,6 +67,7 @@ class EndpointCache:
         self._keyring = keyring
         self._is_busy = is_busy
         self._is_new = is_new
+        self.pins = Pins(lambda name: name in self._used_s and is_busy(name) and not has_served_all(name))
         self._most_busy = most_busy
         self._epoch_s = epoch_s
         # When each endpoint last had work, the earliest first.
@@ -157,11 +160,14 @@ class EndpointCache:
         for name, used_s in self._used_s.items():
             if len(busy) >= _BUSY_IN_A_TRIM or (len(dropped) >= surplus and now_s - used_s < _KEPT_S):
                 break
-            stays = self._is_busy if len(dropped) >= surplus - self._most_busy else self._is_new
+            stays = self._is_busy if len(dropped) >= surplus - self._most_busy else self._must_stay
             (busy if stays(name) else dropped).append(name)
         for name in busy:
             self._use(name, now_s)
         self.drop(dropped)
+
+    def _must_stay(self, name: str) -> bool:
+        return self._is_new(name) or self.pins.holds(name)
 
     def _destination(self, endpoint: StoredEndpoint, now_epoch_s: float) -> Destination:
         credentials = self._keyring.open(endpoint.name, endpoint.tenant, endpoint.key_id, endpoint.sealed)

@@ -102,6 +102,7 @@ class EndpointGroup:
             self._keyring,
             is_busy=self._is_busy,
             is_new=self._claims.awaits_first_turn,
+            has_served_all=self._claims.has_served_all,
             most_busy=budget,
             epoch_s=engine.clock.epoch_s,
         )

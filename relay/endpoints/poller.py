@@ -188,6 +188,9 @@ class EndpointPoller:
         began_s = time.monotonic()
         walked = await self._store.walk(self._walked_to, limit=_WALKED, wanted=AT_ONCE, sifts=not self._in_crowd(0))
         took_s = time.monotonic() - began_s
+        if self._walked_to == FIRST:
+            self._cache.pins.on_new_walk()
+        self._cache.pins.on_walked(walked.due)
         overdue = set(walked.overdue)
         self._found.add_walked({name: name in overdue for name in walked.due if name not in self._cache})
         self._want_all(name for name in overdue if name in self._cache)

@@ -180,6 +180,10 @@ class ClaimPolicy:
         """Whether a destination has had no turn since it was added."""
         return self._schedules[name].is_new
 
+    def has_served_all(self, name: str) -> bool:
+        """Whether each range of a destination that has due jobs has led a claim since the destination was added."""
+        return self._schedules[name].search.has_served_all
+
     def rests(self, name: str) -> bool:
         """Whether no claim is planned for a destination, because no due job of it is known."""
         return name not in self._active and not self._schedules[name].parked

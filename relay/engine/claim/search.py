@@ -109,12 +109,15 @@ class Search:
         "_starts",
         "_turn",
         "_width",
+        "has_served_all",
         "only_usual",
     )
 
     def __init__(self) -> None:
         #: Whether the next claim may leave out all ranges but the first attempts of the default priority.
         self.only_usual = False
+        #: Whether each range in which the last claim found rows has led a claim.
+        self.has_served_all = False
         self._width = 0
         self._turn = 0
         # The last turn in which each range was the first one with due rows, and so could take all the capacity.
@@ -190,6 +193,7 @@ class Search:
         found = {_RangeKey(each.priority, each.retries) for each in scanned}
         if first := next(filter(found.__contains__, self._range_keys()), None):
             self._led[first] = self._turn
+        self.has_served_all = self._led.keys() >= found
         for key, start in self._starts.items():
             # Other ranges may have taken the capacity, so the rows that were read here may still be due.
             if key in found and key != first and (full or (key.retries and retries_full)):

@@ -10,6 +10,8 @@ from relay.model.claim import Capacity
 from relay.model.signal import Signal
 
 _LAPSE_S = 1.0
+# 64 s outlast any claim.
+_MOST_DOUBLINGS = 6
 
 
 class SharedSlots:
@@ -18,7 +20,8 @@ class SharedSlots:
     A queue also holds *spare* slots, which no request uses yet, from when a claim is planned until that claim has
     returned. Otherwise the destinations of one claim would all count on the same free slots, and their jobs would have
     to be released. Spare slots lapse after a second, since a claim at a source that does not respond returns only after
-    its timeout.
+    its timeout. A slot for which the queue has waited lasts twice as long after each lapse, or a destination whose
+    claims are always slower would only queue again and again.
     """
 
     def __init__(self, rule: FairSlots) -> None:
@@ -27,7 +30,7 @@ class SharedSlots:
         #: For each `Account.dispatcher`: the callback for a destination that has waited for a slot and now holds one.
         self.on_admitted: dict[str, Callable[[str], None]] = {}
         self._timer: asyncio.TimerHandle | None = None
-        # The queues that may hold spare slots, and since when; the oldest first.
+        # The queues that may hold spare slots, and when these lapse.
         self._spare: dict[DestinationQueue, float] = {}
         self._lapse_timer: asyncio.TimerHandle | None = None
 
@@ -51,16 +54,17 @@ class SharedSlots:
             self.rule.give_back(queue.account, spare)
             self._admit(time.monotonic())
 
-    def let_lapse(self, queue: DestinationQueue, now_s: float) -> None:
+    def let_lapse(self, queue: DestinationQueue, now_s: float, *, has_waited: bool = False) -> None:
         """Makes sure that the queue's spare slots are given back, even if no claim ends."""
         if queue.spare_slots:
-            self._spare.setdefault(queue, now_s)
+            self._spare.setdefault(queue, now_s + _LAPSE_S * 2 ** (queue.lapses if has_waited else 0))
             if self._lapse_timer is None:
                 self._lapse_timer = asyncio.get_running_loop().call_later(_LAPSE_S, self._on_lapse)
 
     def _on_lapse(self) -> None:
-        before_s = time.monotonic() - _LAPSE_S
-        for queue in [queue for queue, since_s in self._spare.items() if since_s <= before_s]:
+        now_s = time.monotonic()
+        for queue in [queue for queue, until_s in self._spare.items() if until_s <= now_s]:
+            queue.lapses = min(queue.lapses + 1, _MOST_DOUBLINGS)
             self.end_claim(queue)
         loop = asyncio.get_running_loop()
         self._lapse_timer = loop.call_later(_LAPSE_S / 4, self._on_lapse) if self._spare else None
@@ -75,7 +79,7 @@ class SharedSlots:
 
     def finish(self, queue: DestinationQueue, outcome: Signal, now_s: float, took_s: float = 0.0) -> None:
         """Gives back the slot of a request that has ended after `took_s` seconds."""
-        rule = self.rule
+        rule, queue.lapses = self.rule, 0
         rule.record(queue.account, outcome, now_s, took_s)
         rule.give_back(queue.account, 1)
         if rule.waiting:

@@ -165,7 +165,7 @@ class Dispatcher(Generic[Queue]):
     def _on_admitted(self, name: str) -> None:
         self.reconsider(name)
         if queue := self._queues.get(name):
-            self._slots.let_lapse(queue, time.monotonic())
+            self._slots.let_lapse(queue, time.monotonic(), has_waited=True)
 
     def bytes_held(self, name: str) -> int:
         """The payload bytes of a destination's jobs that wait or are in flight."""

@@ -107,6 +107,8 @@ class DestinationQueue:
         #: Its slots of the connection budget, and whether it last got fewer for a claim than flow control allowed.
         self.account = account or Account(destination.name)
         self.short_of_slots = False
+        #: How often its spare slots have lapsed since its last request.
+        self.lapses = 0
         #: The jobs whose request is open, by `Job.key`. The value is None, unless the job was claimed again while its
         #: request was open. Then it is the newest claim.
         self.open_requests: dict[Key, Job | None] = {}

@@ -3,6 +3,7 @@
 import asyncio
 import contextlib
 import random
+import time
 from dataclasses import replace
 
 from relay.databases.intake import DatabaseIntake
@@ -17,6 +18,7 @@ from relay.model.delivery import AttemptResult, Settlement
 from relay.model.destination import Destination
 from relay.model.flow import FlowState, StoredWait
 from relay.model.served import ServedDestinations
+from tests.support.clock import skip_time as skip_time  # noqa: PLC0414 - a fixture
 from tests.support.engine.stage import LEASE_S, job
 from tests.support.waiting import eventually
 
@@ -91,6 +93,21 @@ async def test_the_connection_slots_of_a_claim_that_does_not_return_lapse():
         it.a.capacity("shop")
         assert it.slots.rule.held == 2
         await eventually(lambda: it.slots.rule.held == 0, every_s=0)
+
+
+async def test_a_slot_for_which_a_destination_has_waited_comes_to_outlast_its_slow_claims(skip_time):
+    async def passes(seconds):
+        skip_time(seconds)
+        asyncio.get_running_loop().call_later(0, (timers_ran := asyncio.Event()).set)
+        await timers_ran.wait()
+
+    slots, queue, kept = SharedSlots(FairSlots(8)), DestinationQueue(SHOP), []
+    for _ in range(7):
+        slots.take_one(queue, time.monotonic())
+        slots.let_lapse(queue, time.monotonic(), has_waited=True)
+        await passes(33)
+        kept.append(queue.spare_slots)
+    assert kept == [0] * 6 + [1]
 
 
 async def test_of_claims_at_the_same_time_one_too_many_is_kept_and_the_rest_is_released():

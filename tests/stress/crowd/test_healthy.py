@@ -4,16 +4,18 @@ In a round, each backlog gets one claim that fills its capacity.
 """
 
 import asyncio
+import time
 from collections import Counter
 from collections.abc import AsyncIterator, Collection, Sequence
 from dataclasses import dataclass, field
 
 import pytest
 
+from tests.support.databases import connected
 from tests.support.endpoints.installation import KEY, SECTION
 from tests.support.installation import SECRET
 from tests.support.sink import ANSWER, Sink, allow_all_files, header, listening
-from tests.support.table import Connection, rows
+from tests.support.table import Connection, rows, value
 from tests.support.waiting import eventually
 
 # A claim brings a job for each slot, and at most four more ahead.
@@ -25,6 +27,7 @@ INSERT INTO outbox.job (topic, {column}, priority, payload)
 SELECT 'order.paid', name, %s, '{{}}' FROM generate_series(1, %s), unnest(%s::text[]) name
 RETURNING id
 """
+_MARKED = "SELECT 1 FROM outbox.sample WHERE jsonb_typeof(mark) = 'object'"
 _ADD_ENDPOINTS = "SELECT outbox.add_endpoint(name, %s || name, secret => %s) FROM unnest(%s::text[]) name"
 
 
@@ -65,6 +68,15 @@ async def crowd(connection, installation) -> AsyncIterator[Crowd]:
         yield made
 
 
+async def with_endpoints(crowd, installation, tenants):
+    section = {key: SECTION[key] for key in ("keys", "topics", "egress", "insecure_http")}
+    installation.environment["ENDPOINT_KEY"] = KEY
+    installation.configure({}, endpoints={**section, "reveal": ["sequence"]})
+    await installation.succeed("migrate")
+    await installation.succeed("sync")
+    await crowd.connection.execute(_ADD_ENDPOINTS, (crowd.url, SECRET, tenants))
+
+
 async def test_the_default_priority_gets_a_turn_between_two_backlogs(crowd, installation, report):
     a_round = 8 * 64 * JOBS_A_SLOT  # seven claims of the urgent backlog, and one of the other
     installation.configure({"shop": {"url": crowd.url}})
@@ -85,12 +97,7 @@ async def test_the_default_priority_gets_a_turn_between_two_backlogs(crowd, inst
 async def test_other_tenants_get_a_turn_beside_500_endpoints_with_backlogs(crowd, installation, report):
     busy, quiet = [f"busy-{n}" for n in range(500)], [f"quiet-{n}" for n in range(60)]
     a_round = len(busy) * 16  # with so many endpoints, few are fast enough to claim ahead
-    section = {key: SECTION[key] for key in ("keys", "topics", "egress", "insecure_http")}
-    installation.environment["ENDPOINT_KEY"] = KEY
-    installation.configure({}, endpoints={**section, "reveal": ["sequence"]})
-    await installation.succeed("migrate")
-    await installation.succeed("sync")
-    await crowd.connection.execute(_ADD_ENDPOINTS, (crowd.url, SECRET, busy + quiet))
+    await with_endpoints(crowd, installation, busy + quiet)
     await crowd.insert("tenant", busy, 300)
     await installation.start()
     await crowd.delivered(2 * a_round)
@@ -117,3 +124,33 @@ async def test_a_quiet_destination_gets_a_turn_beside_200_busy_ones_without_noti
 
     report(f"behind {waited} jobs; a round has {a_round}")
     assert max(waited) <= 2 * a_round
+
+
+async def test_a_late_commit_of_an_endpoint_arrives_in_steady_traffic_while_vacuum_is_held_back(
+    crowd, installation, database, report
+):
+    async def deliver_another() -> None:
+        await crowd.overtaking(await crowd.insert("tenant", ["acme"]))
+
+    async def late_job_has_arrived() -> bool:
+        await deliver_another()
+        return late in crowd.positions
+
+    await with_endpoints(crowd, installation, ["acme"])
+    async with connected(database) as producer, connected(database) as holder, holder.transaction():
+        await holder.execute("SELECT pg_current_xact_id()")
+        await crowd.insert("destination", ["nowhere"], 60_000)
+        await crowd.connection.execute("DELETE FROM outbox.job")
+        await installation.start()
+        await eventually(lambda: rows(crowd.connection, _MARKED), within_s=_PATIENCE_S, every_s=0.5)
+        async with producer.transaction():
+            [late] = await Crowd(producer).insert("tenant", ["acme"])
+            # That is beyond any overlap of claims and polls.
+            while await value(producer, "SELECT clock_timestamp() < now() + interval '5 s'"):
+                await deliver_another()
+        committed_s = time.monotonic()
+
+        await eventually(late_job_has_arrived, within_s=_PATIENCE_S)
+
+        report(f"it arrived {time.monotonic() - committed_s:.1f} s after its commit")
+        assert await rows(crowd.connection, _MARKED)

@@ -28,6 +28,7 @@ def cache(tmp_path) -> EndpointCache:
         KEYRING,
         is_busy=lambda name: name == "ep.0",
         is_new=lambda name: name == "ep.new",
+        has_served_all=lambda _name: False,
         most_busy=10,
         epoch_s=lambda: 0.0,
     )
@@ -61,3 +62,11 @@ def test_an_overfull_cache_drops_a_busy_endpoint_only_after_its_first_turn(cache
     cache.add([stored(f"ep.{each}") for each in ("new", *range(2_060))])
     cache.trim()
     assert ("ep.new" in cache, "ep.0" in cache) == (True, False)
+
+
+def test_an_overfull_cache_keeps_a_pinned_endpoint_while_it_has_work(cache: EndpointCache) -> None:
+    cache.add([stored(f"ep.{each}") for each in range(2_062)])
+    cache.pins.on_walked(["ep.0", "ep.1"])
+    cache.pins.on_new_walk()
+    cache.trim()
+    assert ("ep.0" in cache, "ep.1" in cache) == (True, False)

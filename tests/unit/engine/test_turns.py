@@ -18,6 +18,7 @@ from relay.databases.claim_order import ClaimOrder
 from relay.databases.server_limits import Need, Permits
 from relay.databases.waitlist import Waitlist
 from relay.endpoints.load_queue import LoadQueue
+from relay.endpoints.pins import Pins
 from relay.endpoints.tenant_slots import TenantSlots
 from relay.engine.claim.search import PRIORITIES
 from relay.engine.flow.fair_slots import Account, FairSlots
@@ -158,6 +159,35 @@ def test_an_endpoint_waits_one_load_for_each_25_before_it(
         if "quiet" in loaded:
             break
     assert "quiet" not in waiting, "an endpoint starves"
+
+
+@settings(max_examples=15)
+@given(around(200, 256, 1_024), st.integers(1, 4), SEEDS)
+def test_an_endpoint_waits_one_stay_for_each_256_others_if_the_cache_keeps_only_pinned_ones(
+    endpoints: int, longest: int, seed: int
+) -> None:
+    """An endpoint is served once it has stayed for up to `longest` walks. The database may sort names differently."""
+    rng, names, stayed, served = random.Random(seed), named("ep", endpoints), dict[str, int](), set[str]()
+    rng.shuffle(names)
+    needed = {name: rng.randint(1, longest) for name in names}
+    pins = Pins(lambda name: 0 <= stayed.get(name, -1) < needed[name])
+    for _ in range(1 + longest * (endpoints // 256 + 1)):
+        pins.on_new_walk()
+        for step in range(0, endpoints, 200):
+            pins.on_walked(names[step : step + 200])
+        stayed = dict.fromkeys(names, 0) | stayed
+        stayed = {name: walks + 1 for name, walks in stayed.items() if pins.holds(name)}
+        served |= {name for name, walks in stayed.items() if walks == needed[name]}
+        assert len(stayed) <= 256
+    assert served == set(names), "an endpoint is always dropped"
+
+
+def test_a_pin_lasts_until_each_range_with_jobs_has_started_one() -> None:
+    replica = Replica(["shop"])
+    replica.due["shop"] = dict.fromkeys([(0, False), USUAL, (3, True)], math.inf)
+    for _ in range(64):
+        assert replica.policy.has_served_all("shop") == (len(replica.started) == 3)
+        replica.claim()
 
 
 # The outcome and the duration of each attempt. One that stays untried stands for a stream of new destinations.
