@@ -106,6 +106,29 @@ async def one_job_fails_among_deliveries_and_holds_up_its_entity(it):
 
 
 @way("pending", "jobs_failing")
+async def two_bad_jobs_fail_again_at_a_quiet_destination(it):
+    it.receiver.answer = status(422)
+    await it.start({"failing_after_s": 0.1})
+    await it.insert(2)
+    await it.until("SELECT count(*) = 2 FROM outbox.attempt")
+    it.receiver.answer = accept
+    await it.insert()
+    await it.until("SELECT count(*) = 1 FROM outbox.last_delivery")
+    await it.sql(f"UPDATE outbox.attempt SET failed_at = {LONG_AGO}")
+    it.receiver.answer = status(422)
+    # Each new replica knows of the delivery only from the database, and has reported its attempts when it stops.
+    for attempts in (4, 6):
+        await it.sql("UPDATE outbox.job SET run_at = now() WHERE status = 'pending'")
+        await it.until(f"SELECT count(*) = {attempts} FROM outbox.attempt")
+        await it.restart()
+    finding = yield
+    assert await it.sql("SELECT failing_since FROM outbox.destination") == [(None,)]
+    it.receiver.answer = accept
+    await it.apply(finding, "job show", "job retry")
+    await it.until(ALL_DONE)
+
+
+@way("pending", "jobs_failing")
 async def one_topic_fails_while_others_arrive(it):
     async def answer(arrival):
         return web.Response(status=500 if arrival.headers["Relay-Topic"] == "order.broken" else 204)
