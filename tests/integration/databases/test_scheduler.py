@@ -18,9 +18,11 @@ from relay.model.delivery import AttemptResult, Settlement
 from relay.model.destination import Destination
 from relay.model.flow import FlowState, StoredWait
 from relay.model.served import ServedDestinations
-from tests.support.clock import skip_time as skip_time  # noqa: PLC0414 - a fixture
+from tests.support.clock import skip_time
 from tests.support.engine.stage import LEASE_S, job
 from tests.support.waiting import eventually
+
+__all__ = ["skip_time"]  # a fixture
 
 SHOP = Destination("shop", "http://127.0.0.1/", max_in_flight=2)
 
