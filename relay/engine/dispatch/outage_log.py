@@ -51,11 +51,12 @@ class OutageLog:
             so_far = {"attempts": outage.attempts, "for_s": round(last.at_s - outage.began_s)}
             event(logging.WARNING, "destination_still_failing", fault=None, destination=name, **so_far, **about)
 
-    def delivered(self, database: str, at_s: float) -> None:
-        """Records that any replica has delivered a job of this database."""
+    def delivered(self, database: str, at_s: float, attempts: int = 0) -> None:
+        """Records that any replica has delivered a job of this database, beside so many further failed attempts."""
         if (outage := self._outage) is None or at_s <= outage.failed_s.get(database, at_s):
             return
         self._outage = None
         if outage.logged_s is not None:
+            outage.attempts += attempts
             name, for_s = self._destination, round(at_s - outage.began_s)
             event(logging.INFO, "destination_recovered", destination=name, attempts=outage.attempts, for_s=for_s)

@@ -24,7 +24,7 @@ async def report(database: Database, queues: Mapping[str, DestinationQueue], *, 
     # A delivery outweighs the failures beside it, or a busy destination's row would change all the time.
     delivered_s = {name: each.delivered_s for name, each in news.items() if each.delivered_s is not None}
     for name in delivered_s:
-        queues[name].outage_log.delivered(source, time.monotonic())
+        queues[name].outage_log.delivered(source, time.monotonic(), news[name].attempts)
     failures = {name: each for name, each in news.items() if name not in delivered_s}
     verdicts = await _judge(database, queues, failures, source) if failures else {}
     [rows] = await database.transact(_write(queues, delivered_s, verdicts)) if delivered_s or verdicts else [[]]
