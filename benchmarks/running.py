@@ -32,7 +32,7 @@ class Arrival(NamedTuple):
 
 @dataclass(frozen=True)
 class Cost:
-    """CPU seconds of the side's process and of PostgreSQL, and what the side used there.
+    """CPU seconds of the side's processes and of PostgreSQL, and what the side used there.
 
     `postgres_s` leaves out the producer's INSERTs, which took `inserting_s`.
     """
@@ -45,7 +45,10 @@ class Cost:
 
 @dataclass(frozen=True)
 class Running:
-    """A side that has delivered a few jobs. `put` commits jobs and returns the monotonic time of the commit."""
+    """A side that has delivered a few jobs. `put` commits jobs and returns the monotonic time of the commit.
+
+    `others` are its further processes, if it has several.
+    """
 
     postgres: Postgres
     stage: Stage
@@ -53,6 +56,7 @@ class Running:
     connection: psycopg.Connection
     arrivals: asyncio.Queue[Arrival]
     put: Callable[[Sequence[Job]], Awaitable[float]]
+    others: Sequence[subprocess.Popen[bytes]] = ()
 
     def arrived(self) -> list[Arrival]:
         """Returns the arrivals since the last call."""
@@ -63,7 +67,7 @@ class Running:
         producers = [pid for (pid,) in self.connection.execute(_PRODUCERS)]
         before = self.stage.used(self.connection)
         inserted_s = sum(map(cpu.process_s, producers))
-        meter = cpu.Meter(self.postgres, [self.process])
+        meter = cpu.Meter(self.postgres, [self.process, *self.others])
 
         def spent() -> Cost:
             total = meter.spent()
@@ -83,17 +87,21 @@ async def running(
     chain: Chain | None = None,
     *,
     answer_ms: float = 0,
+    processes: int = 1,
 ) -> AsyncIterator[Running]:
     """Starts a side in a database of its own. With a `chain`, its receiver speaks TLS."""
-    async with receiver(chain, answer_ms) as (url, arrivals):
+    async with receiver(chain, answer_ms) as (url, arrivals), contextlib.AsyncExitStack() as stack:
         stage = await asyncio.to_thread(Stage, sandbox, postgres, side.trusting(chain))
-        async with in_thread(stage.running(url, slots)) as process, in_thread(stage.producer()) as put:
+        process, *others = [
+            await stack.enter_async_context(in_thread(stage.running(url, slots))) for _ in range(processes)
+        ]
+        async with in_thread(stage.producer()) as put:
             with stage.connect() as connection:
 
                 async def put_aside(jobs: Sequence[Job]) -> float:
                     return await asyncio.to_thread(put, jobs)
 
-                started = Running(postgres, stage, process, connection, arrivals, put_aside)
+                started = Running(postgres, stage, process, connection, arrivals, put_aside, others)
                 started.arrived()
                 yield started
 

@@ -4,6 +4,10 @@ pgbench inserts the jobs. The relay's have entity keys, and graphile-worker's ha
 its own, and they take turns. CPU times and statements are for one job, and are the medians of the turns. The latency is
 from the start of the INSERT to the receiver, so it includes the producer's commit; its percentiles are of all turns.
 The short form has one turn of a second.
+
+Each side runs as one process, and as three. The column "in INSERTs" divides the CPU time of the senders and their
+backends by that of the INSERT in the same turn. It varies less with the machine's speed, so use it to compare two
+versions of the relay. It does not compare the relay with graphile-worker, whose INSERT is another.
 """
 
 import asyncio
@@ -14,18 +18,21 @@ import sys
 import time
 from collections.abc import AsyncIterator, Mapping, Sequence
 from dataclasses import asdict, dataclass, replace
+from itertools import product
 from pathlib import Path
 from typing import Annotated
 
 from benchmarks.catalog import Figures
 from benchmarks.idle import Latency
+from benchmarks.jobs import row as first_row
 from benchmarks.running import Running, in_thread, running
 from benchmarks.sides import LEFT_OUT, PEERS, RELAY, Side
 from benchmarks.stage import OPTIONS, watched, without_autovacuum
 from tests.support.scenario import Length
 from tests.support.surroundings import new_sandbox
+from tests.support.waiting import eventually_sync
 
-RATES_PER_S, COMMITS_MS = (20, 100, 500), (0, 4)
+RATES_PER_S, COMMITS_MS, PROCESSES = (20, 100, 500), (0, 4), (1, 3)
 ANSWER_MS = 10
 _TURNS, _SECONDS, _FEWEST_JOBS = 3, 4.0, 200
 # The relay needs a second or two to notice a new rate, and to choose between NOTIFY and polling.
@@ -38,9 +45,14 @@ _SCRIPTS = {
     " VALUES ('bench', 'entity-' || floor(1e6 * random()), :payload)",
     "peers/graphile.mjs": "SELECT graphile_worker.add_job('deliver', json_build_object('payload', :payload::text))",
 }
+# Whether so many processes have started. Replicas must also have read each other's rows.
+_READY = {
+    "ours.py": "SELECT count(joined_at) = {} AND min(seen_at) >= max(joined_at) FROM outbox.replica",
+    "peers/graphile.mjs": "SELECT count(*) >= {} FROM pg_stat_activity WHERE query ILIKE 'LISTEN%%'",
+}
 _HEAD = (
-    "| commit (ms) | jobs per second | side | reached | CPU: sender (ms) | its backends (ms) | the INSERT (ms)"
-    " | statements | latency: p50 (ms) | p99 (ms) |"
+    "| commit (ms) | processes | jobs per second | side | reached | CPU: senders (ms) | their backends (ms)"
+    " | the INSERT (ms) | in INSERTs | statements | latency: p50 (ms) | p99 (ms) |"
 )
 
 
@@ -57,14 +69,21 @@ class Turn:
 
 
 @contextlib.asynccontextmanager
-async def started(side: Side, commit_ms: int) -> AsyncIterator[Running]:
+async def started(side: Side, commit_ms: int, processes: int) -> AsyncIterator[Running]:
     """The server has its data in memory if there is room, so that no disk adds to a commit."""
     options = OPTIONS | {"commit_delay": str(1000 * commit_ms), "commit_siblings": "0"}
     with new_sandbox() as sandbox:
         async with (
             in_thread(watched(sandbox, options=options)) as postgres,
-            running(sandbox, postgres, side, answer_ms=ANSWER_MS) as each,
+            running(sandbox, postgres, side, answer_ms=ANSWER_MS, processes=processes) as each,
         ):
+            ready = _READY[side.file].format(processes)
+            await asyncio.to_thread(
+                eventually_sync,
+                lambda: first_row(each.connection, ready) == (True,),
+                "the start of all processes",
+                every_s=0.1,
+            )
             with without_autovacuum(each.connection):
                 yield each
 
@@ -114,32 +133,34 @@ def summary(side: Side, turns: Sequence[Turn]) -> dict[str, float]:
     figures = [asdict(each) for each in turns]
     latency = Latency(side.name, sorted(ms for each in figures for ms in each.pop("latencies_ms")))
     medians = {name: statistics.median(each[name] for each in figures) for name in figures[0]}
-    return {**medians, "p50_ms": latency.median, "p99_ms": latency.percentile(99)}
+    inserts = statistics.median((each.client_ms + each.postgres_ms) / each.insert_ms for each in turns)
+    return {**medians, "inserts": inserts, "p50_ms": latency.median, "p99_ms": latency.percentile(99)}
 
 
-def row(commit_ms: int, rate_per_s: int, side: Side, found: Mapping[str, float]) -> str:
+def row(commit_ms: int, processes: int, rate_per_s: int, side: Side, found: Mapping[str, float]) -> str:
     """A row below `_HEAD`."""
     cells = (
-        "{per_s:.0f} | {client_ms:.2f} | {postgres_ms:.2f} | {insert_ms:.2f} | {statements:.1f}"
+        "{per_s:.0f} | {client_ms:.2f} | {postgres_ms:.2f} | {insert_ms:.2f} | {inserts:.1f} | {statements:.1f}"
         " | {p50_ms:.1f} | {p99_ms:.1f}"
     )
-    return f"| {commit_ms} | {rate_per_s} | {side.system} | {cells.format_map(found)} |"
+    return f"| {commit_ms} | {processes} | {rate_per_s} | {side.system} | {cells.format_map(found)} |"
 
 
 async def compared(
-    sides: Sequence[Side], commit_ms: int, rates_per_s: Sequence[int], *, quick: bool
+    sides: Sequence[Side], commit_ms: int, processes: int, rates_per_s: Sequence[int], *, quick: bool
 ) -> list[dict[str, object]]:
     """Prints a row for each rate and side, and returns their figures."""
     report = list[dict[str, object]]()
     async with contextlib.AsyncExitStack() as stack:
-        all_running = [await stack.enter_async_context(started(side, commit_ms)) for side in sides]
+        all_running = [await stack.enter_async_context(started(side, commit_ms, processes)) for side in sides]
         for rate_per_s in rates_per_s:
             number, seconds = (1, 1.0) if quick else (_TURNS, max(_SECONDS, _FEWEST_JOBS / rate_per_s))
             rounds = [[await turn(each, rate_per_s, seconds) for each in all_running] for _ in range(number)]
             for side, turns in zip(sides, zip(*rounds, strict=True), strict=True):
                 found = summary(side, turns)
-                print(row(commit_ms, rate_per_s, side, found), flush=True)
-                report.append({"commit_ms": commit_ms, "rate_per_s": rate_per_s, "side": side.system, **found})
+                print(row(commit_ms, processes, rate_per_s, side, found), flush=True)
+                case = {"commit_ms": commit_ms, "processes": processes, "rate_per_s": rate_per_s, "side": side.system}
+                report.append({**case, **found})
     return report
 
 
@@ -148,6 +169,7 @@ def measure(
     length: Length,
     only: Sequence[str] = tuple(map(str, RATES_PER_S)),
     commit_ms: Annotated[int | None, "only commits that take so long"] = None,
+    processes: Annotated[int | None, "only so many processes on each side"] = None,
     against: Annotated[Path | None, "compare with the relay of this checkout, and not with the peer"] = None,
 ) -> Figures:
     """Prints a table in Markdown."""
@@ -159,6 +181,7 @@ def measure(
         [other] = (each for each in PEERS if each.name == "graphile-worker")
     print(_HEAD, "|---" * (_HEAD.count("|") - 1) + "|", sep="\n")
     rates_per_s, report = list(map(int, only)), []
-    for each_ms in COMMITS_MS if commit_ms is None else [commit_ms]:
-        report += asyncio.run(compared([RELAY, other], each_ms, rates_per_s, quick=length.is_short))
+    commits_ms = COMMITS_MS if commit_ms is None else [commit_ms]
+    for each_ms, number in product(commits_ms, [processes] if processes else PROCESSES):
+        report += asyncio.run(compared([RELAY, other], each_ms, number, rates_per_s, quick=length.is_short))
     return {"rows": report}

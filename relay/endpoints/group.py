@@ -152,6 +152,10 @@ class EndpointGroup:
         if self._poller.want(name):
             self._loops.wake(LoopName.ENDPOINT_POLL)
 
+    def on_notify(self, name: str) -> None:
+        """Claims at once, since no replica is first for an endpoint."""
+        self.wake(name)
+
     def poll_in(self, wait_s: float) -> None:
         """Polls after `wait_s` seconds at the latest."""
         if self._poller.poll_in(wait_s):

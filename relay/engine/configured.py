@@ -2,11 +2,13 @@
 
 import time
 from collections.abc import Callable, Mapping, Sequence
+from functools import partial
 from typing import Any, Protocol
 
 from relay.database.statements import Statement
 from relay.engine.claim.loops import MarkedPoll, Poller, RecentPoller
 from relay.engine.claim.policy import Capacities, ClaimPolicy
+from relay.engine.claim.standby import Standby, Usage
 from relay.engine.deliver.attempt import Send
 from relay.engine.dispatch.dispatcher import Dispatcher, Source
 from relay.engine.engine import Engine
@@ -29,11 +31,17 @@ class Intake(Capacities, Protocol):
         """Takes claimed jobs; see `Dispatcher.accept`."""
 
 
+def _usage(dispatcher: Dispatcher[Any], name: str) -> Usage:
+    queue = dispatcher.queues[name]
+    return Usage(queue.flow.in_flight, queue.backlog)
+
+
 class ConfiguredGroup:
     """The `DestinationGroup` of `engine.destinations`. It adds its loops to the engine, and a source to `dispatcher`.
 
     `look_ahead` becomes `Source.look_ahead`. `held_rows` returns how many dead rows vacuum cannot remove. `reported`,
-    `other_state` and `fingerprint_after_s` are for the heartbeat.
+    `other_state` and `fingerprint_after_s` are for the heartbeat. If the replica serves the source only `briefly`, so
+    do the others, and it leaves no job to them.
     """
 
     warns_of_dead = True
@@ -51,6 +59,7 @@ class ConfiguredGroup:
         reported: Reported,
         other_state: Callable[[], Mapping[str, object]] = dict,
         fingerprint_after_s: float = 0.0,
+        briefly: bool = False,
     ) -> None:
         context, loops, flag, store = engine.context, engine.loops, engine.flag, engine.claim_store
         self._loops = loops
@@ -62,6 +71,12 @@ class ConfiguredGroup:
             remaining_s=engine.leases.remaining_s,
             look_ahead=look_ahead,
         )
+        standby = Standby(
+            engine.destinations,
+            # While vacuum is held back, only a replica that finds jobs learns where the dead index entries end.
+            applies=lambda: flag.shows_traffic and not briefly and not held_rows(),
+            usage=partial(_usage, dispatcher),
+        )
         self._policy = policy = ClaimPolicy(
             engine.destinations,
             context.replica,
@@ -71,6 +86,7 @@ class ConfiguredGroup:
             clock=time.monotonic,
             rng=context.rng,
             held_rows=held_rows,
+            standby=standby,
         )
         self.early = early = engine.early_tries(dispatcher, LoopName.CLAIM)
         self._fleet = Fleet(engine.database, engine.destinations, name=context.locked_by, reported=reported)
@@ -87,6 +103,7 @@ class ConfiguredGroup:
             times_commit=lambda: flag.needs_measurement,
             on_measured=flag.on_measured,
             on_resumed=early.on_resumed,
+            on_peers=partial(standby.on_heartbeat, context.locked_by),
         )
         marked_poll = MarkedPoll(engine.database, engine.destinations)
         poller = Poller(store, policy, marked_poll=marked_poll, held_rows=held_rows, on_retrying=early.on_polled)
@@ -102,6 +119,10 @@ class ConfiguredGroup:
     def wake(self, name: str) -> None:
         """Claims for a destination at once, since a job may be due."""
         self._policy.wake(name)
+
+    def on_notify(self, name: str) -> None:
+        """Claims for a destination: at once, unless another replica is first."""
+        self._policy.on_notify(name)
 
     def poll_in(self, wait_s: float) -> None:  # noqa: ARG002
         """Polls as soon as the policy allows it. That poll learns when the next job is due."""

@@ -85,6 +85,9 @@ class DestinationGroup(Protocol):
     def wake(self, name: str) -> None:
         """Claims for one of its destinations at once, since a job may be due."""
 
+    def on_notify(self, name: str) -> None:
+        """Claims for one of its destinations, whose job was announced to all replicas."""
+
     def poll_in(self, wait_s: float) -> None:
         """Polls for due jobs after `wait_s` seconds at the latest."""
 
@@ -227,7 +230,7 @@ class Engine:
             case Command.POLL:
                 self._poll()
             case _:
-                self.wake(payload)
+                self._group_of(payload).on_notify(payload)
 
     def on_gap(self) -> None:
         """Looks for the jobs whose NOTIFY may have been missed."""

@@ -123,7 +123,7 @@ class Outbox:
         )
         discards = Discards(database, on_discarded=engine.on_discarded)
         self._intake = DatabaseIntake(process.scheduler, section.name, wake=engine.wake)
-        self.configured = self._add_configured(discards, reported)
+        self.configured = self._add_configured(discards, reported, sleeps=section.sleeps)
         self.endpoints = self._add_endpoints(discards)
         self.configured.early.sleeps, self.configured.early.until_idle = section.sleeps, process.until_idle
         self._add_maintenance(discards)
@@ -145,7 +145,7 @@ class Outbox:
         self._claiming: asyncio.Task[None] | None = None
         self._listening: asyncio.Task[None] | None = None
 
-    def _add_configured(self, discards: Discards, reported: Reported) -> ConfiguredGroup:
+    def _add_configured(self, discards: Discards, reported: Reported, *, sleeps: bool) -> ConfiguredGroup:
         process, dispatcher = self._process, self._process.scheduler.dispatcher
         superseder = Superseder(discards, on_seen=dispatcher.on_seen)
         self.loops.add(LoopName.SUPERSEDE, superseder.step)
@@ -164,6 +164,7 @@ class Outbox:
             reported=reported,
             other_state=self._own_state,
             fingerprint_after_s=waking.FINGERPRINT_AFTER_S if process.settings.database.sleeps else 0.0,
+            briefly=sleeps or process.until_idle,
         )
         self.engine.groups.append(group)
         return group

@@ -136,6 +136,8 @@ class IdleFlag:
         # The transactions below this id may have inserted a job before the flag was raised; None if that is not known.
         self._silent_below: int | None = None
         self._silent_have_ended = False
+        # Whether producers.sql has last found no new job.
+        self._is_quiet = False
 
     @property
     def lowered(self) -> bool:
@@ -146,6 +148,11 @@ class IdleFlag:
     def announces(self) -> bool:
         """Whether a NOTIFY tells this replica of every job that an INSERT makes due. Polls can then be rare."""
         return self.raised and self._silent_have_ended and self._hears()
+
+    @property
+    def shows_traffic(self) -> bool:
+        """Whether the replica knows without a claim that jobs arrive: from NOTIFYs, or since producers are busy."""
+        return self._can_raise and (self.raised or not self._is_quiet)
 
     @property
     def needs_producers(self) -> bool:
@@ -199,6 +206,7 @@ class IdleFlag:
         a tenth of the time only, and busy producers are not slowed again and again to find that out.
         """
         self.last_id = producers.last_id
+        self._is_quiet = not self.raised and not producers.commits
         if self.raised:
             self._silent_below = self._silent_below or producers.next_transaction
             self._silent_have_ended = producers.oldest_transaction >= self._silent_below

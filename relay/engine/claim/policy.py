@@ -17,6 +17,7 @@ from relay.config.sections import ReplicaSection
 from relay.engine.claim.idle_flag import IdleFlag
 from relay.engine.claim.schedule import Polls, Schedule
 from relay.engine.claim.search import PRIORITIES, RANGES, restart_after_s
+from relay.engine.claim.standby import LOOK_S, Standby
 from relay.model.claim import Capacity, Claimed, FirstDue, Limit, Range, Scanned
 from relay.model.delivery import Job
 from relay.model.served import ServedDestinations
@@ -117,7 +118,7 @@ class ClaimPolicy:
     `wake` is called for the destination or the poller reports due jobs.
 
     If `repeats_claims` is false, no claim is repeated merely because a job may have arrived. Endpoints use that, since
-    they are too many for repeated claims.
+    they are too many for repeated claims. Nor is one repeated while `standby` leaves new jobs to another replica.
 
     `wake_claim` wakes the claim loop, and `clock` returns monotonic seconds. `held_rows` returns how many dead rows
     vacuum is kept from removing, or None while that is not known. If there are any, claims skip their index entries.
@@ -135,10 +136,12 @@ class ClaimPolicy:
         rng: random.Random,
         held_rows: Callable[[], float | None],
         repeats_claims: bool = True,
+        standby: Standby | None = None,
     ) -> None:
         #: How many turns all destinations together have had in claims.
         self.turns = 0
         self._repeats = repeats_claims
+        self._standby = standby or Standby(destinations)
         self._destinations = destinations
         self._poll_s = replica.poll_s
         self._dispatcher = dispatcher
@@ -161,6 +164,21 @@ class ClaimPolicy:
         if schedule := self._schedules.get(name):
             schedule.wake(self._clock())
             self._activate(name, schedule)
+
+    def on_notify(self, name: str) -> None:
+        """Claims for a destination whose job was announced to all replicas: at once, or with the next look."""
+        now_s = self._clock()
+        if self._leaves_to_others(name, now_s):
+            self._look_later(name, now_s)
+        else:
+            self.wake(name)
+
+    def _leaves_to_others(self, name: str, now_s: float) -> bool:
+        return self._standby.stands_by(name, now_s) or self._standby.gives_way(name)
+
+    def _look_later(self, name: str, now_s: float) -> None:
+        if self._standby.plan_look(name, now_s):
+            self._wake_claim()
 
     @property
     def announced(self) -> bool:
@@ -231,12 +249,18 @@ class ClaimPolicy:
         the poll took `took_s` seconds. A `marked` poll is one of `MarkedPoll`.
         """
         now_s = self._clock()
-        pause_s = self._polls.record(now_s, first_due, next_due_s=next_due_s, took_s=took_s, marked=marked)
+        if self._standby.follows and self._flag.lowered:
+            # No NOTIFY causes a look, so the polls are the looks.
+            next_due_s = min(next_due_s, LOOK_S)
+        hurry = not all(self._standby.stands_by(due.destination, now_s) for due in first_due)
+        pause_s = self._polls.record(now_s, first_due, next_due_s=next_due_s, took_s=took_s, marked=marked, hurry=hurry)
         self._marked = marked
         for due in first_due:
             # The poller also finds the jobs of destinations that only other replicas serve.
             schedule = self._schedules.get(due.destination)
-            if schedule is not None and schedule.polled(due, now_s):
+            if self._standby.gives_way(due.destination):
+                self._look_later(due.destination, now_s)
+            elif schedule is not None and schedule.polled(due, now_s):
                 self._activate(due.destination, schedule)
         return pause_s
 
@@ -248,6 +272,8 @@ class ClaimPolicy:
         The second claim is planned only when the caller asks for it, after the first has returned. So its shares of the
         payload budget take the jobs of the first into account.
         """
+        for name in self._standby.pop_due(self._clock()):
+            self.wake(name)
         unlimited: list[Turn] = []
         limited: list[Turn] = []
         for turn in self._begin_turns():
@@ -259,7 +285,7 @@ class ClaimPolicy:
     def next_claim_in_s(self) -> float:
         """The seconds until the next claim is due; infinite while all destinations rest."""
         next_claim_s = min((each.next_claim_s for each in self._active.values()), default=math.inf)
-        return max(0.0, next_claim_s - self._clock())
+        return max(0.0, min(next_claim_s, self._standby.next_look_s()) - self._clock())
 
     def _begin_turns(self) -> list[Turn]:
         """Returns the destinations whose claim is due and that have free capacity, the longest waiting first."""
@@ -337,8 +363,9 @@ class ClaimPolicy:
         now_s, turn = self._clock(), claim.turn
         if not self._is_served(turn):
             return
+        self._standby.on_claimed(jobs, claim.began_s)
         # This also sets the length of later pauses, so it is needed even if the next claim follows at once.
-        self._pause(turn.schedule, now_s, found=bool(jobs), skipped=False)
+        self._pause(turn, now_s, found=bool(jobs), skipped=False)
         if more:
             turn.schedule.continue_at(0.0)
         self._deactivate_if_resting(turn)
@@ -347,6 +374,7 @@ class ClaimPolicy:
     def on_long_claim(self, claim: LongClaim, claimed: Claimed) -> None:
         """Plans the next claim of each destination, from the jobs that this claim found and the capacity it left."""
         now_s = self._clock()
+        self._standby.on_claimed(claimed.jobs, claim.began_s)
         jobs: defaultdict[str, list[Job]] = defaultdict(list)
         for job in claimed.jobs:
             jobs[job.destination].append(job)
@@ -397,7 +425,7 @@ class ClaimPolicy:
         else:
             # A row is left where the lane's holder is locked, most often by a settle that does not see the row yet.
             skipped = sum(each.rows for each in scanned) > len(jobs)
-            self._pause(schedule, now_s, found=bool(jobs), skipped=skipped)
+            self._pause(turn, now_s, found=bool(jobs), skipped=skipped)
         self._deactivate_if_resting(turn)
 
         limit: Limit | None = None
@@ -407,14 +435,15 @@ class ClaimPolicy:
             limit = "payload"
         self._dispatcher.report_backlog(name, more=full, retries=retries_full, limit=limit)
 
-    def _pause(self, schedule: Schedule, now_s: float, *, found: bool, skipped: bool) -> None:
+    def _pause(self, turn: Turn, now_s: float, *, found: bool, skipped: bool) -> None:
         """Ends a turn that left capacity free. No NOTIFY will announce a due row that the claim has `skipped`."""
-        if found and self._flag.lowered:
+        name, schedule, _ = turn
+        if found and self._flag.lowered and not self._standby.stands_by(name, now_s):
             self._polls.stay_quick()
         if not skipped and not self._repeats:
             # No poll reads the front of an endpoint's ranges, so a claim has to.
             schedule.rest(until_s=schedule.search.restart_due_s())
-        elif not skipped and self._flag.announces:
+        elif not skipped and (self._flag.announces or self._leaves_to_others(name, now_s)):
             schedule.rest()
         else:
             longest_s = min(self._poll_s, _UNANNOUNCED_PAUSE_S) if self._flag.lowered else self._poll_s

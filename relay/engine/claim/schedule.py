@@ -203,14 +203,21 @@ class Polls:
         self._pause_s = 0.0
 
     def record(
-        self, now_s: float, first_due: Sequence[FirstDue], *, next_due_s: float, took_s: float, marked: bool
+        self,
+        now_s: float,
+        first_due: Sequence[FirstDue],
+        *,
+        next_due_s: float,
+        took_s: float,
+        marked: bool,
+        hurry: bool = True,
     ) -> float:
         """Records a poll that has just returned; returns the seconds until the next one.
 
         While polls are `marked`, only they find a late commit, so the pause is at most `poll_s`. The same limit applies
-        while jobs stay due, since their rows may be locked.
+        while jobs stay due, since their rows may be locked. Without `hurry`, new due jobs do not shorten the pause.
         """
-        if first_due and first_due != self._first_due:
+        if hurry and first_due and first_due != self._first_due:
             self._pause_s = 0.0
         self._first_due = first_due
         longest_s = self._poll_s if marked or first_due or not self._flag.announces else self._idle_poll_s

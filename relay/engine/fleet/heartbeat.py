@@ -2,13 +2,13 @@
 
 import logging
 import time
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Mapping, Sequence
 
 from relay.database.clock import Clock
 from relay.engine.dispatch.queue import DestinationQueue, apply_resumes, apply_waits
 from relay.engine.fleet.store import Fleet, stored_waits
 from relay.engine.flow.fleet_rate_limit import Share, Shares
-from relay.model.fleet import HEARTBEAT_S
+from relay.model.fleet import HEARTBEAT_S, Peer
 from relay.model.flow import FlowState
 from relay.model.loop import LoopName
 from relay.model.notification import CommitTime
@@ -30,7 +30,7 @@ class Heartbeat:
     name of that database. `other_state` returns further entries for the row's column `state`, under keys that no
     destination can have. No fingerprint is computed before `fingerprint_after_s`. While `times_commit` returns true,
     `on_measured` gets the monotonic time and how long the heartbeat's commit took. `on_resumed` gets how long ago an
-    operator resumed each destination.
+    operator resumed each destination, and `on_peers` the live replicas.
     """
 
     def __init__(
@@ -48,6 +48,7 @@ class Heartbeat:
         times_commit: Callable[[], bool] = bool,
         on_measured: Callable[[float, CommitTime], None] = lambda _now_s, _commit: None,
         on_resumed: Callable[[Mapping[str, float]], None] = lambda _ages_s: None,
+        on_peers: Callable[[Sequence[Peer]], None] = lambda _peers: None,
     ) -> None:
         self._fleet = fleet
         self._shares = Shares(fleet.name)
@@ -61,6 +62,7 @@ class Heartbeat:
         self._times_commit = times_commit
         self._on_measured = on_measured
         self._on_resumed = on_resumed
+        self._on_peers = on_peers
         self._fingerprints_failed = False
         self._fingerprint_from_s = time.monotonic() + fingerprint_after_s
 
@@ -70,6 +72,7 @@ class Heartbeat:
         sent_s = time.monotonic()
         self._share(self._shares.before_heartbeat(sent_s))
         peers = await self._fleet.heartbeat(state, idle=self._idle(), timed=self._times_commit())
+        self._on_peers(peers)
         if self._fleet.commit is not None:
             self._on_measured(time.monotonic(), self._fleet.commit)
         changed = self._share(self._shares.after_heartbeat(sent_s, peers))

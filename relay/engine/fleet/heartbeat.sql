@@ -4,6 +4,9 @@
 -- `knows` is whether that replica has read this one's row; see relay/engine/flow/fleet_rate_limit.py. `waits`, in this
 -- replica's own row, has what stored_waits.sql would return of the other rows.
 --
+-- `started_us`, `unserved` and `troubled` decide which replica claims first; see relay/engine/claim/standby.py. A state
+-- that only has an error stops counting as trouble after a minute.
+--
 -- `resumed` says how many seconds ago an operator last ended all waits of a destination (resume_now.sql).
 --
 -- After the clock was set back, the heartbeats of the others lie in the future. They still count here, or the shares of
@@ -28,7 +31,7 @@ WITH beat AS (
        SET seen_at = now(), joined_at = least(r.joined_at, now()), state = %(state)s,
            fingerprint = %(fingerprint)s, fingerprints = coalesce(%(fingerprints)s, r.fingerprints)
      WHERE r.name = %(name)s AND r.seen_at > now() - %(alive)s::interval
-    RETURNING r.name, r.joined_at, r.fingerprint
+    RETURNING r.name, r.joined_at, r.fingerprint, r.destinations
 ),
 redated AS (
     UPDATE outbox.replica r
@@ -61,6 +64,14 @@ flag AS MATERIALIZED (
      WHERE %(idle)s::boolean OR pg_sequence_last_value('outbox.idle') = 1
 )
 SELECT r.name, r.seen_at >= b.joined_at AS knows, r.rate_totals,
+       (extract(epoch FROM r.started_at) * 1000000)::bigint AS started_us,
+       CASE WHEN r.destinations = b.destinations THEN '{}'
+            ELSE ARRAY(SELECT unnest(b.destinations) EXCEPT SELECT unnest(r.destinations))
+       END AS unserved,
+       ARRAY(SELECT s.key
+               FROM jsonb_each(r.state) s
+              WHERE s.value <> jsonb_build_object('error', s.value -> 'error')
+                 OR (s.value #>> '{error,at}')::float8 > date_part('epoch', now()) - 60) AS troubled,
        CASE WHEN r.name = b.name
             THEN (SELECT jsonb_agg(jsonb_build_array(s.key, s.value -> 'until', s.value -> 'since', s.value -> 'server'))
                     FROM outbox.replica o
