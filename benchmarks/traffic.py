@@ -47,8 +47,8 @@ _SCRIPTS = {
 }
 # Whether so many processes have started. Replicas must also have read each other's rows.
 _READY = {
-    "ours.py": "SELECT count(joined_at) = {} AND min(seen_at) >= max(joined_at) FROM outbox.replica",
-    "peers/graphile.mjs": "SELECT count(*) >= {} FROM pg_stat_activity WHERE query ILIKE 'LISTEN%%'",
+    "ours.py": "SELECT count(joined_at) = %s AND min(seen_at) >= max(joined_at) FROM outbox.replica",
+    "peers/graphile.mjs": "SELECT count(*) >= %s FROM pg_stat_activity WHERE query ILIKE 'LISTEN%%'",
 }
 _HEAD = (
     "| commit (ms) | processes | jobs per second | side | reached | CPU: senders (ms) | their backends (ms)"
@@ -68,6 +68,12 @@ class Turn:
     latencies_ms: Sequence[float]
 
 
+def _is_ready(side: Running) -> bool:
+    processes = [side.process, *side.others]
+    assert all(each.poll() is None for each in processes), f"a process of {side.stage.side.name} ended early"
+    return first_row(side.connection, _READY[side.stage.side.file], len(processes)) == (True,)
+
+
 @contextlib.asynccontextmanager
 async def started(side: Side, commit_ms: int, processes: int) -> AsyncIterator[Running]:
     """The server has its data in memory if there is room, so that no disk adds to a commit."""
@@ -77,13 +83,7 @@ async def started(side: Side, commit_ms: int, processes: int) -> AsyncIterator[R
             in_thread(watched(sandbox, options=options)) as postgres,
             running(sandbox, postgres, side, answer_ms=ANSWER_MS, processes=processes) as each,
         ):
-            ready = _READY[side.file].format(processes)
-            await asyncio.to_thread(
-                eventually_sync,
-                lambda: first_row(each.connection, ready) == (True,),
-                "the start of all processes",
-                every_s=0.1,
-            )
+            await asyncio.to_thread(eventually_sync, lambda: _is_ready(each), within_s=600, every_s=0.1)
             with without_autovacuum(each.connection):
                 yield each
 

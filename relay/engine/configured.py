@@ -75,6 +75,7 @@ class ConfiguredGroup:
             engine.destinations,
             # While vacuum is held back, only a replica that finds jobs learns where the dead index entries end.
             applies=lambda: flag.shows_traffic and not briefly and not held_rows(),
+            polls=lambda: flag.lowered,
             usage=partial(_usage, dispatcher),
         )
         self._policy = policy = ClaimPolicy(

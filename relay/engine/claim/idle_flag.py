@@ -96,6 +96,8 @@ _IDLE_S = 2 * HEARTBEAT_S
 # After an idle time, this many commits cause an early heartbeat, to measure again. After a single commit, that
 # heartbeat would only delay the job.
 _COMMITS_TO_MEASURE = 5
+# With fewer unannounced commits a second, the looks of a replica that stands by would cost more than its usual polls.
+_QUIET_COMMITS = 10
 
 
 class IdleFlag:
@@ -136,7 +138,7 @@ class IdleFlag:
         # The transactions below this id may have inserted a job before the flag was raised; None if that is not known.
         self._silent_below: int | None = None
         self._silent_have_ended = False
-        # Whether producers.sql has last found no new job.
+        # Whether producers.sql has last found few commits while the flag was lowered.
         self._is_quiet = False
 
     @property
@@ -206,7 +208,7 @@ class IdleFlag:
         a tenth of the time only, and busy producers are not slowed again and again to find that out.
         """
         self.last_id = producers.last_id
-        self._is_quiet = not self.raised and not producers.commits
+        self._is_quiet = not self.raised and producers.commits < _QUIET_COMMITS
         if self.raised:
             self._silent_below = self._silent_below or producers.next_transaction
             self._silent_have_ended = producers.oldest_transaction >= self._silent_below

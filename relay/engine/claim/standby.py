@@ -21,7 +21,7 @@ LOOK_S = 0.25
 # A full first replica looks after the others, since a job that it claims would wait for one of its slots.
 _LAST_LOOK_S = 0.4
 _HELP_S = 1.0
-# A replica helps if a job has waited this long, if one claim brings so many jobs, or if it uses this share of its slots.
+# A replica helps if a job has waited this long, one claim brings so many jobs, or it uses this share of its slots.
 _WAITED_S, _MANY_JOBS, _BUSY_SHARE = 0.1, 8, 1 / 8
 # So few slots count as a limit, because a small burst fills them.
 _FEW_SLOTS = 8
@@ -45,22 +45,29 @@ def _has_limit(destination: Destination) -> bool:
 
 
 class Standby:
-    """One replica's part at one database. It claims at once until it has peers, and while `applies` returns false."""
+    """One replica's part at one database. It claims at once until it has peers, and while `applies` returns false.
+
+    `polls` returns whether jobs arrive without a NOTIFY.
+    """
 
     def __init__(
         self,
         destinations: Mapping[str, Destination],
         *,
         applies: Callable[[], bool] = bool,
+        polls: Callable[[], bool] = bool,
         usage: Callable[[str], Usage] = lambda _name: Usage(0, backlog=False),
     ) -> None:
         self._destinations = destinations
         self._applies = applies
+        self._polls = polls
         self._usage = usage
         self._ahead: Sequence[Peer] = ()
         self._behind: Sequence[Peer] = ()
         self._troubled = set[str]()
         self._helps_until_s: dict[str, float] = {}
+        # The destinations of the jobs since the last heartbeat, and whether the interval before it had several.
+        self._claimed_for, self._had_several = set[str](), False
         self._looks_s: dict[str, float] = {}
         # All destinations wait for the same look, so that one claim serves them.
         self._shared_look_s = -math.inf
@@ -71,6 +78,7 @@ class Standby:
         self._ahead = [each for each in peers if rank(each) < own]
         self._behind = [each for each in peers if rank(each) > own]
         self._troubled = {name for each in peers for name in each.troubled}
+        self._claimed_for, self._had_several = set(), len(self._claimed_for) > 1
         self._helps_until_s = {name: at_s for name, at_s in self._helps_until_s.items() if name in self._destinations}
 
     def on_claimed(self, jobs: Sequence[Job], began_s: float) -> None:
@@ -79,13 +87,14 @@ class Standby:
             return
         late = {job.destination for job in jobs if began_s - job.due_s > _WAITED_S}
         for name in {job.destination for job in jobs if job.destination in self._destinations}:
+            self._claimed_for.add(name)
             if name in late or len(jobs) >= _MANY_JOBS or self._is_busy(name):
                 self._helps_until_s[name] = began_s + _HELP_S
 
     @property
     def follows(self) -> bool:
         """Whether another replica may be first for some destination."""
-        return bool(self._ahead) and self._applies()
+        return bool(self._ahead) and self._pays()
 
     def stands_by(self, name: str, now_s: float) -> bool:
         """Whether this replica leaves the new jobs of a destination to the first one."""
@@ -125,7 +134,12 @@ class Standby:
         if not peers or name in self._troubled or name not in self._destinations:
             return False
         is_served = any(name not in each.unserved for each in peers)
-        return is_served and not _has_limit(self._destinations[name]) and self._applies()
+        return is_served and not _has_limit(self._destinations[name]) and self._pays()
+
+    def _pays(self) -> bool:
+        # The unannounced jobs of several destinations are mostly found by polls, and sooner by those of all replicas.
+        has_several = self._had_several or len(self._claimed_for) > 1
+        return self._applies() and not (has_several and self._polls())
 
     def _is_busy(self, name: str) -> bool:
         return self._usage(name).in_flight >= _BUSY_SHARE * self._destinations[name].max_in_flight

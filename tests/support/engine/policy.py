@@ -8,6 +8,7 @@ from dataclasses import dataclass, field
 from relay.config.sections import ReplicaSection
 from relay.engine.claim.idle_flag import IdleFlag, NotifyLocks
 from relay.engine.claim.policy import ClaimPolicy
+from relay.engine.claim.standby import Standby, Usage
 from relay.model.claim import Capacity, Limit
 from relay.model.destination import Destination
 from relay.model.notification import Producers
@@ -34,6 +35,7 @@ class Surroundings:
     repeats_claims: bool = True
     held_rows: int | None = 0
     now_s: float = 1_000.0
+    seed: int = 1
     #: Whether the last claim of each destination may have left due jobs, and the limit that stopped it.
     more: dict[str, bool] = field(default_factory=dict)
     limits: dict[str, Limit | None] = field(default_factory=dict)
@@ -43,6 +45,9 @@ class Surroundings:
     def __post_init__(self) -> None:
         self.served = ServedDestinations(self.destinations)
         self.flag = IdleFlag(notify=self.notify, hears=lambda: self.hears, locks=NotifyLocks(), wake=lambda: None)
+        self.standby = Standby(
+            self.served, applies=lambda: self.flag.shows_traffic, polls=lambda: self.flag.lowered, usage=self.usage
+        )
         self.policy = ClaimPolicy(
             self.served,
             ReplicaSection(poll_s=self.poll_s, idle_poll_s=5.0, notify=self.notify),
@@ -50,14 +55,18 @@ class Surroundings:
             flag=self.flag,
             wake_claim=lambda: self.woken.update(["claim"]),
             clock=lambda: self.now_s,
-            rng=random.Random(1),
+            rng=random.Random(self.seed),
             held_rows=lambda: self.held_rows,
             repeats_claims=self.repeats_claims,
+            standby=self.standby,
         )
 
     def capacity(self, name: str) -> Capacity:
         free = min(self.free, self.served[name].max_in_flight_total or self.free)
         return Capacity(free, min(free, self.retries_free))
+
+    def usage(self, name: str) -> Usage:
+        return Usage(self.served[name].max_in_flight - self.free, self.more.get(name, False))
 
     def will_wake(self, name: str) -> bool:
         return name in self.in_line

@@ -1,0 +1,30 @@
+"""What further replicas with default settings ask of the database in steady traffic."""
+
+from collections.abc import Callable
+
+import pytest
+
+from benchmarks.rest import rest
+from benchmarks.sides import RELAY
+from benchmarks.traffic import COMMITS_MS, started, turn
+from tests.support.scenario import Length
+
+RATES_PER_S = (20, 100)
+MOST_TIMES_ONE = {3: 1.3, 6: 1.6}
+
+
+async def statements(replicas: int, commit_ms: int, seconds: float) -> dict[int, float]:
+    """For each rate, the statements for one job beyond those of idle replicas."""
+    async with started(RELAY, commit_ms, replicas) as side:
+        idle_per_s = (await rest(side, seconds)).statements / 60
+        turns = {per_s: await turn(side, per_s, seconds) for per_s in RATES_PER_S}
+    return {per_s: each.statements - idle_per_s / each.per_s for per_s, each in turns.items()}
+
+
+@pytest.mark.parametrize("commit_ms", COMMITS_MS)
+async def test_further_replicas_add_few_statements(commit_ms: int, length: Length, report: Callable) -> None:
+    found = {number: await statements(number, commit_ms, length(10, 30)) for number in (1, *MOST_TIMES_ONE)}
+    report(found)
+    for number, most in MOST_TIMES_ONE.items():
+        for per_s in RATES_PER_S:
+            assert 0 < found[number][per_s] <= most * found[1][per_s], (number, per_s)

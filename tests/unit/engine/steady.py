@@ -1,0 +1,158 @@
+"""The claim policies of several replicas at one table, in virtual time. It counts their claims, polls and settles."""
+
+import heapq
+import itertools
+import math
+import random
+from collections import Counter, deque
+from collections.abc import Callable, Sequence
+from dataclasses import replace
+from functools import partial
+
+from relay.engine.claim.policy import LongClaim, ShortClaim
+from relay.engine.claim.standby import Usage, rank
+from relay.model.claim import Capacity, Claimed, Cursor, FirstDue
+from relay.model.delivery import Job
+from relay.model.destination import Destination
+from relay.model.fleet import Peer
+from relay.model.notification import CommitTime
+from tests.support.engine.policy import MIB, SHOP, Surroundings
+
+_JOB = Job(0, "", "t", None, "key", "x/y", b"{}", {}, attempts=1, claims=1)
+# Ordered jobs take so many statements to settle.
+_SETTLE = 2
+
+
+class Replica(Surroundings):
+    """The loops around a claim policy. It claims no job ahead of its slots."""
+
+    def start(self, fleet: "Fleet") -> None:
+        self.fleet, self.is_alive = fleet, True
+        self.in_flight = Counter[str]()
+        self._is_claiming, self._timer_s = False, math.inf
+        self.flag.on_measured(self.now_s, CommitTime(server=1, seconds=fleet.commit_s))
+        if fleet.notifies:
+            self.announce()
+        self.after(fleet.rng.random(), self._poll, steps=True)
+
+    def capacity(self, name: str) -> Capacity:
+        free = self.served[name].max_in_flight - self.in_flight[name]
+        return Capacity(free, free)
+
+    def usage(self, name: str) -> Usage:
+        return Usage(self.in_flight[name], self.more.get(name, False))
+
+    def after(self, wait_s: float, action: Callable[[], object], *, steps: bool = False) -> None:
+        """Plans an action. The claim loop has a step after it if it `steps`, or if the policy wakes the loop."""
+
+        def act() -> None:
+            if self.is_alive:
+                self.now_s = self.fleet.now_s
+                action()
+                if (self.woken.pop("claim", 0) or steps) and not self._is_claiming:
+                    self._step()
+
+        self.fleet.after(wait_s, act)
+
+    def hear(self, names: Sequence[str]) -> None:
+        for name in names:
+            self.policy.on_notify(name)
+
+    def _step(self) -> None:
+        if claim := next(self.policy.due_claims(), None):
+            self._is_claiming = True
+            self.after(self.fleet.rng.uniform(0.001, 0.002), partial(self._claim, claim))
+        elif (timer_s := self.now_s + self.policy.next_claim_in_s()) not in {math.inf, self._timer_s}:
+            self._timer_s = timer_s
+            self.after(timer_s - self.now_s + 1e-6, lambda: None, steps=True)
+
+    def _claim(self, claim: ShortClaim | LongClaim) -> None:
+        if isinstance(claim, ShortClaim):
+            jobs = self.fleet.take(claim.turn.name, claim.width)
+        else:
+            jobs = [job for turn in claim.turns for job in self.fleet.take(turn.name, turn.capacity.jobs)]
+        self.fleet.statements += 1
+        self.after(self.fleet.commit_s if jobs else 0.0, partial(self._on_claimed, claim, jobs), steps=True)
+
+    def _on_claimed(self, claim: ShortClaim | LongClaim, jobs: list[Job]) -> None:
+        self._is_claiming = False
+        self.in_flight.update(job.destination for job in jobs)
+        if isinstance(claim, ShortClaim):
+            self.policy.on_short_claim(claim, jobs, more=len(jobs) == claim.width)
+        else:
+            self.policy.on_long_claim(claim, Claimed(jobs, []))
+        if jobs:
+            self.after(self.fleet.answer_s, partial(self._settle, jobs))
+
+    def _settle(self, jobs: Sequence[Job]) -> None:
+        self.fleet.statements += _SETTLE
+        for job in jobs:
+            self.in_flight[job.destination] -= 1
+            if self.more[job.destination]:
+                self.policy.wake(job.destination)
+
+    def _poll(self) -> None:
+        self.fleet.statements += 1
+        fronts = [jobs[0] for jobs in self.fleet.due.values() if jobs]
+        due = [FirstDue(job.destination, 1, retries=False, before=Cursor(None, job.id)) for job in fronts]
+        self.after(self.policy.on_polled(due, next_due_s=math.inf, took_s=0.0), self._poll)
+
+
+class Fleet:
+    """Idle replicas, in the order of their ranks. Until `heartbeat`, each claims as if it were alone."""
+
+    def __init__(
+        self, replicas: int, destinations: Sequence[Destination] = (SHOP,), *, notifies: bool, answer_s: float = 0.01
+    ) -> None:
+        self.notifies, self.answer_s = notifies, answer_s
+        self.commit_s = 0.0 if notifies else 0.004
+        self.now_s, self.rng = 2_000.0, random.Random(1)
+        self.due = {each.name: deque[Job]() for each in destinations}
+        self.statements = 0
+        #: For each claimed job, the time from its commit to its claim.
+        self.waits_s = list[float]()
+        self._events = list[tuple[float, int, Callable[[], object]]]()
+        self._serials = itertools.count()
+        self.replicas = [Replica(destinations, budget_bytes=256 * MIB, seed=seed) for seed in range(replicas)]
+        for each in self.replicas:
+            each.start(self)
+        self.run(10)
+        self.statements = 0
+
+    def heartbeat(self, **of_first: frozenset[str]) -> "Fleet":
+        """Tells the replicas of each other. `of_first` has fields of the first one's `Peer`."""
+        peers = sorted((Peer(str(each.seed), knows=True, rate_totals={}) for each in self.replicas), key=rank)
+        peers[0] = replace(peers[0], **of_first)
+        for peer, each in zip(peers, self.replicas, strict=True):
+            each.standby.on_heartbeat(peer.name, peers)
+        return self
+
+    def after(self, wait_s: float, action: Callable[[], object]) -> None:
+        heapq.heappush(self._events, (self.now_s + wait_s, next(self._serials), action))
+
+    def run(self, seconds: float) -> None:
+        until_s = self.now_s + seconds
+        while self._events[0][0] < until_s:
+            self.now_s, _, action = heapq.heappop(self._events)
+            action()
+        self.now_s = until_s
+
+    def commit(self, names: Sequence[str]) -> None:
+        """Commits a job for each of these names."""
+        for name in names:
+            self.due[name].append(replace(_JOB, id=next(self._serials), destination=name, due_s=self.now_s))
+        for each in self.replicas if self.notifies else ():
+            each.after(0.0, partial(each.hear, sorted(set(names))))
+
+    def traffic(self, per_s: float, seconds: float, *, subscribers: int = 1) -> "Fleet":
+        """Commits events at random times, which are the same for every fleet."""
+        rng = random.Random(2)
+        for _ in range(int(per_s * seconds)):
+            self.after(rng.uniform(0, seconds), partial(self.commit, rng.sample(list(self.due), subscribers)))
+        self.run(seconds)
+        return self
+
+    def take(self, name: str, most: int) -> list[Job]:
+        jobs = [self.due[name].popleft() for _ in range(min(most, len(self.due[name])))]
+        self.waits_s += [self.now_s - job.due_s for job in jobs]
+        return jobs

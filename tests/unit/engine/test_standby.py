@@ -1,0 +1,119 @@
+"""What further replicas cost, and how long jobs wait for them, in virtual time."""
+
+from dataclasses import replace
+from statistics import median
+
+import pytest
+
+from relay.model.notification import Producers
+from tests.support.engine.policy import SHOP
+from tests.unit.engine.steady import Fleet
+
+TWENTY = [replace(SHOP, name=f"shop{number}") for number in range(20)]
+both_ways = pytest.mark.parametrize("notifies", [True, False], ids=["notify", "poll"])
+
+
+def standing_by(fleet: Fleet) -> list[bool]:
+    return [each.standby.stands_by("shop", fleet.now_s) for each in fleet.replicas]
+
+
+@both_ways
+@pytest.mark.parametrize("per_s", [20, 100])
+def test_further_replicas_add_few_statements(per_s: int, notifies: bool) -> None:
+    one, three, six = (Fleet(number, notifies=notifies).heartbeat().traffic(per_s, 5) for number in (1, 3, 6))
+    assert three.statements <= 1.3 * one.statements
+    assert six.statements <= 1.6 * one.statements
+    assert median(three.waits_s) <= 1.2 * median(one.waits_s)
+
+
+@pytest.mark.parametrize(("per_s", "subscribers"), [(100, 1), (10, 20)])
+def test_twenty_announced_destinations_cost_less_than_if_all_replicas_claim(per_s: int, subscribers: int) -> None:
+    ranked, unranked = Fleet(3, TWENTY, notifies=True).heartbeat(), Fleet(3, TWENTY, notifies=True)
+    for each in (ranked, unranked):
+        each.traffic(per_s, 2, subscribers=subscribers)
+    assert ranked.statements < unranked.statements
+
+
+def test_all_replicas_poll_as_usual_while_several_destinations_have_unannounced_jobs() -> None:
+    fleet = Fleet(2, TWENTY, notifies=False).heartbeat().traffic(100, 2)
+    second = fleet.replicas[1].standby
+    fleet.heartbeat()
+    assert not second.follows
+    fleet.heartbeat()
+    assert second.follows
+
+
+@both_ways
+@pytest.mark.parametrize("per_s", [1, 50])
+def test_a_job_waits_one_look_if_the_first_replica_is_dead(per_s: int, notifies: bool) -> None:
+    fleet = Fleet(2, notifies=notifies).heartbeat().traffic(20, 2)
+    fleet.run(2)
+    fleet.replicas[0].is_alive, fleet.waits_s = False, []
+    fleet.traffic(per_s, 5).run(1)
+    assert len(fleet.waits_s) == 5 * per_s
+    assert max(fleet.waits_s) < 0.3
+
+
+def test_a_replica_helps_for_a_while_after_it_has_found_a_late_job() -> None:
+    fleet = Fleet(2, notifies=True).heartbeat()
+    fleet.replicas[0].is_alive = False
+    fleet.commit(["shop"])
+    fleet.run(0.3)
+    assert standing_by(fleet) == [False, False]
+    fleet.run(1)
+    assert standing_by(fleet) == [False, True]
+
+
+@both_ways
+def test_traffic_that_needs_the_slots_of_several_replicas_stays_shared(notifies: bool) -> None:
+    fleet = Fleet(3, notifies=notifies, answer_s=0.8).heartbeat().traffic(100, 2)
+    fleet.waits_s = []
+    assert max(fleet.traffic(100, 3).waits_s) < 0.1
+
+
+def test_a_full_first_replica_looks_after_the_others() -> None:
+    first, second = Fleet(2, notifies=True).heartbeat().replicas
+    first.in_flight["shop"] = SHOP.max_in_flight
+    for each in (first, second):
+        each.hear(["shop"])
+    assert 0 < second.policy.next_claim_in_s() < first.policy.next_claim_in_s() < 0.5
+
+
+@both_ways
+def test_a_backlog_fills_the_slots_of_all_replicas_after_one_look(notifies: bool) -> None:
+    fleet = Fleet(8, notifies=notifies, answer_s=1.0).heartbeat().traffic(20, 1)
+    fleet.commit(["shop"] * 1_000)
+    fleet.run(0.3)
+    assert min(each.in_flight["shop"] for each in fleet.replicas) >= SHOP.max_in_flight - 1
+
+
+@pytest.mark.parametrize("limit", ["rate_per_s", "rate_per_s_total", "max_in_flight_total", "max_in_flight"])
+def test_no_replica_stands_by_for_a_destination_with_a_limit(limit: str) -> None:
+    assert standing_by(Fleet(2, [replace(SHOP, **{limit: 8})], notifies=True).heartbeat()) == [False, False]
+
+
+def test_no_replica_stands_by_while_one_reports_trouble() -> None:
+    fleet = Fleet(3, notifies=True)
+    assert standing_by(fleet.heartbeat(troubled=frozenset({"shop"}))) == [False, False, False]
+    assert standing_by(fleet.heartbeat(troubled=frozenset({"mail"}))) == [False, True, True]
+
+
+def test_the_next_replica_is_first_for_a_destination_that_the_first_does_not_serve() -> None:
+    assert standing_by(Fleet(3, notifies=True).heartbeat(unserved=frozenset({"shop"})))[1:] == [False, True]
+
+
+def test_a_replica_that_does_not_know_of_traffic_does_not_stand_by() -> None:
+    fleet = Fleet(4, notifies=False).heartbeat()
+    _, deaf, quiet, busy = fleet.replicas
+    deaf.hears = False
+    for each, commits in ((quiet, 2), (busy, 50)):
+        each.flag.on_producers(fleet.now_s, Producers(commits, last_id=1, oldest_transaction=9, next_transaction=9))
+    assert standing_by(fleet) == [False, False, False, True]
+
+
+def test_the_look_for_a_removed_destination_claims_nothing() -> None:
+    second = Fleet(2, notifies=True).heartbeat().replicas[1]
+    second.hear(["shop", "unknown"])
+    second.served.replace([])
+    second.now_s += 1
+    assert list(second.policy.due_claims()) == []
