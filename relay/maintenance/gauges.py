@@ -34,7 +34,7 @@ from relay.operator.status.snapshot import (
 )
 from relay.operator.status.vacuum import vacuum_holder
 from relay.rules.cooldown import Cooldown
-from relay.rules.diagnosis.backlog import Count, Counted, Held
+from relay.rules.diagnosis.backlog import Count, Counted, Held, urgent_age_s
 from relay.slices import slices
 from relay.telemetry import event
 from relay.telemetry.instruments import REASONS
@@ -222,6 +222,7 @@ async def _of_jobs(transaction: Transaction, scope: Row, listing: Listing | None
             gauges += _of_destination(each)
             if count and each.outlook:
                 gauges += _of_held(each, count.of(each.name))
+                gauges += _of_draining(each, count.of(each.name))
             else:
                 names.append(each.name)
     some = {**lanes_to_read(names, listing, LANES, count), "show": None, "cap": BEHIND, "retired": False}
@@ -312,6 +313,12 @@ def _of_destination(each: DestinationStatus) -> list[Gauge]:
     }
     capped = [Gauge(_CAPPED, each.name, state, 1.0) for state in each.capped if state in _STATES]
     return [*(Gauge(name, each.name, "", float(value)) for name, value in values.items() if value), *capped]
+
+
+def _of_draining(each: DestinationStatus, count: Counted) -> list[Gauge]:
+    """Returns the urgent age while an import drains. It is stored even if it is 0, since the age stands in for it."""
+    age_s = urgent_age_s(count, each.done_per_s)
+    return [] if age_s is None else [Gauge("relay.backlog.urgent_age", each.name, "", age_s)]
 
 
 def _of_held(each: DestinationStatus, count: Counted) -> list[Gauge]:

@@ -136,6 +136,15 @@ def _age_unless_paused(outbox: OutboxSources) -> Values:
     return [(labels, 0.0 if paused.get(labels) else age_s) for labels, age_s in ages_s.items()]
 
 
+def _urgent_age(outbox: OutboxSources) -> Values:
+    """Returns the age of each backlog, or the lower one that the sample has while an import drains.
+
+    It is an age and not a flag, so that an import hides no other backlog under the label `(others)`.
+    """
+    lower_s = {(each.destination,): each.value for each in outbox.sample() if each.name == "relay.backlog.urgent_age"}
+    return [(labels, min(age_s, lower_s.get(labels, age_s))) for labels, age_s in _age_unless_paused(outbox)]
+
+
 def _all_labels(labels: tuple[str, ...], tally: Tally) -> Iterable[tuple[str, ...]]:
     if labels == _REASON:
         return ((destination, reason) for destination in tally.of for reason in REASONS)
@@ -420,6 +429,15 @@ INSTRUMENTS = (
     replace(
         _sampled("relay.backlog.age", "s", _DESTINATION, "Age of the oldest due job, since its insert or its run_at."),
         of_others=_age_unless_paused,
+    ),
+    Instrument(
+        "gauge",
+        "relay.backlog.urgent_age",
+        "s",
+        (*_DATABASE, *_DESTINATION),
+        "Age of the oldest due job, unless paused. Priority 3 does not count while the backlog shrinks.",
+        combine=max,
+        of_outbox=_urgent_age,
     ),
     _sampled(
         "relay.backlog.lateness",

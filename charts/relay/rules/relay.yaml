@@ -57,8 +57,9 @@ groups:
 
       - alert: RelayBacklogOld
         # A pause in one of the databases of `(others)` must not hide the rest. Their age leaves paused ones out.
+        # The urgent age leaves out an import that drains. Older replicas lack that gauge, so their plain age counts.
         expr: |
-          max by (namespace, job, database, destination) (relay_backlog_age_seconds) > 300
+          max by (namespace, job, database, destination) (relay_backlog_urgent_age_seconds or relay_backlog_age_seconds) > 300
             unless on (namespace, job, database, destination)
               max by (namespace, job, database, destination) (relay_destination_paused{database!="(others)"}) > 0
         for: 5m
@@ -69,9 +70,10 @@ groups:
 
       - alert: RelayBacklogLate
         # Jobs that wait behind their own entity are not due. Where due jobs are old, RelayBacklogOld says so.
+        # The range is that alert's `for`: a backlog that shrinks only now and then would otherwise raise neither.
         expr: |
           max by (namespace, job, database, destination) (relay_backlog_lateness_seconds) > 900
-            unless max by (namespace, job, database, destination) (relay_backlog_age_seconds) > 300
+            unless max by (namespace, job, database, destination) (min_over_time(relay_backlog_urgent_age_seconds[5m]) or relay_backlog_age_seconds) > 300
         for: 10m
         labels:
           severity: warning

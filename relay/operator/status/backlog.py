@@ -92,6 +92,7 @@ def _counted(rows: Sequence[Row]) -> Counted:
         late_s=_latest(rows),
         overdue_s=_latest(sendable),
         free_s=max((row.free_s for row in sendable if row.free_s is not None), default=None),
+        urgent_s=moving.urgent_s if moving and moving.has_bulk else None,
         queued_s=moving.queued_s if moving else None,
         queued_id=moving.late_id if moving else None,
         longest=longest,

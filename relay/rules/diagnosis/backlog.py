@@ -43,6 +43,7 @@ class Counted:
     lane that moves and has several jobs. `busy` has the lengths of the busy lanes if they are few. `held` has the
     fields of a `Held` for each `why`, and `lane_ids` a job of the latest lane of each, and of each `busy` lane.
     `behind` jobs wait for an earlier one of their lane, and `stuck` of those for a dead or a scheduled one.
+    `urgent_s` is None unless jobs of priority 3 are due, and then the longest wait of a more urgent job that can move.
     """
 
     due: int = 0
@@ -62,6 +63,7 @@ class Counted:
     late_s: float | None = None
     overdue_s: float | None = None
     free_s: float | None = None
+    urgent_s: float | None = None
     queued_s: float | None = None
     queued_id: int | None = None
     longest: int = 0
@@ -162,6 +164,15 @@ def _roughly(seconds: float) -> str:
     """Returns an estimated duration, rounded up. It has seconds only below two minutes."""
     unit_s = 1 if seconds < 120 else 60 if seconds < 86_400 else 3_600
     return duration(unit_s * math.ceil(seconds / unit_s))
+
+
+def urgent_age_s(count: Counted, per_s: float) -> float | None:
+    """Returns how long more urgent jobs have waited beside a backlog of priority 3; None unless that drains.
+
+    A backlog also shrinks when its jobs expire or die, so the rate of deliveries, `per_s`, must be above 0 too.
+    """
+    is_draining = per_s > 0 and (count.change_per_s or 0.0) < 0
+    return count.urgent_s if is_draining else None
 
 
 def few(lanes: Sequence[T]) -> Sequence[T]:

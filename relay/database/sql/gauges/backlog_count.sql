@@ -13,6 +13,9 @@
 -- while its lane's first one is scheduled for later. `free_s` and `queued_s` also leave out the time for which a lane
 -- stood behind a dead job that has been redriven, and is not yet finished.
 --
+-- `has_bulk` says that a job of priority 3 is due, and `urgent_s` is the longest wait of a more urgent job that is due or
+-- blocked. An untried due job counts from its `run_at`, since it may be an old one that has just inherited its priority.
+--
 -- A job that was made due after this transaction began has a `run_at` after now(), so the statement's time decides
 -- what is due.
 --
@@ -53,12 +56,15 @@ WITH lane AS (
                 ELSE min(greatest(j.since, j.redriven_at)) FILTER (WHERE j.state <> 'dead' AND j.is_reached)
                 END AS late_since,
            max(j.redriven_at) FILTER (WHERE j.entity_key IS NOT NULL) AS redriven_at,
+           bool_or(j.priority = 3 AND j.state = 'due') AS has_bulk,
+           min(greatest(j.since, CASE WHEN j.state = 'due' AND j.attempts = 0 THEN j.run_at END))
+               FILTER (WHERE j.priority < 3 AND j.state IN ('due', 'blocked')) AS urgent_since,
            max(j.id) AS last_id,
            max(ARRAY[j.attempts, -j.id, j.id])
                FILTER (WHERE j.attempts > 0 AND j.state IN ('due', 'backoff')) AS failing,
            max(ARRAY[date_part('epoch', j.finished_at)::bigint, j.id]) FILTER (WHERE j.state = 'dead') AS death,
            min(ARRAY[date_part('epoch', j.locked_until)::bigint, j.id]) FILTER (WHERE j.locked_until < now()) AS lease
-      FROM (SELECT k.id, k.attempts, k.run_at, k.finished_at, k.locked_until,
+      FROM (SELECT k.id, k.priority, k.attempts, k.run_at, k.finished_at, k.locked_until,
                    coalesce(k.destination, '') COLLATE "C" AS destination,
                    CASE WHEN k.holds_lane AND k.destination IS NOT NULL
                              AND (k.status <> 'pending' OR row_number() OVER () <= %(in_lanes)s)
@@ -91,6 +97,7 @@ counted AS (
                     FILTER (WHERE l.is_lane AND l.jobs > 1), 0)::bigint AS queued,
            sum(l.due_retries)::bigint AS due_retries, sum(l.postponed)::bigint AS postponed, max(l.retry_at) AS retry_at,
            min(l.held_since) AS held_since, min(l.late_since) AS late_since,
+           bool_or(l.has_bulk) AS has_bulk, min(l.urgent_since) AS urgent_since,
            min(greatest(l.late_since, l.redriven_at)) AS free_since,
            min(greatest(l.late_since, l.redriven_at))
            FILTER (WHERE l.is_lane AND l.jobs > 1 AND l.late_since IS NOT NULL) AS queued_since,
@@ -115,6 +122,7 @@ SELECT p.name, p.why, p.jobs, p.due, p.retrying, p.scheduled, p.running, p.block
        greatest(extract(epoch FROM now() - p.held_since), 0)::float8 AS held_s,
        extract(epoch FROM now() - p.late_since)::float8 AS late_s,
        extract(epoch FROM now() - p.free_since)::float8 AS free_s,
+       p.has_bulk, greatest(extract(epoch FROM now() - p.urgent_since), 0)::float8 AS urgent_s,
        extract(epoch FROM now() - p.queued_since)::float8 AS queued_s, p.late[2] AS late_id, p.longest,
        ARRAY(SELECT n FROM unnest(p.lengths) AS n WHERE 2 * n >= p.longest) AS busy,
        ARRAY(SELECT b.id FROM unnest(p.lengths, p.last_ids) AS b (n, id) WHERE 2 * b.n >= p.longest) AS busy_ids,
