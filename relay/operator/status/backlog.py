@@ -85,10 +85,11 @@ def _counted(rows: Sequence[Row]) -> Counted:
     busy = few([(length, job_id) for length, job_id in lanes if 2 * length >= longest])
     return Counted(
         **{name: sum(getattr(row, name) for row in rows) for name in _SUMMED},
-        sendable=sum(row.jobs - row.dead - row.scheduled for row in sendable),
+        sendable=sum(row.jobs - row.dead - row.scheduled + row.postponed for row in sendable),
         behind=sum(row.queued for row in rows),
         stuck=sum(row.queued for row in rows if row not in sendable),
         retry_in_s=max((row.retry_in_s for row in rows if row.retry_in_s is not None), default=None),
+        next_retry_in_s=min((row.next_retry_in_s for row in rows if row.next_retry_in_s is not None), default=None),
         late_s=_latest(rows),
         overdue_s=_latest(sendable),
         free_s=max((row.free_s for row in sendable if row.free_s is not None), default=None),

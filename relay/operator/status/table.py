@@ -15,7 +15,7 @@ from relay.model.endpoints import ALL_ENDPOINTS
 from relay.model.finding import STOP_ALL, Code, Finding
 from relay.model.traffic import LastDelivery, Traffic
 from relay.operator.status.snapshot import DestinationStatus
-from relay.rules.diagnosis.backlog import End, end
+from relay.rules.diagnosis.backlog import End, end, next_try
 from relay.rules.diagnosis.destination_condition import FOR_VISIT
 from relay.text.counts import counted
 from relay.text.times import duration
@@ -148,7 +148,8 @@ def _row(it: DestinationStatus, codes: Collection[Code]) -> DestinationRow:
     wait_s = condition.wait_s if condition and is_held else 0.0
     ends = end(outlook, per_s.value, has_dead=bool(it.standing_lanes), wait_s=wait_s)
     if why := _STOPPED.get(state if condition and (condition.replicas or condition.asleep) else "not served"):
-        ends = End(math.inf, why)
+        when = _next_try(it) if why == _STOPPED["failing"] else None
+        ends = End(math.inf, f"{why}; {when}" if when else why)
     return DestinationRow(
         name=it.name,
         state=state,
@@ -160,6 +161,14 @@ def _row(it: DestinationStatus, codes: Collection[Code]) -> DestinationRow:
         dead=Number(it.dead, "dead" in it.capped),
         end=ends if waiting.value or waiting.more else _ONLY_SCHEDULED if it.scheduled else None,
     )
+
+
+def _next_try(it: DestinationStatus) -> str | None:
+    condition = it.condition
+    wait_s = condition.wait_s if condition and condition.affected >= condition.replicas else 0.0
+    when = next_try(it.outlook, has_due=bool(it.due or it.running), wait_s=wait_s)
+    # Nobody is connected who could report a wait, and between two runs nobody comes back for a retry.
+    return f"{when}, or at a later visit" if when and condition and condition.asleep else when
 
 
 def _note(it: DestinationStatus, state: str) -> str:

@@ -24,6 +24,8 @@ _FEW = 16
 _WINDOW_S, _SHORTEST_S = 60.0, 2.0
 # A backlog that takes less time is the usual work in progress, whose trend is noise.
 _BRIEF_S = 10.0
+# A few jobs that have just failed are no trend, so their retry says more about the end.
+_FEW_RETRIES = 10
 
 
 class Held(NamedTuple):
@@ -59,6 +61,7 @@ class Counted:
     behind: int = 0
     stuck: int = 0
     retry_in_s: float | None = None
+    next_retry_in_s: float | None = None
     sendable: int = 0
     late_s: float | None = None
     overdue_s: float | None = None
@@ -98,9 +101,9 @@ class Point(NamedTuple):
 class Outlook:
     """The unfinished `jobs`, and what will become of them. Times are in seconds.
 
-    All are `waiting` except those that a producer has scheduled for later. Of these, `retrying` have failed, and the
-    last retry is due in `retry_in_s`. `behind` wait for an earlier job of their entity, and `stuck` of those for a dead
-    letter or a scheduled job.
+    All are `waiting` except those that a producer has scheduled for later. Of these, `retrying` have failed. The
+    first planned retry is due in `next_retry_in_s`, and the last in `retry_in_s`. `behind` wait for an earlier job of
+    their entity, and `stuck` of those for a dead letter or a scheduled job.
 
     The oldest is `late_s` late: since it could first be sent, or since a person last sent it again. The next fields
     leave out scheduled and stuck jobs. `overdue_s` is the lateness of the rest, and `change_per_s` how their number has
@@ -120,6 +123,7 @@ class Outlook:
     behind: int
     stuck: int
     retry_in_s: float | None
+    next_retry_in_s: float | None
 
 
 class End(NamedTuple):
@@ -147,9 +151,11 @@ def end(outlook: Outlook | None, per_s: float, *, has_dead: bool, wait_s: float 
 
 def _end_of_sendable(outlook: Outlook, per_s: float, retry_s: float) -> End:
     ends_in_s, change_per_s = outlook.ends_in_s, outlook.change_per_s
-    if retry_s and retry_s >= (ends_in_s or 0.0):
+    jobs = outlook.waiting - outlook.stuck
+    grows = (change_per_s or 0.0) > 0 and jobs > max(_FEW_RETRIES, _BRIEF_S * per_s)
+    if retry_s and retry_s >= (ends_in_s or 0.0) and not grows:
         return End(retry_s, f"not before a retry in {_roughly(retry_s)}")
-    is_brief = (outlook.overdue_s or 0.0) < _BRIEF_S and outlook.waiting - outlook.stuck <= max(1.0, _BRIEF_S * per_s)
+    is_brief = (outlook.overdue_s or 0.0) < _BRIEF_S and jobs <= max(1.0, _BRIEF_S * per_s)
     if is_brief and not retry_s:
         return End(0.0, "within seconds")
     if ends_in_s is not None:
@@ -158,6 +164,15 @@ def _end_of_sendable(outlook: Outlook, per_s: float, retry_s: float) -> End:
         return End(math.inf, "not known yet")
     growth = f"{change_per_s:,.0f}/s" if change_per_s >= 10 else f"{math.ceil(60 * change_per_s):,}/min"
     return End(math.inf, f"not in sight: it grows by {growth}" if change_per_s else "not in sight: it does not shrink")
+
+
+def next_try(outlook: Outlook | None, *, has_due: bool, wait_s: float) -> str | None:
+    """Says by when a destination gets its next request, if that is known. A new job or an early try can come sooner."""
+    due_in_s = 0.0 if has_due else outlook.next_retry_in_s if outlook else None
+    if due_in_s is None:
+        return None
+    in_s = max(due_in_s, wait_s)
+    return f"next try within {_roughly(in_s)}" if in_s > 0 else "next try due now"
 
 
 def _roughly(seconds: float) -> str:
@@ -219,6 +234,7 @@ def outlook(count: Counted, jobs: int, *, is_sending: bool, attempt_s: float | N
         behind=count.behind,
         stuck=count.stuck,
         retry_in_s=retry_in_s,
+        next_retry_in_s=count.next_retry_in_s if count.later else None,
     )
 
 

@@ -1,8 +1,27 @@
-"""The page to which each finding leads."""
+"""Which findings a page folds, and the page to which each finding leads."""
+
+from collections import Counter
+from collections.abc import Sequence
 
 from relay.model.captures import FAULT_DESTINATION
 from relay.model.finding import Code, Finding
 from relay.web.admin.links import CENSUS_PATHS, dead_path, jobs_path
+
+# These end when a receiver is repaired, and the table of destinations shows them too.
+_OF_RECEIVERS: frozenset[Code] = frozenset({"destination_failing", "jobs_failing"})
+_ALWAYS_SHOWN = 3
+# One mistake can give a thousand destinations the same finding.
+_MOST_OF_A_CODE = 20
+
+
+def shown_and_folded(findings: Sequence[Finding]) -> tuple[list[Finding], list[Finding]]:
+    """Divides the findings, to leave room for the table. Those that need a person to act on the relay are shown."""
+    shown, folded, seen = list[Finding](), list[Finding](), Counter[Code]()
+    for place, each in enumerate(findings):
+        seen[each.code] += 1
+        needs_person = each.code not in _OF_RECEIVERS and seen[each.code] <= _MOST_OF_A_CODE
+        (shown if place < _ALWAYS_SHOWN or needs_person else folded).append(each)
+    return shown, folded
 
 
 def finding_path(found: Finding) -> str | None:

@@ -13,7 +13,7 @@ from relay.operator.bulk.dead_letters import BEHIND_CAP
 from relay.text.counts import by_name, counted
 from relay.web.admin import chart, current
 from relay.web.admin.access import Access, Session, may
-from relay.web.admin.findings import finding_path
+from relay.web.admin.findings import finding_path, shown_and_folded
 from relay.web.admin.guard import FORM_TOKEN, Guard, session_cookie
 from relay.web.admin.links import CENSUS_PATHS, dead_path, jobs_path
 from relay.web.admin.remedies import remedy_parts
@@ -64,6 +64,7 @@ class Templating:
             jobs_path=jobs_path,
             dead_path=dead_path,
             finding_path=finding_path,
+            shown_and_folded=shown_and_folded,
             remedy_parts=remedy_parts,
             census_paths=CENSUS_PATHS,
             census_parts=endpoint_counts.parts,

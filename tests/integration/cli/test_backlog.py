@@ -205,6 +205,51 @@ async def test_the_jobs_of_a_paused_destination_raise_no_alert(pool: Database, i
     assert ("relay.backlog.lateness", "") not in await gauges(pool)
 
 
+async def counted_before(pool: Database, connection: Connection, jobs: int) -> None:
+    """Stores a count that remembers so many jobs of a moment ago."""
+    await current_count(pool, every_s=0.0)
+    await connection.execute(
+        """UPDATE outbox.backlog SET took_s = 0, counts = '{}', earlier = jsonb_build_array(jsonb_build_array(
+               date_part('epoch', now()) - 10, jsonb_build_object('billing', ARRAY[%s, 0])))""",
+        (jobs,),
+    )
+
+
+IMPORTED = {"priority": "3", "created_at": YESTERDAY, "run_at": YESTERDAY, "entity_key": "order"}
+DELIVERED = {**DONE, "finished_at": "now() + interval '1 h'"}
+URGENT = {"created_at": YESTERDAY, "run_at": YESTERDAY}
+
+
+@pytest.mark.parametrize(
+    ("jobs", "before", "age_s"),
+    [
+        pytest.param([IMPORTED, DELIVERED], 9, 0, id="an import drains"),
+        pytest.param([IMPORTED, DELIVERED, {"created_at": YESTERDAY}], 9, 0, id="a job has inherited its priority"),
+        pytest.param([IMPORTED, DELIVERED, URGENT], 9, 86_400, id="an urgent job is late"),
+        pytest.param([IMPORTED, DELIVERED, {**BLOCKED, "entity_key": "order"}], 9, 86_400, id="or behind the import"),
+        pytest.param([IMPORTED, DELIVERED], 1, None, id="it does not shrink"),
+        pytest.param([IMPORTED], 9, None, id="it shrinks without deliveries"),
+        pytest.param([URGENT, DELIVERED], 9, None, id="it has the usual priority"),
+    ],
+)
+async def test_only_an_import_that_drains_is_left_out_of_the_urgent_age(
+    pool: Database, connection: Connection, insert: Insert, jobs: list[dict[str, str]], before: int, age_s: int | None
+) -> None:
+    for job in jobs:
+        await insert(**job)
+    await counted_before(pool, connection, before)
+    assert (await gauges(pool)).get(("relay.backlog.urgent_age", "")) == pytest.approx(age_s, abs=600)
+
+
+async def test_a_job_that_a_replica_has_put_off_does_not_shrink_the_backlog(
+    pool: Database, connection: Connection
+) -> None:
+    await add(connection, 1)
+    await counted_before(pool, connection, 1)
+    await connection.execute("UPDATE outbox.job SET run_at = now() + interval '1 h'")
+    assert (await on_a_page(pool)).outlook.change_per_s == 0
+
+
 async def test_a_lane_is_free_to_move_since_the_redrive_of_its_first_job(
     pool: Database, insert: Insert, relay: Relay
 ) -> None:

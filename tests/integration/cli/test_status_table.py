@@ -46,6 +46,16 @@ async def test_no_end_is_promised_before_a_retry(
     assert (row["WAITING"], row["BACKLOG ENDS"]) == ("1", "not before a retry in 2 d")
 
 
+async def test_a_failing_destination_says_when_it_is_next_tried(
+    relay: Relay, insert: Insert, connection: Connection
+) -> None:
+    await relay("sync")
+    for hours in (47.5, 100, 200):
+        await insert(**FAILED, run_at=f"now() + interval '{hours} h'")
+    await connection.execute("UPDATE outbox.destination SET failing_since = now() - interval '1 h'")
+    assert (await billing(relay))["BACKLOG ENDS"] == "not while it fails; next try within 2 d"
+
+
 async def test_jobs_behind_a_dead_letter_wait_without_an_end(relay: Relay, insert: Insert) -> None:
     await insert(entity_key="order", **DEAD)
     await insert(entity_key="order", **LATE)

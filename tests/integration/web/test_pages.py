@@ -282,6 +282,17 @@ async def test_an_outbox_that_nobody_has_synced_or_serves_needs_attention(admin:
     assert "No destination is registered" in page
 
 
+async def test_the_overview_folds_only_failures_of_receivers(admin: httpx.AsyncClient, connection: Connection) -> None:
+    await connection.execute(
+        """INSERT INTO outbox.destination (name, failing_since)
+           SELECT 'shop' || n, now() - interval '1 h' FROM generate_series(1, 4) AS n;
+           INSERT INTO outbox.job (destination, topic, payload) SELECT name, 'a', '{}' FROM outbox.destination"""
+    )
+    shown, _, folded = (await admin.get("/admin/")).text.partition("<summary>2 more")
+    assert re.findall(r'data-finding="(\w+)"', shown)[3:] == ["destination_unregistered"] * 2
+    assert re.findall(r'data-finding="(\w+)"', folded) == ["destination_failing"] * 2
+
+
 @pytest.mark.parametrize(("period", "bars"), [("1h", 60), ("24h", 24), ("7d", 168)])
 async def test_a_destination_has_charts_and_its_configuration(
     admin: httpx.AsyncClient, connection: Connection, period: str, bars: int

@@ -4,7 +4,7 @@ from dataclasses import replace
 
 import pytest
 
-from relay.rules.diagnosis.backlog import Counted, Point, baseline, end, few, outlook, remembered
+from relay.rules.diagnosis.backlog import Counted, Point, baseline, end, few, next_try, outlook, remembered
 
 DRAINS = Counted(due=60_000, sendable=60_000, late_s=3_600.0, overdue_s=3_600.0, longest=3, change_per_s=-100.0)
 BUSY = replace(DRAINS, longest=1_200, busy=[1_200, 1_100], longest_change_per_s=-1.0)
@@ -21,6 +21,7 @@ BUSY = replace(DRAINS, longest=1_200, busy=[1_200, 1_100], longest_change_per_s=
         (replace(DRAINS, stuck=6_000, sendable=54_000), "in about 9 min, except 6,000 behind dead letters"),
         (replace(DRAINS, retrying=1, retry_in_s=3_470.0), "not before a retry in 58 min"),
         (replace(DRAINS, retrying=1, retry_in_s=30.0), "in about 10 min"),
+        (replace(DRAINS, retrying=1, retry_in_s=5.0, change_per_s=2.88), "not in sight: it grows by 173/min"),
         (replace(DRAINS, retrying=1), "not known yet"),
         (Counted(due=3, sendable=3, late_s=0.1, overdue_s=0.1, change_per_s=0.05), "within seconds"),
         (replace(BUSY, longest_change_per_s=-10.0), "in about 10 min"),
@@ -34,6 +35,20 @@ def test_the_end_of_a_backlog_is_honest(count: Counted, sentence: str) -> None:
 def test_no_end_lies_before_a_planned_retry_or_the_end_of_a_hold() -> None:
     assert outlook(replace(DRAINS, retrying=1, retry_in_s=3_480.0), 60_000, is_sending=True).ends_in_s == 3_480
     assert end(outlook(DRAINS, 60_000, is_sending=False), 100.0, has_dead=False, wait_s=900.0).in_s == 900
+
+
+@pytest.mark.parametrize(("jobs", "text"), [(493, "not in sight: it grows by 3/min"), (3, "not before a retry in 5 s")])
+def test_a_hold_hides_no_growth_but_a_few_failures_are_no_trend(jobs: int, text: str) -> None:
+    found = outlook(Counted(due=jobs, sendable=jobs, change_per_s=0.05), jobs, is_sending=False)
+    assert end(found, 0.0, has_dead=False, wait_s=5.0).text == text
+
+
+@pytest.mark.parametrize(
+    ("has_due", "wait_s", "when"), [(False, 44, "within 5 min"), (True, 44, "within 44 s"), (True, 0, "due now")]
+)
+def test_the_next_try_needs_a_due_job_and_the_end_of_a_wait(wait_s: float, when: str, *, has_due: bool) -> None:
+    found = outlook(Counted(retrying=2, next_retry_in_s=290.0, retry_in_s=9_000.0), 2, is_sending=False)
+    assert next_try(found, has_due=has_due, wait_s=wait_s) == f"next try {when}"
 
 
 def test_a_busy_entity_is_expected_to_speed_up_when_the_other_jobs_are_gone() -> None:

@@ -7,7 +7,8 @@
 -- the lanes with several jobs, of which so many wait `behind` the first; `queued` of those are due or blocked.
 --
 -- `due_retries` are among the due jobs. `postponed` are among the scheduled ones, but have been put off by a replica, as
--- after a failure that is not charged. `retry_in_s` is the time until the last retry or postponed job is due.
+-- after a failure that is not charged. `retry_in_s` is the time until the last retry or postponed job is due, and
+-- `next_retry_in_s` until the first.
 --
 -- A job is late since it could first be sent, or since its last redrive; a replay sets `scheduled_at`. No job is late
 -- while its lane's first one is scheduled for later. `free_s` and `queued_s` also leave out the time for which a lane
@@ -45,6 +46,7 @@ WITH lane AS (
            count(*) FILTER (WHERE j.attempts > 0 AND j.state = 'due') AS due_retries,
            count(*) FILTER (WHERE j.is_postponed AND j.attempts = 0) AS postponed,
            max(j.run_at) FILTER (WHERE j.is_postponed) AS retry_at,
+           min(j.run_at) FILTER (WHERE j.is_postponed) AS next_retry_at,
            CASE WHEN j.entity_key IS NULL OR count(*) = 1 THEN 'moving'
                 WHEN min(j.id) = min(j.id) FILTER (WHERE j.state = 'dead') THEN 'dead'
                 WHEN min(j.id) = min(j.id) FILTER (WHERE j.state = 'backoff') THEN 'backoff'
@@ -96,7 +98,7 @@ counted AS (
            coalesce(sum(l.due + l.blocked - (l.why = 'moving' AND l.running = 0)::integer)
                     FILTER (WHERE l.is_lane AND l.jobs > 1), 0)::bigint AS queued,
            sum(l.due_retries)::bigint AS due_retries, sum(l.postponed)::bigint AS postponed, max(l.retry_at) AS retry_at,
-           min(l.held_since) AS held_since, min(l.late_since) AS late_since,
+           min(l.next_retry_at) AS next_retry_at, min(l.held_since) AS held_since, min(l.late_since) AS late_since,
            bool_or(l.has_bulk) AS has_bulk, min(l.urgent_since) AS urgent_since,
            min(greatest(l.late_since, l.redriven_at)) AS free_since,
            min(greatest(l.late_since, l.redriven_at))
@@ -119,6 +121,7 @@ placed AS (
 )
 SELECT p.name, p.why, p.jobs, p.due, p.retrying, p.scheduled, p.running, p.blocked, p.dead, p.standing_lanes, p.queues,
        p.behind, p.queued, p.due_retries, p.postponed, extract(epoch FROM p.retry_at - now())::float8 AS retry_in_s,
+       extract(epoch FROM p.next_retry_at - now())::float8 AS next_retry_in_s,
        greatest(extract(epoch FROM now() - p.held_since), 0)::float8 AS held_s,
        extract(epoch FROM now() - p.late_since)::float8 AS late_s,
        extract(epoch FROM now() - p.free_since)::float8 AS free_s,

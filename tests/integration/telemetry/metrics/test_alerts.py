@@ -385,6 +385,19 @@ async def test_a_late_backlog_makes_one_alert_fire(tmp_path: Path, due_s: int, a
     assert await firing(tmp_path, series, {alert}, among="RelayBacklog.+") == ""
 
 
+@pytest.mark.parametrize(
+    ("urgent_s", "alert"),
+    [("0", "RelayBacklogLate"), ("0 3600 3600", "RelayBacklogLate"), ("3600", "RelayBacklogOld")],
+    ids=["drains", "drains now and then", "stands still"],
+)
+async def test_an_import_that_drains_is_only_a_warning(tmp_path: Path, urgent_s: str, alert: str) -> None:
+    series = [
+        input_series(f"relay_backlog_{name}_seconds", {"destination": "shop", **RELAY}, " ".join([ages_s] * MINUTES))
+        for name, ages_s in {"lateness": "3600", "age": "3600", "urgent_age": urgent_s}.items()
+    ]
+    assert await firing(tmp_path, series, {alert}, among="RelayBacklog.+") == ""
+
+
 @pytest.mark.usefixtures("replica")
 async def test_unrouted_jobs_beyond_the_cap_keep_the_alert_firing(
     tmp_path: Path, web: Web, connection: Connection

@@ -77,6 +77,14 @@ def test_the_age_of_the_other_databases_leaves_out_where_the_destination_is_paus
     assert ages_s == [9_000, 5]
 
 
+def test_an_import_hides_no_backlog_of_the_other_databases() -> None:
+    drains = Gauge("relay.backlog.age", "shop", "", 9_000), Gauge("relay.backlog.urgent_age", "shop", "", 0)
+    stands = Gauge("relay.backlog.age", "shop", "", 400)
+    page = scraped(Series(serving({"a": worked(0, *drains), "b": worked(0, *drains), "c": worked(0, stands)}), 500, 1))
+    name = "relay_backlog_urgent_age_seconds"
+    assert [page.value(name, database=each, destination="shop") for each in ("a", "(others)")] == [0, 400]
+
+
 def test_histograms_and_what_belongs_to_the_process_have_no_database() -> None:
     page = scraped(Series(serving({"a": worked(1), "b": worked(2)}, [Slots("shop", 1, 64, "open")]), 500, 10))
     assert page.value("relay_attempt_duration_seconds_count", destination="shop") == 3
