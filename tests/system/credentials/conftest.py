@@ -6,8 +6,8 @@ import pytest
 
 from relay.http.sender import Sender
 from tests.support.loading import loaded, refused
+from tests.support.provider import Provider
 from tests.support.receiver import Receiver
-from tests.system.credentials.provider import Provider
 from tests.system.credentials.setting import Setting
 
 __all__ = ["loaded", "refused"]  # fixtures

@@ -5,8 +5,8 @@ from dataclasses import dataclass, field
 from relay.http.sender import Sender
 from relay.model.delivery import Answer, ErrorClass, Result
 from relay.model.destination import Destination, OAuth2
+from tests.support.provider import ID, SECRET, Provider
 from tests.support.receiver import Receiver
-from tests.system.credentials.provider import ID, SECRET, Provider
 
 HEADERS = [("Relay-Attempt", "1"), ("Authorization", "")]
 

@@ -14,10 +14,10 @@ from relay.rules.requests.signing import public_key, signing_key
 from tests.support.installation import Installation
 from tests.support.leaks import ADMIN_TOKEN, INSERT, forms, read_pages
 from tests.support.ports import free_port
+from tests.support.provider import Provider
 from tests.support.receiver import Arrival, Receiver
 from tests.support.table import Connection, column, until
 from tests.support.telemetry.collector import Collector
-from tests.system.credentials.provider import Provider
 
 # Characters that have other forms in JSON, URLs and HTML.
 ODD = 'a"b/c+d&e'

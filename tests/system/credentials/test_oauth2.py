@@ -16,9 +16,9 @@ from relay.errors import ExpiredError, UnsentError
 from relay.model.delivery import ErrorClass, Fault
 from relay.model.destination import Tls
 from relay.rules.access import token_renewal
+from tests.support.provider import ID, SECRET
 from tests.support.receiver import Arrival, Connection, receiving, status
 from tests.support.waiting import eventually
-from tests.system.credentials.provider import ID, SECRET
 from tests.system.credentials.setting import DELIVERED, HEADERS, Setting, outcome
 
 # The deadline of the request that waits, or that of the fetch, which may have begun earlier.

@@ -4,10 +4,10 @@ import re
 
 from tests.support import oracle
 from tests.support.installation import Installation
+from tests.support.provider import ID, Provider
+from tests.support.provider import SECRET as CLIENT_SECRET
 from tests.support.receiver import Receiver, status
 from tests.support.table import Connection, rows, until
-from tests.system.credentials.provider import ID, Provider
-from tests.system.credentials.provider import SECRET as CLIENT_SECRET
 
 INSERT = """
 INSERT INTO outbox.job (topic, destination, entity_key, payload)

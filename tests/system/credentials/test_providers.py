@@ -10,8 +10,8 @@ from aiohttp import web
 from relay.http.sender import Sender
 from relay.rules.access import token_renewal
 from tests.support.loading import Load, Refused
+from tests.support.provider import ID, SECRET
 from tests.support.receiver import Arrival, Receiver, status
-from tests.system.credentials.provider import ID, SECRET
 from tests.system.credentials.setting import DELIVERED, HEADERS, Setting, outcome
 
 CONFIGURATION = """

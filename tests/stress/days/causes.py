@@ -1,0 +1,90 @@
+"""The causes for alerts in the script, and whether alerts and causes match. No I/O."""
+
+from collections.abc import Collection, Iterator, Mapping, Sequence
+from dataclasses import dataclass, field
+
+from tests.stress.days import script
+from tests.stress.days.alerts import Alert
+from tests.stress.days.script import HOUR, LONG_S, MINUTE
+
+FAILING, OLD, LATE = "RelayDestinationFailing", "RelayBacklogOld", "RelayBacklogLate"
+BREAKER, BLOCKED, DEAD = "RelayBreakerOpen", "RelayLanesBlocked", "RelayDeadLettersGrowing"
+#: For how long an alarm may outlast its cause: a probe, the backlog, a sample and a scrape, on a busy machine.
+LINGERS_S = 15 * MINUTE
+# The range over which the rules look for the rise of a counter.
+_RANGE_S = 15 * MINUTE
+
+
+@dataclass(frozen=True)
+class Cause:
+    """`must` has the minutes after which an alert has to fire without a break. Those in `may` are allowed too."""
+
+    text: str
+    destination: str
+    from_s: float
+    until_s: float
+    must: Mapping[str, float] = field(default_factory=dict)
+    may: Collection[str] = ()
+
+    def allows(self, name: str, destination: str, at_s: float) -> bool:
+        is_own = destination == self.destination and (name in self.must or name in self.may)
+        return is_own and self.from_s <= at_s <= self.until_s + LINGERS_S
+
+
+def scripted(ended_s: Mapping[str, float], imported_s: float) -> list[Cause]:
+    """Returns the causes, given when each of the operator's steps ended, and when the import had arrived."""
+    began_s = {each.name: each.at_s for each in script.STEPS}
+
+    def ended(step: str) -> float:
+        return ended_s.get(step, LONG_S)
+
+    waits = (OLD, LATE, BREAKER, BLOCKED)
+    paused = {"RelayDestinationPaused": (ended("pause") - began_s["pause"]) / MINUTE + 10}
+    quiet, ledger = (
+        [job.at_s for job in script.troubles(0)[name].inserts if job.is_bad] for name in ("quiet", "ledger")
+    )
+    return [
+        Cause("503 for half an hour", "billing", *script.BRIEF_OUTAGE, {FAILING: 20}, waits),
+        Cause("503 overnight", "billing", *script.NIGHT, {FAILING: 20}, waits),
+        Cause("503 for 41 hours", "legacy", *script.LONG_OUTAGE, {FAILING: 45}, waits),
+        Cause("401 for 41 hours", "locked", *script.LONG_OUTAGE, {FAILING: 45}, [LATE]),
+        Cause("an import at priority 3", "search", script.IMPORT_AT_S, imported_s - 2 * MINUTE, {LATE: 35}),
+        Cause("a pause of an hour", "archive", began_s["pause"], began_s["pause"] + script.PAUSE_S, paused),
+        Cause("a pause of an hour", "archive", ended("pause"), ended("pause") + script.PAUSE_S, may=paused),
+        Cause("two jobs get 422", "quiet", quiet[0], quiet[-1] + script.LIVES_S[0], {LATE: 35}),
+        Cause("two jobs get 422", "quiet", quiet[0], quiet[-1] + script.LIVES_S[1], may=[LATE]),
+        Cause("a job gets 500, and blocks its entity", "ledger", ledger[0], ended("discard"), may=[LATE, BLOCKED]),
+        Cause("a job gets 500, and blocks its entity", "ledger", 43 * HOUR, began_s["discard"], {BLOCKED: 0}),
+        # Only the next job tells a bad one from an outage.
+        *(Cause("a bad job, and no other yet", "quiet", at_s, at_s + 10 * MINUTE, may=[FAILING]) for at_s in quiet),
+        Cause("a bad job, and no other yet", "ledger", ledger[0], ledger[0] + 10 * MINUTE, may=[FAILING, BREAKER]),
+    ]
+
+
+def death(destination: str, at_s: float) -> Cause:
+    return Cause("a job has used its attempts", destination, at_s - MINUTE, at_s + 10 * MINUTE, {DEAD: 8})
+
+
+def stall(from_s: float, until_s: float) -> Cause:
+    """A stall excuses only alerts about the replicas themselves, and none about a destination."""
+    return Cause("the machine stalled", "", from_s, until_s + _RANGE_S, may=["RelayLeasesLost", "RelayNoProgress"])
+
+
+def cause_of(alert: Alert, causes: Sequence[Cause]) -> Cause | None:
+    """Returns the cause with which an alert began, if it had one in each of its minutes."""
+    found = [
+        next((each for each in causes if each.allows(alert.name, alert.destination, at_s)), None)
+        for at_s in range(int(alert.from_s), int(alert.until_s) + 1, MINUTE)
+    ]
+    return found[0] if all(found) else None
+
+
+def missed(alerts: Sequence[Alert], causes: Sequence[Cause], end_s: float) -> Iterator[str]:
+    """Yields a sentence for each alert that a cause demands before `end_s`, and that did not fire throughout."""
+    for cause in causes:
+        for name, minutes in cause.must.items():
+            from_s, until_s = cause.from_s + minutes * MINUTE, min(cause.until_s, end_s) - MINUTE
+            own = [each for each in alerts if (each.name, each.destination) == (name, cause.destination)]
+            if from_s <= until_s and not any(each.from_s <= from_s and until_s <= each.until_s for each in own):
+                period = f"from {script.clock(from_s)} to {script.clock(until_s)}"
+                yield f"{name} of {cause.destination} must fire {period}: {cause.text}"

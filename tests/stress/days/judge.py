@@ -1,0 +1,176 @@
+"""Judges a recording. `python -m tests.stress.days.judge FOLDER` does so again, with the present rules of the chart."""
+
+import itertools
+import json
+import statistics
+import sys
+from collections import Counter, defaultdict
+from collections.abc import Callable, Iterator
+from pathlib import Path
+
+from tests.stress.days import alerts, causes, script
+from tests.stress.days.recording import Recording
+from tests.stress.days.script import DAY, HOUR, LONG_S, MINUTE, clock
+from tests.support import oracle
+
+_BUGS = frozenset({"lane_healed", "loop_crashed", "attempt_crashed"})
+# The log of attempts and the hourly traffic are kept for a week, so two days cannot show their limit.
+_KEPT_LONGER = frozenset({"attempt", "traffic"})
+# A value counts as steady if it rises by less than a twentieth, or by less than its slack.
+_SHARE = 0.05
+_SLACK = {"memory": 0, "descriptors": 3, "connections": 3, "rows": 20, "table": 64}
+
+
+class Judge:
+    """Each check yields a sentence for each fault, and passes its figures to `report`."""
+
+    def __init__(self, folder: Path, report: Callable[[str], None]) -> None:
+        self._recording, self._report = Recording(folder), report
+        read = self._read = self._recording.read
+        [self._run] = read("run")
+        self._troubles = script.troubles(self._run.seed)
+        self._requests, self._tables = list(read("requests")), list(read("tables"))
+        self._end_s = min(self._run.until_s, self._tables[-1].at_s)
+        self._committed_s = {(each.name, number): each.at_s for each in read("commits") for number in each.numbers}
+        self._accepted_s = {(each.name, each.number): each.at_s for each in self._requests[::-1] if each.status == 204}
+        self._lived_s = {(job["name"], job["number"]): job["lived_s"] for each in self._tables for job in each.dead}
+        self._ended_s = {each.name: each.at_s for each in read("steps")}
+        imported_s = max(self._accepted_s.get(("search", number), LONG_S) for number in range(script.IMPORTED))
+        self._causes = [
+            *causes.scripted(self._ended_s, imported_s),
+            *(causes.death(job[0], self._committed_s[job] + lived_s) for job, lived_s in self._lived_s.items()),
+            *self._stalls(),
+        ]
+
+    def faults(self) -> list[str]:
+        checks = [self._script, self._promises, self._times, self._tokens, self._deaths, self._alerts, self._alarms]
+        if self._end_s >= LONG_S:
+            checks += [self._retention, self._growth]
+        return [fault for check in checks for fault in check()]
+
+    def _stalls(self) -> Iterator[causes.Cause]:
+        """Yields the times at which the database stood still, or a replica mostly waited for a CPU."""
+        yield from (causes.stall(each.at_s - each.for_s, each.at_s) for each in self._read("stalls"))
+        for one, two in itertools.pairwise(sorted(self._read("processes"), key=lambda each: each.replica)):
+            if one.replica == two.replica and script.SPEED * (two.starved_s - one.starved_s) > MINUTE / 2:
+                yield causes.stall(one.at_s, two.at_s)
+
+    def _script(self) -> Iterator[str]:
+        yield from (f"at {clock(each.at_s)}: {each.error}" for each in self._read("errors"))
+        if self._end_s < self._run.until_s:
+            yield f"the recording ends at {clock(self._end_s)}"
+        for kind, every_s in (("metrics", MINUTE), ("status", HOUR)):
+            if (records := sum(1 for _ in self._read(kind))) < self._end_s / every_s:
+                yield f"only {records} requests for the {kind} were answered"
+        logged = Counter(each.event["event"] for each in self._read("log"))
+        self._report(f"the log has {dict(logged.most_common())}")
+        yield from (f"a replica has logged {name}" for name in _BUGS & logged.keys())
+
+    def _promises(self) -> Iterator[str]:
+        """The oracle knows a job by its place among the commits. A stalled receiver reads abandoned requests late."""
+        places = {job: place for place, job in enumerate(self._committed_s)}
+        requests = []
+        for each in self._requests:
+            entity = self._troubles[each.name].inserts[each.number].entity
+            lane = None if entity is None or each.is_abandoned else (each.name, entity)
+            place = places[each.name, each.number]
+            requests.append(oracle.Request(place, lane, each.at_s, is_accepted=each.status == 204))
+        self._report(f"{len(places)} jobs, {len(requests)} requests, {len(oracle.duplicates(requests))} duplicates")
+        yield from oracle.faults(requests, [place for job, place in places.items() if self._must_arrive(*job)])
+
+    def _must_arrive(self, name: str, number: int) -> bool:
+        job = self._troubles[name].inserts[number]
+        is_blocked = (name, job.entity) == ("ledger", script.BLOCKED) and "discard" not in self._ended_s
+        return not job.is_bad and not is_blocked
+
+    def _times(self) -> Iterator[str]:
+        """A timer must fire at its time, and a pause must hold jobs back until its end."""
+        paused_s = self._ended_s.get("pause", LONG_S)
+        resumed_s = next(each.at_s for each in script.STEPS if each.name == "pause") + script.PAUSE_S
+        for (name, number), at_s in self._accepted_s.items():
+            planned_s = self._troubles[name].inserts[number].at_s
+            if name == "reports" and not planned_s - MINUTE <= at_s <= planned_s + causes.LINGERS_S:
+                yield f"a timer for {clock(planned_s)} arrived at {clock(at_s)}"
+            if name == "archive" and paused_s < planned_s <= at_s < resumed_s:
+                yield f"a job arrived at {clock(at_s)}, during the pause"
+
+    def _tokens(self) -> Iterator[str]:
+        tokens = sum(1 for _ in self._read("tokens"))
+        refused = sum(each.name == "gateway" and each.status == 401 for each in self._requests)
+        self._report(f"{tokens} tokens")
+        if refused or tokens > 4 * (1 + self._end_s / HOUR):
+            yield f"{tokens} tokens were fetched, and {refused} requests had an expired one"
+
+    def _deaths(self) -> Iterator[str]:
+        least_s, most_s = script.LIVES_S
+        for name, trouble in self._troubles.items():
+            lived_s = {number: each for (own, number), each in self._lived_s.items() if own == name}
+            if lived_s:
+                first_s, last_s = min(lived_s.values()), max(lived_s.values())
+                self._report(f"{name}: {len(lived_s)} jobs died, after {clock(first_s)} to {clock(last_s)} hours")
+                if first_s < least_s or last_s > most_s:
+                    yield f"the jobs of {name} did not live as long as the manual says"
+            for number, job in enumerate(trouble.inserts):
+                if job.is_bad and job.at_s + most_s < self._end_s and number not in lived_s:
+                    yield f"a bad job of {name} has not died"
+
+    def _alerts(self) -> Iterator[str]:
+        fired = alerts.fired(self._recording, self._end_s)
+        for each in fired:
+            cause = causes.cause_of(each, self._causes)
+            text = f"{clock(each.from_s)} to {clock(each.until_s)} {each.severity} {each.name} {each.destination}"
+            if cause:
+                self._report(f"{text}: {cause.text}")
+            else:
+                yield f"{text} has no cause"
+        yield from causes.missed(fired, self._causes, self._end_s)
+
+    def _alarms(self) -> Iterator[str]:
+        """Findings and events may call a destination failing only when its alert may."""
+        alarms = [
+            ("an event", each.destination, each.at_s)
+            for each in self._read("events")
+            if each.type == "relay.destination.failing"
+        ]
+        alarms += [
+            ("a finding", finding["subject"], each.at_s)
+            for each in self._read("status")
+            for finding in json.loads(each.text)["findings"]
+            if finding["code"] == "destination_failing"
+        ]
+        for what, name, at_s in alarms:
+            if not any(each.allows(causes.FAILING, name, at_s) for each in self._causes):
+                yield f"at {clock(at_s)}, {what} calls {name} failing"
+
+    def _retention(self) -> Iterator[str]:
+        kept_s = [each.kept_s for each in self._tables if each.at_s > DAY + HOUR]
+        self._report(f"on the second day, the oldest done job was {clock(min(kept_s))} to {clock(max(kept_s))} old")
+        if min(kept_s) < DAY - HOUR / 2 or max(kept_s) > DAY + HOUR / 2:
+            yield "done jobs were not kept for one day"
+
+    def _growth(self) -> Iterator[str]:
+        """Compares the last six hours with six earlier ones, by which retention had deleted the import."""
+        readings = defaultdict(list)
+        for each in self._read("processes"):
+            readings["memory", "of a replica in KiB"].append((each.at_s, each.kib))
+            readings["descriptors", "of a replica"].append((each.at_s, each.descriptors))
+        for each in self._tables:
+            readings["connections", "to the database"].append((each.at_s, each.connections))
+            readings["rows", "of jobs"].append((each.at_s, each.jobs))
+            readings["rows", "of the traffic by minute"].append((each.at_s, each.minutes))
+            for table in each.kib.keys() - _KEPT_LONGER:
+                readings["table", f"{table} in KiB"].append((each.at_s, each.kib[table]))
+        for (kind, what), values in sorted(readings.items()):
+            before, after = (
+                statistics.median(value for at_s, value in values if hour <= at_s / HOUR < hour + 6)
+                for hour in (30, 42)
+            )
+            text = f"{kind} {what}: {before:.0f}, and 12 hours later {after:.0f}"
+            if after - before > max(_SLACK[kind], _SHARE * before):
+                yield text
+            elif kind != "table" or after != before:
+                self._report(text)
+
+
+if __name__ == "__main__":
+    sys.exit("\n".join(Judge(Path(sys.argv[1]), print).faults()) or 0)

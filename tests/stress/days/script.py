@@ -1,0 +1,75 @@
+"""What happens in the 48 hours. They begin in the morning, and times are in seconds from then.
+
+The first hours have most kinds of trouble once, so that the short form meets them.
+"""
+
+import random
+from typing import NamedTuple
+
+from tests.support.troubles import Insert, Reply, Trouble, burst, by_chance, steady
+
+MINUTE, HOUR, DAY = 60, 3_600, 86_400
+SHORT_S, LONG_S = 5 * HOUR, 48 * HOUR
+SPEED = 40
+
+#: These receivers are endpoints, and the others are destinations.
+TENANTS = ("acme", "globex", "initech")
+BRIEF_OUTAGE, NIGHT, LONG_OUTAGE = (2.5 * HOUR, 3 * HOUR), (14 * HOUR, 22 * HOUR), (5 * HOUR, 46 * HOUR)
+IMPORT_AT_S, IMPORTED = 1 * HOUR, 1_200
+PAUSE_S = 1 * HOUR
+#: For how long a job that always fails is retried, as the manual says.
+LIVES_S = (31.5 * HOUR, 40 * HOUR)
+#: The entity of `ledger` that a bad job blocks.
+BLOCKED = 0
+
+
+class Step(NamedTuple):
+    """What an operator does: a command of the relay, or without one a rollout."""
+
+    name: str
+    at_s: float
+    command: str = ""
+
+
+STEPS = (
+    Step("pause", 1.5 * HOUR, f"pause archive --for {PAUSE_S}s --why maintenance"),
+    Step("rollout", 3.5 * HOUR),
+    Step("rollout in the outage", 18 * HOUR),
+    Step("discard", 44 * HOUR, "dead discard --destination ledger --yes"),
+    Step("redrive legacy", 46.5 * HOUR, "dead redrive --destination legacy --yes"),
+    Step("redrive locked", 46.5 * HOUR, "dead redrive --destination locked --yes"),
+)
+
+
+def troubles(seed: int) -> dict[str, Trouble]:
+    """Returns the jobs and the troubles of each receiver.
+
+    `gateway` wants an OAuth token, the jobs of `reports` come from timers, and the first of `search` are an import.
+    """
+    rng = random.Random(seed)
+
+    def hourly(jobs: int, entities: int = 0) -> list[Insert]:
+        return steady(HOUR / jobs, LONG_S, entities=entities)
+
+    imported = [Insert(IMPORT_AT_S, entity=number) for number in range(IMPORTED)]
+    two_bad = burst(20 * MINUTE, is_bad=True) + burst(125 * MINUTE, is_bad=True)
+    return {
+        "quiet": Trouble(hourly(4) + two_bad, bad=Reply(422)),
+        "ledger": Trouble([*hourly(4, 8), Insert(50 * MINUTE, is_bad=True, entity=BLOCKED)], bad=Reply(500)),
+        "flaky": Trouble(by_chance(3 * MINUTE, LONG_S, rng), flaky=0.05),
+        "billing": Trouble(hourly(12, 20), Reply(503), (BRIEF_OUTAGE, NIGHT)),
+        "legacy": Trouble(hourly(2), Reply(503), (LONG_OUTAGE,)),
+        "locked": Trouble(hourly(2), Reply(401), (LONG_OUTAGE,)),
+        "search": Trouble(imported + hourly(6, 50), quota=30, tells_wait=True),
+        "archive": Trouble(hourly(6, 3)),
+        "gateway": Trouble(by_chance(10 * MINUTE, LONG_S, rng)),
+        "reports": Trouble(burst(4 * HOUR, 20) + burst(4 * HOUR + DAY, 20)),
+        "acme": Trouble(hourly(4, 3)),
+        "globex": Trouble(hourly(4, 3), flaky=0.05),
+        "initech": Trouble(hourly(4, 3), Reply(502), (NIGHT,)),
+    }
+
+
+def clock(at_s: float) -> str:
+    """Returns a time as hours and minutes since the start."""
+    return f"{int(at_s // HOUR):02}:{int(at_s % HOUR // MINUTE):02}"
