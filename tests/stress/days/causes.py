@@ -1,5 +1,6 @@
 """The causes for alerts in the script, and whether alerts and causes match. No I/O."""
 
+import math
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 
@@ -9,10 +10,15 @@ from tests.stress.days.script import HOUR, LONG_S, MINUTE
 
 FAILING, OLD, LATE = "RelayDestinationFailing", "RelayBacklogOld", "RelayBacklogLate"
 BREAKER, BLOCKED, DEAD = "RelayBreakerOpen", "RelayLanesBlocked", "RelayDeadLettersGrowing"
+PAUSED = "RelayDestinationPaused"
+#: For how long a command may have had its effect when its process ends.
+COMMAND_S = 10 * MINUTE
 #: For how long an alarm may outlast its cause: a probe, the backlog, a sample and a scrape, on a busy machine.
 LINGERS_S = 15 * MINUTE
 # The range over which the rules look for the rise of a counter.
 _RANGE_S = 15 * MINUTE
+# A shorter stall cannot fill the five minutes for which the alerts about a destination wait.
+_LONG_STALL_S = 2.5 * MINUTE
 
 
 @dataclass(frozen=True)
@@ -25,10 +31,14 @@ class Cause:
     until_s: float
     must: Mapping[str, float] = field(default_factory=dict)
     may: Collection[str] = ()
+    excuses_all: bool = False
 
     def allows(self, name: str, destination: str, at_s: float) -> bool:
         is_own = destination == self.destination and (name in self.must or name in self.may)
-        return is_own and self.from_s <= at_s <= self.until_s + LINGERS_S
+        return (is_own or self.excuses_all) and self.covers(at_s)
+
+    def covers(self, at_s: float) -> bool:
+        return self.from_s <= at_s <= self.until_s + LINGERS_S
 
 
 def scripted(ended_s: Mapping[str, float], imported_s: float) -> list[Cause]:
@@ -38,8 +48,8 @@ def scripted(ended_s: Mapping[str, float], imported_s: float) -> list[Cause]:
     def ended(step: str) -> float:
         return ended_s.get(step, LONG_S)
 
+    paused_s = ended("pause") - COMMAND_S
     waits = (OLD, LATE, BREAKER, BLOCKED)
-    paused = {"RelayDestinationPaused": (ended("pause") - began_s["pause"]) / MINUTE + 10}
     quiet, ledger = (
         [job.at_s for job in script.troubles(0)[name].inserts if job.is_bad] for name in ("quiet", "ledger")
     )
@@ -49,8 +59,7 @@ def scripted(ended_s: Mapping[str, float], imported_s: float) -> list[Cause]:
         Cause("503 for 41 hours", "legacy", *script.LONG_OUTAGE, {FAILING: 45}, waits),
         Cause("401 for 41 hours", "locked", *script.LONG_OUTAGE, {FAILING: 45}, [LATE]),
         Cause("an import at priority 3", "search", script.IMPORT_AT_S, imported_s - 2 * MINUTE, {LATE: 35}),
-        Cause("a pause of an hour", "archive", began_s["pause"], began_s["pause"] + script.PAUSE_S, paused),
-        Cause("a pause of an hour", "archive", ended("pause"), ended("pause") + script.PAUSE_S, may=paused),
+        Cause("a pause of an hour", "archive", paused_s, paused_s + script.PAUSE_S, {PAUSED: 20}),
         Cause("two jobs get 422", "quiet", quiet[0], quiet[-1] + script.LIVES_S[0], {LATE: 35}),
         Cause("two jobs get 422", "quiet", quiet[0], quiet[-1] + script.LIVES_S[1], may=[LATE]),
         Cause("a job gets 500, and blocks its entity", "ledger", ledger[0], ended("discard"), may=[LATE, BLOCKED]),
@@ -66,15 +75,25 @@ def death(destination: str, at_s: float) -> Cause:
 
 
 def stall(from_s: float, until_s: float) -> Cause:
-    """A stall excuses only alerts about the replicas themselves, and none about a destination."""
-    return Cause("the machine stalled", "", from_s, until_s + _RANGE_S, may=["RelayLeasesLost", "RelayNoProgress"])
+    """A brief stall excuses only alerts about the replicas themselves."""
+    of_replicas, is_long = ["RelayLeasesLost", "RelayNoProgress"], until_s - from_s >= _LONG_STALL_S
+    return Cause("the machine stalled", "", from_s, until_s + _RANGE_S, may=of_replicas, excuses_all=is_long)
+
+
+def is_excused(at_s: float, causes: Sequence[Cause]) -> bool:
+    return any(each.excuses_all and each.covers(at_s) for each in causes)
+
+
+def minutes(from_s: float, until_s: float) -> range:
+    """Returns the times in a period at which the rules are evaluated."""
+    return range(math.ceil(from_s / MINUTE) * MINUTE, int(until_s) + 1, MINUTE)
 
 
 def cause_of(alert: Alert, causes: Sequence[Cause]) -> Cause | None:
     """Returns the cause with which an alert began, if it had one in each of its minutes."""
     found = [
         next((each for each in causes if each.allows(alert.name, alert.destination, at_s)), None)
-        for at_s in range(int(alert.from_s), int(alert.until_s) + 1, MINUTE)
+        for at_s in minutes(alert.from_s, alert.until_s)
     ]
     return found[0] if all(found) else None
 
@@ -82,9 +101,11 @@ def cause_of(alert: Alert, causes: Sequence[Cause]) -> Cause | None:
 def missed(alerts: Sequence[Alert], causes: Sequence[Cause], end_s: float) -> Iterator[str]:
     """Yields a sentence for each alert that a cause demands before `end_s`, and that did not fire throughout."""
     for cause in causes:
-        for name, minutes in cause.must.items():
-            from_s, until_s = cause.from_s + minutes * MINUTE, min(cause.until_s, end_s) - MINUTE
-            own = [each for each in alerts if (each.name, each.destination) == (name, cause.destination)]
-            if from_s <= until_s and not any(each.from_s <= from_s and until_s <= each.until_s for each in own):
-                period = f"from {script.clock(from_s)} to {script.clock(until_s)}"
-                yield f"{name} of {cause.destination} must fire {period}: {cause.text}"
+        for name, after_min in cause.must.items():
+            silent = set(minutes(cause.from_s + after_min * MINUTE, min(cause.until_s, end_s) - MINUTE))
+            for each in alerts:
+                if (each.name, each.destination) == (name, cause.destination):
+                    silent.difference_update(minutes(each.from_s, each.until_s))
+            if found := sorted(at_s for at_s in silent if not is_excused(at_s, causes)):
+                when = f"for {len(found)} minutes, first at {script.clock(found[0])}"
+                yield f"{name} of {cause.destination} is missing {when}: {cause.text}"

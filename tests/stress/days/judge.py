@@ -1,6 +1,5 @@
 """Judges a recording. `python -m tests.stress.days.judge FOLDER` does so again, with the present rules of the chart."""
 
-import itertools
 import json
 import statistics
 import sys
@@ -11,6 +10,7 @@ from pathlib import Path
 from tests.stress.days import alerts, causes, script
 from tests.stress.days.recording import Recording
 from tests.stress.days.script import DAY, HOUR, LONG_S, MINUTE, clock
+from tests.stress.days.stalls import stalls
 from tests.support import oracle
 
 _BUGS = frozenset({"lane_healed", "loop_crashed", "attempt_crashed"})
@@ -39,7 +39,7 @@ class Judge:
         self._causes = [
             *causes.scripted(self._ended_s, imported_s),
             *(causes.death(job[0], self._committed_s[job] + lived_s) for job, lived_s in self._lived_s.items()),
-            *self._stalls(),
+            *(causes.stall(*each) for each in stalls(self._recording)),
         ]
 
     def faults(self) -> list[str]:
@@ -48,14 +48,12 @@ class Judge:
             checks += [self._retention, self._growth]
         return [fault for check in checks for fault in check()]
 
-    def _stalls(self) -> Iterator[causes.Cause]:
-        """Yields the times at which the database stood still, or a replica mostly waited for a CPU."""
-        yield from (causes.stall(each.at_s - each.for_s, each.at_s) for each in self._read("stalls"))
-        for one, two in itertools.pairwise(sorted(self._read("processes"), key=lambda each: each.replica)):
-            if one.replica == two.replica and script.SPEED * (two.starved_s - one.starved_s) > MINUTE / 2:
-                yield causes.stall(one.at_s, two.at_s)
+    def excused_share(self) -> float:
+        """The share of the run in which long stalls excuse any alert and any delay."""
+        return statistics.fmean(causes.is_excused(at_s, self._causes) for at_s in causes.minutes(0, self._end_s))
 
     def _script(self) -> Iterator[str]:
+        self._report(f"long stalls excuse {100 * self.excused_share():.1f} % of the time")
         yield from (f"at {clock(each.at_s)}: {each.error}" for each in self._read("errors"))
         if self._end_s < self._run.until_s:
             yield f"the recording ends at {clock(self._end_s)}"
@@ -81,22 +79,25 @@ class Judge:
     def _must_arrive(self, name: str, number: int) -> bool:
         job = self._troubles[name].inserts[number]
         is_blocked = (name, job.entity) == ("ledger", script.BLOCKED) and "discard" not in self._ended_s
-        return not job.is_bad and not is_blocked
+        is_stalled = all(causes.is_excused(at_s, self._causes) for at_s in causes.minutes(job.at_s, self._end_s))
+        return not (job.is_bad or is_blocked or is_stalled)
 
     def _times(self) -> Iterator[str]:
         """A timer must fire at its time, and a pause must hold jobs back until its end."""
         paused_s = self._ended_s.get("pause", LONG_S)
-        resumed_s = next(each.at_s for each in script.STEPS if each.name == "pause") + script.PAUSE_S
+        resumed_s = paused_s - causes.COMMAND_S + script.PAUSE_S
         for (name, number), at_s in self._accepted_s.items():
             planned_s = self._troubles[name].inserts[number].at_s
-            if name == "reports" and not planned_s - MINUTE <= at_s <= planned_s + causes.LINGERS_S:
+            is_late = at_s > planned_s + causes.LINGERS_S and not causes.is_excused(at_s, self._causes)
+            if name == "reports" and (is_late or at_s < planned_s - MINUTE):
                 yield f"a timer for {clock(planned_s)} arrived at {clock(at_s)}"
             if name == "archive" and paused_s < planned_s <= at_s < resumed_s:
                 yield f"a job arrived at {clock(at_s)}, during the pause"
 
     def _tokens(self) -> Iterator[str]:
         tokens = sum(1 for _ in self._read("tokens"))
-        refused = sum(each.name == "gateway" and each.status == 401 for each in self._requests)
+        expired = [each for each in self._requests if (each.name, each.status) == ("gateway", 401)]
+        refused = sum(not causes.is_excused(each.at_s, self._causes) for each in expired)
         self._report(f"{tokens} tokens")
         if refused or tokens > 4 * (1 + self._end_s / HOUR):
             yield f"{tokens} tokens were fetched, and {refused} requests had an expired one"

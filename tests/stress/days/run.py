@@ -1,6 +1,7 @@
 """Plays the script on the fast clock. It judges nothing: a step that fails is recorded, and the run goes on."""
 
 import asyncio
+import copy
 import itertools
 import json
 import time
@@ -145,11 +146,13 @@ class _Run:
     async def _operate(self, step: Step) -> None:
         await asyncio.sleep(step.at_s - self._recording.now_s)
         await (self._command(step.command) if step.command else self._replicas.roll_out())
-        self._recording.add("steps", name=step.name, began_s=step.at_s)
+        self._recording.add("steps", name=step.name)
 
     async def _command(self, command: str) -> None:
+        operator = copy.copy(self._installation)
+        operator.environment = {**operator.environment, "RELAY_DATABASE_CONNECT_TIMEOUT_S": "300"}
         for _ in range(_TRIES):
-            done = await self._installation.command(*command.split(), within_s=None)
+            done = await operator.command(*command.split(), within_s=None)
             if done.code == 0:
                 return
         raise AssertionError(f"relay {command}: {done.error}")

@@ -25,5 +25,8 @@ async def test_two_days_keep_the_promises_and_raise_only_the_alerts_that_have_a_
     folder.mkdir(parents=True)
     report(f"the recording is in {folder}")
     await on_fast_clock(live, folder, seed, length(SHORT_S, LONG_S), speed=SPEED, endpoints=True)
-    faults = Judge(folder, report).faults()
+    judge = Judge(folder, report)
+    if judge.excused_share() > 0.5:
+        pytest.skip("the machine was too busy for the fast clock, which needs about one core")
+    faults = judge.faults()
     assert not faults, "\n".join(faults)

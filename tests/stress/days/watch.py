@@ -93,7 +93,7 @@ class Watch:
             )
 
     async def pulse(self) -> None:
-        """Records a stall of the receivers or of the database. No replica takes part, so none can excuse itself."""
+        """Records a stall of the receivers or of the database."""
         due_s = self._recording.now_s + _PULSE_S
         await asyncio.sleep(_PULSE_S)
         await self._connection.execute("SELECT")
