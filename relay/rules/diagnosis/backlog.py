@@ -24,6 +24,8 @@ _FEW = 16
 _WINDOW_S, _SHORTEST_S = 60.0, 2.0
 # A backlog that takes less time is the usual work in progress, whose trend is noise.
 _BRIEF_S = 10.0
+# A few jobs that have just failed are no trend, so their retry says more about the end.
+_FEW_RETRIES = 10
 
 
 class Held(NamedTuple):
@@ -43,6 +45,7 @@ class Counted:
     lane that moves and has several jobs. `busy` has the lengths of the busy lanes if they are few. `held` has the
     fields of a `Held` for each `why`, and `lane_ids` a job of the latest lane of each, and of each `busy` lane.
     `behind` jobs wait for an earlier one of their lane, and `stuck` of those for a dead or a scheduled one.
+    `urgent_s` is None unless jobs of priority 3 are due, and then the longest wait of a more urgent job that can move.
     """
 
     due: int = 0
@@ -58,10 +61,12 @@ class Counted:
     behind: int = 0
     stuck: int = 0
     retry_in_s: float | None = None
+    next_retry_in_s: float | None = None
     sendable: int = 0
     late_s: float | None = None
     overdue_s: float | None = None
     free_s: float | None = None
+    urgent_s: float | None = None
     queued_s: float | None = None
     queued_id: int | None = None
     longest: int = 0
@@ -96,9 +101,9 @@ class Point(NamedTuple):
 class Outlook:
     """The unfinished `jobs`, and what will become of them. Times are in seconds.
 
-    All are `waiting` except those that a producer has scheduled for later. Of these, `retrying` have failed, and the
-    last retry is due in `retry_in_s`. `behind` wait for an earlier job of their entity, and `stuck` of those for a dead
-    letter or a scheduled job.
+    All are `waiting` except those that a producer has scheduled for later. Of these, `retrying` have failed. The
+    first planned retry is due in `next_retry_in_s`, and the last in `retry_in_s`. `behind` wait for an earlier job of
+    their entity, and `stuck` of those for a dead letter or a scheduled job.
 
     The oldest is `late_s` late: since it could first be sent, or since a person last sent it again. The next fields
     leave out scheduled and stuck jobs. `overdue_s` is the lateness of the rest, and `change_per_s` how their number has
@@ -118,6 +123,7 @@ class Outlook:
     behind: int
     stuck: int
     retry_in_s: float | None
+    next_retry_in_s: float | None
 
 
 class End(NamedTuple):
@@ -145,9 +151,11 @@ def end(outlook: Outlook | None, per_s: float, *, has_dead: bool, wait_s: float 
 
 def _end_of_sendable(outlook: Outlook, per_s: float, retry_s: float) -> End:
     ends_in_s, change_per_s = outlook.ends_in_s, outlook.change_per_s
-    if retry_s and retry_s >= (ends_in_s or 0.0):
+    jobs = outlook.waiting - outlook.stuck
+    grows = (change_per_s or 0.0) > 0 and jobs > max(_FEW_RETRIES, _BRIEF_S * per_s)
+    if retry_s and retry_s >= (ends_in_s or 0.0) and not grows:
         return End(retry_s, f"not before a retry in {_roughly(retry_s)}")
-    is_brief = (outlook.overdue_s or 0.0) < _BRIEF_S and outlook.waiting - outlook.stuck <= max(1.0, _BRIEF_S * per_s)
+    is_brief = (outlook.overdue_s or 0.0) < _BRIEF_S and jobs <= max(1.0, _BRIEF_S * per_s)
     if is_brief and not retry_s:
         return End(0.0, "within seconds")
     if ends_in_s is not None:
@@ -158,10 +166,28 @@ def _end_of_sendable(outlook: Outlook, per_s: float, retry_s: float) -> End:
     return End(math.inf, f"not in sight: it grows by {growth}" if change_per_s else "not in sight: it does not shrink")
 
 
+def next_try(outlook: Outlook | None, *, has_due: bool, wait_s: float) -> str | None:
+    """Says by when a destination gets its next request, if that is known. A new job or an early try can come sooner."""
+    due_in_s = 0.0 if has_due else outlook.next_retry_in_s if outlook else None
+    if due_in_s is None:
+        return None
+    in_s = max(due_in_s, wait_s)
+    return f"next try within {_roughly(in_s)}" if in_s > 0 else "next try due now"
+
+
 def _roughly(seconds: float) -> str:
     """Returns an estimated duration, rounded up. It has seconds only below two minutes."""
     unit_s = 1 if seconds < 120 else 60 if seconds < 86_400 else 3_600
     return duration(unit_s * math.ceil(seconds / unit_s))
+
+
+def urgent_age_s(count: Counted, per_s: float) -> float | None:
+    """Returns how long more urgent jobs have waited beside a backlog of priority 3; None unless that drains.
+
+    A backlog also shrinks when its jobs expire or die, so the rate of deliveries, `per_s`, must be above 0 too.
+    """
+    is_draining = per_s > 0 and (count.change_per_s or 0.0) < 0
+    return count.urgent_s if is_draining else None
 
 
 def few(lanes: Sequence[T]) -> Sequence[T]:
@@ -208,6 +234,7 @@ def outlook(count: Counted, jobs: int, *, is_sending: bool, attempt_s: float | N
         behind=count.behind,
         stuck=count.stuck,
         retry_in_s=retry_in_s,
+        next_retry_in_s=count.next_retry_in_s if count.later else None,
     )
 
 

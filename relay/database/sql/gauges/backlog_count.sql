@@ -7,11 +7,15 @@
 -- the lanes with several jobs, of which so many wait `behind` the first; `queued` of those are due or blocked.
 --
 -- `due_retries` are among the due jobs. `postponed` are among the scheduled ones, but have been put off by a replica, as
--- after a failure that is not charged. `retry_in_s` is the time until the last retry or postponed job is due.
+-- after a failure that is not charged. `retry_in_s` is the time until the last retry or postponed job is due, and
+-- `next_retry_in_s` until the first.
 --
 -- A job is late since it could first be sent, or since its last redrive; a replay sets `scheduled_at`. No job is late
 -- while its lane's first one is scheduled for later. `free_s` and `queued_s` also leave out the time for which a lane
 -- stood behind a dead job that has been redriven, and is not yet finished.
+--
+-- `has_bulk` says that a job of priority 3 is due, and `urgent_s` is the longest wait of a more urgent job that is due or
+-- blocked. An untried due job counts from its `run_at`, since it may be an old one that has just inherited its priority.
 --
 -- A job that was made due after this transaction began has a `run_at` after now(), so the statement's time decides
 -- what is due.
@@ -42,6 +46,7 @@ WITH lane AS (
            count(*) FILTER (WHERE j.attempts > 0 AND j.state = 'due') AS due_retries,
            count(*) FILTER (WHERE j.is_postponed AND j.attempts = 0) AS postponed,
            max(j.run_at) FILTER (WHERE j.is_postponed) AS retry_at,
+           min(j.run_at) FILTER (WHERE j.is_postponed) AS next_retry_at,
            CASE WHEN j.entity_key IS NULL OR count(*) = 1 THEN 'moving'
                 WHEN min(j.id) = min(j.id) FILTER (WHERE j.state = 'dead') THEN 'dead'
                 WHEN min(j.id) = min(j.id) FILTER (WHERE j.state = 'backoff') THEN 'backoff'
@@ -53,12 +58,15 @@ WITH lane AS (
                 ELSE min(greatest(j.since, j.redriven_at)) FILTER (WHERE j.state <> 'dead' AND j.is_reached)
                 END AS late_since,
            max(j.redriven_at) FILTER (WHERE j.entity_key IS NOT NULL) AS redriven_at,
+           bool_or(j.priority = 3 AND j.state = 'due') AS has_bulk,
+           min(greatest(j.since, CASE WHEN j.state = 'due' AND j.attempts = 0 THEN j.run_at END))
+               FILTER (WHERE j.priority < 3 AND j.state IN ('due', 'blocked')) AS urgent_since,
            max(j.id) AS last_id,
            max(ARRAY[j.attempts, -j.id, j.id])
                FILTER (WHERE j.attempts > 0 AND j.state IN ('due', 'backoff')) AS failing,
            max(ARRAY[date_part('epoch', j.finished_at)::bigint, j.id]) FILTER (WHERE j.state = 'dead') AS death,
            min(ARRAY[date_part('epoch', j.locked_until)::bigint, j.id]) FILTER (WHERE j.locked_until < now()) AS lease
-      FROM (SELECT k.id, k.attempts, k.run_at, k.finished_at, k.locked_until,
+      FROM (SELECT k.id, k.priority, k.attempts, k.run_at, k.finished_at, k.locked_until,
                    coalesce(k.destination, '') COLLATE "C" AS destination,
                    CASE WHEN k.holds_lane AND k.destination IS NOT NULL
                              AND (k.status <> 'pending' OR row_number() OVER () <= %(in_lanes)s)
@@ -90,7 +98,8 @@ counted AS (
            coalesce(sum(l.due + l.blocked - (l.why = 'moving' AND l.running = 0)::integer)
                     FILTER (WHERE l.is_lane AND l.jobs > 1), 0)::bigint AS queued,
            sum(l.due_retries)::bigint AS due_retries, sum(l.postponed)::bigint AS postponed, max(l.retry_at) AS retry_at,
-           min(l.held_since) AS held_since, min(l.late_since) AS late_since,
+           min(l.next_retry_at) AS next_retry_at, min(l.held_since) AS held_since, min(l.late_since) AS late_since,
+           bool_or(l.has_bulk) AS has_bulk, min(l.urgent_since) AS urgent_since,
            min(greatest(l.late_since, l.redriven_at)) AS free_since,
            min(greatest(l.late_since, l.redriven_at))
            FILTER (WHERE l.is_lane AND l.jobs > 1 AND l.late_since IS NOT NULL) AS queued_since,
@@ -112,9 +121,11 @@ placed AS (
 )
 SELECT p.name, p.why, p.jobs, p.due, p.retrying, p.scheduled, p.running, p.blocked, p.dead, p.standing_lanes, p.queues,
        p.behind, p.queued, p.due_retries, p.postponed, extract(epoch FROM p.retry_at - now())::float8 AS retry_in_s,
+       extract(epoch FROM p.next_retry_at - now())::float8 AS next_retry_in_s,
        greatest(extract(epoch FROM now() - p.held_since), 0)::float8 AS held_s,
        extract(epoch FROM now() - p.late_since)::float8 AS late_s,
        extract(epoch FROM now() - p.free_since)::float8 AS free_s,
+       p.has_bulk, greatest(extract(epoch FROM now() - p.urgent_since), 0)::float8 AS urgent_s,
        extract(epoch FROM now() - p.queued_since)::float8 AS queued_s, p.late[2] AS late_id, p.longest,
        ARRAY(SELECT n FROM unnest(p.lengths) AS n WHERE 2 * n >= p.longest) AS busy,
        ARRAY(SELECT b.id FROM unnest(p.lengths, p.last_ids) AS b (n, id) WHERE 2 * b.n >= p.longest) AS busy_ids,
