@@ -20,6 +20,7 @@ NORMAL = {
     "limit": None,
     "asleep": False,
     "sifts": False,
+    "excused": False,
     "learned": None,
 }
 
@@ -125,9 +126,9 @@ async def test_the_cause_is_in_status_and_in_the_job(relay: Relay, insert: Inser
 
 
 @pytest.mark.usefixtures("replica")
-@pytest.mark.parametrize(("failing_for", "code"), [("10 min", "destination_failing"), ("2 min", "jobs_failing")])
-async def test_a_job_that_others_have_passed_is_no_failing_destination(
-    relay: Relay, insert: Insert, connection: Connection, failing_for: str, code: str
+@pytest.mark.parametrize(("failing_for", "code"), [("2 min", "destination_failing"), (None, "jobs_failing")])
+async def test_the_stored_verdict_tells_a_failing_job_from_a_failing_destination(
+    relay: Relay, insert: Insert, connection: Connection, failing_for: str | None, code: str
 ) -> None:
     await relay("sync")
     await insert(attempts="5", claims="5", created_at="now() - interval '10 min'", run_at="now() + interval '1 h'")
