@@ -35,6 +35,7 @@ from relay.operator.status.snapshot import (
 from relay.operator.status.vacuum import vacuum_holder
 from relay.rules.cooldown import Cooldown
 from relay.rules.diagnosis.backlog import Count, Counted, Held, urgent_age_s
+from relay.rules.diagnosis.destination_condition import summarise
 from relay.slices import slices
 from relay.telemetry import event
 from relay.telemetry.instruments import REASONS
@@ -217,12 +218,13 @@ async def _of_jobs(transaction: Transaction, scope: Row, listing: Listing | None
     cap = cap_of_each(scope.registered)
     rows = await transaction.fetch("status", what_to_count(listing, cap=cap, running=False))
     names, gauges = list[str](), list[Gauge]()
+    with_bad_jobs = await _with_only_bad_jobs_due(transaction, rows, count) if count else set()
     async for part in slices(rows):
         for each in (corrected(found, count) for found in counted_destinations(part, listing, cap=cap)):
             gauges += _of_destination(each)
             if count and each.outlook:
                 gauges += _of_held(each, count.of(each.name))
-                gauges += _of_draining(each, count.of(each.name))
+                gauges += _of_urgency(each, count.of(each.name), are_bad=each.name in with_bad_jobs)
             else:
                 names.append(each.name)
     some = {**lanes_to_read(names, listing, LANES, count), "show": None, "cap": BEHIND, "retired": False}
@@ -315,9 +317,17 @@ def _of_destination(each: DestinationStatus) -> list[Gauge]:
     return [*(Gauge(name, each.name, "", float(value)) for name, value in values.items() if value), *capped]
 
 
-def _of_draining(each: DestinationStatus, count: Counted) -> list[Gauge]:
-    """Returns the urgent age while an import drains. It is stored even if it is 0, since the age stands in for it."""
-    age_s = urgent_age_s(count, each.done_per_s)
+async def _with_only_bad_jobs_due(transaction: Transaction, rows: Sequence[Row], count: Count) -> set[str]:
+    """Returns the working destinations whose due jobs are all retries behind a breaker that bad jobs have opened."""
+    counts = {row.name: count.of(row.name) for row in rows if row.failing_since is None and row.name in count.counts}
+    names = [name for name, each in counts.items() if 0 < each.due == each.due_retries]
+    published = await transaction.fetch("conditions", {"destinations": names}) if names else []
+    return {row.name for row in published if summarise(row.replicas, row.states, row.now_epoch_s).excused}
+
+
+def _of_urgency(each: DestinationStatus, count: Counted, *, are_bad: bool) -> list[Gauge]:
+    """Returns the urgent age where it may be below the age. It is stored even if it is 0, since the age stands in."""
+    age_s = 0.0 if are_bad else urgent_age_s(count, each.done_per_s)
     return [] if age_s is None else [Gauge("relay.backlog.urgent_age", each.name, "", age_s)]
 
 

@@ -137,7 +137,7 @@ def _age_unless_paused(outbox: OutboxSources) -> Values:
 
 
 def _urgent_age(outbox: OutboxSources) -> Values:
-    """Returns the age of each backlog, or the lower one that the sample has while an import drains.
+    """Returns the age of each backlog, or the lower one that the sample has beside an import or bad jobs.
 
     It is an age and not a flag, so that an import hides no other backlog under the label `(others)`.
     """
@@ -435,7 +435,7 @@ INSTRUMENTS = (
         "relay.backlog.urgent_age",
         "s",
         (*_DATABASE, *_DESTINATION),
-        "Age of the oldest due job, unless paused. Priority 3 does not count while the backlog shrinks.",
+        "Age of the oldest due job, unless paused. Leaves out priority 3 while it drains, and waiting bad jobs.",
         combine=max,
         of_outbox=_urgent_age,
     ),

@@ -241,6 +241,20 @@ async def test_only_an_import_that_drains_is_left_out_of_the_urgent_age(
     assert (await gauges(pool)).get(("relay.backlog.urgent_age", "")) == pytest.approx(age_s, abs=600)
 
 
+@pytest.mark.parametrize(("attempts", "excused", "age_s"), [("3", True, 0), ("3", False, None), ("0", True, None)])
+async def test_retries_behind_a_breaker_that_bad_jobs_have_opened_are_left_out_of_the_urgent_age(
+    pool, connection, insert, attempts, excused, age_s
+):
+    await insert(**URGENT, attempts=attempts, claims=attempts)
+    await connection.execute(
+        """INSERT INTO outbox.replica (name, version, started_at, destinations, state)
+           VALUES ('r', '1', now(), '{billing}', jsonb_build_object(
+               'billing', jsonb_build_object('breaker', 'open', 'until', 0, 'excused', %s)))""",
+        (excused,),
+    )
+    assert (await gauges(pool)).get(("relay.backlog.urgent_age", "")) == age_s
+
+
 async def test_a_job_that_a_replica_has_put_off_does_not_shrink_the_backlog(
     pool: Database, connection: Connection
 ) -> None:
