@@ -16,7 +16,7 @@ from hypothesis import HealthCheck, settings
 
 from relay.database.schema.migrate import migrate
 from relay.local.sandbox import Sandbox
-from relay.local.stand import POSTGRES_PORT
+from relay.local.stand import FORMER_PORT
 from tests.support.beats import beating
 from tests.support.fixtures import installation  # noqa: F401 - a fixture
 from tests.support.majors import binaries
@@ -43,7 +43,7 @@ if signal.getsignal(signal.SIGINT) == signal.SIG_IGN:
 
 
 def pytest_configure(config: pytest.Config) -> None:
-    """Keeps the port of `make stand` free, since Linux may give it to any outgoing connection of the tests.
+    """Keeps the former port of `make stand` free, since Linux may give it to any outgoing connection of the tests.
 
     A bound socket takes the port out of that choice. It does not listen, so the stand can still bind the port.
     """
@@ -52,7 +52,7 @@ def pytest_configure(config: pytest.Config) -> None:
         config.add_cleanup(reserved.close)
         reserved.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
         with contextlib.suppress(OSError):  # a stand is running
-            reserved.bind(("127.0.0.1", POSTGRES_PORT))
+            reserved.bind(("127.0.0.1", FORMER_PORT))
 
 
 @pytest.hookimpl(wrapper=True)

@@ -5,14 +5,20 @@
 
 import os
 import signal
+import socket
 import sys
+from contextlib import ExitStack
 
 from relay.errors import RelayError
+from relay.local.forward import forwarding
 from relay.local.listen import Behaviour, Listener
 from relay.local.postgres import Postgres, find_binaries, unset_libpq_variables
 from relay.local.sandbox import Sandbox
 
-POSTGRES_PORT = 54320
+#: Below 32768, since the system may give any higher port to an outgoing connection.
+POSTGRES_PORT = 24320
+#: Users' scripts may still name this port, so it also leads to PostgreSQL if it is free.
+FORMER_PORT = 54320
 RECEIVER_PORT = 8099
 DATABASE = "shop"
 DSN = f"postgresql://postgres@127.0.0.1:{POSTGRES_PORT}/{DATABASE}"
@@ -23,23 +29,36 @@ def stand() -> int:
     for number in (signal.SIGINT, signal.SIGTERM):
         signal.signal(number, signal.default_int_handler)
     try:
+        _require_free(POSTGRES_PORT)
+        _require_free(RECEIVER_PORT)
         with (
             Listener(RECEIVER_PORT, Behaviour(refuse=b'"refuse"')) as receiver,
             Sandbox() as sandbox,
             Postgres(sandbox, port=POSTGRES_PORT) as postgres,
+            ExitStack() as optional,
         ):
+            try:
+                optional.enter_context(forwarding(FORMER_PORT, to=POSTGRES_PORT))
+            except OSError:
+                print(f"port {FORMER_PORT} is taken, so only port {POSTGRES_PORT} leads to this PostgreSQL")
             postgres.create_database(DATABASE)
             print(f"PostgreSQL {DSN}\nreceiver   {receiver.url}\nCtrl-C ends both", flush=True)
             receiver.run()
     except KeyboardInterrupt:
         return 0
     except (OSError, RelayError) as error:
-        print(
-            f"cannot serve at 127.0.0.1:{POSTGRES_PORT} and 127.0.0.1:{RECEIVER_PORT}: {error}\n"
-            "if an address is in use, stop the process that uses it, such as another `make stand`",
-            file=sys.stderr,
-        )
+        print(error, file=sys.stderr)
     return 1
+
+
+def _require_free(port: int) -> None:
+    try:
+        socket.create_server(("127.0.0.1", port)).close()
+    except OSError as error:
+        raise RelayError(
+            f"cannot listen on 127.0.0.1:{port}: {os.strerror(error.errno or 0)}; "
+            f"stop the program that has this port, which `lsof -i :{port}` names"
+        ) from error
 
 
 def psql(*arguments: str) -> None:

@@ -4,6 +4,8 @@ import asyncio
 import os
 import re
 import signal
+import socket
+import subprocess
 import sys
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
@@ -12,13 +14,14 @@ from pathlib import Path
 import psycopg
 import pytest
 
-from relay.local.stand import DSN
+from relay.local.stand import DSN, FORMER_PORT, POSTGRES_PORT, RECEIVER_PORT
 from tests.support.pages import ROOT, text
 from tests.support.ports import listens
 from tests.support.table import rows, until
 from tests.support.waiting import eventually
 
 END = "that was the block"
+STAND = [sys.executable, "-m", "relay.local.stand"]
 
 
 def blocks(terminal: str) -> list[str]:
@@ -81,6 +84,23 @@ async def terminal(folder: Path) -> AsyncIterator[Terminal]:
         await shell.wait()
 
 
+def test_the_stand_starts_although_its_former_port_is_taken() -> None:
+    with socket.create_server(("127.0.0.1", FORMER_PORT)), subprocess.Popen(STAND, stdout=subprocess.PIPE) as stand:
+        try:
+            assert b"Ctrl-C ends both\n" in stand.stdout
+            psycopg.connect(DSN).close()
+        finally:
+            stand.terminate()
+    assert stand.returncode == 0
+
+
+@pytest.mark.parametrize("port", [POSTGRES_PORT, RECEIVER_PORT])
+def test_the_stand_names_only_the_port_that_is_taken(port: int) -> None:
+    with socket.create_server(("127.0.0.1", port)):
+        ended = subprocess.run(STAND, capture_output=True, text=True, check=False)
+    assert (ended.returncode, set(re.findall(r":(\d+)", ended.stderr))) == (1, {str(port)})
+
+
 @pytest.mark.timeout(300)
 async def test_the_commands_of_the_page_work_one_after_the_other(clone: Path) -> None:
     async with terminal(clone) as stand, terminal(clone) as shop:
@@ -92,7 +112,8 @@ async def test_the_commands_of_the_page_work_one_after_the_other(clone: Path) ->
             program, fail, explain, serve, result = of_receiver
             assert "applied" in await shop.paste(configure)
             await shop.paste(run)
-            async with await psycopg.AsyncConnection.connect(DSN, autocommit=True) as connection:
+            # The former port must lead to the database that the page uses.
+            async with await psycopg.AsyncConnection.connect(DSN, port=FORMER_PORT, autocommit=True) as connection:
                 await shop.paste(insert)
                 await until(connection, "SELECT count(*) = 1 FROM outbox.job WHERE status = 'done'")
                 assert "billing" in await shop.paste(look)
@@ -102,6 +123,7 @@ async def test_the_commands_of_the_page_work_one_after_the_other(clone: Path) ->
                 await until(connection, "SELECT count(*) = 2 FROM outbox.job WHERE status = 'done'")
                 await shop.paste(capture)
                 await until(connection, "SELECT status = 'done' FROM outbox.job WHERE topic = 'order.updated'")
+                assert len(await rows(connection, "SELECT DISTINCT entity_key FROM outbox.job")) == 1
                 await shop.paste(program)
                 await shop.paste(fail)
                 # An attempt may come before `relay listen` has started, and then has another error.
@@ -109,7 +131,7 @@ async def test_the_commands_of_the_page_work_one_after_the_other(clone: Path) ->
                 assert "no answer from http://127.0.0.1:8101" in await shop.paste(explain)
                 await shop.paste(serve)
                 await listens(8101)
-                # After a slow start, the next attempt is minutes away. After a quick one, the job may be done already.
+                # After a slow start, the next attempt is a minute away. After a quick one, the job may be done already.
                 await shop.paste("relay job retry 6 --yes || true")
                 await until(connection, "SELECT status = 'done' FROM outbox.job WHERE id = 6")
                 assert (await shop.paste(result)).count("POST /hooks") == 2
