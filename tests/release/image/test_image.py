@@ -23,7 +23,7 @@ from aiohttp import web
 from relay import __version__
 from tests.release.image.store import BASE, HARDENED, IMAGE, Store
 from tests.support.databases import silent_server
-from tests.support.pages import inline_code, snippet, table, text
+from tests.support.pages import blocks, inline_code, snippet, table
 from tests.support.receiver import Arrival, Receiver
 from tests.support.waiting import eventually
 
@@ -273,7 +273,7 @@ async def test_the_health_check_fails_where_no_replica_answers(store: Store) -> 
 def test_the_documented_docker_command_runs(store: Store, new_database: str, tmp_path: Path) -> None:
     page = "docs/deploy/installing.md"
     [[command]] = [inline_code(cells[1]) for cells in table(page, "with") if cells[0] == "Docker"]
-    [configuration] = re.findall(r"<<'YAML'\n(.*?)^YAML$", text(page), re.DOTALL | re.MULTILINE)
+    [configuration] = blocks("README.md", "yaml")
     (tmp_path / "relay.yaml").write_text(configuration)
     tmp_path.chmod(0o755)
     podman = shlex.join(store.argv("run", "--rm", *HARDENED))

@@ -1,12 +1,12 @@
-"""The README's INSERT and its request, with the configuration and the commands of the page on installing."""
+"""The README's configuration, commands and INSERT, and the request that they cause."""
 
 import asyncio
+import contextlib
 import os
-import re
+import signal
 import sys
 from pathlib import Path
 
-import pytest
 from standardwebhooks import Webhook
 
 from relay.config import load
@@ -14,26 +14,26 @@ from relay.database.connection.pool import Database
 from relay.model.claim import Range
 from relay.model.destination import Destination
 from relay.operator.destinations.registry import Destinations
+from tests.support.databases import run
 from tests.support.engine.store import Store
 from tests.support.manual.wire import deliver
-from tests.support.pages import ROOT, blocks, text
+from tests.support.pages import ROOT, blocks, snippet
+from tests.support.receiver import Receiver
 from tests.support.table import Connection
 
-INSTALLING = "docs/deploy/installing.md"
 SECRET = "whsec_" + "QUJD" * 8
 
 
 def _destination(tmp_path: Path) -> Destination:
-    found = re.search(r"<<'YAML'\n(.*?)^YAML$", text(INSTALLING), re.DOTALL | re.MULTILINE)
-    assert found is not None
+    [configuration] = blocks("README.md", "yaml")
     file = tmp_path / "relay.yaml"
-    file.write_text(found[1])
+    file.write_text(configuration)
     environ = {"RELAY_DATABASE_DSN": "postgresql://relay:secret@db.example/app", "BILLING_SECRET": SECRET}
     [destination] = load(file, environ).resolved_destinations()
     return destination
 
 
-def test_the_configuration_for_installing_loads(tmp_path: Path) -> None:
+def test_the_configuration_of_the_readme_loads(tmp_path: Path) -> None:
     destination = _destination(tmp_path)
     assert (destination.name, destination.url) == ("billing", "https://billing.example/hooks/outbox")
 
@@ -75,26 +75,37 @@ async def test_the_insert_of_the_readme_causes_its_request(
     Webhook(SECRET).verify(arrived.body, dict(arrived.headers))
 
 
-@pytest.mark.long
-async def test_the_commands_for_installing_work_one_after_the_other(tmp_path: Path, new_database: str) -> None:
-    [console] = blocks(INSTALLING, "console")
-    # tests/release/package installs the wheel. The database is this test's own, and a replica runs until it is told.
-    typed = re.sub(r"^\$ pip install .*\n", "", console, flags=re.MULTILINE).replace(
-        "postgresql://relay:…@db.example/app", new_database
-    )
-    script = re.sub(r"^\$ ", "", typed, flags=re.MULTILINE).replace("$ relay", "relay")
-    script = re.sub(
-        r"^relay run\b.*$",
-        "relay run 2> log & until grep -q replica_started log; do sleep 0.1; done",
-        script,
-        flags=re.M,
-    )
+async def test_the_steps_of_the_readme_deliver_its_request(
+    tmp_path: Path, new_database: str, receiver: Receiver
+) -> None:
+    [configuration], [insert], [request] = (blocks("README.md", language) for language in ("yaml", "sql", "http"))
+    (tmp_path / "relay.yaml").write_text(configuration.replace("https://billing.example/", receiver.url("/")))
+    # Installing needs a network, so tests/release/package does that.
+    install, *commands = snippet("README.md", "run").splitlines()
+    assert install.endswith("pip install .")
+    script = "\n".join(commands).replace("postgresql://owner@db.example/shop", f"'{new_database}'")
     shell = await asyncio.create_subprocess_exec(
-        "bash", "-euc", f"{script}\nkill $!; wait $!", cwd=tmp_path,
+        "bash", "-euc", script, cwd=tmp_path, start_new_session=True,
         env={"PATH": f"{Path(sys.executable).parent}:{os.environ['PATH']}"},
         stdout=asyncio.subprocess.PIPE, stderr=asyncio.subprocess.STDOUT,
     )  # fmt: skip
-    printed, _ = await shell.communicate()
-    assert shell.returncode == 0, printed.decode()
-    assert "applied 0001_job" in printed.decode()
-    assert "billing" in printed.decode()
+    try:
+        await shell.stdout.readuntil(b"replica_started")
+        await run(new_database, "CREATE TABLE orders (id bigint, status text)")
+        await run(new_database, insert)
+        await receiver.wait_for(1)
+    finally:
+        with contextlib.suppress(ProcessLookupError):
+            os.killpg(shell.pid, signal.SIGTERM)
+        await shell.communicate()
+
+    [arrival] = receiver.arrivals
+    head, _, body = request.removesuffix("\n").partition("\n\n")
+    line, *headers = head.splitlines()
+    shown = dict(each.split(": ") for each in headers)
+    assert (f"POST {arrival.path} HTTP/1.1", arrival.body.decode()) == (line, body)
+    assert {name for name in shown if arrival.headers[name] != shown[name]} == {"Idempotency-Key", "webhook-signature"}
+
+
+def test_the_readme_has_at_most_a_thousand_words() -> None:
+    assert len((ROOT / "README.md").read_bytes().split()) <= 1_000
