@@ -150,6 +150,7 @@ nav:
       - docs/operate/status.md
       - docs/operate/alerts.md
       - docs/deploy/upgrading.md
+      - docs/deploy/older-releases.md
       - docs/stability.md
       - CHANGELOG.md
   - Evaluate:

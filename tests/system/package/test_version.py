@@ -12,8 +12,8 @@ def test_the_changelog_begins_with_this_version_and_its_schema() -> None:
     assert newest.groups() == (__version__, str(len(migrations()))), "a migration needs a new minor version"
 
 
-def test_the_page_on_upgrades_has_a_row_for_every_schema() -> None:
-    page = text("docs/deploy/upgrading.md")
+def test_the_pages_on_upgrades_have_a_row_for_every_schema() -> None:
+    page = text("docs/deploy/upgrading.md") + text("docs/deploy/older-releases.md")
     rows = re.findall(r"^\| (?:(\d+|up) to )?(\d+) \|", page, re.M)
     covered = [n for first, last in rows for n in range(1 if first == "up" else int(first or last), int(last) + 1)]
     assert sorted(covered) == list(range(1, len(migrations()) + 1))
