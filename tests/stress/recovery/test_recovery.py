@@ -14,7 +14,7 @@ import contextlib
 import json
 import math
 import time
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 
 import pytest
 from aiohttp import web
@@ -30,6 +30,8 @@ pytestmark = pytest.mark.timed
 OUTAGE_S = 140
 #: From the repair to the end. The short form ends earlier if all healthy jobs have arrived.
 AFTER_S = 160
+#: The same without early tries, where a job that fails just before the repair can wait 400 s for its fifth attempt.
+PLANNED_S = 500
 _ALL_ARRIVED = """SELECT every(status = 'done') FROM outbox.job WHERE payload::text <> '"bad"'"""
 _INSERT = """INSERT INTO outbox.job (topic, destination, entity_key, payload)
              SELECT 't', %s, gen_random_uuid()::text, to_json(kind) FROM unnest(%s::text[]) AS kind"""
@@ -91,44 +93,43 @@ def figures_of(case: Case, arrivals: list[Arrival], since_s: float) -> dict[str,
     return {**found, "requests": len(arrivals), "failed": len(arrivals) - len(delivered)}
 
 
-async def produce(dsn: str, began_s: float) -> None:
+async def produce(dsn: str, cases: dict[str, Case], began_s: float) -> None:
     """Inserts the jobs of all cases until the repair."""
     for second in range(OUTAGE_S):
-        for name, case in CASES.items():
+        for name, case in cases.items():
             if kinds := [*(case.backlog if second == 0 else ()), *(case.steady[second] if case.steady else ())]:
                 await run(dsn, _INSERT, f"to-{name}", kinds)
         await asyncio.sleep(began_s + second + 1 - time.monotonic())
 
 
-async def all_arrived(dsn: str) -> None:
-    """Waits for the healthy jobs. The figures show those that are still missing after AFTER_S."""
+async def all_arrived(dsn: str, within_s: float) -> None:
+    """Waits for the healthy jobs. The figures show those that are still missing after `within_s`."""
     async with connected(dsn) as connection:
         with contextlib.suppress(TimeoutError):
-            await eventually(lambda: value(connection, _ALL_ARRIVED), within_s=AFTER_S, every_s=1)
+            await eventually(lambda: value(connection, _ALL_ARRIVED), within_s=within_s, every_s=1)
 
 
-@pytest.fixture(scope="module")
-async def measured(sandbox, postgres, template, tmp_path_factory, length) -> dict[str, dict[str, float]]:
-    """The figures of each case."""
+async def measure(cases, end, sandbox, postgres, template, *, folder) -> dict[str, dict[str, float]]:
+    """Returns the figures of each case. After the repair, the run lasts until `end(dsn)` returns."""
     repaired_s = math.inf
 
     async def answer(arrival: Arrival) -> web.StreamResponse:
-        case = CASES[arrival.path.removeprefix("/")]
+        case = cases[arrival.path.removeprefix("/")]
         return web.Response(status=case.answer(json.loads(arrival.body), repaired=time.monotonic() >= repaired_s))
 
     async with copy_of(postgres, template, "recovery") as dsn, Receiver(answer) as receiver:
-        async with Installation(sandbox, tmp_path_factory.mktemp("recovery"), dsn, fresh=True) as installation:
+        async with Installation(sandbox, folder, dsn, fresh=True) as installation:
             installation.usual = {}
             installation.configure(
-                {f"to-{name}": {"url": receiver.url(f"/{name}"), **case.settings} for name, case in CASES.items()}
+                {f"to-{name}": {"url": receiver.url(f"/{name}"), **case.settings} for name, case in cases.items()}
             )
             await installation.start()
             began_s = time.monotonic()
             repaired_s = began_s + OUTAGE_S
-            await produce(dsn, began_s)
-            await (all_arrived(dsn) if length.is_short else asyncio.sleep(AFTER_S))
+            await produce(dsn, cases, began_s)
+            await end(dsn)
         found = {}
-        for name, case in CASES.items():
+        for name, case in cases.items():
             arrivals = [each for each in receiver.answered if each.path == f"/{name}"]
             [(waiting, dead, waited_s)] = await run(dsn, _LEFT, f"to-{name}")
             figures = figures_of(case, arrivals, repaired_s if case.has_outage else began_s)
@@ -136,9 +137,32 @@ async def measured(sandbox, postgres, template, tmp_path_factory, length) -> dic
     return found
 
 
+@pytest.fixture(scope="module")
+async def measured(sandbox, postgres, template, tmp_path_factory, length) -> dict[str, dict[str, float]]:
+    async def end(dsn: str) -> None:
+        await (all_arrived(dsn, AFTER_S) if length.is_short else asyncio.sleep(AFTER_S))
+
+    return await measure(CASES, end, sandbox, postgres, template, folder=tmp_path_factory.mktemp("recovery"))
+
+
+def line_of(figures: dict[str, float]) -> str:
+    return "  ".join(f"{key} {round(number, 1)}" for key, number in figures.items())
+
+
 @pytest.mark.parametrize("name", CASES)
 def test_every_healthy_job_arrives_in_time_without_an_operator(name, measured, report):
     figures = measured[name]
-    report("  ".join(f"{key} {round(number, 1)}" for key, number in figures.items()))
+    report(line_of(figures))
     assert figures["waiting"] == 0
     assert figures["last_s"] <= CASES[name].bound_s
+
+
+@pytest.mark.long
+async def test_without_early_tries_jobs_wait_for_their_planned_retries(sandbox, postgres, template, tmp_path, report):
+    off = {"retry": {"early": False}}
+    cases = {name: replace(case, settings=off) for name, case in CASES.items() if case.has_outage}
+    found = await measure(cases, lambda dsn: all_arrived(dsn, PLANNED_S), sandbox, postgres, template, folder=tmp_path)
+    for name, figures in found.items():
+        report(f"{name}: {line_of(figures)}")
+    assert [name for name, figures in found.items() if figures["waiting"]] == []
+    assert found["401"]["last_s"] > cases["401"].bound_s
