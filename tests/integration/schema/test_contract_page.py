@@ -6,7 +6,7 @@ import psycopg
 import pytest
 
 from tests.integration.schema.privileges import WRITABLE
-from tests.support.pages import table
+from tests.support.pages import snippet, table
 from tests.support.repository import ROOT
 from tests.support.table import Connection, rows
 
@@ -18,10 +18,9 @@ def test_its_columns_are_the_ones_a_producer_may_write() -> None:
     assert {row[0].strip("`") for row in table("docs/produce/contract.md", "column")} == WRITABLE
 
 
-async def test_its_example_runs_for_a_producer(connection: Connection, producer: Connection) -> None:
+async def test_the_example_that_it_links_to_runs_for_a_producer(connection: Connection, producer: Connection) -> None:
     await producer.execute("CREATE TEMP TABLE orders (id int, status text)")
-    [example] = re.findall(r"```sql\n(.*?)```", TEXT, re.DOTALL)
-    await producer.execute(example.encode())
+    await producer.execute(snippet("docs/produce/README.md", "event").encode())
     assert await rows(connection, "SELECT topic, entity_key, status FROM outbox.job") == [
         ("order.paid", "order-42", "unrouted")
     ]
