@@ -6,7 +6,7 @@ from dataclasses import replace
 import click
 
 from relay.cli.output import capped, table
-from relay.cli.voice import addressed
+from relay.cli.voice import SUBJECT, addressed
 from relay.model.endpoints import EndpointLabel, is_endpoint
 from relay.model.job_state import FailedAttempt
 from relay.operator.bulk.dead_letters import BEHIND_CAP, DeadLetterDetails
@@ -16,6 +16,7 @@ from relay.operator.jobs.request import JobRequest
 from relay.operator.jobs.single import JobDetails
 from relay.operator.jobs.tail import EndedAttempt
 from relay.operator.jobs.timeline import Moment
+from relay.operator.jobs.traces import span_search
 from relay.operator.operations.summary import JobSummary
 from relay.rules.matching.discard import described
 from relay.text.counts import counted
@@ -82,6 +83,7 @@ def _facts(shown: JobDetails) -> list[tuple[str, object]]:
         ("rules", "none apply, since it was replayed or redriven" if job.revived and job.expires_at else None),
         ("body", f"{counted(job.body_bytes, 'byte')} of {job.content_type}"),
         ("traceparent", job.traceparent),
+        ("search traces", span_search(job.id, SUBJECT.get().database) if job.status == "done" else None),
     ]
 
 

@@ -12,7 +12,7 @@ from pydantic import AfterValidator, BaseModel, ConfigDict, Field, PrivateAttr, 
 
 from relay.config.dsn import address_of, current_dsn, has_password, has_port
 from relay.config.secrets import Secret
-from relay.config.url import replicas_url
+from relay.config.url import replicas_url, viewer_url
 from relay.config.value_types import (
     Dsn,
     HeaderName,
@@ -272,6 +272,12 @@ class TracingSection(Section):
     attempts: Literal["linked", "child"] = "linked"
     """`linked` starts a trace for each attempt, with a link to the producer's span. `child` continues the producer's
     trace, so that one trace has the transaction, its deliveries and the receiver."""
+    keys: bool = False
+    """Whether a job's spans have its entity key and idempotency key, which can be personal data."""
+    statements: bool = True
+    """Whether claims and settles have spans, each in a trace of its own."""
+    url: Annotated[str, AfterValidator(viewer_url)] | None = None
+    """Address of a trace in your viewer, with `{trace_id}` for its id. The dashboard links to it."""
 
 
 class LogSection(Section):

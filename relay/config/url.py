@@ -42,6 +42,19 @@ def replicas_url(text: str) -> str:
     return f"{address.scheme}://{address.netloc.decode('ascii')}{path}"
 
 
+def viewer_url(text: str) -> str:
+    """Return the template of links to a trace viewer; raises ValueError."""
+    advice = "write an address such as https://jaeger.example.com/trace/{trace_id}"
+    url = _read(text)
+    if url.scheme not in {"http", "https"} or not url.raw_host:
+        raise ValueError(f"does not begin with http://HOST or https://HOST; {advice}")
+    if url.userinfo:
+        raise ValueError("contains a user or password, which the dashboard would show; remove it")
+    if "{trace_id}" not in text:
+        raise ValueError(f"has no {{trace_id}}; {advice}")
+    return text
+
+
 def proxy_url(text: str) -> str:
     """Return the URL of a proxy; raises ValueError, which does not quote the text, if it is not valid.
 

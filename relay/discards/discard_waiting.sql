@@ -47,4 +47,5 @@ UPDATE outbox.job j
 RETURNING j.id, j.destination, j.topic, j.discard_reason, j.superseded_by,
           -- As in claim.sql: no valid trace context is longer.
           CASE WHEN octet_length(j.traceparent) <= 512 THEN j.traceparent END AS traceparent,
-          CASE WHEN octet_length(j.tracestate) <= 8192 THEN j.tracestate END AS tracestate
+          CASE WHEN octet_length(j.tracestate) <= 8192 THEN j.tracestate END AS tracestate,
+          j.entity_key, j.idempotency_key

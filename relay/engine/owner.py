@@ -73,6 +73,7 @@ def leased_job(row: Row, locked_by: str, sent_s: float, source: str, chained: in
         row.tenant,
         row.endpoint_version,
         source,
+        row.priority,
     )
 
 

@@ -93,8 +93,8 @@ class Job:
     subtracted from the time when the claim was sent. `expires_s` is its `expires_at` on the same clock. A `revived` job
     was replayed or redriven, so no rule discards it. `endpoint_version` is what outbox.endpoint_version has returned.
     `source` is the name of its database, and empty if there is a single one. An `extra` attempt is one that is made
-    although the breaker is open; see sifting in `relay.engine.flow.breaker`. An `early` one is made before the job is
-    due; see `relay.engine.early`.
+    beside the `probe` of an open breaker; see sifting in `relay.engine.flow.breaker`. An `early` one is made before the
+    job is due, which is at `planned_s`; see `relay.engine.early`.
     """
 
     id: int
@@ -119,8 +119,11 @@ class Job:
     tenant: str | None = None
     endpoint_version: int | None = None
     source: str = ""
+    priority: int = 1
+    probe: bool = field(default=False, compare=False)
     extra: bool = field(default=False, compare=False)
     early: EarlyTry | None = field(default=None, compare=False)
+    planned_s: float = field(default=-math.inf, compare=False)
     #: The fencing token that every statement about this claim must match.
     token: Token = field(init=False, repr=False, compare=False)
     #: Identifies the job across its claims. The id alone does not: a database that loses a row reuses its id.

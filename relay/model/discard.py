@@ -55,3 +55,5 @@ class Discarded:
     superseded_by: int | None
     traceparent: str | None
     tracestate: str | None
+    entity_key: str | None
+    idempotency_key: str

@@ -54,7 +54,10 @@ class Process:
         self.senders = senders
         #: How many events about the relay could not be written, in all databases together.
         self.events_lost = 0
-        self.traces = otlp.traces(self.locked_by, continued=settings.tracing.attempts == "child")
+        tracing = settings.tracing
+        self.traces = otlp.traces(
+            self.locked_by, continued=tracing.attempts == "child", keys=tracing.keys, statements=tracing.statements
+        )
         #: The section `endpoints` with its keys; None if it is absent.
         self.endpoint_policy = settings.resolved_endpoints()
         self.rng = random.Random()

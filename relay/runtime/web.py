@@ -76,4 +76,5 @@ async def _dashboard(replica: Replica) -> AsyncIterator[Sequence[BaseRoute]]:
             await stack.enter_async_context(served.opened())
         else:
             served = service(await stack.enter_async_context(pool(settings.database)))
-        yield routes(served, tokens, SignOn(web.trusted_user_header, web.trusted_proxies), web.admin_path)
+        sign_on = SignOn(web.trusted_user_header, web.trusted_proxies)
+        yield routes(served, tokens, sign_on, web.admin_path, settings.tracing.url)

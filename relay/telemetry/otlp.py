@@ -33,10 +33,10 @@ _RESULTS = {
 _COMPRESSIONS = {"none": "NoCompression", "gzip": "Gzip", "deflate": "Deflate"}
 
 
-def traces(replica: str, *, continued: bool = False) -> "Traces | None":
+def traces(replica: str, *, continued: bool = False, keys: bool = False, statements: bool = True) -> "Traces | None":
     """Returns the traces of this replica, or None if they are off: no endpoint, exporter `none`, or the SDK disabled.
 
-    `continued` makes attempts a part of the producer's trace.
+    The options are those of `Traces`.
 
     Raises ConfigError if the exporter cannot be created.
     """
@@ -47,7 +47,7 @@ def traces(replica: str, *, continued: bool = False) -> "Traces | None":
         # The SDK reads some variables when it is imported.
         from relay.telemetry.traces import Traces  # noqa: PLC0415
 
-        return Traces(_exporter("traces"), replica=replica, continued=continued)
+        return Traces(_exporter("traces"), replica=replica, continued=continued, keys=keys, statements=statements)
 
 
 def metrics(series: "Series", replica: str) -> "Metrics | None":

@@ -58,11 +58,22 @@ TraceHeaders = tuple[str, str | None]
 class Traces:
     """Makes the spans of one replica. Only `close` waits for the collector.
 
-    An attempt begins a new trace, or with `continued` is a child of the producer's span.
+    An attempt begins a new trace, or with `continued` is a child of the producer's span. With `keys`, the spans of a
+    job have its entity key and its idempotency key. Without `statements`, claims and settles have no spans.
     """
 
-    def __init__(self, exporter: SpanExporter, *, replica: str, continued: bool = False) -> None:
+    def __init__(
+        self,
+        exporter: SpanExporter,
+        *,
+        replica: str,
+        continued: bool = False,
+        keys: bool = False,
+        statements: bool = True,
+    ) -> None:
         self._continued = continued
+        self._keys = keys
+        self._statements = statements
         self._follows_producer, ratio = sampler()
         self._bound = TraceIdRatioBased.get_bound_for_rate(ratio)
         self._ids = _Ids()
@@ -121,7 +132,12 @@ class Traces:
             parent = set_span_in_context(NonRecordingSpan(producer), _ROOT)
         elif producer is not None:
             links = [Link(producer)]
-        return self._tracer.start_span(name, parent, kind, attributes, links)
+        span = self._tracer.start_span(name, parent, kind, attributes, links)
+        if self._keys:
+            span.set_attribute("outbox.idempotency_key", job.idempotency_key)
+            if job.entity_key is not None:
+                span.set_attribute("outbox.entity_key", job.entity_key)
+        return span
 
     def claimed(self, jobs: int, since_s: float) -> None:
         """Records a claim that was sent at `since_s` (monotonic) and has just returned `jobs` jobs."""
@@ -137,7 +153,7 @@ class Traces:
         await close(self._provider.shutdown)
 
     def _batch(self, operation: dict[str, str], jobs: int, since_s: float) -> None:
-        if not self._samples(None):
+        if not (self._statements and self._samples(None)):
             return
         ended_ns = time.time_ns()
         began_ns = ended_ns - int((time.monotonic() - since_s) * 1e9)
@@ -167,6 +183,10 @@ class Attempt:
         if settlement.failure is not None:
             self._span.set_attribute("error.type", settlement.failure.error_class.value)
             self._span.set_status(StatusCode.ERROR, settlement.failure.detail)
+        if settlement.status == "pending":
+            # After an early try, settle.sql keeps the job's planned time if that is later.
+            delay_s = max(settlement.delay_s, settlement.job.planned_s - time.monotonic())
+            self._span.set_attribute("outbox.retry_in_s", round(delay_s, 3))
 
     def record_release(self) -> None:
         """Records that the job is released, and the attempt not charged."""
@@ -233,8 +253,24 @@ def _attributes(job: Job, destination: Destination) -> Attributes:
         "url.scheme": scheme,
         "outbox.topic": job.topic,
         "outbox.attempt": job.attempts,
+        "outbox.attempt_kind": _attempt_kind(job),
+        "outbox.priority": job.priority,
+        # A person can make a job due before the time for which it was scheduled.
+        "outbox.waited_s": round(max(0.0, time.monotonic() - job.due_s), 3),
         **({} if job.tenant is None else {"outbox.tenant": job.tenant}),
     }
+
+
+def _attempt_kind(job: Job) -> str:
+    if job.early:
+        return "early"
+    if job.probe:
+        return "probe"
+    if job.extra:
+        return "extra"
+    if job.is_retry:
+        return "retry"
+    return "redrive" if job.revived else "first"
 
 
 @functools.lru_cache(1024)

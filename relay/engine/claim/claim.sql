@@ -223,7 +223,8 @@ started AS (
               date_part('epoch', j.expires_at) - date_part('epoch', now()) AS expires_in_s, j.revived IS TRUE AS revived,
               j.tenant,
               CASE WHEN starts_with(j.destination, 'ep.')
-                   THEN outbox.endpoint_version(j.destination, j.tenant, j.topic) END AS endpoint_version
+                   THEN outbox.endpoint_version(j.destination, j.tenant, j.topic) END AS endpoint_version,
+              j.priority
 ),
 durable AS MATERIALIZED (
     -- Makes this transaction's commit wait for the disk. Read in the last SELECT, since an unread CTE is not executed.
@@ -249,7 +250,7 @@ inherited AS (
       FROM batch b
      WHERE j.id = ANY (b.inherit_ids)
 )
-SELECT s.*, NULL::smallint AS priority, NULL::integer AS scanned, NULL::timestamptz AS last_run_at,
+SELECT s.*, NULL::integer AS scanned, NULL::timestamptz AS last_run_at,
        NULL::bigint AS last_id, NULL::boolean AS retries, NULL::text AS synchronous_commit
   FROM started s
  UNION ALL

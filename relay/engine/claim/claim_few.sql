@@ -80,7 +80,8 @@ started AS (
               date_part('epoch', j.expires_at) - date_part('epoch', now()) AS expires_in_s, j.revived IS TRUE AS revived,
               j.tenant,
               CASE WHEN starts_with(j.destination, 'ep.')
-                   THEN outbox.endpoint_version(j.destination, j.tenant, j.topic) END AS endpoint_version
+                   THEN outbox.endpoint_version(j.destination, j.tenant, j.topic) END AS endpoint_version,
+              j.priority
 )
 SELECT s.*, n.due, CASE WHEN s.entity_key IS NOT NULL THEN set_config('synchronous_commit', 'on', true) END
   FROM (SELECT count(*)::integer AS due FROM due) n

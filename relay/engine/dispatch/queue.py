@@ -268,11 +268,12 @@ class DestinationQueue:
         return None
 
     def start(self, job: Job, now_s: float) -> Job:
-        """Takes a slot for the request of a job. Returns the job, marked if its attempt is an extra one."""
+        """Takes a slot for the request of a job. Returns the job, marked if its attempt is a probe or an extra one."""
         permit = self._permits[job.key] = self.flow.take(now_s, retry=job.is_retry)
         self.open_requests[job.key] = None
         if permit.role == "probe":
             self.on_probe(job, now_s)
+            return replace(job, probe=True)
         return replace(job, extra=True) if permit.role == "extra" else job
 
     def cut_off(self, job: Job) -> Job | None:

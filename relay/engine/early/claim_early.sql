@@ -65,4 +65,5 @@ RETURNING j.id, j.destination, j.topic, j.entity_key, j.idempotency_key,
           date_part('epoch', j.expires_at) - date_part('epoch', now()) AS expires_in_s, j.revived IS TRUE AS revived,
           j.tenant,
           CASE WHEN starts_with(j.destination, 'ep.')
-               THEN outbox.endpoint_version(j.destination, j.tenant, j.topic) END AS endpoint_version
+               THEN outbox.endpoint_version(j.destination, j.tenant, j.topic) END AS endpoint_version,
+          j.priority, date_part('epoch', j.run_at) - date_part('epoch', now()) AS planned_in_s

@@ -63,7 +63,14 @@ class EarlyStore:
             else:
                 rows, allowed = await self._claim_within(destination, claim, jobs)
             early = {each.id: each.early for each in candidates}
-            started = [replace(leased_job(row, locked_by, sent_s, owner.source), early=early[row.id]) for row in rows]
+            started = [
+                replace(
+                    leased_job(row, locked_by, sent_s, owner.source),
+                    early=early[row.id],
+                    planned_s=sent_s + row.planned_in_s,
+                )
+                for row in rows
+            ]
         return started, allowed < jobs
 
     async def _claim_within(self, destination: Destination, claim: Parameters, jobs: int) -> tuple[list[Row], int]:

@@ -66,4 +66,4 @@ RETURNING j.id, j.destination, j.topic, j.entity_key, j.idempotency_key,
           j.tenant,
           CASE WHEN starts_with(j.destination, 'ep.')
                THEN outbox.endpoint_version(j.destination, j.tenant, j.topic) END AS endpoint_version,
-          j.status = 'running' AS started
+          j.priority, j.status = 'running' AS started

@@ -28,19 +28,35 @@ from relay.web.databases.paths import named
 from relay.web.ui.environment import static_files
 
 
-def routes(served: AdminService | Services, tokens: Mapping[Role, str], sign_on: SignOn, base: str) -> list[BaseRoute]:
+def routes(
+    served: AdminService | Services,
+    tokens: Mapping[Role, str],
+    sign_on: SignOn,
+    base: str,
+    trace_url: str | None = None,
+) -> list[BaseRoute]:
     """Returns everything below /admin and below `base`, the path that browsers see."""
-    return below_both_paths(mount(served, tokens, sign_on, base).app, base)
+    return below_both_paths(mount(served, tokens, sign_on, base, trace_url).app, base)
 
 
 def mount(
-    served: AdminService | Services, tokens: Mapping[Role, str], sign_on: SignOn, base: str = ADMIN_PATH
+    served: AdminService | Services,
+    tokens: Mapping[Role, str],
+    sign_on: SignOn,
+    base: str = ADMIN_PATH,
+    trace_url: str | None = None,
 ) -> Mount:
     """Returns everything below `base`, for one database or for several. `tokens` has at least one token, by role."""
     access = Access(tokens)
     several, sleeper = (served.several, served.sleeper) if isinstance(served, Services) else (False, None)
     templating = Templating(
-        access, served.replica, base, has_endpoints=served.has_endpoints, several=several, sleeper=sleeper
+        access,
+        served.replica,
+        base,
+        has_endpoints=served.has_endpoints,
+        several=several,
+        sleeper=sleeper,
+        trace_url=trace_url,
     )
     guesses = Guesses()
     guard = Guard(access, templating.explain, guesses, sign_on, base)

@@ -1,5 +1,6 @@
 """Renders the dashboard's templates with jinja2, which escapes every value."""
 
+from functools import partial
 from typing import Any
 
 from starlette.requests import Request
@@ -10,6 +11,7 @@ from relay.databases.sleep_view import SleepView, asleep
 from relay.endpoints import counts as endpoint_counts
 from relay.model.endpoints import ALL_ENDPOINTS, is_endpoint
 from relay.operator.bulk.dead_letters import BEHIND_CAP
+from relay.operator.jobs.traces import span_search, trace_link
 from relay.text.counts import by_name, counted
 from relay.web.admin import chart, current
 from relay.web.admin.access import Access, Session, may
@@ -41,6 +43,7 @@ class Templating:
         has_endpoints: bool = False,
         several: bool = False,
         sleeper: SleepView | None = None,
+        trace_url: str | None = None,
     ) -> None:
         self._sleeper = sleeper
         self._access = access
@@ -64,6 +67,8 @@ class Templating:
             jobs_path=jobs_path,
             dead_path=dead_path,
             finding_path=finding_path,
+            trace_link=partial(trace_link, trace_url),
+            span_search=span_search,
             remedy_parts=remedy_parts,
             census_paths=CENSUS_PATHS,
             census_parts=endpoint_counts.parts,

@@ -80,13 +80,14 @@ async def site(
     base: str = "/admin",
     endpoints: EndpointPolicy | None = None,
     portal_url: str = _PORTAL_URL,
+    trace_url: str | None = None,
 ) -> AsyncIterator[ServedDashboard]:
     """Serves the dashboard of one database while the context is open."""
     found = ServedDashboard()
     async with Database(dsn, name="relay web", pool_size=2) as connections:
         found.connections = connections
         service = found.service(portal_url, viewer_payloads=viewer_payloads, endpoints=endpoints)(connections)
-        async with served(serve, routes(service, ALL_TOKENS, sign_on or SignOn(), base)) as found.origin:
+        async with served(serve, routes(service, ALL_TOKENS, sign_on or SignOn(), base, trace_url)) as found.origin:
             yield found
 
 

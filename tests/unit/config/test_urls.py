@@ -90,3 +90,24 @@ def test_the_sender_can_parse_every_accepted_url(loaded: Load, url: str) -> None
 def test_a_proxy_password_must_be_percent_encoded(refused: Refused, proxy: str) -> None:
     [line] = refused("destinations: {a: {url: 'https://a.example', signed: false, proxy: {env: P}}}", P=proxy)
     assert line == f"relay.yaml:1: destinations.a.proxy: {NO_PROXY}"
+
+
+@pytest.mark.parametrize(
+    ("url", "cause"),
+    [
+        ("https://a.example/trace/{id}", "has no {trace_id}"),
+        ("javascript:open({trace_id})", "does not begin with http://HOST"),
+        ("/trace/{trace_id}", "does not begin with http://HOST"),
+        ("https://me:word@a.example/{trace_id}", "contains a user or password"),
+    ],
+)
+def test_an_unusable_address_of_a_trace_viewer_is_refused(loaded: Load, url: str, cause: str) -> None:
+    with pytest.raises(ConfigError) as refusal:
+        loaded(f"tracing: {{url: '{url}'}}")
+    assert cause in str(refusal.value)
+    assert "me:word" not in str(refusal.value)
+
+
+@pytest.mark.parametrize("url", ["http://a.example/#/trace/{trace_id}", 'https://a.example/?q={"id":"{trace_id}"}'])
+def test_the_address_of_a_trace_viewer_may_have_a_fragment_or_json(loaded: Load, url: str) -> None:
+    assert loaded(f"tracing: {{url: '{url}'}}").tracing.url == url

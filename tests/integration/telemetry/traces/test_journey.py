@@ -118,7 +118,12 @@ async def test_traces_link_the_insert_the_attempts_and_the_receiver(
         "server.port": receiver.port,
         "url.scheme": "http",
         "outbox.topic": "order.paid",
+        "outbox.priority": 1,
     }
+    assert [span.attributes.pop("outbox.attempt_kind") for span in attempts] == ["first", "retry", "retry"]
+    waits_s = [span.attributes.pop("outbox.waited_s") for span in attempts]
+    assert min(waits_s) >= 0
+    assert all(0 < span.attributes.pop("outbox.retry_in_s") <= 1 for span in attempts[:2])
     assert [span.attributes for span in attempts] == [
         {**always, "outbox.attempt": 1, "http.response.status_code": 503, "outbox.outcome": "pending",
          "error.type": "status"},

@@ -24,16 +24,16 @@ SHOP = Destination("shop", "https://user:password@shop.example/path-token?query-
 FAILED = Failure(ErrorClass.STATUS, "500 Internal Server Error", 0.1, 500)
 
 
-async def spans() -> list[ReadableSpan]:
+async def spans(*, keys: bool = True) -> list[ReadableSpan]:
     """Returns spans of every kind with all their attributes."""
     exported = InMemorySpanExporter()
-    traces = Traces(exported, replica="one")
+    traces = Traces(exported, replica="one", keys=keys)
     now_s = time.monotonic()
     token = DATABASE.set("north")
     traces.claimed(0, now_s)
     traces.claimed(3, now_s)
     traces.settled(2, now_s)
-    traces.discarded([Discarded(7, "shop", "t", "superseded", 8, TRACEPARENT, None)])
+    traces.discarded([Discarded(7, "shop", "t", "superseded", 8, TRACEPARENT, None, JOB.entity_key, "key")])
     DATABASE.reset(token)
     with traces.attempt(JOB, SHOP) as attempt:
         attempt.record(Answer(500, {}, b"no"), Settlement(JOB, "pending", failure=FAILED))
@@ -63,7 +63,7 @@ async def test_the_page_lists_every_attribute_with_its_spans() -> None:
 
 
 async def test_spans_contain_no_secrets() -> None:
-    text = "".join(span.to_json() for span in await spans())
+    text = "".join(span.to_json() for span in await spans(keys=False))
     assert "shop.example" in text
     for secret in ("user", "password", "path-token", "query-token", "payload", "customer"):
         assert secret not in text.replace("messaging.message.body.size", "")

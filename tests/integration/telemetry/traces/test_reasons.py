@@ -1,0 +1,114 @@
+"""The spans of a replica say which event they are about, and why each attempt came when it did."""
+
+import pytest
+
+from tests.support.installation import UNTIL_DUE
+from tests.support.modes import Mode, modes
+from tests.support.receiver import status
+from tests.support.table import until
+from tests.support.telemetry.collector import Attributes, Collector
+
+HOUR_S = 3600
+HOURS = {"base_s": 10 * HOUR_S, "cap_s": 10 * HOUR_S}
+DUE_IN_S = "SELECT date_part('epoch', run_at - now()) FROM outbox.job"
+
+
+@pytest.fixture
+def installation(traced):
+    """Lets `mode` start replicas that have the settings of the manual."""
+    traced.environment |= {"RELAY_TRACING_KEYS": "true", "RELAY_TRACING_STATEMENTS": "false"}
+    return traced
+
+
+async def exported(collector: Collector, count: int) -> list[Attributes]:
+    """Waits for so many spans, and returns the attributes of all, in the order of their start."""
+    await collector.wait_until(lambda: len(collector.spans) >= count)
+    return [span.attributes for span in sorted(collector.spans, key=lambda span: span.began_ns)]
+
+
+@modes("single")
+async def test_each_job_has_one_span_with_its_keys_its_priority_and_its_wait(mode: Mode, collector, connection):
+    await mode.configure("shop")
+    await mode.insert("shop", 3, entities=1, priority=2)
+    await mode.insert("shop", priority=0)
+    await connection.execute("UPDATE outbox.job SET created_at = now() - interval '1 h'")
+    replica = await mode.start()
+    await mode.delivered()
+    await (replica.ended() if mode.name == "run" else replica.stop())
+
+    spans = await exported(collector, 4)
+    names = ("messaging.message.id", "outbox.entity_key", "outbox.idempotency_key", "outbox.priority")
+    jobs = await connection.execute("SELECT id::text, entity_key, idempotency_key, priority FROM outbox.job")
+    assert {tuple(map(span.get, names)) for span in spans} == set(await jobs.fetchall())
+    assert [span["outbox.waited_s"] // HOUR_S for span in spans] == [1] * 4
+
+
+@modes("single")
+async def test_a_discarded_job_is_found_by_its_keys(mode: Mode, collector, connection):
+    await mode.configure("shop")
+    await mode.insert("shop", entity_key="order-42", idempotency_key="paid-42")
+    await connection.execute("UPDATE outbox.job SET expires_at = now()")
+    await mode.start()
+
+    [span] = await exported(collector, 1)
+    assert span["outbox.discard_reason"] == "expired"
+    assert (span["outbox.entity_key"], span["outbox.idempotency_key"]) == ("order-42", "paid-42")
+
+
+@pytest.mark.long
+@modes("single", without=["endpoint", "run"])
+async def test_a_failed_early_try_has_the_delay_until_the_planned_attempt(mode: Mode, collector, connection):
+    await mode.configure("shop", retry=HOURS)
+    mode.receiver.answer = status(422)
+    await mode.insert("shop", priority=3)
+    await mode.start()
+    await until(connection, "SELECT count(*) = 1 FROM outbox.attempt")
+    await mode.installation.succeed("resume", "--now", "shop")
+
+    first, early = await exported(collector, 2)
+    [(due_in_s,)] = await (await connection.execute(DUE_IN_S)).fetchall()
+    assert (early["outbox.attempt_kind"], early["outbox.priority"]) == ("early", 3)
+    assert [span["outbox.retry_in_s"] for span in (first, early)] == pytest.approx([due_in_s] * 2, rel=0.01)
+
+
+@pytest.mark.long
+@modes("single", without=["run"])
+async def test_the_attempts_at_a_failing_destination_are_probes_and_extra_ones(mode: Mode, collector):
+    await mode.configure("shop", retry=HOURS | UNTIL_DUE)
+    mode.receiver.answer = status(500)
+    await mode.insert("shop", 500)
+    await mode.start()
+
+    kinds = {"first", "probe", "extra"}
+    await collector.wait_until(lambda: {span.attributes["outbox.attempt_kind"] for span in collector.spans} == kinds)
+
+
+@modes("single", without=["run"])
+async def test_a_dead_letter_has_no_next_attempt_until_a_redrive(mode: Mode, collector, connection):
+    await mode.configure("shop")
+    mode.receiver.answer = status(422)
+    [job] = await mode.insert("shop", max_attempts=1)
+    await mode.start()
+    await until(connection, "SELECT status = 'dead' FROM outbox.job WHERE id = %s", job)
+    await mode.installation.succeed("dead", "redrive", str(job), "--yes", *mode.option)
+
+    died, redriven = await exported(collector, 2)
+    assert "outbox.retry_in_s" not in died
+    assert redriven["outbox.attempt_kind"] == "redrive"
+
+
+@modes("several", without=["endpoint", "sleeping", "run"])
+async def test_job_show_names_the_attributes_that_find_a_delivery(mode: Mode, collector):
+    await mode.configure("shop")
+    for each in mode.connections[1:]:
+        await mode.insert("shop", into=each)
+    [job] = await mode.insert("shop", entity_key="order-42")
+    await mode.start()
+    await mode.delivered()
+
+    shown = await mode.installation.command("job", "show", str(job), *mode.option)
+    line = shown.output.partition("search traces")[2].splitlines()[0]
+    search = dict(each.split("=") for each in line.split())
+    found = [span for span in await exported(collector, len(mode.connections)) if search.items() <= span.items()]
+    assert [span["outbox.entity_key"] for span in found] == ["order-42"]
+    assert ("outbox.database" in search) == (mode.name == "several")
