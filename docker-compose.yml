@@ -1,7 +1,9 @@
 # A try-out environment: `docker compose up` builds the image and shows deliveries. The dashboard is on
 # http://127.0.0.1:8080/admin/, with the token in RELAY_WEB_ADMIN_TOKEN below. The destination `billing` gets every
 # order, and the endpoints of two customers get their own.
-# `docker compose --profile monitoring up` adds Prometheus, and Grafana on http://127.0.0.1:3000 without a login.
+# `docker compose --env-file deploy/monitoring.env up` turns on tracing and the profile `monitoring`: Prometheus, Grafana
+# on http://127.0.0.1:3000 and Jaeger on http://127.0.0.1:16686, without logins. With `--profile monitoring` alone,
+# Jaeger gets no spans.
 # Not for production, because this file contains passwords and secrets; see docs/deploy/kubernetes.md instead.
 
 x-relay: &relay
@@ -11,7 +13,12 @@ x-relay: &relay
   cap_drop: [ALL]
   security_opt: ["no-new-privileges:true"]
 
+x-tracing: &tracing
+  # Jaeger takes no metrics, which OTEL_EXPORTER_OTLP_ENDPOINT would export too.
+  OTEL_EXPORTER_OTLP_TRACES_ENDPOINT: ${EXAMPLE_TRACES_ENDPOINT:-}
+
 x-environment: &environment
+  <<: *tracing
   RELAY_CONFIG: /etc/relay/relay.yaml
   RELAY_DATABASE_DSN: postgresql://postgres:relay@postgres:5432/shop
   RELAY_WEB_ADMIN_TOKEN: try-the-outbox-relay
@@ -67,9 +74,12 @@ services:
     <<: *relay
     entrypoint: [python, /etc/relay/receiver.py]
     environment:
+      <<: *tracing
+      OTEL_TRACES_SAMPLER: parentbased_always_off # the customers' endpoints get no trace context
+      FAIL_EVERY: ${EXAMPLE_FAIL_EVERY:-0}
       HOST: 0.0.0.0
       PORT: 8000
-    configs: [{source: receiver, target: /etc/relay/receiver.py}]
+    configs: [{source: receiver, target: /etc/relay/receiver.py}, {source: spans, target: /etc/relay/spans.py}]
     healthcheck: {disable: true}
     init: true # forwards SIGTERM: Python as process 1 would ignore it
 
@@ -77,7 +87,7 @@ services:
     <<: *relay
     entrypoint: [python, /etc/relay/producer.py]
     environment: *environment
-    configs: [{source: producer, target: /etc/relay/producer.py}]
+    configs: [{source: producer, target: /etc/relay/producer.py}, {source: spans, target: /etc/relay/spans.py}]
     healthcheck: {disable: true}
     init: true # forwards SIGTERM: Python as process 1 would ignore it
     depends_on:
@@ -102,11 +112,18 @@ services:
     ports: ["127.0.0.1:3000:3000"]
     depends_on: [prometheus]
 
+  # Without a configuration file, Jaeger accepts OTLP over HTTP on port 4318, and keeps the traces in memory.
+  jaeger:
+    profiles: [monitoring]
+    image: jaegertracing/jaeger:2.15.0
+    ports: ["127.0.0.1:16686:16686"]
+
 configs:
   # Files, because Compose cannot copy inline text into a container with a read-only file system.
   relay: {file: deploy/relay.yaml}
   receiver: {file: deploy/receiver.py}
   producer: {file: deploy/producer.py}
+  spans: {file: deploy/spans.py}
 
   prometheus:
     content: |

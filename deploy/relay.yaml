@@ -6,6 +6,13 @@ destinations:
     topics: ["order.*"]
     secrets: [{env: BILLING_SECRET}]
 
+# Spans are only created with the variables in monitoring.env.
+tracing:
+  attempts: child
+  keys: true
+  statements: false
+  url: http://127.0.0.1:16686/trace/{trace_id}
+
 endpoints:
   keys: [{env: ENDPOINT_KEY}]
   topics:

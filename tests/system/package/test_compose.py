@@ -16,6 +16,7 @@ import pytest
 from relay.local.sandbox import Sandbox
 from tests.support.ports import free_port
 from tests.support.repository import ROOT
+from tests.support.telemetry.collector import Collector, Span
 from tests.support.waiting import eventually
 
 Service = dict[str, Any]
@@ -23,6 +24,7 @@ Service = dict[str, Any]
 # The image's entrypoint, for services that do not set their own.
 ENTRYPOINT = ["relay"]
 COMPLETED = "service_completed_successfully"
+MONITORING = ("--env-file", f"{ROOT}/deploy/monitoring.env")
 
 
 def compose(*arguments: str) -> str:
@@ -98,6 +100,14 @@ def test_monitoring_starts_only_with_its_profile() -> None:
     }
 
 
+@pytest.mark.parametrize("options", [(), MONITORING], ids=["plain", "monitoring"])
+def test_spans_are_exported_only_if_jaeger_starts(options: tuple[str, ...]) -> None:
+    project = json.loads(compose(*options, "config", "--format", "json"))
+    endpoints = {each["environment"]["OTEL_EXPORTER_OTLP_TRACES_ENDPOINT"] for each in relay_services(project).values()}
+    assert endpoints == {"http://jaeger:4318/v1/traces" if options else ""}
+    assert ("jaeger" in project["services"]) == bool(options)
+
+
 def test_each_service_waits_for_its_dependencies(project: dict[str, Any]) -> None:
     conditions = {
         name: {other: dependency["condition"] for other, dependency in each.get("depends_on", {}).items()}
@@ -147,8 +157,8 @@ def host(tmp_path: Path, new_database: str) -> Host:
     )
 
 
-@pytest.mark.long
-async def test_the_services_deliver_and_stop(project: dict[str, Any], host: Host, sandbox: Sandbox) -> None:
+async def up(project: dict[str, Any], host: Host, sandbox: Sandbox) -> dict[Path, subprocess.Popen[bytes]]:
+    """Starts the services of the relay's image, and returns the log and the process of each that keeps running."""
     services = relay_services(project)
     one_shot = {
         name
@@ -164,6 +174,38 @@ async def test_the_services_deliver_and_stop(project: dict[str, Any], host: Host
             code = await asyncio.to_thread(running[log].wait, 60)
             sandbox.forget(running.pop(log))
             assert code == 0, log.read_text()
+    return running
+
+
+@pytest.mark.long
+async def test_one_trace_leads_from_the_producer_through_a_retry_to_the_receiver(host: Host, sandbox: Sandbox) -> None:
+    project = json.loads(compose(*MONITORING, "config", "--format", "json"))
+    async with Collector() as collector:
+
+        def of_order_7(name: str) -> list[Span]:
+            traces = {
+                each.trace_id for each in collector.spans if each.attributes.get("outbox.entity_key") == "order-7"
+            }
+            return [each for each in collector.named(name) if each.trace_id in traces]
+
+        host.replaced["http://jaeger:4318"] = collector.endpoint
+        running = await up(project, host, sandbox)
+        names = ("pay order", "deliver billing", "POST /hooks")
+        try:
+            await eventually(lambda: [len(of_order_7(name)) for name in names] == [1, 2, 2], within_s=90, every_s=0.1)
+        finally:
+            for process in running.values():
+                await asyncio.to_thread(sandbox.stop, process, signal.SIGTERM, then=signal.SIGKILL)
+    [paid], attempts, received = map(of_order_7, names)
+    assert [(each.parent, each.failed) for each in attempts] == [(paid.span_id, True), (paid.span_id, False)]
+    assert [each.parent for each in received] == [each.span_id for each in attempts]
+    assert {each.name for each in collector.spans if not each.parent} == {"pay order"}
+    assert [log.stem for log in running if "not_exported" in log.read_text()] == []
+
+
+@pytest.mark.long
+async def test_the_services_deliver_and_stop(project: dict[str, Any], host: Host, sandbox: Sandbox) -> None:
+    running = await up(project, host, sandbox)
     logs = {log.stem: log for log in running}
     assert set(logs) == {"receiver", "relay", "second-relay", "producer"}
 
@@ -182,3 +224,4 @@ async def test_the_services_deliver_and_stop(project: dict[str, Any], host: Host
     for log, process in running.items():
         code = await asyncio.to_thread(sandbox.stop, process, signal.SIGTERM, then=signal.SIGKILL)
         assert code == (0 if log.stem.endswith("relay") else -signal.SIGTERM), log.read_text()
+        assert "not_exported" not in log.read_text()
