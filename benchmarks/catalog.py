@@ -39,7 +39,7 @@ BENCHMARKS = {
     "rate": Benchmark("how exactly a rate limit holds"),
     "pages": Benchmark("the database pages that each page of the dashboard reads"),
     "portal-pages": Benchmark("the database pages that each page of the portal reads"),
-    "tracing": Benchmark("deliveries per CPU second with tracing off, at 1 % and at 100 %"),
+    "tracing": Benchmark("what tracing costs a replica, in a backlog and at 100 jobs a second"),
     "httpx": Benchmark("what a job costs a replica with the setting httpx, and without", "ways"),
     "libraries": Benchmark("what the relay gains by undocumented parts of libraries"),
     "https": Benchmark("what HTTPS costs, and whom a storm of handshakes delays", "https.run"),
