@@ -178,7 +178,13 @@ groups:
 
       - alert: RelayDestinationFailing
         # A status such as 401 opens no circuit breaker, and a job that waits for its retry is not due.
-        expr: max by (namespace, job, database, destination) (relay_destination_failing) > 0
+        # A delivery ends the failure, but the next one can begin before a sample shows that. The offset leaves out the
+        # deliveries before the failure, which would delay the alert.
+        expr: |
+          max by (namespace, job, database, destination) (relay_destination_failing) > 0
+            unless (
+              max by (namespace, job, database, destination) (increase(relay_jobs_delivered_total{database!="(others)", destination!="(others)"}[2m])) > 0
+                and max by (namespace, job, database, destination) (relay_destination_failing offset 2m) > 0)
         for: 5m
         labels:
           severity: critical

@@ -71,8 +71,8 @@ class Health:
         self.of: defaultdict[str, Outcomes] = defaultdict(Outcomes)
         # Of all sources: the last delivery here, the last that a database has shown, and the last failure here.
         self._delivered_s = self._heard_s = self._failed_s = -math.inf
-        # The last failure that counts.
-        self._counted_s = -math.inf
+        # The last failure that counts, and the first since the last delivery that was known then.
+        self._counted_s = self._since_s = -math.inf
         # The last *relapses*: failures that count, after such a failure and then only other replicas' deliveries.
         self._relapses_s = (-math.inf,) * _RELAPSES_IF_FAULTY
 
@@ -102,8 +102,10 @@ class Health:
 
     def count(self, failed_s: float) -> None:
         """Records that a failure was not that of a bad job."""
-        if self._delivered_s < self._counted_s < self._heard_s and failed_s > self._counted_s:
-            self._relapses_s = (*self._relapses_s[1:], failed_s)
+        if self._since_s <= self._delivered_s:
+            self._since_s = failed_s
+        elif self._since_s < self._heard_s < failed_s:
+            self._since_s, self._relapses_s = failed_s, (*self._relapses_s[1:], failed_s)
         self._counted_s = max(self._counted_s, failed_s)
 
     def hear(self, delivered_s: float) -> None:

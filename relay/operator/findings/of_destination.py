@@ -4,6 +4,7 @@ import math
 from collections.abc import Iterator, Mapping
 from datetime import datetime
 
+from relay.engine.early.history import has_outlived
 from relay.engine.flow.fleet_rate_limit import first_request_s
 from relay.model.captures import FAULT_DESTINATION
 from relay.model.finding import Code, Finding, finding
@@ -171,6 +172,9 @@ class _Rule:
             and self._facts.age_s(it.failing_since) < LATE_S
         )
 
+    def _sifts(self) -> bool:
+        return self._it.condition is not None and self._it.condition.sifts
+
     def _sends_untried(self) -> bool:
         """Whether jobs that were not tried yet are sent, as far as is known."""
         condition = self._it.condition
@@ -178,11 +182,14 @@ class _Rule:
 
     def _delivers_others(self) -> bool:
         """Whether several jobs fail, and another was delivered lately, after they had begun to."""
-        it, first, delivered_at = self._it, self._jobs.failing_since, self._topics.other_at
+        first, delivered_at = self._jobs.failing_since, self._topics.other_at
         if first is None or not self._topics.topics or self._is_full():
             return False
-        if it.condition is not None and it.condition.sifts and self._row is not None:
-            delivered_at = self._row.delivered_at or delivered_at
+        # A delivery of a failing topic counts for a shorter time, unless a breaker leaves few chances for another.
+        last_at = self._row.delivered_at if self._row else None
+        is_fresh = self._sifts() or self._facts.age_s(last_at) < LATE_S
+        if last_at and is_fresh and has_outlived(first.timestamp(), last_at.timestamp()):
+            delivered_at = last_at
         is_recent = delivered_at is not None and delivered_at > first and self._facts.age_s(delivered_at) < STUCK_S
         return is_recent and self._sends_untried()
 
@@ -220,7 +227,8 @@ class _Rule:
         is_frequent = is_frequent and not self._is_full()
         lasts_s = LATE_S if (jobs.failing_attempts or 0) >= SEVERAL else STUCK_S
         is_lasting = self._facts.age_s(jobs.failing_since) >= lasts_s and not self._awaits_first_retry()
-        if self._delivers_others() and (is_frequent or is_lasting or self._has_stopped()):
+        of_topics = self._topics.other_at is not None or self._sifts() or self._has_stopped()
+        if of_topics and self._delivers_others() and (is_frequent or is_lasting or self._has_stopped()):
             topics = named_topics(self._topics.topics)
             cause = f"other jobs arrive, but those of {topics} fail, such as job {jobs.failing_id}"
         elif is_frequent:

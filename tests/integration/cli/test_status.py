@@ -126,6 +126,17 @@ async def test_the_cause_is_in_status_and_in_the_job(relay: Relay, insert: Inser
 
 
 @pytest.mark.usefixtures("replica")
+@pytest.mark.parametrize(("ago", "code"), [("1 s", "jobs_failing"), ("2 min", "destination_failing")])
+async def test_older_bad_jobs_do_not_make_a_new_failure_critical_at_once(relay, insert, connection, ago, code):
+    await relay("sync")
+    for _ in range(3):
+        await insert(attempts="5", claims="5", created_at="now() - interval '10 min'", run_at="now() + interval '1 h'")
+    await connection.execute("INSERT INTO outbox.last_delivery VALUES ('billing', now() - %s::interval, '{}')", (ago,))
+    await connection.execute("UPDATE outbox.destination SET failing_since = now()")
+    assert [each["code"] for each in (await relay("status", "--json")).json["findings"]] == [code]
+
+
+@pytest.mark.usefixtures("replica")
 @pytest.mark.parametrize(("failing_for", "code"), [("2 min", "destination_failing"), (None, "jobs_failing")])
 async def test_the_stored_verdict_tells_a_failing_job_from_a_failing_destination(
     relay: Relay, insert: Insert, connection: Connection, failing_for: str | None, code: str

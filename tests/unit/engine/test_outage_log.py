@@ -4,7 +4,7 @@ import logging
 
 import pytest
 
-from relay.engine.dispatch.health import FailedAttempt
+from relay.engine.dispatch.health import FailedAttempt, Health
 from relay.engine.dispatch.outage_log import OutageLog
 from relay.engine.fleet.verdict import Stored, judge
 from relay.model.delivery import ErrorClass, Failure
@@ -46,3 +46,12 @@ def test_one_reminder_counts_all_failures_since_the_first(log, caplog):
         log.failed("", retry_at(at_s), 25, is_confirmed=True)
     assert events(caplog) == ["destination_failing", "destination_still_failing"]
     assert records(caplog)[1].fields["attempts"] == 100
+
+
+@pytest.mark.parametrize("others_deliver", [True, False])
+def test_a_replica_is_faulty_although_it_hears_of_each_delivery_only_after_further_failures(others_deliver):
+    health = Health()
+    for now_s in range(60):
+        health.count(now_s)
+        health.hear(now_s - 8 if others_deliver else -8)
+    assert health.is_faulty(60) == others_deliver

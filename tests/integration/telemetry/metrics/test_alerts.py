@@ -385,6 +385,14 @@ async def test_a_late_backlog_makes_one_alert_fire(tmp_path: Path, due_s: int, a
     assert await firing(tmp_path, series, {alert}, among="RelayBacklog.+") == ""
 
 
+@pytest.mark.parametrize(("name", "step", "fires"), [("shop", 0, True), ("shop", 1, False), ("(others)", 1, True)])
+async def test_failures_between_deliveries_are_no_outage_even_if_every_sample_has_one(tmp_path, name, step, fires):
+    values = {"relay_destination_failing": f"1x{MINUTES}", "relay_jobs_delivered_total": f"0+{step}x{MINUTES}"}
+    series = [input_series(metric, {"destination": name, **RELAY}, each) for metric, each in values.items()]
+    alert = "RelayDestinationFailing"
+    assert await firing(tmp_path, series, {alert} if fires else set(), among=alert) == ""
+
+
 @pytest.mark.parametrize(
     ("urgent_s", "alert"),
     [("0", "RelayBacklogLate"), ("0 3600 3600", "RelayBacklogLate"), ("3600", "RelayBacklogOld")],
