@@ -19,7 +19,7 @@ def standing_by(fleet: Fleet) -> list[bool]:
 
 @both_ways
 @pytest.mark.parametrize("per_s", [20, 100])
-def test_further_replicas_add_few_statements(per_s: int, notifies: bool) -> None:
+def test_further_replicas_add_few_statements(per_s: int, *, notifies: bool) -> None:
     one, three, six = (Fleet(number, notifies=notifies).heartbeat().traffic(per_s, 5) for number in (1, 3, 6))
     assert three.statements <= 1.3 * one.statements
     assert six.statements <= 1.6 * one.statements
@@ -45,7 +45,7 @@ def test_all_replicas_poll_as_usual_while_several_destinations_have_unannounced_
 
 @both_ways
 @pytest.mark.parametrize("per_s", [1, 50])
-def test_a_job_waits_one_look_if_the_first_replica_is_dead(per_s: int, notifies: bool) -> None:
+def test_a_job_waits_one_look_if_the_first_replica_is_dead(per_s: int, *, notifies: bool) -> None:
     fleet = Fleet(2, notifies=notifies).heartbeat().traffic(20, 2)
     fleet.run(2)
     fleet.replicas[0].is_alive, fleet.waits_s = False, []
@@ -65,7 +65,7 @@ def test_a_replica_helps_for_a_while_after_it_has_found_a_late_job() -> None:
 
 
 @both_ways
-def test_traffic_that_needs_the_slots_of_several_replicas_stays_shared(notifies: bool) -> None:
+def test_traffic_that_needs_the_slots_of_several_replicas_stays_shared(*, notifies: bool) -> None:
     fleet = Fleet(3, notifies=notifies, answer_s=0.8).heartbeat().traffic(100, 2)
     fleet.waits_s = []
     assert max(fleet.traffic(100, 3).waits_s) < 0.1
@@ -80,7 +80,7 @@ def test_a_full_first_replica_looks_after_the_others() -> None:
 
 
 @both_ways
-def test_a_backlog_fills_the_slots_of_all_replicas_after_one_look(notifies: bool) -> None:
+def test_a_backlog_fills_the_slots_of_all_replicas_after_one_look(*, notifies: bool) -> None:
     fleet = Fleet(8, notifies=notifies, answer_s=1.0).heartbeat().traffic(20, 1)
     fleet.commit(["shop"] * 1_000)
     fleet.run(0.3)
