@@ -22,8 +22,8 @@ from dataclasses import dataclass
 from pathlib import Path
 
 import relay
+from tests.support.forks import NUMBER
 from tests.support.guard.program_guard import guarded
-from tests.support.warm import NUMBER
 
 ROOT = Path(relay.__file__).parents[1]
 # The interpreter and the C library read the variables with these prefixes only when a process starts.
@@ -42,7 +42,8 @@ class Forked:
     """A `relay` command with exactly these environment variables, used like a `subprocess.Popen`.
 
     It has a session of its own, and is killed when this process ends, even by SIGKILL. The descriptors for its streams
-    stay open in this process; without `stdin` it reads /dev/null.
+    stay open in this process; without `stdin` it reads /dev/null. With `release`, it is a command of the release that
+    is installed in that folder.
     """
 
     def __init__(
@@ -54,15 +55,16 @@ class Forked:
         stdout: int,
         stderr: int,
         stdin: int | None = None,
+        release: Path | None = None,
     ) -> None:
-        assert can_fork(environment), "these variables need a process that starts as `python -m relay`"
+        assert release or can_fork(environment), "these variables need a process that starts as `python -m relay`"
         self.args = arguments
         self.returncode: int | None = None
         self._reading = threading.Lock()
         self._channel, theirs = socket.socketpair()
         with theirs, Path(os.devnull).open() as null:
             streams = [null.fileno() if stdin is None else stdin, stdout, stderr]
-            socket.send_fds(_warm(), [b"!"], [theirs.fileno(), *streams])
+            socket.send_fds(_warm(release), [b"!"], [theirs.fileno(), *streams])
         request = {"arguments": list(arguments), "environment": guarded(environment), "folder": str(folder)}
         self._channel.sendall(json.dumps(request).encode() + b"\n")
         self.pid = self._read()
@@ -128,12 +130,14 @@ class Started:
 
 
 async def start_relay(
-    arguments: Sequence[str], environment: Mapping[str, str], folder: Path, **streams: int
+    arguments: Sequence[str], environment: Mapping[str, str], folder: Path, release: Path | None = None, **streams: int
 ) -> Started:
     """Starts a command. A descriptor given as `stdin`, `stdout` or `stderr` replaces that stream."""
     (out, stdout), (err, stderr) = os.pipe(), os.pipe()
     try:
-        process = Forked(arguments, environment, folder, **{"stdout": stdout, "stderr": stderr, **streams})
+        process = Forked(
+            arguments, environment, folder, release=release, **{"stdout": stdout, "stderr": stderr, **streams}
+        )
     finally:
         os.close(stdout)
         os.close(stderr)
@@ -141,17 +145,21 @@ async def start_relay(
 
 
 async def run_relay(
-    arguments: Sequence[str], environment: Mapping[str, str], folder: Path, **streams: int
+    arguments: Sequence[str], environment: Mapping[str, str], folder: Path, release: Path | None = None, **streams: int
 ) -> tuple[int, str, str]:
     """Runs a command with exactly these environment variables; returns its exit code, stdout and stderr."""
-    started = await start_relay(arguments, environment, folder, **streams)
+    started = await start_relay(arguments, environment, folder, release, **streams)
     return await started.ended()
 
 
-def completed(arguments: Sequence[str], environment: Mapping[str, str]) -> subprocess.CompletedProcess[str]:
+def completed(
+    arguments: Sequence[str], environment: Mapping[str, str], release: Path | None = None
+) -> subprocess.CompletedProcess[str]:
     """Runs a command in the current folder and blocks until it ends, as `subprocess.run` does."""
     with tempfile.TemporaryFile("w+") as out, tempfile.TemporaryFile("w+") as err:
-        code = Forked(arguments, environment, Path.cwd(), stdout=out.fileno(), stderr=err.fileno()).wait()
+        code = Forked(
+            arguments, environment, Path.cwd(), stdout=out.fileno(), stderr=err.fileno(), release=release
+        ).wait()
         out.seek(0)
         err.seek(0)
         return subprocess.CompletedProcess(arguments, code, out.read(), err.read())
@@ -166,11 +174,15 @@ async def read_pipe(descriptor: int) -> asyncio.StreamReader:
 
 
 @functools.cache
-def _warm() -> socket.socket:
+def _warm(release: Path | None) -> socket.socket:
+    if release:
+        argv = [release / ".venv/bin/python", "-m", "tests.support.warm_release", release]
+    else:
+        argv = [sys.executable, "-m", "tests.support.warm"]
     ours, theirs = socket.socketpair()
     with theirs:
         process = subprocess.Popen(
-            [sys.executable, "-m", "tests.support.warm"],
+            argv,
             stdin=theirs,
             stdout=subprocess.DEVNULL,
             cwd=Path(__file__).parents[2],

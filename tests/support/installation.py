@@ -136,6 +136,8 @@ class Installation:
         self.dsn = dsn
         #: Whether every process starts as `python -m relay`, for a test of the start itself.
         self.fresh = fresh
+        #: The folder of the release whose processes these are, unless they are those of this tree.
+        self.release: Path | None = None
         #: What a replica runs as `python -m`. Another module can prepare the process before it calls the relay.
         self.module = "relay"
         #: The pause between the heartbeats of a forked replica. Its row counts as alive for as long as usual.
@@ -203,7 +205,7 @@ class Installation:
         """Runs a relay command until it ends."""
         async with asyncio.timeout(within_s):
             if self._forks():
-                done = Done(*await run_relay(arguments, self.environment, Path.cwd()))
+                done = Done(*await run_relay(arguments, self.environment, Path.cwd(), self.release))
             else:
                 done = await Program(self._sandbox, self.environment, python=self._python).run(*arguments)
         self.said += [done.output, done.error]
@@ -216,6 +218,8 @@ class Installation:
         return done.output
 
     def _forks(self) -> bool:
+        if self.release:
+            return not self.fresh
         return not self.fresh and self._python == sys.executable and can_fork(self.environment)
 
     async def start(self, name: str = "one") -> Replica:
@@ -249,7 +253,9 @@ class Installation:
         elif self._forks() and self.module == "relay":
             with log.open("ab") as output:
                 both = output.fileno()
-                process = Forked(arguments, environment, self._sandbox.path, stdout=both, stderr=both)
+                process = Forked(
+                    arguments, environment, self._sandbox.path, stdout=both, stderr=both, release=self.release
+                )
         else:
             program = Program(self._sandbox, environment, python=self._python, module=self.module)
             process = program.start(*arguments, log=log)

@@ -1,5 +1,6 @@
 """Released versions of the relay, taken from the repository's history and installed with their own dependencies."""
 
+import hashlib
 import subprocess
 import sys
 from pathlib import Path
@@ -7,6 +8,7 @@ from pathlib import Path
 from relay.database.schema.migration import migrations
 from relay.local.sandbox import Sandbox
 from tests.support.cache import CACHE, filled
+from tests.support.command import completed
 from tests.support.git import git
 from tests.support.installation import Installation
 from tests.support.pythons import install
@@ -38,13 +40,28 @@ def _install(folder: Path) -> None:
     archive = git(ROOT, "archive", folder.name)
     folder.mkdir()
     subprocess.run(["tar", "-x"], input=archive, cwd=folder, check=True)
-    subprocess.run([sys.executable, "-m", "venv", "--without-pip", ".venv"], cwd=folder, check=True)
-    install(folder / ".venv/bin/python", "--require-hashes", "-r", folder / "requirements.txt")
+    (folder / ".venv").symlink_to(Path("..", _environment(folder / "requirements.txt").name))
 
 
-def installation_of(commit: str, sandbox: Sandbox, folder: Path, dsn: str) -> Installation:
-    """Returns an installation whose commands and replicas are those of a release."""
+def _environment(requirements: Path) -> Path:
+    """Releases with the same requirements share an environment, so that these are installed and compiled once."""
+
+    def create(folder: Path) -> None:
+        subprocess.run([sys.executable, "-m", "venv", "--without-pip", folder], check=True)
+        install(folder / "bin/python", "--require-hashes", "-r", requirements)
+
+    digest = hashlib.sha256(requirements.read_bytes()).hexdigest()
+    return filled(CACHE / "releases" / f"venv-{digest[:12]}", create)
+
+
+def installation_of(commit: str, sandbox: Sandbox, folder: Path, dsn: str, *, fresh: bool = True) -> Installation:
+    """Returns an installation whose commands and replicas are those of a release. Unless `fresh`, they are forked."""
     release = installed(commit)
-    old = Installation(sandbox, folder, dsn, python=str(release / ".venv" / "bin" / "python"))
+    old = Installation(sandbox, folder, dsn, python=str(release / ".venv" / "bin" / "python"), fresh=fresh)
+    old.release = release
     old.environment |= {"PYTHONPATH": str(release), "PYTHONSAFEPATH": "1", "PYTHONDONTWRITEBYTECODE": ""}
+    if not fresh:
+        # The first command waits for all the imports, which must not count against the time limit of a test's command.
+        done = completed(["--help"], old.environment, release)
+        assert done.returncode == 0, done.stderr
     return old

@@ -1,30 +1,12 @@
-"""A process that has imported the relay, and forks a `relay` command for each request.
+"""The process from which the tests fork the `relay` commands of this tree."""
 
-Standard input is a socket to the owner, `tests.support.command`, and the process ends when the owner closes it. A
-request is one byte with four descriptors: a channel, and the command's standard streams. The owner writes the command
-to the channel as a line of JSON, and reads its process id and later its exit code.
-"""
-
-import atexit
-import contextlib
-import gc
-import importlib
-import json
 import os
-import signal
-import socket
-import struct
-import sys
-import threading
-import traceback
-from typing import Any, NoReturn
 
 from relay.__main__ import main
 from relay.cli.commands import ENTRIES
 from relay.engine.fleet import heartbeat
-from tests.support import stacks
+from tests.support import forks
 
-NUMBER = struct.Struct("i")
 #: The variable that sets the pause between a forked replica's heartbeats. The relay itself does not read it.
 HEARTBEAT = "TESTS_HEARTBEAT_S"
 # The OpenTelemetry SDK is not among them, because it reads its variables when it is imported.
@@ -40,85 +22,10 @@ MODULES = (
 )
 
 
-def serve() -> None:
-    """Imports the relay, and then answers requests."""
-    gc.disable()
-    for name in MODULES:
-        importlib.import_module(name)
-    gc.freeze()
-    gc.enable()
-    with socket.socket(fileno=os.dup(0)) as owner:
-        while descriptors := socket.recv_fds(owner, 1, 4)[1]:
-            if os.fork() == 0:
-                owner.close()
-                _supervise(socket.socket(fileno=descriptors[0]), descriptors[1:])
-            for descriptor in descriptors:
-                os.close(descriptor)
-            with contextlib.suppress(ChildProcessError):
-                while os.waitpid(-1, os.WNOHANG)[0]:
-                    pass
-
-
-def _supervise(channel: socket.socket, streams: list[int]) -> NoReturn:
-    """Runs one command as a child and reports its exit code. Kills it if the owner closes the channel or dies."""
-    try:
-        with channel.makefile() as lines:
-            request = json.loads(lines.readline())
-        pid = os.fork()
-        if pid == 0:
-            channel.close()
-            _become(request, streams)
-        for stream in streams:
-            os.close(stream)
-        threading.Thread(target=_kill_when_closed, args=(channel, pid), daemon=True).start()
-        with contextlib.suppress(ConnectionError):
-            channel.sendall(NUMBER.pack(pid))
-        status = os.waitpid(pid, 0)[1]
-        channel.sendall(NUMBER.pack(os.waitstatus_to_exitcode(status)))
-    finally:
-        os._exit(0)
-
-
-def _kill_when_closed(channel: socket.socket, pid: int) -> None:
-    with contextlib.suppress(ConnectionError):
-        channel.recv(1)
-    with contextlib.suppress(ProcessLookupError):
-        os.kill(pid, signal.SIGKILL)
-
-
-def _become(request: dict[str, Any], streams: list[int]) -> NoReturn:
-    code = 1
-    try:
-        os.setsid()
-        for number, stream in enumerate(streams):
-            os.dup2(stream, number)
-            os.close(stream)
-        sys.stdin = open(0, closefd=False)  # noqa: SIM115 - for the life of the process
-        os.chdir(request["folder"])
-        os.environ.clear()
-        os.environ.update(request["environment"])
-        heartbeat.HEARTBEAT_S = float(os.environ.get(HEARTBEAT, heartbeat.HEARTBEAT_S))
-        stacks.print_on_request()
-        sys.argv = ["relay", *request["arguments"]]
-        main()
-    except SystemExit as ending:
-        code = ending.code or 0
-    except BaseException:  # noqa: BLE001 - printed as the interpreter prints it
-        traceback.print_exc()
-    _exit(code)
-
-
-def _exit(code: int) -> NoReturn:
-    """Ends as the interpreter does, but without freeing the modules, which would copy every shared page."""
-    try:
-        threading._shutdown()
-        atexit._run_exitfuncs()
-        sys.stdout.flush()
-        sys.stderr.flush()
-        os._exit(code)
-    finally:
-        os._exit(120)  # the interpreter's code for an error during its own exit
+def _command() -> None:
+    heartbeat.HEARTBEAT_S = float(os.environ.get(HEARTBEAT, heartbeat.HEARTBEAT_S))
+    main()
 
 
 if __name__ == "__main__":
-    serve()
+    forks.serve(MODULES, _command)

@@ -6,7 +6,7 @@ from tests.support.releases import installation_of
 
 
 async def test_an_older_replica_refuses_an_identity_and_says_so(sandbox, tmp_path, new_database, receiver):
-    old = installation_of("33e3bd7", sandbox, tmp_path, new_database)
+    old = installation_of("33e3bd7", sandbox, tmp_path, new_database, fresh=False)
     try:
         old.configure({"shop": {"url": receiver.url()}})
         assert (await old.command("migrate")).code == 0

@@ -96,7 +96,7 @@ UPGRADES = [
 async def test_a_release_is_migrated_under_load(
     sandbox, tmp_path, new_database, receiver: Receiver, commit, schema, upgrade, lock_timeout
 ):
-    old = await asyncio.to_thread(installation_of, commit, sandbox, tmp_path, new_database)
+    old = await asyncio.to_thread(installation_of, commit, sandbox, tmp_path, new_database, fresh=False)
     old.configure({name: {"url": receiver.url(f"/{name}"), "topics": ["*"]} for name in ("billing", "search")})
     assert (await old.command("migrate")).code == 0
 

@@ -1,0 +1,17 @@
+"""The process from which the tests fork the `relay` commands of a release. Its argument is the release's folder."""
+
+import pkgutil
+import runpy
+import sys
+
+from tests.support import forks
+
+if __name__ == "__main__":
+    release = sys.argv[1]
+    sys.path.insert(0, release)
+    modules = [
+        module.name
+        for package in ("cli", "runtime")
+        for module in pkgutil.iter_modules([f"{release}/relay/{package}"], f"relay.{package}.")
+    ]
+    forks.serve(modules, lambda: runpy.run_module("relay", run_name="__main__"))
