@@ -32,10 +32,13 @@ class Postgres(postgres.Postgres):
 
     def create_database(self, name: str, *, template: str | None = None) -> str:
         """Creates a database, as a copy of `template`, which must have no connections; returns its DSN."""
-        if template is None:
-            return super().create_database(name)
-        statement = sql.SQL("CREATE DATABASE {} TEMPLATE {}").format(sql.Identifier(name), sql.Identifier(template))
+        names = sql.Identifier(name), sql.Identifier(template or "template1")
+        statement = sql.SQL("CREATE DATABASE {} TEMPLATE {}").format(*names)
         with psycopg.connect(self.dsn(), autocommit=True) as connection:
+            # Copying the files takes half the CPU time of logging each page, and without fsync its checkpoints are
+            # cheap. PostgreSQL 14 always copies the files.
+            if self.options.get("fsync") == "off" and connection.info.server_version >= 150000:
+                statement += sql.SQL(" STRATEGY FILE_COPY")
             connection.execute(statement)
         return self.dsn(name)
 
