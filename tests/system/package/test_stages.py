@@ -46,6 +46,15 @@ def nightly(folder: Path, *variables: str) -> subprocess.CompletedProcess[str]:
     return subprocess.run(["make", "nightly", *variables], cwd=folder, capture_output=True, text=True, check=False)
 
 
+def gate(folder: Path, targets: str, *stages: str) -> subprocess.CompletedProcess[str]:
+    """Runs stages of the real gate with a Makefile that has these targets."""
+    shutil.copy(ROOT / ".ci/run", project(folder, "") / ".ci")
+    (folder / ".ci/with").write_text("#!/bin/sh\n")
+    (folder / ".ci/with").chmod(0o755)
+    (folder / "Makefile").write_text(f"venv:\n{targets}")
+    return subprocess.run([folder / ".ci/run", *stages], capture_output=True, text=True, check=False)
+
+
 def results(output: str) -> list[tuple[str, str]]:
     return re.findall(r"^([\w-]+) +\d+ +\d+  (.+)$", output, re.MULTILINE)
 
@@ -156,10 +165,15 @@ def test_ctrl_c_ends_the_running_part_and_prints_the_table(tmp_path: Path) -> No
 def test_the_last_line_of_the_gate_is_that_of_the_tests_unless_a_stage_has_failed(
     tmp_path: Path, lint: str, last_line: str
 ) -> None:
-    shutil.copy(ROOT / ".ci/run", project(tmp_path, "") / ".ci")
-    (tmp_path / ".ci/with").write_text("#!/bin/sh\n")
-    (tmp_path / ".ci/with").chmod(0o755)
-    (tmp_path / "Makefile").write_text(f"venv:\nlint:\n\t{lint}\ntest:\n\t@echo '=== 5 passed in 1s ==='\n")
-    done = subprocess.run([tmp_path / ".ci/run", "lint", "test"], capture_output=True, text=True, check=False)
+    done = gate(tmp_path, f"lint:\n\t{lint}\ntest:\n\t@echo '=== 5 passed in 1s ==='\n", "lint", "test")
     assert re.fullmatch(last_line, done.stdout.splitlines()[-1])
     assert (done.returncode == 0) == (lint == "true")
+
+
+def test_the_gate_lists_the_30_slowest_tests_of_all_stages(tmp_path: Path) -> None:
+    lines = [f"{seconds}.50s call     test_{seconds}" for seconds in range(40, 0, -1)]
+    (tmp_path / "test.txt").write_text("\n".join(lines[::2]))
+    (tmp_path / "test-rest.txt").write_text("\n".join(lines[1::2]))
+    targets = "test test-rest:\n\techo $$PYTEST_ADDOPTS | grep -q ^--durations=30 && cat $@.txt\n"
+    done = gate(tmp_path, targets, "test", "test-rest")
+    assert "\n".join(["the 30 slowest tests:", *lines[:30], "", "part"]) in done.stdout
