@@ -73,9 +73,10 @@ psql: $(DEMO) ## open psql in the database of `make stand`
 	@$(BIN)/python -m relay.local.stand psql
 
 test: $(READY) ## run the core of the tests, as plain `pytest` does; ARGS=tests/integration/cli runs any path instead
+	@$(if $(PATHS),,echo "Testing the promises with real processes, the engine's SQL and the units: about 3 minutes on two cores.")
 	@$(BIN)/pytest -n $(WORKERS) --no-header $(if $(PATHS),$(GATE)) $(ARGS)
 
-test-rest: $(READY) ## run the other tests of commands, web, endpoints, telemetry, plans, pages and packages (Debian: see .ci/with)
+test-rest: $(READY) ## run the other tests: replicas, the schema, commands, web, endpoints, plans, pages and packages (Debian: see .ci/with)
 	@$(BIN)/pytest -n $(WORKERS) -m 'not core and not long and not timed' $(if $(PATHS),,$(SUITES)) $(ARGS)
 
 lint: $(READY) ## check style, types, imports, migrations, the manual's length, and that generated files are current

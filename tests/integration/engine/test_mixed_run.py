@@ -18,6 +18,8 @@ from tests.support.engine.store import Store
 from tests.support.table import Connection, rows
 from tests.support.waiting import eventually
 
+pytestmark = pytest.mark.rest
+
 LANES = 7
 COUNT = 500
 FINAL = {"done", "dead"}

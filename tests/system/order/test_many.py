@@ -13,6 +13,8 @@ from tests.support.engine.lane import deliver
 from tests.support.engine.plan import Planner, buffers
 from tests.support.engine.store import Store
 
+pytestmark = pytest.mark.rest
+
 FEW, MANY = 100, 100_000
 LEASE: Parameters = {"locked_by": "first", "lease_s": LEASE_S}
 CLAIM: Parameters = {**claim_parameters(ranges(), narrow=False), **LEASE, "payload_bytes": 1 << 28}

@@ -2,12 +2,16 @@
 
 import signal
 
+import pytest
+
 from tests.support.answers import Hold, first_attempt_of, never
 from tests.support.engine.jobs import Jobs
 from tests.support.engine.lane import EXPIRED
 from tests.support.installation import Installation
 from tests.support.receiver import Receiver, accept
 from tests.support.table import rows, until
+
+pytestmark = pytest.mark.rest
 
 
 async def test_a_job_that_kills_its_replica_is_dead_after_its_budget(

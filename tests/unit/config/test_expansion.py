@@ -8,6 +8,8 @@ import pytest
 from tests.support.loading import Load, Refused
 from tests.unit.config.texts import entry
 
+pytestmark = pytest.mark.rest
+
 
 def repeated(value: str, levels: int) -> str:
     """A body in which aliases repeat the value ten times at each level."""

@@ -2,9 +2,13 @@
 
 from pathlib import Path
 
+import pytest
+
 from relay.config import load, warnings
 from tests.support.repository import ROOT
 from tools.generators.reference import PAGE, everyday, reference
+
+pytestmark = pytest.mark.rest
 
 
 def test_the_reference_page_is_up_to_date() -> None:

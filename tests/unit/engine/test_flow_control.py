@@ -669,7 +669,7 @@ class AnyHistory(RuleBasedStateMachine):
 
 
 AnyHistory.TestCase.settings = settings(max_examples=150, stateful_step_count=40, deadline=None)
-TestAnyHistory = AnyHistory.TestCase
+TestAnyHistory = pytest.mark.rest(AnyHistory.TestCase)
 
 
 def test_after_a_shortage_jobs_start_only_in_place_of_others_for_a_second() -> None:

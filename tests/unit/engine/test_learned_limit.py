@@ -6,6 +6,8 @@ from relay.engine.flow.flow_control import FlowControl
 from relay.engine.flow.pace import KEPT_S
 from tests.unit.engine.simulation import AtOnce, Bucket, Large, Quota, Simulation, Workers
 
+pytestmark = pytest.mark.rest
+
 SEEDS = (1, 2)
 
 

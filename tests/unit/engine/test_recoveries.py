@@ -20,6 +20,8 @@ from tests.support.troubles import (
 )
 from tests.unit.engine.recoveries import lived
 
+pytestmark = pytest.mark.rest
+
 DOWN = (*map(Reply, (401, 500, 502, 503, 504, 529)), HANGS, RESETS)
 FLEETS = (1, 2, 3)
 LIFE_S = 42 * 3_600

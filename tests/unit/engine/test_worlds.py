@@ -4,6 +4,8 @@ import pytest
 
 from tests.unit.engine.worlds import HANGS, INCIDENT_UNTIL_S, Life, Noise, World, drawn, miss
 
+pytestmark = pytest.mark.rest
+
 NOISES = {
     "nothing fails": Noise(),
     "a topic hangs": Noise(HANGS, 1 / 7, of_topic=True),

@@ -9,6 +9,8 @@ import pytest
 
 from tests.support.command import ROOT, can_fork, start_relay
 
+pytestmark = pytest.mark.rest
+
 LISTEN = ["listen", "--port=0"]
 OWNER = f"""
 import signal

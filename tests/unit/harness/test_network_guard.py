@@ -16,6 +16,8 @@ import pytest
 
 from tests.support.guard.network_guard import REFUSAL, SETTINGS, is_loopback, is_pip
 
+pytestmark = pytest.mark.rest
+
 WAYS = {
     "socket": "import socket; socket.create_connection(('127.0.0.1', {port}))",
     "connect_ex": "import socket; socket.socket().connect_ex(('127.0.0.1', {port}))",
