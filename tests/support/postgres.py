@@ -35,9 +35,10 @@ class Postgres(postgres.Postgres):
         names = sql.Identifier(name), sql.Identifier(template or "template1")
         statement = sql.SQL("CREATE DATABASE {} TEMPLATE {}").format(*names)
         with psycopg.connect(self.dsn(), autocommit=True) as connection:
-            # Copying the files takes half the CPU time of logging each page, and without fsync its checkpoints are
-            # cheap. PostgreSQL 14 always copies the files.
-            if self.options.get("fsync") == "off" and connection.info.server_version >= 150000:
+            # Copying the files takes half the CPU time of logging each page, but causes checkpoints.
+            # PostgreSQL 14 always copies the files.
+            has_cheap_checkpoints = self.options.get("fsync") == self.options.get("full_page_writes") == "off"
+            if has_cheap_checkpoints and connection.info.server_version >= 150000:
                 statement += sql.SQL(" STRATEGY FILE_COPY")
             connection.execute(statement)
         return self.dsn(name)
