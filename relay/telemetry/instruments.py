@@ -141,8 +141,8 @@ def _urgent_age(outbox: OutboxSources) -> Values:
 
     It is an age and not a flag, so that an import hides no other backlog under the label `(others)`.
     """
-    lower_s = {(each.destination,): each.value for each in outbox.sample() if each.name == "relay.backlog.urgent_age"}
-    return [(labels, min(age_s, lower_s.get(labels, age_s))) for labels, age_s in _age_unless_paused(outbox)]
+    lower_s = {each.destination: each.value for each in outbox.sample() if each.name == "relay.backlog.urgent_age"}
+    return [((name,), min(age_s, lower_s.get(name, age_s))) for (name,), age_s in _age_unless_paused(outbox)]
 
 
 def _all_labels(labels: tuple[str, ...], tally: Tally) -> Iterable[tuple[str, ...]]:
