@@ -454,7 +454,12 @@ INSTRUMENTS = (
     _sampled("relay.lanes.waiting", "{job}", _REASON, "Waiting jobs of blocked entities, by reason."),
     _sampled("relay.lanes.age", "s", _REASON, "Age of the oldest job that blocks its entity, by reason."),
     _sampled("relay.destination.paused", "", _DESTINATION, "1 while the destination is paused."),
-    _sampled("relay.destination.failing", "", _DESTINATION, "1 while jobs wait, and it fails more than its bad jobs."),
+    _sampled(
+        "relay.destination.failing",
+        "",
+        _DESTINATION,
+        "1 while jobs wait, and attempts other than those of bad jobs fail.",
+    ),
     _while_awake(
         "relay.destination.disagreement", "", _DESTINATION, "1 while replicas disagree on its URL or secrets."
     ),
