@@ -98,6 +98,9 @@ async def _run(binaries: Path, home: Path, scenario: Callable[..., Awaitable[Res
         except Exception as error:
             error.add_note(installation.last_words())
             raise
+        for replica in installation.replicas:
+            if not replica.logged("replica_started"):
+                replica.stray.clear()  # it has said why it gave up, and was started again
         await installation.close()
     return result
 

@@ -16,9 +16,10 @@ from tests.support import oracle
 _BUGS = frozenset({"lane_healed", "loop_crashed", "attempt_crashed"})
 # The log of attempts and the hourly traffic are kept for a week, so two days cannot show their limit.
 _KEPT_LONGER = frozenset({"attempt", "traffic"})
-# A value counts as steady if it rises by less than a twentieth, or by less than its slack.
+# A value counts as steady if it rises by less than a twentieth, or by less than its slack. Between two vacuums, a
+# table of one row swings by about that many KiB.
 _SHARE = 0.05
-_SLACK = {"memory": 0, "descriptors": 3, "connections": 3, "rows": 20, "table": 64}
+_SLACK = {"memory": 0, "descriptors": 3, "connections": 3, "rows": 20, "table": 256}
 
 
 class Judge:
@@ -149,6 +150,12 @@ class Judge:
         if min(kept_s) < DAY - HOUR / 2 or max(kept_s) > DAY + HOUR / 2:
             yield "done jobs were not kept for one day"
 
+    def _to_keep(self, at_s: float) -> int:
+        """Returns how many jobs wait, or have arrived within a day. The outages make that number rise and fall."""
+        jobs = [job for job, committed_s in self._committed_s.items() if committed_s <= at_s]
+        events = sum(at_s - DAY < each.at_s <= at_s for each in self._read("events"))
+        return events + sum(self._accepted_s.get(job, at_s) > at_s - DAY for job in jobs)
+
     def _growth(self) -> Iterator[str]:
         """Compares the last six hours with six earlier ones, by which retention had deleted the import."""
         readings = defaultdict(list)
@@ -157,7 +164,7 @@ class Judge:
             readings["descriptors", "of a replica"].append((each.at_s, each.descriptors))
         for each in self._tables:
             readings["connections", "to the database"].append((each.at_s, each.connections))
-            readings["rows", "of jobs"].append((each.at_s, each.jobs))
+            readings["rows", "of jobs beyond those to keep"].append((each.at_s, each.jobs - self._to_keep(each.at_s)))
             readings["rows", "of the traffic by minute"].append((each.at_s, each.minutes))
             for table in each.kib.keys() - _KEPT_LONGER:
                 readings["table", f"{table} in KiB"].append((each.at_s, each.kib[table]))

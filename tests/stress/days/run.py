@@ -23,6 +23,7 @@ from tests.support.endpoints.installation import KEY, SECTION
 from tests.support.installation import SECRET, Installation
 from tests.support.receiver import Arrival, Receiver
 from tests.support.troubles import Troubled
+from tests.support.waiting import eventually
 
 Action = Callable[[], Awaitable[None]]
 
@@ -44,7 +45,10 @@ async def live(installation: Installation, folder: Path, seed: int, until_s: flo
     async with Receiver(run.answer) as receiver:
         await run.install(receiver)
         await run.play()
-        await installation.kill_all()
+        # The kit would wait a minute for their end, which is too short for a stall on this clock.
+        for replica in installation.replicas:
+            replica.process.kill()
+        await eventually(lambda: not any(each.is_alive for each in installation.replicas), within_s=None, every_s=5)
 
 
 class _Run:
