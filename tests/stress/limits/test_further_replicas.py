@@ -21,6 +21,8 @@ async def statements(replicas: int, commit_ms: int, seconds: float) -> dict[int,
     return {per_s: each.statements - idle_per_s / each.per_s for per_s, each in turns.items()}
 
 
+# On a busy machine jobs wait, so that all replicas help.
+@pytest.mark.timed
 @pytest.mark.parametrize("commit_ms", COMMITS_MS)
 async def test_further_replicas_add_few_statements(commit_ms: int, length: Length, report: Callable) -> None:
     found = {number: await statements(number, commit_ms, length(10, 30)) for number in (1, *MOST_TIMES_ONE)}
