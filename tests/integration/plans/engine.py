@@ -7,8 +7,10 @@ from datetime import UTC, datetime
 
 from relay.database.statements import Parameters
 from relay.engine.claim.store import claim_parameters
+from relay.engine.dispatch.health import FailedAttempt
 from relay.engine.early.plan import Position
 from relay.engine.early.store import page_parameters
+from relay.engine.fleet.reports import read_health
 from relay.engine.lanes.locking import lane_parameters
 from relay.engine.leases.store import policy_parameters
 from relay.engine.owner import token_parameters
@@ -19,7 +21,7 @@ from relay.model.discard import Discard
 from relay.operator.findings.facts import Expected
 from relay.operator.findings.reading import may_have_findings
 from relay.operator.jobs.selection import Selection
-from tests.support.engine.jobs import LEASE_S, dead, done, ranges, retry, webhook
+from tests.support.engine.jobs import FAILURE, LEASE_S, dead, done, ranges, retry, webhook
 from tests.support.engine.plan import Planner
 
 DESTINATIONS = ("plain", "lanes", "backoff", "hot", "flight", "expired", "dead")
@@ -133,6 +135,12 @@ def dead_letters(planner: Planner) -> Parameters:
     found = planner.fetch("SELECT id FROM outbox.job WHERE status = 'dead' AND holds_lane ORDER BY id LIMIT 16")
     ids = [row[0] for row in found]
     return {"ids": ids, "holding_ids": ids, "age_s": 0.0}
+
+
+def one_of_each_failed(planner: Planner) -> Parameters:
+    """Returns the parameters for a failed attempt of one job of each destination and status."""
+    failed = [FailedAttempt(id_, 0.0, FAILURE, may_be_bad=True, is_first=False) for id_ in one_of_each(planner)["ids"]]
+    return read_health(["dead"], [("dead", each) for each in failed])[1]
 
 
 def one_of_each(planner: Planner) -> Parameters:
@@ -287,6 +295,7 @@ CASES = {
     "show": Case("show", one_of_each),
     "body": Case("body", one_of_each),
     "attempts": Case("attempts", one_of_each),
+    "health_read": Case("health_read", one_of_each_failed),
     "last_responses": Case("last_responses", one_of_each),
     "payload_matches": Case("payload_matches", lambda planner: {**one_of_each(planner), "path": "$.a == 1"}),
     "erase_attempts": Case("erase_attempts", one_of_each),

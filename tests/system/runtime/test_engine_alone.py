@@ -25,7 +25,6 @@ from relay.engine.engine import Context, Engine
 from relay.engine.flow.fair_slots import FairSlots
 from relay.http.sender import Sender
 from relay.model.destination import Destination, RetryPolicy
-from relay.model.fleet import Reported
 from relay.model.served import ServedDestinations
 from relay.telemetry.tally import Tally
 
