@@ -48,8 +48,8 @@ def totals(root: Path) -> list[Total]:
 
     return [
         Total("the short path", 5_700, count(SHORT_PATH)),
-        Total("docs/", 87_490, count(["docs/**/*.md"])),
-        Total("the pages outside docs/", 15_510, count(OUTSIDE)),
+        Total("docs/", 87_500, count(["docs/**/*.md"])),
+        Total("the pages outside docs/", 15_500, count(OUTSIDE)),
     ]
 
 

@@ -8,7 +8,7 @@ from tools import words
 
 
 @pytest.mark.parametrize(
-    ("page", "limit"), [("docs/concepts.md", 5_700), ("docs/operate/jobs.md", 87_490), ("SECURITY.md", 15_510)]
+    ("page", "limit"), [("docs/concepts.md", 5_700), ("docs/operate/jobs.md", 87_500), ("SECURITY.md", 15_500)]
 )
 def test_one_word_above_a_limit_fails_the_check(
     page: str, limit: int, tmp_path: Path, capsys: pytest.CaptureFixture[str]
