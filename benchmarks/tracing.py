@@ -105,7 +105,7 @@ async def steady(rounds: int) -> dict[str, list[float]]:
         running = {}
         for side, collector in collectors.items():
             relay = replace(RELAY, environment=variables(side, collector))
-            running[side] = await stack.enter_async_context(traffic.started(relay, commit_ms=0))
+            running[side] = await stack.enter_async_context(traffic.started(relay, commit_ms=0, processes=1))
         for _ in range(rounds):
             for side in order:
                 turn = await traffic.turn(running[side], RATE_PER_S, TURN_S)
