@@ -164,13 +164,14 @@ async def judge(
     rows = await (await connection.execute(_JOBS)).fetchall()
     jobs = {row[0]: row for row in rows}
     _fates(rows, arrivals, verdict, freezes)
-    _repeats(arrivals, set(await (await connection.execute(_GIVEN_UP)).fetchall()), verdict)
+    given_up = set(await (await connection.execute(_GIVEN_UP)).fetchall())
+    _repeats(arrivals, given_up, verdict)
     for id_, destination, entity_key in await (await connection.execute(_VANISHED)).fetchall():
         verdict.jobs += 1
         verdict.lost += 1
         verdict.faults.append(f"job {id_} of {destination}/{entity_key} was committed, and is gone")
     _same_bytes(jobs, arrivals, verdict)
-    _order(arrivals, verdict, freezes)
+    _order(arrivals, verdict, freezes, given_up)
     _one_open(arrivals, verdict, freezes)
     overtaken = await (await connection.execute(OVERTAKEN)).fetchall()
     verdict.overtaken_claims = len(overtaken)
@@ -259,7 +260,9 @@ def _same_bytes(jobs: dict[int, Row], arrivals: list[Received], verdict: Verdict
             verdict.faults.append(f"job {arrival.sequence} was never committed, or not with this key and body")
 
 
-def _order(arrivals: list[Received], verdict: Verdict, freezes: Sequence[Freeze]) -> None:
+def _order(
+    arrivals: list[Received], verdict: Verdict, freezes: Sequence[Freeze], given_up: Collection[Row] = ()
+) -> None:
     requests = [_request(each) for each in arrivals if not each.redrive]
     # A process frozen between its last look at the lease and its send is late, and nobody can prevent it.
     late = {each for each in oracle.inversions(requests) if _was_just_thawed(freezes, each.source)}
@@ -272,8 +275,10 @@ def _order(arrivals: list[Received], verdict: Verdict, freezes: Sequence[Freeze]
             verdict.inversions += 1
             verdict.faults.append(f"job {each.job} of {each.lane} arrived after a later one")
     for earlier, later in overlapping_work(prompt):
-        verdict.overlaps += 1
-        verdict.faults.append(f"jobs {earlier.job} and {later.job} of {later.lane} overlapped")
+        # A job can die or expire while the receiver is stalled, which then reads its requests with those of the next.
+        if (earlier.job, earlier.source.attempt) not in given_up:
+            verdict.overlaps += 1
+            verdict.faults.append(f"jobs {earlier.job} and {later.job} of {later.lane} overlapped")
 
 
 def _one_open(arrivals: list[Received], verdict: Verdict, freezes: Sequence[Freeze]) -> None:

@@ -35,6 +35,15 @@ SELECT FROM outbox.visit WHERE seen_at > now() - interval '17 s'
 SELECT FROM outbox.replica WHERE seen_at > now() - interval '17 s' AND destinations <> '{}'
 """
 _DEAD = b"SELECT DISTINCT destination FROM outbox.job WHERE status = 'dead'"
+# The destinations that have delivered nothing since the failure of a job that has then expired.
+_FAILED_LAST = b"""
+SELECT DISTINCT j.destination
+  FROM outbox.job j
+  JOIN outbox.attempt a ON a.job_id = j.id
+ WHERE j.discard_reason = 'expired'
+   AND NOT EXISTS (SELECT FROM outbox.job d
+                    WHERE d.destination = j.destination AND d.status = 'done' AND d.finished_at > a.failed_at)
+"""
 
 
 class Standing:
@@ -223,8 +232,9 @@ class Standing:
         for member in self._experiment.served():
             dead = {("dead_letters", name) for (name,) in await member.rows(_DEAD) if not name.startswith("ep.")}
             found = findings.get(member.name, {("database_unavailable", "")}) - {("jobs_expired", "rules")}
-            # The last attempt at a destination may have been that of a dead letter.
+            # The last attempt at a destination may have been that of a dead letter, or of a job that has expired.
             found -= {("destination_failing", name) for _, name in dead}
+            found -= {("destination_failing", name) for (name,) in await member.rows(_FAILED_LAST)}
             wrong |= {(member.name, *each): each in found for each in found ^ dead}
         return wrong
 

@@ -24,9 +24,16 @@ def test_only_a_replica_that_was_just_let_go_may_send_an_earlier_job(began_s, in
 
 
 @pytest.mark.parametrize(("repeats", "overlaps"), [([], 1), ([request(1, 1.0, 1.1)], 0)])
-def test_the_receiver_may_still_work_on_an_earlier_job_only_if_that_was_repeated(repeats, overlaps):
+def test_the_receiver_may_still_work_on_an_earlier_job_if_that_was_repeated(repeats, overlaps):
     verdict = Verdict(0)
     oracle._order([request(1, 0.0, 3.0, closed_s=0.5), *repeats, request(2, 2.0, 2.1)], verdict, freezes=[])
+    assert verdict.overlaps == overlaps
+
+
+@pytest.mark.parametrize(("given_up", "overlaps"), [({(1, 6)}, 0), ({(1, 5), (2, 1)}, 1)])
+def test_a_stalled_receiver_may_still_work_on_an_attempt_that_has_reached_its_deadline(given_up, overlaps):
+    verdict = Verdict(0)
+    oracle._order([request(1, 0.0, 3.0, closed_s=0.0, attempt=6), request(2, 0.1, 0.2)], verdict, [], given_up)
     assert verdict.overlaps == overlaps
 
 
