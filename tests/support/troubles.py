@@ -125,8 +125,11 @@ REPLIES = (
 TWINS_END_S = 1_800
 
 
-def for_twins(seed: int, every_s: float) -> dict[str, Trouble]:
-    """The troubles in which healthy jobs must not be later with early tries. One comes `every_s` on average."""
+def for_twins(seed: int, every_s: float, gap_s: float = 40) -> dict[str, Trouble]:
+    """The troubles in which healthy jobs must not be later with early tries. One comes `every_s` on average.
+
+    An outage that returns does so after `gap_s`.
+    """
     rng, until_s, found = random.Random(seed), TWINS_END_S - 300, {}
     healthy = by_chance(every_s, until_s, rng)
     for reply in REPLIES:
@@ -135,7 +138,7 @@ def for_twins(seed: int, every_s: float) -> dict[str, Trouble]:
             f"many-{reply}": Trouble(healthy + burst(30, 12, is_bad=True), bad=reply),
             f"account-{reply}": Trouble(healthy + by_chance(8 * every_s, until_s, rng, is_bad=True), bad=reply),
             f"all-{reply}": Trouble(healthy, reply, ((60, 660),)),
-            f"returns-{reply}": Trouble(healthy, reply, ((60, 500), (540, 900))),
+            f"returns-{reply}": Trouble(healthy, reply, ((60, 500), (500 + gap_s, 900))),
         }
     for name, tells_wait in (("quota", False), ("quota-after", True)):
         found[name] = Trouble(healthy, Reply(401), ((60, 660),), quota=180 / every_s, tells_wait=tells_wait)

@@ -11,12 +11,15 @@ from tests.support.troubles import TWINS_END_S, for_twins, is_clearly_later
 pytestmark = pytest.mark.timed
 
 SIDE_BY_SIDE = 14
+# When the first outage ends, an endpoint's probes are up to 110 s apart. In a shorter gap between two outages, chance
+# would decide which twin gets one, and that more than halves its wait.
+GAP_S = {"destinations": 40, "endpoints": 140}
 
 
 @pytest.mark.parametrize("receivers", ["destinations", "endpoints"])
 async def test_healthy_jobs_are_not_clearly_later_than_without_early_tries(receivers, seed, length, report):
     """The short form draws some of the troubles, and the long one has all."""
-    troubles = for_twins(seed, every_s=20)
+    troubles = for_twins(seed, every_s=20, gap_s=GAP_S[receivers])
     names, later = random.Random(seed).sample(sorted(troubles), length(SIDE_BY_SIDE, len(troubles))), []
     fleets = [Fleet(early=early, endpoints=receivers == "endpoints", speed=20) for early in (True, False)]
     for first in range(0, len(names), SIDE_BY_SIDE):
