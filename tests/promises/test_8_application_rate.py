@@ -13,7 +13,10 @@ import itertools
 
 import pytest
 
+from relay.database.connection.pool import Database
 from relay.database.schema.migrate import migrate
+from relay.engine.fleet.store import Fleet
+from relay.model.served import ServedDestinations
 from tests.support.configuration import named
 from tests.support.databases import connected, run
 from tests.support.pooler import pgbouncer
@@ -28,13 +31,14 @@ RAISED = "SELECT pg_sequence_last_value('outbox.idle') > 0"
 LOWERED = "SELECT pg_sequence_last_value('outbox.idle') = 0"
 INSERT = "INSERT INTO outbox.job (topic, destination, payload) VALUES ('t', 'shop', '{}')"
 OTHERS = [f"shop{number}" for number in range(7)]
+COMMIT_S = 0.02
 RARE_POLLS = {"idle_poll_s": 600}
 
 
 @pytest.fixture(scope="module")
 async def slow():
     """Eight databases of a server whose commits take 20 ms, so that NOTIFY allows 50 of them a second."""
-    options = {"commit_delay": "20000", "commit_siblings": "0"}
+    options = {"commit_delay": f"{1e6 * COMMIT_S:.0f}", "commit_siblings": "0"}
     with new_sandbox() as sandbox, Postgres(sandbox, options=options, tcp=True) as postgres:
         north = postgres.create_database("north")
         await migrate(north)
@@ -76,6 +80,35 @@ async def start_on_all(installation, receiver, dsns):
     for dsn in dsns.values():
         async with connected(dsn) as connection:
             await until(connection, RAISED)
+
+
+async def count_quick_measurements(dsn, connection):
+    """Sends 20 heartbeats, each at another moment of a flush. Counts those that measure less than half of a commit."""
+    shares = []
+    async with Database(dsn, name="measuring") as database:
+        fleet = Fleet(database, ServedDestinations(), name="one")
+        for step in range(20):
+            await connection.execute("SELECT pg_sleep(%s)", [COMMIT_S * step / 20])
+            await fleet.heartbeat({}, idle=False, timed=True)
+            shares.append(fleet.commit.seconds / COMMIT_S)
+    return sum(share < 0.5 for share in shares)
+
+
+async def test_a_heartbeat_that_joins_the_flush_of_others_still_finds_that_commits_are_slow(slow, north):
+    async with producing(slow["shop0"]):
+        # The WAL writer flushes without commit_delay, so on rare occasions a commit really is quick.
+        assert await count_quick_measurements(slow["north"], north) <= 1
+
+
+@pytest.mark.needs("pgbouncer")
+async def test_it_finds_that_through_a_pooler_whose_sessions_do_not_wait_for_commits(slow, north, sandbox):
+    await north.execute("ALTER DATABASE north SET synchronous_commit = off")
+    try:
+        with pgbouncer(sandbox, slow["north"]) as pooled:
+            async with producing(slow["shop0"]):
+                assert await count_quick_measurements(pooled, north) <= 1
+    finally:
+        await north.execute("ALTER DATABASE north RESET synchronous_commit")
 
 
 async def test_busy_producers_lower_the_flag_and_a_trickle_is_announced_again(installation, north, receiver):

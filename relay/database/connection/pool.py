@@ -167,14 +167,23 @@ class Database:
         return rows
 
     async def transact(self, *statements: tuple[str, Parameters]) -> list[list[Row]]:
-        """Runs statements in one transaction and one round trip. Returns the rows of each."""
+        """Runs statements in one transaction and one round trip. Returns the rows of each.
+
+        The statements after a commit_and_chain.sql run in a further transaction, with the same settings.
+        """
         texts = [(SQL[name], parameters) for name, parameters in statements]
         async with self._connection() as connection:
             if connection.direct and len(texts) == 1:
                 return await connection.exchange.run(texts)
             local = [] if connection.direct else [self._settings(local=True)]
+            sent, positions = [(BEGIN, {}), *local], []
+            for text, parameters in texts:
+                positions.append(len(sent))
+                sent.append((text, parameters))
+                if text == SQL["commit_and_chain"]:
+                    sent += local
             try:
-                found = await connection.exchange.run([(BEGIN, {}), *local, *texts, (b"COMMIT", {})])
+                found = await connection.exchange.run([*sent, (b"COMMIT", {})])
             except psycopg.Error:
                 if connection.pgconn.transaction_status == TransactionStatus.INERROR:
                     # The server skipped the COMMIT as well.
@@ -185,7 +194,7 @@ class Database:
                     # The pool would log a warning, and make the caller wait for a ROLLBACK.
                     await connection.close()
                 raise
-            return found[1 + len(local) : -1]
+            return [found[position] for position in positions]
 
     @contextlib.asynccontextmanager
     async def transaction(self, *, patient: bool = True) -> AsyncIterator["Transaction"]:

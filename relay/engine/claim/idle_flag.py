@@ -66,9 +66,8 @@ class NotifyLock:
     def record(self, commit_s: float, *, is_first: bool) -> None:
         """Records how long a commit took.
 
-        The second longest of the last five counts. One stall then changes nothing, and neither do the commits that
-        were quick because they joined another one's flush. A commit that `is_first` after an idle time counts twice,
-        since the server may have become slower meanwhile.
+        The second longest of the last five counts. One stall then changes nothing, and neither do a few quick commits.
+        A commit that `is_first` after an idle time counts twice, since the server may have become slower meanwhile.
         """
         self._commits_s.extend([commit_s, commit_s] if is_first else [commit_s])
         self.commit_s = max(_SHORTEST_COMMIT_S, sorted(self._commits_s)[-2:][0])

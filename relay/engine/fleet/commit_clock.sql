@@ -1,8 +1,7 @@
 -- The database's clock in seconds, read before and after commit_and_chain.sql, and the time at which the server
--- started, which identifies the server whatever its address is.
---
--- All names have their schema, since behind a pooler the relay's search_path ends with the commit.
+-- started, which identifies the server whatever its address is. The server times the commit, so neither the distance to
+-- the replica nor its busy event loop counts.
 --
 -- locks   none.
-SELECT pg_catalog.date_part('epoch', pg_catalog.clock_timestamp()) AS clock_s,
-       pg_catalog.date_part('epoch', pg_catalog.pg_postmaster_start_time()) AS server
+SELECT date_part('epoch', clock_timestamp()) AS clock_s,
+       date_part('epoch', pg_postmaster_start_time()) AS server

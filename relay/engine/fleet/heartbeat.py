@@ -30,7 +30,7 @@ class Heartbeat:
     changed, and `wake` for each maintenance loop that has work. `clock` has the database's time, and `source` is the
     name of that database. `other_state` returns further entries for the row's column `state`, under keys that no
     destination can have. No fingerprint is computed before `fingerprint_after_s`. While `times_commit` returns true,
-    `on_measured` gets the monotonic time and how long the heartbeat's commit took. `on_resumed` gets how long ago an
+    `on_measured` gets the monotonic time and how long a commit takes. `on_resumed` gets how long ago an
     operator resumed each destination, and `on_peers` the live replicas.
     """
 

@@ -6,7 +6,7 @@ from typing import Any, NamedTuple
 
 from relay import __version__
 from relay.database.connection.pool import Database
-from relay.database.statements import Parameters, as_jsonb
+from relay.database.statements import as_jsonb
 from relay.database.wake import wake
 from relay.engine.fleet.fingerprints import Fingerprints
 from relay.model.destination import Destination
@@ -16,7 +16,16 @@ from relay.model.loop import LoopName
 from relay.model.notification import CommitTime
 from relay.model.served import ServedDestinations
 
-_TIMED_COMMIT: Sequence[tuple[str, Parameters]] = (("commit_clock", {}), ("commit_and_chain", {}), ("commit_clock", {}))
+# Two commits are timed, and the longer one counts. The heartbeat's own may join a flush that is about to end, and then
+# seems quick on a slow server. The second begins when that flush has ended, so it has to wait for a whole one.
+_TIMED_COMMITS = (
+    "commit_clock",
+    "commit_and_chain",
+    "commit_clock",
+    "commit_write",
+    "commit_and_chain",
+    "commit_clock",
+)
 
 
 class _HeartbeatRow(NamedTuple):
@@ -99,7 +108,7 @@ class Fleet:
         """Says that this replica is alive, and returns all live replicas, itself included.
 
         `state` has what is not normal at each destination. With `idle` the idle flag is refreshed too. With `timed`,
-        the duration of the commit is stored in `commit`.
+        the duration of a commit is stored in `commit`.
         """
         self._own_waits = stored_waits(state)
         found = await self._heartbeat(state, idle=idle, timed=timed) if self._joined else []
@@ -152,11 +161,13 @@ class Fleet:
             # The fingerprints of thousands of destinations are too large to be written with every heartbeat.
             "fingerprints": None if of_each and of_each is self._stored else as_jsonb(of_each),
         }
-        found, *clocks = await self.database.transact(("heartbeat", parameters), *(_TIMED_COMMIT if timed else ()))
+        timing = [(name, {"name": self.name}) for name in _TIMED_COMMITS] if timed else []
+        found, *clocks = await self.database.transact(("heartbeat", parameters), *timing)
         self.commit = None
         if found and clocks:
-            [before], _, [after] = clocks
-            self.commit = CommitTime(after.server, after.clock_s - before.clock_s)
+            [before], _, [between], _, _, [after] = clocks
+            commits_s = (between.clock_s - before.clock_s, after.clock_s - between.clock_s)
+            self.commit = CommitTime(after.server, max(commits_s))
         self._stored = of_each
         return [row.into(_HeartbeatRow) for row in found]
 

@@ -113,7 +113,7 @@ def test_commits_that_became_slow_during_an_idle_time_are_noticed_at_the_next_bu
     assert outbox.saturate(0.02) < 0.2
 
 
-def test_commits_that_have_joined_a_flush_do_not_hide_that_commits_are_slow():
+def test_a_few_quick_commits_do_not_hide_that_commits_are_slow():
     outbox = Outbox(0.02)
     for outbox.now_s in (4_000.0, 4_005.0):
         outbox.flag.on_measured(outbox.now_s, CommitTime(1.0, 0.001))
