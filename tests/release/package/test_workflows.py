@@ -16,7 +16,8 @@ console.log(JSON.stringify(found.map(({ file, line, kind, message }) => ({ file,
 
 
 def test_actionlint_accepts_the_workflows() -> None:
-    argv = ["node", "--input-type=module", "--eval", LINT % npm.modules(), *map(str, WORKFLOWS)]
+    # Without --liftoff-only, Node.js spends far longer on optimising the WebAssembly than on running it.
+    argv = ["node", "--liftoff-only", "--input-type=module", "--eval", LINT % npm.modules(), *map(str, WORKFLOWS)]
     done = subprocess.run(argv, capture_output=True, text=True, check=True)
     # The package is older than these runners, and than the variables of a repository.
     outdated = ("runner-label", 'undefined variable "vars"')
