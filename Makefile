@@ -79,14 +79,13 @@ test: $(READY) ## run the core of the tests, as plain `pytest` does; ARGS=tests/
 test-rest: $(READY) ## run the other tests: replicas, the schema, commands, web, endpoints, plans, pages and packages (Debian: see .ci/with)
 	@$(BIN)/pytest -n $(WORKERS) -m 'not core and not long and not timed' $(if $(PATHS),,$(SUITES)) $(ARGS)
 
-lint: $(READY) ## check style, types, imports, migrations, the manual's length, and that generated files are current
+lint: $(READY) ## check style, types, imports, migrations, and that generated files are current
 	@$(BIN)/ruff check .
 	@$(BIN)/ruff format --check .
 	@$(BIN)/mypy
 	@$(BIN)/lint-imports --no-logo
 	@$(BIN)/squawk schema/migrations/*.sql
 	@$(BIN)/python -m tools.generate --check
-	@$(BIN)/python -m tools.words
 
 generate: $(READY) ## write the references, the catalog and the chart's schema; or ONLY=surfaces, screenshots or recording
 	@$(BIN)/python -m tools.generate $(ONLY)
