@@ -55,3 +55,23 @@ CREATE TABLE outbox.last_delivery (
 );
 
 COMMENT ON TABLE outbox.last_delivery IS 'When any replica last sent each destination a job that it took.';
+
+-- A claim calls this only for a retry. As a subquery it would cost every claim its set-up. Times are in seconds from
+-- now, and `Failing` in relay/model/delivery.py explains the values.
+CREATE FUNCTION outbox.failure_state(
+    destination text, planned_at timestamptz, failure_since timestamptz, failure_kind text, not_before timestamptz
+) RETURNS json
+    LANGUAGE plpgsql STABLE
+    SET search_path = pg_catalog, pg_temp
+AS $$
+BEGIN
+    RETURN json_build_array(
+        date_part('epoch', planned_at) - date_part('epoch', now()), date_part('epoch', failure_since - now()),
+        failure_kind, not_before IS NULL,
+        (SELECT date_part('epoch', l.sent_at - now())
+           FROM outbox.last_delivery l
+          WHERE l.destination = failure_state.destination AND l.sent_at <= clock_timestamp()));
+END
+$$;
+
+COMMENT ON FUNCTION outbox.failure_state IS 'What a replica needs to plan the next request of a retry that it claims.';

@@ -24,6 +24,8 @@ CREATE TABLE outbox.replica (
     knows_rules  boolean     NOT NULL DEFAULT false,
     -- False for a replica of an earlier release, which would take the jobs of endpoints for orphans.
     knows_endpoints boolean  NOT NULL DEFAULT false,
+    -- False for a replica that does not know outbox.job.planned_at, and so charges every due retry.
+    knows_planned boolean    NOT NULL DEFAULT false,
     CONSTRAINT replica_pkey PRIMARY KEY (name)
 );
 
@@ -42,6 +44,22 @@ COMMENT ON COLUMN outbox.replica.fingerprints IS
     'each signing secret, and since when, in seconds since the epoch.';
 COMMENT ON COLUMN outbox.replica.knows_rules IS
     'False for a replica of an earlier release, which sends expired, superseded and filtered jobs too.';
+
+-- A settle calls this only for a failed job. As a subquery it would cost every settle its set-up.
+CREATE FUNCTION outbox.has_older_replica(destination text, alive interval) RETURNS boolean
+    LANGUAGE plpgsql STABLE
+    SET search_path = pg_catalog, pg_temp
+AS $$
+BEGIN
+    RETURN EXISTS (SELECT
+                     FROM outbox.replica r
+                    WHERE r.seen_at > now() - alive AND NOT r.knows_planned
+                      AND (destination = ANY (r.destinations) OR starts_with(destination, 'ep.') AND r.knows_endpoints));
+END
+$$;
+
+COMMENT ON FUNCTION outbox.has_older_replica IS
+    'Whether a live replica may claim for this destination that would count an early try as an attempt.';
 
 
 -- Figures

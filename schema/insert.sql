@@ -49,7 +49,8 @@ BEGIN
                 NEW.status = 'pending' AND NEW.holds_lane AND NOT NEW.redrive AND NEW.attempts = 0 AND NEW.claims = 0
                 AND NEW.locked_until IS NULL AND NEW.finished_at IS NULL AND NEW.locked_by IS NULL
                 AND NEW.scheduled_at IS NULL AND NEW.reported_at IS NULL
-                AND (NEW.expires_at, NEW.discard_reason, NEW.superseded_by, NEW.revived) IS NULL
+                AND (NEW.expires_at, NEW.discard_reason, NEW.superseded_by, NEW.revived,
+                     NEW.planned_at, NEW.failure_since, NEW.failure_kind, NEW.not_before) IS NULL
                 AND NEW.created_at = now() AND NEW.run_at = NEW.created_at
                 AND NEW.priority = ANY ('{0,1,2,3}') AND NEW.max_attempts IS NULL
                 AND NEW.body IS NULL AND NEW.content_type IS NULL AND NEW.headers IS NULL
@@ -84,6 +85,10 @@ BEGIN
             WHEN NEW.discard_reason IS NOT NULL THEN 'discard_reason'
             WHEN NEW.superseded_by IS NOT NULL THEN 'superseded_by'
             WHEN NEW.revived IS NOT NULL THEN 'revived'
+            WHEN NEW.planned_at IS NOT NULL THEN 'planned_at'
+            WHEN NEW.failure_since IS NOT NULL THEN 'failure_since'
+            WHEN NEW.failure_kind IS NOT NULL THEN 'failure_kind'
+            WHEN NEW.not_before IS NOT NULL THEN 'not_before'
         END;
         IF chosen IS NULL THEN
             -- The default id is drawn just before the trigger fires, so it is the last one that this session has drawn.

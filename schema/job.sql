@@ -76,6 +76,13 @@ CREATE TABLE outbox.job (
     -- The customer whose endpoints get the job (endpoints.sql).
     tenant          text,
 
+    -- A job that has failed (docs/reference/retries.md). These count only while `attempts` is above 0 and `run_at` is
+    -- not after `planned_at`, since an earlier release changes those two without them.
+    planned_at      timestamptz,
+    failure_since   timestamptz,
+    failure_kind    text,
+    not_before      timestamptz,
+
     CONSTRAINT job_pkey PRIMARY KEY (id)
 ) WITH (
     -- Each page has room for the new versions of its rows that the claim and the settle write.
@@ -114,6 +121,12 @@ COMMENT ON COLUMN outbox.job.discard_reason IS
 COMMENT ON COLUMN outbox.job.superseded_by IS 'The later job of the lane for which this one was discarded.';
 COMMENT ON COLUMN outbox.job.revived IS 'True once a person has replayed or redriven the job; no rule applies to it.';
 COMMENT ON COLUMN outbox.job.tenant IS 'The application''s id of a customer. Only its endpoints can get the job.';
+COMMENT ON COLUMN outbox.job.planned_at IS
+    'When a failed job has its next attempt. A request before that time is an early try, which uses no attempt.';
+COMMENT ON COLUMN outbox.job.failure_since IS 'When the job began to fail.';
+COMMENT ON COLUMN outbox.job.failure_kind IS 'The kind of its last failure, such as unavailable or rejected.';
+COMMENT ON COLUMN outbox.job.not_before IS
+    'No early try comes sooner. Null once the job was made due because one had arrived that had failed like it.';
 
 
 -- Rules for every row

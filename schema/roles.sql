@@ -45,7 +45,8 @@ GRANT INSERT (topic, destination, entity_key, payload, body, content_type, heade
 -- ORMs name every column, and PostgreSQL demands the privilege even if the value is DEFAULT. insert.sql refuses any
 -- other value in these columns. The grant must name columns, since a role with INSERT on the whole table may set them.
 GRANT INSERT (id, status, holds_lane, redrive, attempts, claims, locked_until, finished_at, locked_by, created_at,
-              scheduled_at, reported_at, discard_reason, superseded_by, revived)
+              scheduled_at, reported_at, discard_reason, superseded_by, revived, planned_at, failure_since, failure_kind,
+              not_before)
    ON outbox.job TO outbox_producer;
 
 GRANT EXECUTE ON FUNCTION outbox.enqueue_ordered, outbox.schedule, outbox.unschedule TO outbox_producer;
@@ -99,7 +100,8 @@ GRANT SELECT ON SEQUENCE outbox.job_id_seq, outbox.operation_id_seq TO outbox_re
 GRANT EXECUTE ON FUNCTION
     outbox.subscribers, outbox.route_unrouted, outbox.fire_timers, outbox.fire_due_timers,
     outbox.reserve_ids, outbox.copy_jobs, outbox.undo_backfill, outbox.copy_missing_jobs, outbox.move_jobs,
-    outbox.write_event, outbox.longest_wait_s, outbox.needed_since, outbox.advance_ids, outbox.try_lock
+    outbox.write_event, outbox.longest_wait_s, outbox.needed_since, outbox.advance_ids, outbox.try_lock,
+    outbox.failure_state, outbox.has_older_replica
    TO outbox_relay;
 
 -- It adds and deletes endpoints only through the functions that applications use.

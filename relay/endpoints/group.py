@@ -78,7 +78,7 @@ class EndpointGroup:
             name=engine.source,
         )
         self.dispatcher.sources[engine.source] = Source(
-            deliver=engine.deliver_with(_concealing(sender), LoopName.ENDPOINT_CLAIM),
+            deliver=engine.deliver_with(_concealing(sender)),
             settle=self._on_outcome,
             remaining_s=engine.leases.remaining_s,
             look_ahead=lambda job, _: self.dispatcher.on_seen(job, None),
@@ -116,8 +116,7 @@ class EndpointGroup:
             congested=lambda: sender.handshakes.waiting > 0,
             in_crowd=lambda sifting: budgets.in_crowd(time.monotonic(), sifting),
         )
-        self.early = engine.early_tries(self.dispatcher, LoopName.ENDPOINT_CLAIM)
-        claim = engine.claim_step(self._claims, budgets.payloads, self.early)
+        claim = engine.claim_step(self._claims, budgets.payloads)
         poller: Step = self._poller.step
         if policy.proxy is not None:
             claim, poller = self._following_proxy(sender, claim, poller)

@@ -37,7 +37,7 @@ The other files keep this fast and fair, and can be read when they are needed:
 | read                                               | for                                                       |
 |----------------------------------------------------|-----------------------------------------------------------|
 | claim/schedule.py, search.py                       | when the next claim is sent, and where it searches        |
-| early/                                             | when a retry is sent before its time                      |
+| retries/                                           | when a retry is sent before its planned attempt           |
 | claim/idle_flag.py, notify.py                      | when producers send a NOTIFY                              |
 | dispatch/budgets.py, flow/fair_slots.py            | how destinations share connections and memory             |
 | flow/hold.py, breaker.py, pace.py, window.py       | how much a receiver is sent that is full or fails         |

@@ -64,7 +64,7 @@ class ConfiguredGroup:
         self._flag = flag
         self._intake = intake
         dispatcher.sources[engine.source] = Source(
-            deliver=engine.deliver_with(send, LoopName.CLAIM),
+            deliver=engine.deliver_with(send),
             settle=engine.settle,
             remaining_s=engine.leases.remaining_s,
             look_ahead=look_ahead,
@@ -87,7 +87,6 @@ class ConfiguredGroup:
             held_rows=held_rows,
             standby=standby,
         )
-        self.early = early = engine.early_tries(dispatcher, LoopName.CLAIM)
         self._fleet = Fleet(engine.database, engine.destinations, name=context.locked_by)
         self.heartbeat = Heartbeat(
             self._fleet,
@@ -101,12 +100,12 @@ class ConfiguredGroup:
             fingerprint_after_s=fingerprint_after_s,
             times_commit=lambda: flag.needs_measurement,
             on_measured=flag.on_measured,
-            on_resumed=early.on_resumed,
             on_peers=partial(standby.on_heartbeat, context.locked_by),
         )
         marked_poll = MarkedPoll(engine.database, engine.destinations)
-        poller = Poller(store, policy, marked_poll=marked_poll, held_rows=held_rows, on_retrying=early.on_polled)
-        loops.add(LoopName.CLAIM, engine.claim_step(policy, dispatcher.payloads, early))
+        on_retrying = engine.retries.on_polled
+        poller = Poller(store, policy, marked_poll=marked_poll, held_rows=held_rows, on_retrying=on_retrying)
+        loops.add(LoopName.CLAIM, engine.claim_step(policy, dispatcher.payloads))
         loops.add(LoopName.POLL, poller.step)
         loops.add(LoopName.POLL_RECENT, RecentPoller(store, policy, crowded=lambda: dispatcher.slots.crowded).step)
         loops.add(LoopName.HEARTBEAT, self.heartbeat.step)

@@ -7,8 +7,7 @@ import random
 import time
 from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import dataclass, field
-from functools import partial
-from typing import TYPE_CHECKING, Any, Protocol
+from typing import TYPE_CHECKING, Protocol
 
 from relay.config.sections import ReplicaSection, RetentionSection
 from relay.database.clock import Clock
@@ -21,14 +20,13 @@ from relay.engine.claim.policy import ClaimPolicy
 from relay.engine.claim.store import ClaimStore
 from relay.engine.deliver.attempt import Deliverer, Send
 from relay.engine.dispatch.budgets import PayloadBudget
-from relay.engine.dispatch.dispatcher import Deliver, Dispatcher
-from relay.engine.early.loop import EarlyTries, Memory
-from relay.engine.early.store import EarlyStore
+from relay.engine.dispatch.dispatcher import Deliver
 from relay.engine.leases.keeper import LeaseKeeper
 from relay.engine.leases.store import LeaseStore
 from relay.engine.leases.sweep import Sweeper
 from relay.engine.loops import Loops, Step
 from relay.engine.owner import LeaseOwner
+from relay.engine.retries.loop import Memory, Retries
 from relay.engine.settle.settler import Settler
 from relay.engine.settle.store import SettleStore
 from relay.model.claim import Settled
@@ -61,7 +59,7 @@ class Context:
     notify_locks: NotifyLocks
     #: Sees each outcome before it is written.
     on_outcome: Callable[[Settlement], None]
-    #: What the process knows for early tries.
+    #: What the process knows for the rules of retries.
     memory: Memory = field(default_factory=Memory)
 
 
@@ -76,8 +74,6 @@ class DestinationGroup(Protocol):
     #: Templates for the group's destinations that are not in `Engine.destinations`. A template's name is a prefix of
     #: their names, and the sweep takes their retry policy from it.
     prefixes: Sequence[Destination]
-    #: Its early tries, as `Engine.early_tries` has made them.
-    early: EarlyTries
 
     def serves(self, name: str) -> bool:
         """Whether the destination of this name belongs to the group. The group that was added last is asked first."""
@@ -107,7 +103,7 @@ class Engine:
     Add a `ConfiguredGroup` to `groups`, and then start `loops`.
 
     `source` is the name of the database, or empty if the replica has only one. `hears` returns whether NOTIFYs arrive.
-    `from_mark` is passed to the `Sweeper`.
+    `from_mark` is passed to the `Sweeper`. `sleeps` says that the replica disconnects while the source has no work.
     """
 
     def __init__(
@@ -120,6 +116,7 @@ class Engine:
         tally: Tally,
         hears: Callable[[], bool],
         from_mark: Callable[[float], Awaitable[Listing | None]],
+        sleeps: bool = False,
     ) -> None:
         self.context = context
         self.database = database
@@ -135,7 +132,15 @@ class Engine:
 
         owner = LeaseOwner(database, context.locked_by, float(context.replica.lease_s), source, self._on_unread)
         self.claim_store, lease_store = ClaimStore(owner), LeaseStore(owner)
-        self._early_store = EarlyStore(owner, context.rng)
+        self.retries = Retries(
+            database,
+            context.memory,
+            source=source,
+            sleeps=sleeps,
+            destination=self._settings_of,
+            wake_loop=lambda: loops.wake(LoopName.RECOVER),
+            on_due=self._on_retries_due,
+        )
         self.settle_store = SettleStore(
             owner,
             keep_done=context.retention().done_s > 0,
@@ -166,43 +171,30 @@ class Engine:
         )
         loops.add(LoopName.SETTLE, self.settler.step)
         loops.add(LoopName.RENEW, self.leases.step)
+        loops.add(LoopName.RECOVER, self.retries.step)
         loops.add(LoopName.RECLAIM, self.sweeper.reclaim)
         loops.add(LoopName.REPAIR, self.sweeper.repair_stranded)
         loops.add(LoopName.FLAG, FlagKeeper(self.claim_store, self.flag, on_lowered=self.on_gap).step)
 
     # What a group builds its stages from
 
-    def early_tries(self, dispatcher: Dispatcher[Any], claim_loop: LoopName) -> EarlyTries:
-        """Returns the early tries of the group that has this dispatcher, and whose `claim_step` is in this loop."""
-        return EarlyTries(
-            self._early_store,
-            dispatcher,
-            self.context.memory,
-            source=self.source,
-            claim_loop=claim_loop,
-            wake=lambda: self.loops.wake(claim_loop),
-            on_claimed=self._on_claimed,
-        )
-
-    def claim_step(self, policy: ClaimPolicy, payloads: PayloadBudget, early: EarlyTries) -> Step:
-        """Returns the step of a loop that claims as `policy` asks, and then for the `early` tries that are due.
+    def claim_step(self, policy: ClaimPolicy, payloads: PayloadBudget) -> Step:
+        """Returns the step of a loop that claims as `policy` asks.
 
         The step first waits while too many outcomes are unwritten. If this machine's time has jumped, it also reads the
         database's clock again, since the claimed jobs will be signed with it.
         """
         claim = payloads.counted(Claimer(self.claim_store, policy, on_claimed=self._on_claimed).step)
-        claim_early = payloads.counted(early.step)
 
         async def step() -> float:
             if self.clock.has_jumped():
                 await self.clock.compare(self.database)
-            pause_s = await claim()
-            return min(pause_s, await claim_early())
+            return await claim()
 
         return self.settler.hold_back(step)
 
-    def deliver_with(self, send: Send, claim_loop: LoopName) -> Deliver:
-        """Returns the function that makes one attempt through `send`, for the group that claims in this loop."""
+    def deliver_with(self, send: Send) -> Deliver:
+        """Returns the function that makes one attempt through `send`."""
         deliverer = Deliverer(
             send,
             self.context.rng,
@@ -210,7 +202,8 @@ class Engine:
             epoch_s=self.clock.epoch_s,
             has_jumped=self.clock.has_jumped,
             remaining_s=self.leases.remaining_s,
-            others=partial(self.context.memory.others, claim_loop),
+            others=self.retries.others,
+            scheduled=self.retries.scheduled,
         )
         return deliverer.deliver
 
@@ -240,6 +233,13 @@ class Engine:
     def _poll(self) -> None:
         for each in self.groups:
             each.poll_in(0.0)
+
+    def _on_retries_due(self, name: str) -> None:
+        self.wake(name)
+        self._group_of(name).poll_in(0.0)  # some may become due only in a few seconds
+
+    def _settings_of(self, name: str) -> Destination | None:
+        return self.destinations.get(name) or next(iter(self._group_of(name).prefixes), None)
 
     def _group_of(self, name: str) -> DestinationGroup:
         return next(each for each in reversed(self.groups) if each.serves(name))
@@ -277,19 +277,12 @@ class Engine:
         self._dispatch(settled.started, sent_s)
         for name in set(settled.due):
             self.wake(name)
-        self._inform_early_tries(batch)
+        self.retries.on_settled(batch, settled.recovered_s)
         if any(each.status == "pending" and (each.charged or each.refused or each.job.early) for each in batch):
             self._poll()  # a poll learns when the retries are due
         if settled.probe_in_s is not None:
             name = next(each.job.destination for each in batch if each.health)
             self._group_of(name).poll_in(settled.probe_in_s)
-
-    def _inform_early_tries(self, batch: Sequence[Settlement]) -> None:
-        configured, *added = self.groups
-        for group in reversed(added):
-            group.early.on_settled([each for each in batch if group.serves(each.job.destination)])
-            batch = [each for each in batch if not group.serves(each.job.destination)]
-        configured.early.on_settled(batch)
 
     def _on_unread(self, locked_by: str) -> None:
         self.settler.put_unread(locked_by)

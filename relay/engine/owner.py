@@ -5,12 +5,13 @@ import itertools
 import math
 from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass
+from typing import Any
 
 from relay.database.connection.faults import lacks_memory
 from relay.database.connection.pool import Database
 from relay.database.row import Row
 from relay.database.statements import Parameters
-from relay.model.delivery import Job, Token
+from relay.model.delivery import Failing, Job, Token
 
 # One series for the process, since a source that is removed and added again gets a new owner.
 _SERIALS = itertools.count(1)
@@ -74,6 +75,20 @@ def leased_job(row: Row, locked_by: str, sent_s: float, source: str, chained: in
         row.endpoint_version,
         source,
         row.priority,
+        row.failing and _failing(row.failing, sent_s),
+    )
+
+
+def _failing(state: Sequence[Any], sent_s: float) -> Failing:
+    """Converts the result of outbox.failure_state, whose times are in seconds from the statement's start."""
+    planned_in_s, since_s, kind, is_brought_along, delivered_s = state
+    return Failing(
+        sent_s + planned_in_s,
+        planned_in_s > 0,
+        sent_s + (since_s or 0.0),
+        None if since_s is None else kind,
+        is_brought_along,
+        -math.inf if delivered_s is None else sent_s + delivered_s,
     )
 
 

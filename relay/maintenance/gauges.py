@@ -318,11 +318,12 @@ def _of_destination(each: DestinationStatus) -> list[Gauge]:
 
 
 async def _with_only_bad_jobs_due(transaction: Transaction, rows: Sequence[Row], count: Count) -> set[str]:
-    """Returns the working destinations whose due jobs are all retries behind a breaker that bad jobs have opened."""
+    """Returns the working destinations whose due jobs are all early tries, or retries behind an excused breaker."""
     counts = {row.name: count.of(row.name) for row in rows if row.failing_since is None and row.name in count.counts}
-    names = [name for name, each in counts.items() if 0 < each.due == each.due_retries]
+    early = {name for name, each in counts.items() if 0 < each.due == each.due_early}
+    names = [name for name, each in counts.items() if 0 < each.due == each.due_retries and name not in early]
     published = await transaction.fetch("conditions", {"destinations": names}) if names else []
-    return {row.name for row in published if summarise(row.replicas, row.states, row.now_epoch_s).excused}
+    return early | {row.name for row in published if summarise(row.replicas, row.states, row.now_epoch_s).excused}
 
 
 def _of_urgency(each: DestinationStatus, count: Counted, *, are_bad: bool) -> list[Gauge]:

@@ -104,6 +104,7 @@ class Settled:
 
     A batch may have two outcomes of one job: a late one of a claim whose lease has expired, and one of the next claim.
     `discarded` has the jobs that a rule has ended. An endpoint that has failed gets its next probe in `probe_in_s`.
+    `recovered_s` has the endpoints that have taken a job after failures, and for how long they had failed.
     """
 
     tokens: frozenset[Token]
@@ -111,6 +112,7 @@ class Settled:
     due: list[str]
     discarded: list[Discarded] = field(default_factory=list)
     probe_in_s: float | None = None
+    recovered_s: Mapping[str, float] = field(default_factory=dict)
 
 
 @dataclass(frozen=True, slots=True)

@@ -55,25 +55,40 @@ class Way(NamedTuple):
     has_retry_after: bool = False
 
 
-class EarlyTry(NamedTuple):
-    """Why a job is tried early. It first failed at `first_s` on the monotonic clock, and last in this `way`."""
+class Failing(NamedTuple):
+    """What the row of a claimed retry says of its failures. Times are on this process's monotonic clock."""
 
-    is_timed: bool = False
-    is_suspect: bool = False
-    first_s: float = 0.0
-    way: Way | None = None
+    #: When its next charged attempt is planned, and whether this request comes before that.
+    planned_s: float
+    is_early: bool = False
+    #: When it began to fail, and the kind of its last failure. The kind is None if an earlier release wrote that one.
+    since_s: float = 0.0
+    kind: str | None = None
+    #: Whether it is due because a job has arrived that had failed like it.
+    is_brought_along: bool = False
+    #: When any replica last delivered a job of its destination from this source.
+    delivered_s: float = -math.inf
+
+
+class Retry(NamedTuple):
+    """What the row of a failed job keeps for its next request. The times are in seconds from now."""
+
+    kind: str
+    #: Whether its time of failing begins now.
+    begins: bool
+    #: No early try may come sooner.
+    not_before_s: float
+    #: When its next early try is due, if it gets one.
+    early_in_s: float | None = None
 
 
 class Others(NamedTuple):
-    """What a destination's other jobs have got at this replica when an attempt fails; see `relay.engine.early`."""
+    """What a destination's other jobs have got at this replica when an attempt fails; see `relay.engine.retries`."""
 
-    #: How long ago one was delivered from the same database, and from any, if that is known.
+    #: How long ago one was delivered, if that is known.
     delivered_ago_s: float | None = None
-    any_delivered_ago_s: float | None = None
     #: The refusals after which one was delivered lately.
     overcame: frozenset[Way] = frozenset()
-    #: Whether an early try has delivered one lately.
-    recover: bool = False
     #: Whether several have just begun to be refused, while some are delivered.
     are_refused: bool = False
     #: Whether one was delivered since this job first got no token.
@@ -93,8 +108,8 @@ class Job:
     subtracted from the time when the claim was sent. `expires_s` is its `expires_at` on the same clock. A `revived` job
     was replayed or redriven, so no rule discards it. `endpoint_version` is what outbox.endpoint_version has returned.
     `source` is the name of its database, and empty if there is a single one. An `extra` attempt is one that is made
-    beside the `probe` of an open breaker; see sifting in `relay.engine.flow.breaker`. An `early` one is made before the
-    job is due, which is at `planned_s`; see `relay.engine.early`.
+    beside the `probe` of an open breaker; see sifting in `relay.engine.flow.breaker`. A retry has `failing`, unless an
+    earlier release has planned it.
     """
 
     id: int
@@ -120,10 +135,9 @@ class Job:
     endpoint_version: int | None = None
     source: str = ""
     priority: int = 1
+    failing: Failing | None = field(default=None, compare=False)
     probe: bool = field(default=False, compare=False)
     extra: bool = field(default=False, compare=False)
-    early: EarlyTry | None = field(default=None, compare=False)
-    planned_s: float = field(default=-math.inf, compare=False)
     #: The fencing token that every statement about this claim must match.
     token: Token = field(init=False, repr=False, compare=False)
     #: Identifies the job across its claims. The id alone does not: a database that loses a row reuses its id.
@@ -135,6 +149,11 @@ class Job:
         self.token = self.id, self.claims, self.locked_by
         self.key = self.id, self.idempotency_key, self.source
         self.is_retry = self.attempts > 1
+
+    @property
+    def early(self) -> bool:
+        """Whether this request is an early try, which comes before the job's planned attempt and uses none."""
+        return self.failing is not None and self.failing.is_early
 
     @property
     def has_free_claims(self) -> bool:
@@ -261,8 +280,9 @@ class Health:
 class Settlement:
     """The outcome of one attempt, as it is written to the database.
 
-    A `pending` job is due `delay_s` seconds after the database's now(), but no sooner than before its claim. The
-    attempt is not counted unless `charged`. A `refused` job has met a receiver that is full, but delivers other jobs.
+    A `pending` job is due `delay_s` seconds after the database's now(). With a `retry`, that is the time of its
+    planned attempt, unless it has a later one already, and an early try may come first. The attempt is not counted
+    unless `charged`. A `refused` job has met a receiver that is full, but delivers other jobs.
 
     A `dead` job with `holds_lane` blocks its lane. `pauses` pauses the destination for all replicas. `chain` lets the
     lane's next job start at once on this replica. `duration_s` is None if nothing was sent. A `done` job has the HTTP
@@ -287,6 +307,15 @@ class Settlement:
     linger_s: float = field(default=0.0, compare=False)
     keeps_run_at: bool = field(default=False, compare=False)
     refused: bool = False
+    retry: Retry | None = field(default=None, compare=False)
+
+    def next_request_in_s(self, now_s: float) -> float:
+        """The seconds from `now_s` (monotonic) until a pending job is due, as settle.sql computes them."""
+        if self.retry is None:
+            return self.delay_s
+        failing, early_in_s = self.job.failing, self.retry.early_in_s
+        planned_in_s = max(self.delay_s, failing.planned_s - now_s if failing else 0.0)
+        return planned_in_s if early_in_s is None else min(early_in_s, planned_in_s)
 
     @property
     def run_at_offset_s(self) -> float | None:
@@ -319,6 +348,7 @@ class Settlement:
             self.linger_s,
             self.keeps_run_at,
             self.refused,
+            self.retry,
         )
 
 

@@ -25,7 +25,7 @@ DEFAULT_DEADLINE_S = 15.0
 class RetryPolicy:
     """How often a failed job is retried, and after what delay: `base_s`, then `factor` times as long each time.
 
-    With `early`, a job may be tried before its delay has passed; see `relay.engine.early`.
+    With `early`, a job may be tried before its delay has passed; see `relay.engine.retries`.
     """
 
     max_attempts: int = 12

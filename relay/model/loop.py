@@ -15,6 +15,7 @@ class LoopName(enum.StrEnum):
     SETTLE = enum.auto()
     RENEW = enum.auto()
     SUPERSEDE = enum.auto()
+    RECOVER = enum.auto()
 
     # Maintenance
     RECLAIM = enum.auto()

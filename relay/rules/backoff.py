@@ -3,6 +3,13 @@
 import math
 
 from relay.model.destination import RetryPolicy
+from relay.model.fleet import HEARTBEAT_S
+
+#: No early try comes sooner after a failure. One heartbeat publishes a Retry-After, and the next one of another
+#: replica reads it.
+AFTER_FAILURE_S = 2 * HEARTBEAT_S
+#: Nor does one come sooner after a timeout, since the receiver may be overloaded and still at work.
+AFTER_TIMEOUT_S = 55.0
 
 
 def doubled_s(last_s: float, first_s: float, longest_s: float) -> float:

@@ -38,9 +38,9 @@ class TokenBucket:
             return math.inf
         return max(0.0, missing / self._rate_per_s)
 
-    def take(self, now_s: float) -> None:
-        """Takes a token, even if there is none: the next ones make up for it."""
-        self._tokens = self._refill(now_s) - 1.0
+    def take(self, now_s: float, tokens: int = 1) -> None:
+        """Takes tokens, even if there are none: the next ones make up for it."""
+        self._tokens = self._refill(now_s) - tokens
 
     def put_back(self) -> None:
         """Returns a token of a request that was not sent."""

@@ -108,6 +108,7 @@ class Outbox:
             tally=tally,
             hears=lambda: self.listener.hears,
             from_mark=lambda age_s: unfinished_since(database, self.sampler.mark, older_than_s=age_s),
+            sleeps=section.sleeps,
         )
         engine, self.loops = self.engine, self.engine.loops
         #: Reads the gauges that need a query, compares the schema, and compares the clocks.
@@ -123,7 +124,6 @@ class Outbox:
         self._intake = DatabaseIntake(process.scheduler, section.name, wake=engine.wake)
         self.configured = self._add_configured(discards, sleeps=section.sleeps)
         self.endpoints = self._add_endpoints(discards)
-        self.configured.early.sleeps, self.configured.early.until_idle = section.sleeps, process.until_idle
         self._add_maintenance(discards)
         self.listener: Listener = Listener(
             section.current_listen_dsn,
@@ -234,7 +234,7 @@ class Outbox:
         # forgotten transaction may hold its lock for hours, which must not keep the other databases waiting.
         respite_s = engine.context.replica.lease_s if engine.settler.is_held_up else 0.0
         return Load(
-            has_jobs=has_jobs or (not has_fault and any(each.early.is_busy for each in engine.groups)),
+            has_jobs=has_jobs or (not has_fault and engine.retries.is_busy),
             settled_s=self._tally.settled_s,
             advanced_s=max(each.advanced_s for each in (self._intake, self.endpoints) if each is not None),
             is_held_back=lambda: bool(scheduler.held(self._name, retry=True)),

@@ -184,8 +184,7 @@ class Attempt:
             self._span.set_attribute("error.type", settlement.failure.error_class.value)
             self._span.set_status(StatusCode.ERROR, settlement.failure.detail)
         if settlement.status == "pending":
-            # After an early try, settle.sql keeps the job's planned time if that is later.
-            delay_s = max(settlement.delay_s, settlement.job.planned_s - time.monotonic())
+            delay_s = settlement.next_request_in_s(time.monotonic())
             self._span.set_attribute("outbox.retry_in_s", round(delay_s, 3))
 
     def record_release(self) -> None:

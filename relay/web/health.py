@@ -23,6 +23,7 @@ _WITHOUT_DATABASE = {
     LoopName.POLL_RECENT,
     LoopName.FLAG,
     LoopName.SUPERSEDE,
+    LoopName.RECOVER,
     LoopName.SCAN,
 }
 

@@ -65,7 +65,7 @@ async def test_a_retry_has_the_same_key_and_body(mode: Mode, receiver: Receiver)
     assert len({(each.key, each.body, each.sequence) for each in receiver.arrivals}) == 1
 
 
-# Endpoints get no timed tries, and no sleeping database is woken for one.
+# Only a replica that starts gives the retry of an earlier release its early try, and only at a configured destination.
 @modes("single", without=["endpoint", "sleeping", "run"])
 async def test_an_early_try_that_a_crash_has_cut_off_is_repeated_with_the_same_key(
     mode: Mode, connection: Connection, receiver: Receiver
@@ -81,7 +81,6 @@ async def test_an_early_try_that_a_crash_has_cut_off_is_repeated_with_the_same_k
     receiver.answer = accept
     await mode.start("other")
     await until(connection, "SELECT count(*) = 1 FROM outbox.attempt WHERE error_class = 'lease_expired'")
-    await connection.execute("UPDATE outbox.job SET run_at = now()")
     await mode.delivered()
 
     first, second = ((each.key, each.body, each.headers["Relay-Attempt"]) for each in receiver.arrivals)

@@ -8,7 +8,7 @@ from aiohttp import web
 from relay.engine.flow.fair_slots import SLOW_S
 from tests.support import oracle
 from tests.support.answers import Hold
-from tests.support.installation import Installation
+from tests.support.installation import UNTIL_DUE, Installation
 from tests.support.modes import Mode, modes
 from tests.support.receiver import Arrival, Receiver
 from tests.support.table import Connection, counts, rows, until, value
@@ -106,7 +106,7 @@ async def test_an_entity_that_waits_for_a_retry_blocks_no_other(
     async def refuse_one(arrival: Arrival) -> web.StreamResponse:
         return web.Response(status=500 if arrival.headers["Relay-Entity-Key"] == "refused" else 204)
 
-    await mode.configure("shop", retry={"base_s": 3_600, "cap_s": 3_600})
+    await mode.configure("shop", retry={"base_s": 3_600, "cap_s": 3_600, **UNTIL_DUE})
     receiver.answer = refuse_one
     [refused, _] = await mode.insert("shop", 2, entity_key="refused")
     await mode.start()
@@ -116,8 +116,7 @@ async def test_an_entity_that_waits_for_a_retry_blocks_no_other(
     await mode.go_on()
     await until(connection, DONE, len(others))
 
-    # On a slow machine, the refused job may have had an early try by now.
-    assert [*dict.fromkeys(each.sequence for each in receiver.arrivals)] == [refused, *others]
+    assert [each.sequence for each in receiver.arrivals] == [refused, *others]
 
 
 # An endpoint gets only four requests at once before it has answered.

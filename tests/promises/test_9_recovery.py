@@ -1,27 +1,25 @@
 """9. Recovery needs no operator.
 
-When a configured destination that was down for up to ten minutes works again, delivery resumes within 90 s, with the
-exceptions of docs/reference/early-tries.md. tests/system/runtime/test_early_tries.py has those, and
-tests/unit/engine/test_recoveries.py has the times.
+A job that has failed for up to ten minutes arrives within 90 s of the repair, with the exceptions of
+docs/reference/retries.md. tests/system/runtime/test_retries.py has those, and tests/unit/engine/test_recoveries.py has
+the times.
 """
 
 import asyncio
 from collections import Counter
 
-import pytest
 from aiohttp import web
 
 from tests.support import oracle
-from tests.support.installation import Installation
 from tests.support.modes import Mode, modes
 from tests.support.receiver import Arrival, Receiver, accept, status
-from tests.support.retries import insert_waiting
-from tests.support.table import Connection, until
+from tests.support.retries import insert_planned, insert_waiting
+from tests.support.table import Connection, rows, until
 
 
-# Endpoints get no timed tries, and no sleeping database is woken for one.
+# A quiet endpoint waits for its next retry or new job, and no sleeping database is woken for an early try.
 @modes("single", without=["endpoint", "sleeping", "run"])
-async def test_a_timed_try_ends_an_outage_in_which_every_entity_waits_for_an_hour(
+async def test_entities_arrive_that_an_earlier_release_has_left_waiting_for_an_hour(
     mode: Mode, connection: Connection, receiver: Receiver
 ) -> None:
     await mode.configure("shop")
@@ -46,7 +44,7 @@ async def test_one_retry_that_succeeds_brings_the_others_past_bad_jobs(
 
     await mode.configure("shop")
     tenant = "shop" if mode.name == "endpoint" else None
-    waiting = await insert_waiting(connection, jobs=63, topic="order.paid", tenant=tenant)
+    waiting = await insert_planned(connection, jobs=63, topic="order.paid", tenant=tenant)
     bad, good = waiting[:3], waiting[3:]
     receiver.answer = refuse_bad
     await connection.execute("UPDATE outbox.job SET run_at = now() WHERE id = %s", [good[0]])
@@ -75,15 +73,36 @@ async def test_an_open_breaker_closes_and_the_jobs_of_every_database_arrive(mode
     assert oracle.faults(oracle.seen(receiver.arrivals)) == []
 
 
-@pytest.mark.parametrize("answer", [500, 504])
-async def test_a_single_job_is_tried_past_the_bad_jobs_that_have_met_the_same_outage(
-    installation: Installation, connection: Connection, receiver: Receiver, answer: int
+# A database that sleeps gets no early try by time.
+@modes("single", "endpoint", without=["sleeping", "run"])
+async def test_a_job_that_fails_alone_arrives_by_an_early_try_that_uses_no_attempt(
+    mode: Mode, connection: Connection, receiver: Receiver
 ) -> None:
-    installation.configure({"shop": {"url": receiver.url()}})
-    healthy = await insert_waiting(connection, status=answer)
-    await insert_waiting(connection, jobs=50, status=answer)
-    await connection.execute("UPDATE outbox.attempt SET status = 422 WHERE attempt < 3 AND job_id <> %s", healthy)
+    await mode.configure("shop", retry={"base_s": 3_600, "cap_s": 3_600})
+    receiver.answer = status(422)
+    await mode.insert("shop")
+    await mode.start()
+    await until(connection, "SELECT count(*) > 0 FROM outbox.attempt")
 
-    await installation.succeed("run", "--until-idle")
+    receiver.answer = accept
+    await mode.delivered()
 
-    assert [each.sequence for each in receiver.arrivals[:1]] == healthy
+    assert await rows(connection, "SELECT attempts, finished_at < planned_at FROM outbox.job") == [(2, True)]
+
+
+@modes("endpoint", "sleeping", "run", without=["single", "several"])
+async def test_a_new_job_that_ends_an_outage_brings_the_others_where_time_does_not(
+    mode: Mode, connection: Connection, receiver: Receiver
+) -> None:
+    await mode.configure("shop")
+    await mode.installation.succeed("sync")
+    tenant = "shop" if mode.name == "endpoint" else None
+    waiting = await insert_planned(connection, jobs=5, topic="order.paid", tenant=tenant)
+    await connection.execute("UPDATE outbox.destination SET failing_since = now() - interval '5 min'")
+    await connection.execute("UPDATE outbox.endpoint SET failing_since = now() - interval '5 min'")
+    new = await mode.insert("shop")
+
+    await mode.start()
+    await mode.delivered()
+
+    assert [receiver.arrivals[0].sequence, *sorted(each.sequence for each in receiver.arrivals[1:])] == new + waiting

@@ -27,6 +27,7 @@ RELEASES = {
     "43172ece": 56,
     "7672e10a": 59,
     "319db942": 61,
+    "7211e256": 62,
 }
 #: The releases whose database needs a migration.
 OLDER = {commit: schema for commit, schema in RELEASES.items() if schema < len(migrations())}

@@ -1,4 +1,4 @@
-"""Jobs as an outage leaves them."""
+"""Jobs as an outage leaves them. Only `insert_planned` writes the columns that releases before 1.12 do not know."""
 
 from tests.support.table import Connection
 
@@ -13,6 +13,23 @@ INSERT INTO outbox.attempt (job_id, claim, attempt, failed_at, replica, error_cl
 SELECT id, n, n, now() - interval '5 min', 'earlier', 'status', 'it failed', %(status)s, 0.1
   FROM failed, generate_series(1, %(attempts)s) AS n
 """
+_PLAN = """
+UPDATE outbox.job
+   SET run_at = now() + %(planned_in_s)s * interval '1 s', planned_at = now() + %(planned_in_s)s * interval '1 s',
+       failure_since = now() - %(failing_s)s * interval '1 s', failure_kind = %(kind)s, not_before = now()
+ WHERE id = ANY (%(ids)s)
+"""
+
+
+async def insert_planned(
+    connection: Connection, *, failing_s: int = 300, kind: str = "server_error", planned_in_s: int = 3_600, **waiting
+) -> list[int]:
+    """Like `insert_waiting`, for jobs that this release has failed, and for which its budget had no early try."""
+    async with connection.transaction():
+        ids = await insert_waiting(connection, **waiting)
+        plan = {"ids": ids, "failing_s": failing_s, "kind": kind, "planned_in_s": planned_in_s}
+        await connection.execute(_PLAN, plan)
+    return ids
 
 
 async def insert_waiting(

@@ -1,4 +1,4 @@
-"""Traffic and troubles of a receiver, for the simulation of early tries and for real replicas on a fast clock.
+"""Traffic and troubles of a receiver, for the simulation of retries and for real replicas on a fast clock.
 
 Times are in seconds from the start. A job is healthy or bad, and only the receiver knows which.
 """
@@ -7,6 +7,8 @@ import math
 import random
 from dataclasses import dataclass
 from typing import NamedTuple
+
+from relay.model.delivery import Answer, ErrorClass, Fault
 
 
 class Reply(NamedTuple):
@@ -20,6 +22,14 @@ class Reply(NamedTuple):
 
 
 OK, HANGS, RESETS = Reply(204), Reply("hangs"), Reply("resets")
+_FAULTS = {"hangs": ErrorClass.DEADLINE, "resets": ErrorClass.READ}
+
+
+def result_of(reply):
+    """Returns what the sender makes of a `Reply`, whose status may also be an error class."""
+    if isinstance(reply.status, str):
+        return Fault(ErrorClass(_FAULTS.get(reply.status, reply.status)), "it failed")
+    return Answer(reply.status, {"retry-after": str(reply.retry_after_s)} if reply.retry_after_s else {}, b"")
 
 
 class Insert(NamedTuple):

@@ -8,6 +8,7 @@
 -- That leaves out the first attempts of the destinations in `held`, and the retries of those in `held_retries`. Unless
 -- other work is due, the column `held` has these jobs: for each range its destination, whether it has retries, and the
 -- seconds until its first job is due. `resumed` is that of heartbeat.sql, and `paused` has the paused destinations.
+-- `failing` says for how many seconds each destination has been failing.
 --
 -- `untidy` asks for a round of maintenance, which ends with a sample. It is true if a job or an operation is newer than
 -- the sample, or if the sample is missing or `tidy_s` old and a row exists that may have reached an age. So a new
@@ -58,7 +59,8 @@ registry AS MATERIALIZED (
     SELECT min(d.paused_until) AS resumes_at, max(d.generation) AS generation,
            bool_or(d.topics <> '{}' OR d.retired_at IS NOT NULL) AS subscribed,
            array_agg(d.name) FILTER (WHERE d.paused_at IS NOT NULL) AS paused,
-           jsonb_object_agg(d.name, extract(epoch FROM now() - d.resumed_at)) FILTER (WHERE d.resumed_at <= now()) AS resumed
+           jsonb_object_agg(d.name, extract(epoch FROM now() - d.resumed_at)) FILTER (WHERE d.resumed_at <= now()) AS resumed,
+           jsonb_object_agg(d.name, extract(epoch FROM now() - d.failing_since)) FILTER (WHERE d.failing_since <= now()) AS failing
       FROM outbox.destination d
 ),
 -- A replay is no work while it only waits for its own jobs: for their retries, or for a destination that cannot send.
@@ -109,7 +111,7 @@ SELECT (SELECT extract(epoch FROM d.at - now())::float8 FROM due d WHERE isfinit
                              FROM pending p
                             WHERE p.held AND isfinite(p.at)), '[]')
        END AS held,
-       r.resumed, r.paused,
+       r.resumed, r.paused, r.failing,
        (n.job_at > s.taken_at AND n.job_at <= now()
         OR (SELECT o.at FROM outbox.operation o ORDER BY o.id DESC LIMIT 1) BETWEEN s.taken_at AND now()
            AND (isfinite(s.taken_at) OR r.paused IS NOT NULL)

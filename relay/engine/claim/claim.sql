@@ -224,7 +224,10 @@ started AS (
               j.tenant,
               CASE WHEN starts_with(j.destination, 'ep.')
                    THEN outbox.endpoint_version(j.destination, j.tenant, j.topic) END AS endpoint_version,
-              j.priority
+              j.priority,
+              CASE WHEN j.attempts > 1 AND j.run_at <= j.planned_at
+                   THEN outbox.failure_state(j.destination, j.planned_at, j.failure_since, j.failure_kind, j.not_before)
+              END AS failing
 ),
 durable AS MATERIALIZED (
     -- Makes this transaction's commit wait for the disk. Read in the last SELECT, since an unread CTE is not executed.
@@ -255,7 +258,8 @@ SELECT s.*, NULL::integer AS scanned, NULL::timestamptz AS last_run_at,
   FROM started s
  UNION ALL
 SELECT NULL, r.destination, NULL, NULL, NULL, NULL, NULL, NULL, NULL, NULL, NULL, NULL, NULL, NULL, NULL, NULL, NULL,
-       NULL, NULL, r.priority, seen.scanned, seen.last_run_at, seen.last_id, r.retries, (SELECT d.setting FROM durable d)
+       NULL, NULL, r.priority, NULL, seen.scanned, seen.last_run_at, seen.last_id, r.retries,
+       (SELECT d.setting FROM durable d)
   FROM range r
   JOIN (SELECT d.ordinal, count(*)::integer AS scanned, max(d.run_at) AS last_run_at,
                (array_agg(d.id ORDER BY d.run_at DESC, d.id DESC))[1] AS last_id

@@ -81,7 +81,10 @@ started AS (
               j.tenant,
               CASE WHEN starts_with(j.destination, 'ep.')
                    THEN outbox.endpoint_version(j.destination, j.tenant, j.topic) END AS endpoint_version,
-              j.priority
+              j.priority,
+              CASE WHEN j.attempts > 1 AND j.run_at <= j.planned_at
+                   THEN outbox.failure_state(j.destination, j.planned_at, j.failure_since, j.failure_kind, j.not_before)
+              END AS failing
 )
 SELECT s.*, n.due, CASE WHEN s.entity_key IS NOT NULL THEN set_config('synchronous_commit', 'on', true) END
   FROM (SELECT count(*)::integer AS due FROM due) n

@@ -43,7 +43,8 @@ class Deliverer:
     `epoch_s` returns the time in seconds since the epoch, for signatures and for dates in Retry-After, and `has_jumped`
     says whether that time is in doubt. With `traces`, each attempt has a span, and the receiver gets its context
     instead of the producer's. `remaining_s` returns how long a job's lease still lasts, which limits how long its
-    attempt may wait for the replica's CPU. `others` returns what the other jobs of a job's destination have got.
+    attempt may wait for the replica's CPU. `others` returns what the other jobs of a job's destination have got, and
+    `scheduled` adds an early try to the settlement of a failure.
     """
 
     def __init__(
@@ -56,8 +57,10 @@ class Deliverer:
         has_jumped: Callable[[], bool] = lambda: False,
         remaining_s: Callable[[Job], float] = lambda _job: math.inf,
         others: Callable[[Job], Others] = lambda _job: NO_OTHERS,
+        scheduled: Callable[[Settlement, Destination], Settlement] = lambda settlement, _destination: settlement,
     ) -> None:
         self._others = others
+        self._scheduled = scheduled
         self._send = send
         self._epoch_s = epoch_s
         self._has_jumped = has_jumped
@@ -132,6 +135,8 @@ class Deliverer:
             form=form,
             others=self._others(job) if isinstance(result, Fault) or not 200 <= result.status <= 299 else NO_OTHERS,
         )
+        if outcome.settlement.retry is not None:
+            outcome = replace(outcome, settlement=self._scheduled(outcome.settlement, destination))
         if waited_s > _LINGERS_AFTER_S:
             linger_s = min(_LINGER_SHARE * waited_s, _LONGEST_LINGER_S)
             outcome = replace(outcome, settlement=replace(outcome.settlement, linger_s=linger_s))

@@ -5,17 +5,17 @@ The first row that fits applies. An attempt is *charged* if it counts towards `m
 | the attempt                                       | the job is                                | charged |
 |---------------------------------------------------|-------------------------------------------|---------|
 | gets 2xx                                          | done                                      |         |
-| is a probe that an endpoint fails                 | due at the next probe                     | no      |
-| is an early try                                   | due at its planned time                   | no      |
+| is a probe that an endpoint fails, and not early  | due at the next probe                     | no      |
+| is a retry that a full receiver refuses           | due after the first delay, or after 70 s  | no      |
+| is an early try                                   | due at its planned attempt                | no      |
 | gets 410, which pauses the destination            | due after the first delay                 | no      |
 | has no access token, and other jobs have none too | due after the first delay                 | no      |
-| is a retry that a full receiver refuses           | due after the first delay, or after 70 s  | no      |
 | fails, and the job has attempts left              | due after the backoff                     | yes     |
 | is an *extra* one, beside an open breaker         | due after the backoff: all jobs may fail  | yes     |
 | is the last, or no retry can help                 | dead                                      | yes     |
 
 A Retry-After prevails over each delay. No retry can help after one of `permanent_statuses`, or if the job has no usable
-path or body.
+path or body. `relay.engine.retries` may then add an early try, which makes the job due sooner.
 
 A dead job blocks its lane if the destination's `on_dead` is `block`. The exception is a job marked as a *redrive*: an
 operator has queued it again after later jobs of its lane were delivered.
@@ -36,6 +36,7 @@ from relay.model.delivery import (
     Others,
     Refused,
     Result,
+    Retry,
     Settlement,
     Unauthorized,
     Way,
@@ -43,9 +44,9 @@ from relay.model.delivery import (
 from relay.model.destination import Destination, Httpx, RequestForm
 from relay.model.flow import STORED_WAIT_S
 from relay.model.signal import Signal
-from relay.rules.backoff import delay_s
+from relay.rules.backoff import AFTER_FAILURE_S, AFTER_TIMEOUT_S, delay_s
 from relay.rules.outcomes.classify import classify_failure, delivers, requested_wait_s
-from relay.rules.outcomes.meaning import FORBIDDEN, REFUSALS, meaning
+from relay.rules.outcomes.meaning import FORBIDDEN, REFUSALS, TIMED_OUT, meaning
 from relay.rules.outcomes.redact import credentials
 from relay.rules.outcomes.response_body import kept_body
 from relay.rules.requests.method_and_path import PLAIN, with_path
@@ -95,8 +96,9 @@ def decide(
     health = _health(outcome, failure, signal, destination)
     due_in_s, charged = _next_attempt(job, outcome, failure, destination, health, rng, others)
     is_dead, is_gone = due_in_s is None, isinstance(outcome, Gone)
-    # A Retry-After stops the jobs of all databases, so the deliveries of all of them count against its job.
-    delivered_ago_s = others.any_delivered_ago_s if failure.retry_after_s else others.delivered_ago_s
+    retry = None
+    if due_in_s is not None and (charged or job.is_retry):
+        retry = _retry(job, failure, destination, early_in_s=due_in_s if is_full and job.early else None)
     settlement = Settlement(
         job,
         "dead" if is_dead else "pending",
@@ -105,10 +107,11 @@ def decide(
         holds_lane=is_dead and destination.on_dead == "block" and job.entity_key is not None and not job.redrive,
         pauses=is_gone and tenancy is None,
         # A full receiver's refusal must not make the job a bad one.
-        failure=failure if is_full else replace(failure, delivered_ago_s=delivered_ago_s),
+        failure=failure if is_full else replace(failure, delivered_ago_s=others.delivered_ago_s),
         duration_s=duration_s,
         health=health,
         refused=is_full,
+        retry=retry,
     )
     return AttemptResult(settlement, signal, _GONE_HOLD_S if is_gone else failure.retry_after_s)
 
@@ -125,6 +128,16 @@ def _failure(
     return Failure(ErrorClass.STATUS, outcome.detail, duration_s, result.status, response, retry_after_s=wait_s)
 
 
+def _retry(job: Job, failure: Failure, destination: Destination, *, early_in_s: float | None) -> Retry:
+    meant, earlier = meaning(failure.way), job.failing
+    not_before_s = max(
+        AFTER_TIMEOUT_S if meant is TIMED_OUT else AFTER_FAILURE_S,
+        destination.deadline_s if failure.error_class is ErrorClass.READ else 0.0,  # the receiver may still be at work
+        min(failure.retry_after_s or 0.0, destination.retry.retry_after_cap_s),
+    )
+    return Retry(meant.kind, earlier is None or earlier.kind is None, not_before_s, early_in_s)
+
+
 def _is_full(job: Job, outcome: _Undelivered, failure: Failure, destination: Destination, others: Others) -> bool:
     """Whether the failure is a refusal that the receiver's limit explains, and that is free for this job."""
     max_attempts = job.max_attempts or destination.retry.max_attempts
@@ -135,8 +148,6 @@ def _is_full(job: Job, outcome: _Undelivered, failure: Failure, destination: Des
         return False
     if failure.way in others.overcame:
         return True
-    if job.early:
-        return others.recover and not job.early.is_suspect
     # Without proof, further requests are worth it only if they can prevent a dead letter, and cause no long hold.
     return others.are_refused and job.attempts >= max_attempts and (failure.retry_after_s or 0) <= STORED_WAIT_S
 
@@ -147,10 +158,8 @@ def _signal(job: Job, outcome: _Undelivered, failure: Failure, destination: Dest
         return "failure"
     if isinstance(outcome, Failed) and meant.signal == "outage":
         return "neutral"  # only this job gets no token
-    if job.early and not (is_full or failure.retry_after_s):
-        # A failure that was to be expected is no news, and must not open the breaker for other jobs.
-        was_expected = job.early.is_timed or job.early.is_suspect or meant.signal in {"success", "error"}
-        return "neutral" if was_expected else meant.signal
+    if job.early and not (job.probe or is_full or failure.retry_after_s):
+        return "neutral"  # a failure that was to be expected must not open the breaker for other jobs
     return "error" if meant.fails_endpoint and destination.tenancy else meant.signal
 
 
@@ -179,14 +188,14 @@ def _next_attempt(
 ) -> tuple[float | None, bool]:
     """Returns the seconds until the job is due, or None if it is dead, and whether this attempt is charged."""
     retry, tenancy, asked_s = destination.retry, destination.tenancy, failure.retry_after_s
-    if health and tenancy and tenancy.probing and not (health.answered or job.extra):
+    if health and tenancy and tenancy.probing and not (health.answered or job.extra or job.early):
         return 0.0, False
-    if job.early:
-        # settle.sql keeps the job's planned time if that is later.
-        return min(asked_s or 0.0, retry.retry_after_cap_s), False
     first_s = delay_s(retry, 1, rng, asked_s)
     if _is_full(job, outcome, failure, destination, others):
         return first_s if failure.way in others.overcame else max(first_s, min(_UNPROVEN_DELAY_S, retry.cap_s)), False
+    if job.early:
+        # settle.sql keeps the job's planned time if that is later.
+        return min(asked_s or 0.0, retry.retry_after_cap_s), False
     if isinstance(outcome, Gone | Unauthorized):
         return min(first_s, _GONE_DELAY_S) if health and health.gone else first_s, False
     has_attempts = isinstance(outcome, Failed) and job.attempts < (job.max_attempts or retry.max_attempts)

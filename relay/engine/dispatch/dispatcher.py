@@ -13,17 +13,17 @@ from relay.engine.dispatch.budgets import PayloadBudget, SharedSlots
 from relay.engine.dispatch.queue import DestinationQueue
 from relay.engine.flow.fair_slots import FairSlots
 from relay.model.claim import Capacity, Limit
-from relay.model.delivery import AttemptResult, ErrorClass, Failure, Job, Settlement
+from relay.model.delivery import AttemptResult, Job, Retry, Settlement
 from relay.model.destination import Destination
 from relay.model.discard import Discard
 from relay.model.served import ServedDestinations
 from relay.rules.matching.discard import expiry, may_be_superseded, rejection
+from relay.rules.outcomes.meaning import UNANSWERED
 
 # A settle may start the lane's next job in the slot of the finished one, which is called chaining. After this many
 # chained jobs in a row, the lane's next job waits behind the others of the destination.
 CHAIN_LIMIT = 8
 _DRAIN_POLL_S = 0.05
-_CUT_OFF = Failure(ErrorClass.READ, "the replica stopped before the answer came", 0.0)
 
 Deliver = Callable[[Job, Destination], Awaitable[AttemptResult]]
 Queue = TypeVar("Queue", bound=DestinationQueue)
@@ -128,16 +128,6 @@ class Dispatcher(Generic[Queue]):
         if not capacity.jobs:
             self._slots.end_claim(queue)
         return capacity
-
-    def room_for_retries(self, name: str) -> int:
-        """How many retries may be claimed beside the claim policy's claims, which does not keep their slots."""
-        queue, now_s = self._queues[name], time.monotonic()
-        if queue.account.waits:
-            return 0
-        room = queue.flow.free_for_retries(now_s) - len(queue.waiting) - len(queue.undecided)
-        # A backlog leaves no slot free, so one retry may wait among the jobs that were claimed ahead.
-        may_wait = bool(queue.waiting) and not queue.waiting_retries and queue.flow.state(now_s) == "closed"
-        return max(room, int(may_wait))
 
     def will_wake(self, name: str) -> bool:
         """Whether the dispatcher will call `wake` once this destination has capacity, so polling is not needed."""
@@ -420,12 +410,12 @@ class Dispatcher(Generic[Queue]):
         """Releases a job whose request was cut off.
 
         The receiver may still be at work, so neither this job nor its lane's next one may be sent before the deadline
-        has passed. The `run_at` of an early try is later anyway and cannot show that, so it leaves a failure instead.
+        has passed.
         """
         self._count_bytes(queue, -len(job.body))
-        failure = _CUT_OFF if job.early else None
         delay_s = queue.destination.deadline_s
-        self.sources[job.source].settle(Settlement(job, "pending", delay_s=delay_s, charged=False, failure=failure))
+        retry = job.failing and Retry(UNANSWERED.kind, job.failing.kind is None, delay_s, early_in_s=delay_s)
+        self.sources[job.source].settle(Settlement(job, "pending", delay_s=delay_s, charged=False, retry=retry))
 
     def _return(self, job: Job, *, keeps_run_at: bool = False) -> None:
         self.sources[job.source].settle(Settlement(job, "pending", charged=False, keeps_run_at=keeps_run_at))

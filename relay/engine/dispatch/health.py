@@ -11,6 +11,7 @@ from dataclasses import dataclass, field
 from typing import NamedTuple
 
 from relay.model.delivery import Failure, Settlement, Way
+from relay.rules.outcomes.meaning import NOT_REACHED
 
 # So many jobs are judged for each way to fail. They are the newest, which are the least likely to be bad.
 _SAMPLE = 4
@@ -25,7 +26,7 @@ class FailedAttempt(NamedTuple):
     job_id: int
     at_s: float
     failure: Failure
-    #: False for a job's first attempt, and for the refusal of a full receiver, which says nothing about the job.
+    #: False for a job's first attempt, and if the receiver was full or not reached, which says nothing of the job.
     may_be_bad: bool
     #: Whether the job's first retry is still to come.
     is_first: bool
@@ -89,7 +90,7 @@ class Health:
                 job.id,
                 now_s,
                 failure,
-                may_be_bad=job.is_retry and not settlement.refused,
+                may_be_bad=job.is_retry and not (settlement.refused or failure.error_class in NOT_REACHED),
                 is_first=settlement.status == "pending" and not is_repeated,
             )
             kind = failure.way, failed.may_be_bad

@@ -1,15 +1,18 @@
 -- Reads what verdict.py needs of the destinations in `names`. All times are in seconds from now.
 --
 -- `firsts_s` has a value for each of the destination's failed attempts, in the order of the arrays: when its job has
--- first failed in that way since its first attempt or its redrive, as in early_candidates.sql. It is null if no such
--- failure is stored. After the clock was set back, a delivery may lie in the future. It is then unknown, since it would
--- excuse every failure.
+-- first failed in that way since its first attempt or its redrive. It is null if no such failure is stored. After the
+-- clock was set back, a delivery may lie in the future. It is then unknown, since it would excuse every failure.
+--
+-- `blocking` has those of the failed jobs whose lane ends with a job that has come since the last delivery.
 --
 -- locks   none.
--- index   last_delivery_pkey; destination_pkey; attempt_pkey, which has at most 50 rows of a job.
+-- index   last_delivery_pkey; destination_pkey; attempt_pkey, which has at most 50 rows of a job; job_pkey;
+--         job_lane, backwards from the end of each lane.
 -- order   none.
 WITH failed AS MATERIALIZED (
-    SELECT f.name, array_agg(date_part('epoch', first.failed_at - now()) ORDER BY f.ordinal) AS firsts_s
+    SELECT f.name, array_agg(date_part('epoch', first.failed_at - now()) ORDER BY f.ordinal) AS firsts_s,
+           array_agg(f.job_id) FILTER (WHERE newest.came_at <= now() AND newest.came_at > newest.sent_at) AS blocking
       FROM unnest(%(failed_names)s::text[], %(job_ids)s::bigint[], %(error_classes)s::text[], %(statuses)s::integer[],
                   %(have_retry_after)s::boolean[])
            WITH ORDINALITY AS f (name, job_id, error_class, status, has_retry_after, ordinal)
@@ -22,9 +25,22 @@ WITH failed AS MATERIALIZED (
             WHERE a.claim >= coalesce(a.first_claim, 0) AND a.error_class = f.error_class
               AND a.status IS NOT DISTINCT FROM f.status AND (a.retry_after_s IS NOT NULL) = f.has_retry_after
            ) first
+      LEFT JOIN LATERAL (
+           SELECT coalesce(n.scheduled_at, n.created_at) AS came_at,
+                  (SELECT l.sent_at FROM outbox.last_delivery l WHERE l.destination = f.name) AS sent_at
+             FROM (SELECT k.entity_key FROM outbox.job k WHERE k.id = f.job_id LIMIT 1) j
+            CROSS JOIN LATERAL (
+                  SELECT k.scheduled_at, k.created_at
+                    FROM outbox.job k
+                   WHERE k.holds_lane AND k.destination = f.name AND k.entity_key BETWEEN j.entity_key AND j.entity_key
+                   ORDER BY k.destination DESC, k.entity_key DESC, k.id DESC
+                   LIMIT 1
+                  ) n
+           ) newest ON true
      GROUP BY f.name
 )
 SELECT name, coalesce(f.firsts_s, '{}') AS firsts_s, coalesce(l.bad_jobs, '{}') AS bad_jobs,
+       coalesce(f.blocking, '{}') AS blocking,
        coalesce(date_part('epoch', l.sent_at - now()), '-infinity') AS delivered_s,
        coalesce(date_part('epoch', d.failing_since - now()), 'infinity') AS failing_s
   FROM unnest(%(names)s::text[]) AS n (name)

@@ -30,8 +30,7 @@ class Heartbeat:
     changed, and `wake` for each maintenance loop that has work. `clock` has the database's time, and `source` is the
     name of that database. `other_state` returns further entries for the row's column `state`, under keys that no
     destination can have. No fingerprint is computed before `fingerprint_after_s`. While `times_commit` returns true,
-    `on_measured` gets the monotonic time and how long a commit takes. `on_resumed` gets how long ago an
-    operator resumed each destination, and `on_peers` the live replicas.
+    `on_measured` gets the monotonic time and how long a commit takes. `on_peers` gets the live replicas.
     """
 
     def __init__(
@@ -48,7 +47,6 @@ class Heartbeat:
         fingerprint_after_s: float = 0.0,
         times_commit: Callable[[], bool] = bool,
         on_measured: Callable[[float, CommitTime], None] = lambda _now_s, _commit: None,
-        on_resumed: Callable[[Mapping[str, float]], None] = lambda _ages_s: None,
         on_peers: Callable[[Sequence[Peer]], None] = lambda _peers: None,
     ) -> None:
         self._fleet = fleet
@@ -62,7 +60,6 @@ class Heartbeat:
         self._other_state = other_state
         self._times_commit = times_commit
         self._on_measured = on_measured
-        self._on_resumed = on_resumed
         self._on_peers = on_peers
         self._fingerprints_failed = False
         self._fingerprint_from_s = time.monotonic() + fingerprint_after_s
@@ -81,7 +78,6 @@ class Heartbeat:
         changed |= apply_waits(self._queues(), self._fleet.waits, self._clock.epoch_s())
         for name in changed:
             self._on_change(name)
-        self._on_resumed(self._fleet.resumed)
         for loop in self._fleet.due:
             self._wake(loop)
         await self.report()

@@ -84,7 +84,7 @@ async def _judge(
         for row in some_rows:
             queue, (_, sample, attempts) = queues[row.name], failures[row.name]
             firsts_s = [math.inf if each is None else asked_s + each for each in row.firsts_s]
-            stored = Stored(asked_s + row.delivered_s, row.bad_jobs, asked_s + row.failing_s)
+            stored = Stored(asked_s + row.delivered_s, row.bad_jobs, asked_s + row.failing_s, row.blocking)
             verdict = judge(list(zip(sample, firsts_s, strict=True)), stored, queue.destination.failing_after_s)
             if verdict.latest:
                 queue.health.count(verdict.latest.at_s)

@@ -5,12 +5,15 @@ Events, the automatic pause, findings, metrics and the log all follow this verdi
 | the attempt has failed                                                            | it counts against the receiver |
 |-----------------------------------------------------------------------------------|--------------------------------|
 | before any replica's last delivery                                                | no                             |
-| and its job is not *bad*; see `relay.engine.early.history`                        | yes                            |
+| and the receiver was not reached, or its job is not *bad*                         | yes                            |
+| and nothing was delivered for `failing_after_s`, although its lane has new jobs   | yes                            |
 | with an answer that judges one job, such as 422                                   | no                             |
 | like that of another bad job, and nothing was delivered for `failing_after_s`     | yes                            |
 | otherwise                                                                         | no                             |
 
-Several bad jobs count because an outage that returns makes all its jobs look bad, and they may block every entity.
+A job is bad while it fails in the same way before and after another job of its database was delivered. An outage that
+returns makes all its jobs look bad. A new job would show the outage by its own failure, but not one that waits behind a
+bad job in its lane, and at a quiet destination there may be none.
 """
 
 import math
@@ -18,8 +21,7 @@ from collections.abc import Sequence
 from typing import NamedTuple
 
 from relay.engine.dispatch.health import FailedAttempt
-from relay.engine.early.history import has_outlived
-from relay.rules.outcomes.meaning import REJECTED, UNSENDABLE, meaning
+from relay.rules.outcomes.meaning import REJECTED, UNSENDABLE, has_outlived, meaning
 
 _SEVERAL = 2
 # Failures between deliveries that are this close are no outage.
@@ -35,6 +37,8 @@ class Stored(NamedTuple):
     bad_jobs: Sequence[int] = ()
     #: Since when it is failing.
     failing_s: float = math.inf
+    #: The failed jobs whose lanes have got a new job since the last delivery.
+    blocking: Sequence[int] = ()
 
 
 class Verdict(NamedTuple):
@@ -50,18 +54,21 @@ class Verdict(NamedTuple):
 
 def judge(failures: Sequence[tuple[FailedAttempt, float]], stored: Stored, failing_after_s: float) -> Verdict:
     """Judges failed attempts. Each comes with the time at which its job has first failed in that way."""
-    counted, doubtful = list[FailedAttempt](), list[FailedAttempt]()
+    counted, doubtful, has_lasted = list[FailedAttempt](), list[FailedAttempt](), False
     for each, first_s in failures:
         if each.at_s <= stored.delivered_s:
             continue
         if not (each.may_be_bad and has_outlived(first_s, stored.delivered_s)):
             counted.append(each)
+        elif each.job_id in stored.blocking and each.at_s >= stored.delivered_s + failing_after_s:
+            counted.append(each)
+            has_lasted = True
         elif meaning(each.failure.way) not in {REJECTED, UNSENDABLE}:
             doubtful.append(each)
     bad_jobs = list(dict.fromkeys([*stored.bad_jobs, *(each.job_id for each in doubtful)]))[:_SEVERAL]
     late = [each for each in doubtful if each.at_s >= stored.delivered_s + failing_after_s]
-    if has_lasted := bool(late) and len(bad_jobs) >= _SEVERAL:
-        counted += late
+    if late and len(bad_jobs) >= _SEVERAL:
+        counted, has_lasted = counted + late, True
     if not counted:
         return Verdict(None, bad_jobs)
     latest = max(counted, key=lambda each: each.at_s)

@@ -9,9 +9,6 @@
 Any success closes it. A receiver that answers with errors is up, and may take other jobs. So while one of the last
 three attempts has ended with an error, the breaker *sifts*: it also allows five *extra* first attempts a second. A job
 that has failed is a retry and waits for a probe, so a bad job gets at most one extra attempt.
-
-An early try may be *admitted* as an extra attempt too, so that it neither waits for a probe nor uses one up. Each
-database has early tries of its own, so the breaker admits at most three a minute.
 """
 
 import math
@@ -29,9 +26,6 @@ EXTRAS_PER_S = 5.0
 # The fraction makes up for the time that the claim of each extra job takes.
 _EXTRAS_BURST = 1.25
 _FAILURES_TO_END_SIFTING = 3
-# An admitted job may first have to be checked for a newer version.
-_ADMITTED_S = 2.0
-_ADMITS_EVERY_S = 20.0
 
 
 class Breaker:
@@ -51,8 +45,6 @@ class Breaker:
         # Until when the probe that is in flight keeps the next one from starting.
         self._probe_until_s = -math.inf
         self._failures_since_error = math.inf
-        #: From when `admit` may be called. After a pause, that allows two requests at once.
-        self.admits_from_s = self._admits_until_s = -math.inf
         self._extras = TokenBucket(EXTRAS_PER_S, _EXTRAS_BURST)
 
     @property
@@ -63,12 +55,7 @@ class Breaker:
     def allows(self, now_s: float, *, retry: bool) -> int:
         """How many requests may start while it is not closed."""
         extras = min(self._extras.whole(now_s), 1) if self.sifts and not retry else 0
-        return extras + (now_s < self._admits_until_s) + (now_s >= max(self.until_s, self._probe_until_s))
-
-    def admit(self, now_s: float) -> None:
-        """Allows one extra request now."""
-        self._admits_until_s = now_s + _ADMITTED_S
-        self.admits_from_s = max(self.admits_from_s + _ADMITS_EVERY_S, now_s)
+        return extras + (now_s >= max(self.until_s, self._probe_until_s))
 
     def allows_at_s(self, now_s: float) -> float:
         """When the next request may start while it is not closed; infinite if time alone does not decide that."""
@@ -82,9 +69,6 @@ class Breaker:
         """
         if not retry and self.sifts and self._extras.whole(now_s) > 0:
             self._extras.take(now_s)
-            return "extra"
-        if now_s < self._admits_until_s:
-            self._admits_until_s = -math.inf
             return "extra"
         if not self.allows(now_s, retry=True):
             return "usual"
@@ -100,7 +84,7 @@ class Breaker:
         """Records a success."""
         self.is_closed, self.is_down, self.failures, self.probes = True, False, 0, 0
         self.open_s, self._failures_since_error = 0.0, math.inf
-        self.until_s = self._probe_until_s = self.admits_from_s = -math.inf
+        self.until_s = self._probe_until_s = -math.inf
 
     def fail(self, permit: Permit, signal: Signal, now_s: float, rng: float, *, in_flight: int) -> None:
         """Records a failed attempt, beside which `in_flight` others are open. `rng` (0 to 1) feeds the jitter."""

@@ -137,18 +137,6 @@ class FlowControl:
             free = min(free, bucket.whole(now_s))
         return max(0, min(free, self._slots_for_retries(now_s)) if retry else free)
 
-    def can_admit(self, now_s: float) -> bool:
-        """Whether a request may pass a breaker that is not closed, and nothing else stops it. Never at an endpoint."""
-        if self._breaker.is_closed or now_s < self._breaker.admits_from_s or not self._plans_waits:
-            return False
-        has_room = self.in_flight < self._window.most and not self.is_short(now_s)
-        return has_room and not self.held(now_s) and all(bucket.whole(now_s) > 0 for bucket in self._buckets)
-
-    def admit(self, now_s: float) -> None:
-        """Lets the next job start although the breaker is not closed, if `can_admit` says so."""
-        if self.can_admit(now_s):
-            self._breaker.admit(now_s)
-
     def next_change_s(self, now_s: float) -> float | None:
         """Seconds until `free` may become positive: 0 if it is now.
 

@@ -3,7 +3,7 @@
 from dataclasses import dataclass
 from typing import Literal
 
-#: While the breaker is not closed, a request is its probe, or an extra one that sifts or is an early try.
+#: While the breaker is not closed, a request is its probe, or an extra one that sifts.
 Role = Literal["usual", "probe", "extra"]
 
 

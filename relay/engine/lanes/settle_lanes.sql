@@ -66,4 +66,8 @@ RETURNING j.id, j.destination, j.topic, j.entity_key, j.idempotency_key,
           j.tenant,
           CASE WHEN starts_with(j.destination, 'ep.')
                THEN outbox.endpoint_version(j.destination, j.tenant, j.topic) END AS endpoint_version,
-          j.priority, j.status = 'running' AS started
+          j.priority,
+          CASE WHEN j.attempts > 1 AND j.run_at <= j.planned_at
+               THEN outbox.failure_state(j.destination, j.planned_at, j.failure_since, j.failure_kind, j.not_before)
+          END AS failing,
+          j.status = 'running' AS started

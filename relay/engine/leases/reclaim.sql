@@ -5,7 +5,9 @@
 -- lease of the last allowed attempt expires, the job gets one more attempt. When that lease expires too, the job is
 -- dead.
 --
--- A job whose `run_at` is still in the future had an early try (claim_early.sql). It keeps that time, and is not charged.
+-- An early try is not charged, and cannot end its job. If its lease expires twice in a row, the job may be killing its
+-- replicas, so it waits for its planned attempt. Compatibility: an early try of releases 1.9 to 1.11 has its `run_at`
+-- in the future, and keeps it.
 --
 -- The policy `ep.` applies to all endpoints, whether a replica has cached them or not. Each has its own `on_dead`.
 --
@@ -23,8 +25,8 @@ WITH policy AS MATERIALIZED (
 ),
 expired AS MATERIALIZED (
     -- Only the name of the replica, without the number of its statement.
-    SELECT j.id, split_part(j.locked_by, ' ', 1) AS locked_by, j.attempts, j.run_at > now() AND j.attempts > 1 AS early,
-           j.attempts > coalesce(j.max_attempts, p.max_attempts) AS spent,
+    SELECT j.id, split_part(j.locked_by, ' ', 1) AS locked_by, j.attempts, j.early,
+           j.attempts > coalesce(j.max_attempts, p.max_attempts) AND NOT j.early AS spent,
            -- As in relay/engine/deliver/outcome.py.
            CASE WHEN p.destination = 'ep.'
                 THEN EXISTS (SELECT FROM outbox.endpoint o WHERE o.name = j.destination AND o.on_dead = 'block')
@@ -32,7 +34,8 @@ expired AS MATERIALIZED (
            AND j.entity_key IS NOT NULL AND NOT j.redrive AS blocks
       FROM unnest(%(ids)s::bigint[], %(claims)s::integer[], %(locked_by)s::text[]) AS s (id, claims, locked_by)
      CROSS JOIN LATERAL (
-           SELECT k.id, k.locked_by, k.attempts, k.max_attempts, k.destination, k.entity_key, k.redrive, k.run_at
+           SELECT k.id, k.locked_by, k.attempts, k.max_attempts, k.destination, k.entity_key, k.redrive,
+                  k.attempts > 1 AND (k.run_at < k.planned_at OR k.run_at > now()) IS TRUE AS early
              FROM outbox.job k
             WHERE k.id = s.id AND k.claims = s.claims AND k.locked_by = s.locked_by AND k.locked_until < now()
               FOR UPDATE SKIP LOCKED
@@ -42,8 +45,12 @@ expired AS MATERIALIZED (
 reclaimed AS (
     UPDATE outbox.job j
        SET status = CASE WHEN e.spent THEN 'dead' ELSE 'pending' END,
-           run_at = CASE WHEN e.spent OR e.early THEN j.run_at ELSE now() END,
-           attempts = j.attempts - (e.early AND NOT e.spent)::integer,
+           run_at = CASE WHEN e.spent THEN j.run_at
+                         WHEN NOT e.early THEN now()
+                         ELSE greatest(now(), j.run_at, CASE WHEN j.failure_kind = 'lease_expired' THEN j.planned_at END) END,
+           planned_at = CASE WHEN j.run_at <= j.planned_at THEN greatest(now(), j.planned_at) END,
+           failure_kind = CASE WHEN e.early THEN 'lease_expired' ELSE j.failure_kind END,
+           attempts = j.attempts - e.early::integer,
            finished_at = CASE WHEN e.spent THEN now() END,
            holds_lane = NOT e.spent OR e.blocks,
            locked_by = NULL,

@@ -4,8 +4,11 @@
 --
 -- A delivered job keeps the response status in `locked_by` and the start of its attempt in `run_at`, so its `delay_s`
 -- is negative. Both columns are written to the WAL anyway, whereas a change to a column behind the payload would write
--- the payload there again. A job without a `delay_s` keeps its `run_at`. So does a pending one whose `run_at` is later
--- than its delay asks for, which is the planned time of an early try; see claim_early.sql.
+-- the payload there again. A job without a `delay_s` keeps its `run_at`.
+--
+-- For a job with a `failure_kind`, `delay_s` is the time until its planned attempt. If this request was not charged, an
+-- attempt that was planned for later stays so. The job is due then, or in `early_in_s` if that is sooner. But while a
+-- replica is alive that would charge an early try, the row is written as that replica would write it.
 --
 -- fence   (claims, locked_by) of each job. `claims` alone is not enough: a crash may lose a claim, and the next claim
 --         then gets its number. `locked_by` is the name of the replica's process and the serial number of the statement
@@ -22,18 +25,31 @@ WITH settings AS MATERIALIZED (
            NOT %(keep_done)s::boolean AND outbox.needed_since() <= now() AS needed
 ),
 result AS MATERIALIZED (
-    SELECT r.*, s.needed
+    SELECT r.*, s.needed, now() + r.delay_s * interval '1 s' AS at
       FROM settings s,
            unnest(%(ids)s::bigint[], %(claims)s::integer[], %(locked_by)s::text[], %(statuses)s::text[],
-                  %(delays_s)s::float8[], %(charged)s::boolean[], %(holds_lane)s::boolean[], %(answers)s::text[])
-           WITH ORDINALITY AS r (id, claims, locked_by, status, delay_s, charged, holds_lane, answer, ordinal)
+                  %(delays_s)s::float8[], %(charged)s::boolean[], %(holds_lane)s::boolean[], %(answers)s::text[],
+                  %(failure_kinds)s::text[], %(failures_begin)s::boolean[], %(not_before_s)s::float8[],
+                  %(early_in_s)s::float8[])
+           WITH ORDINALITY AS r (id, claims, locked_by, status, delay_s, charged, holds_lane, answer, failure_kind,
+                                 failure_begins, not_before_s, early_in_s, ordinal)
 ),
 settled AS (
     UPDATE outbox.job j
        SET status = r.status,
-           run_at = CASE r.status WHEN 'dead' THEN j.run_at
-                                  WHEN 'pending' THEN greatest(now() + r.delay_s * interval '1 s', j.run_at)
-                                  ELSE coalesce(now() + r.delay_s * interval '1 s', j.run_at) END,
+           run_at = CASE WHEN r.status = 'dead' THEN j.run_at
+                         WHEN r.failure_kind IS NULL THEN coalesce(r.at, j.run_at)
+                         ELSE least(greatest(r.at, CASE WHEN NOT r.charged THEN j.planned_at END),
+                                    CASE WHEN NOT outbox.has_older_replica(j.destination, %(alive)s::interval)
+                                         THEN now() + r.early_in_s * interval '1 s' END) END,
+           planned_at = CASE WHEN r.failure_kind IS NULL
+                             THEN CASE WHEN r.status = 'pending' AND j.run_at <= j.planned_at
+                                       THEN greatest(r.at, j.planned_at) ELSE j.planned_at END
+                             WHEN NOT outbox.has_older_replica(j.destination, %(alive)s::interval)
+                             THEN greatest(r.at, CASE WHEN NOT r.charged THEN j.planned_at END) END,
+           failure_since = CASE WHEN r.failure_begins THEN now() ELSE j.failure_since END,
+           failure_kind = coalesce(r.failure_kind, j.failure_kind),
+           not_before = coalesce(now() + r.not_before_s * interval '1 s', j.not_before),
            finished_at = CASE r.status WHEN 'pending' THEN NULL ELSE now() END,
            holds_lane = r.holds_lane,
            attempts = j.attempts - (NOT r.charged)::integer,

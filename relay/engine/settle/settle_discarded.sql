@@ -33,7 +33,7 @@ decided AS MATERIALIZED (
 UPDATE outbox.job j
    SET status = CASE WHEN d.applies THEN 'discarded' ELSE 'pending' END,
        holds_lane = NOT d.applies,
-       run_at = CASE WHEN d.applies THEN j.run_at ELSE greatest(now(), j.run_at) END,  -- as in settle.sql
+       run_at = CASE WHEN d.applies THEN j.run_at ELSE now() END,
        finished_at = CASE WHEN d.applies THEN now() END,
        discard_reason = CASE WHEN d.applies THEN d.reason END,
        superseded_by = CASE WHEN d.applies THEN d.superseded_by END,

@@ -19,7 +19,7 @@ class SettleStore:
     """Ends the leases of `owner`.
 
     Destinations that are stored in a table, as endpoints are, keep their health in their row. For them, `health`
-    returns one further statement of the transaction, whose result has the column `probe_in_s`.
+    returns one further statement of the transaction, whose result has `probe_in_s` and `recovered_s`.
     """
 
     def __init__(
@@ -76,15 +76,13 @@ class SettleStore:
         ours, *found = await self._database.transact(("settle", outcomes), *health, *advance, *events, *pauses)
         # Other replicas may be able to send released jobs sooner, and those of a destination that has recovered. Only
         # such jobs cost this second round trip.
-        sendable = [
-            s
-            for s in batch
-            if (s.health.reopens if s.health else not (s.charged or s.pauses or s.refused or s.job.early))
-        ]
+        sendable = [s for s in batch if (s.health.reopens if s.health else not (s.charged or s.pauses or s.retry))]
         await wake(self._database, [s.job.destination for s in sendable])
-        probe_in_s = found.pop(0)[0].probe_in_s if health else None
+        of_health = found.pop(0)[0] if health else None
         settled = _settled(ours, found[0] if touched else [], batch, locked_by, sent_s, self._owner.source)
-        return settled if probe_in_s is None else replace(settled, probe_in_s=probe_in_s)
+        if of_health is None:
+            return settled
+        return replace(settled, probe_in_s=of_health.probe_in_s, recovered_s=of_health.recovered_s or {})
 
     async def unread(self, locked_by: Sequence[str]) -> list[Job]:
         """Returns the jobs that these statements have started, without their content: they can only be released."""
@@ -99,6 +97,9 @@ def _without_content(row: Row) -> Job:
 
 def outcome_parameters(batch: Sequence[Settlement], *, keep_done: bool = True, patient: bool = True) -> Parameters:
     """Returns what settle.sql writes to outbox.job, and how long it may wait for a row lock."""
+    # Without any retry these arrays stay empty, and unnest fills them with nulls.
+    retries = [s.retry for s in batch]
+    retries = retries if any(retries) else []
     return {
         **token_parameters([s.job.token for s in batch]),
         "keep_done": keep_done,
@@ -108,6 +109,10 @@ def outcome_parameters(batch: Sequence[Settlement], *, keep_done: bool = True, p
         "charged": [s.charged for s in batch],
         "holds_lane": [s.status == "pending" or s.holds_lane for s in batch],
         "answers": [s.answer and str(s.answer) for s in batch],
+        "failure_kinds": [each and each.kind for each in retries],
+        "failures_begin": [each and each.begins for each in retries],
+        "not_before_s": [each and each.not_before_s for each in retries],
+        "early_in_s": [each and each.early_in_s for each in retries],
     }
 
 

@@ -256,13 +256,14 @@ class Destinations:
     async def resume(self, destination: str, *, now: bool = False, why: str | None = None) -> bool:
         """Ends a pause. Returns false if the destination was not paused.
 
-        With `now`, every replica also ends the wait of its circuit breaker, or of a Retry-After, within 5 s. Raises
-        RelayError during a backfill, whose end then resumes the destination in spite of an earlier pause.
+        With `now`, every replica also ends the wait of its circuit breaker, or of a Retry-After, within 5 s, and
+        one waiting retry becomes due. Raises RelayError during a backfill, whose end then resumes the destination in
+        spite of an earlier pause.
         """
         resume = {"name": destination, "actor": self._actor, "why": why}
         await self._database.transact(("backfill_unpause", resume))
         await self._refuse_backfilled(destination)
-        end_waits = [("resume_now", resume)] if now else []
+        end_waits = [("resume_now", resume), ("resume_try", resume)] if now else []
         found, *_ = await self._database.transact(("resume", resume), *end_waits)
         await wake(self._database, [destination, Command.RESUME.value] if now else [destination])
         return bool(found)

@@ -4,7 +4,6 @@ import math
 from collections.abc import Iterator, Mapping
 from datetime import datetime
 
-from relay.engine.early.history import has_outlived
 from relay.engine.flow.fleet_rate_limit import first_request_s
 from relay.model.captures import FAULT_DESTINATION
 from relay.model.finding import Code, Finding, finding
@@ -14,6 +13,7 @@ from relay.operator.status.snapshot import DestinationStatus, Status
 from relay.rules.diagnosis.destination_condition import LastError, obstacle
 from relay.rules.diagnosis.fingerprints import ROLLOUT_S
 from relay.rules.matching.topics import uncovered
+from relay.rules.outcomes.meaning import has_outlived
 from relay.text.commands import shell_word
 from relay.text.counts import counted, named_topics, some_of
 from relay.text.times import duration, instant

@@ -18,7 +18,7 @@ IN_LANES = 500_000
 #: The name under which a count has the unrouted jobs.
 UNROUTED = ""
 _STATES = ("due", "retrying", "scheduled", "running", "blocked", "dead")
-_SUMMED = (*_STATES, "standing_lanes", "due_retries", "postponed")
+_SUMMED = (*_STATES, "standing_lanes", "due_retries", "due_early", "postponed")
 # The table has no column for `Count.took_before_s`. It is a key of the unrouted jobs, which older replicas ignore.
 _TOOK_BEFORE = "took_before_s"
 _FIELDS = frozenset(each.name for each in fields(Counted))

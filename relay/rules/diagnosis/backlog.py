@@ -57,6 +57,7 @@ class Counted:
     standing_lanes: int = 0
     unrouted: int = 0
     due_retries: int = 0
+    due_early: int = 0
     postponed: int = 0
     behind: int = 0
     stuck: int = 0
@@ -167,7 +168,7 @@ def _end_of_sendable(outlook: Outlook, per_s: float, retry_s: float) -> End:
 
 
 def next_try(outlook: Outlook | None, *, has_due: bool, wait_s: float) -> str | None:
-    """Says by when a destination gets its next request, if that is known. A new job or an early try can come sooner."""
+    """Says by when a destination gets its next request, if that is known. A new job can come sooner."""
     due_in_s = 0.0 if has_due else outlook.next_retry_in_s if outlook else None
     if due_in_s is None:
         return None

@@ -10,8 +10,8 @@
 
 A 2xx does not count after a failure, since the flow may have read in it that its session had ended.
 
-A job gets more early tries after a result that is cheap for the receiver. So such a result becomes an `internal` fault
-if an earlier request of the job was not cheap.
+A result that is cheap for the receiver may use no attempt, and suggests that the application has not seen the job. So
+such a result becomes an `internal` fault if an earlier request of the job was not cheap.
 """
 
 from collections.abc import Sequence

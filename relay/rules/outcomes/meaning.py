@@ -1,6 +1,6 @@
 """What each status and each error class means. No other file groups the failures of an attempt.
 
-A meaning cannot say whether the job or the receiver is at fault. Only other jobs tell that; see `relay.engine.early`.
+A meaning cannot say whether the job or the receiver is at fault. Only the deliveries of other jobs tell that.
 """
 
 from dataclasses import dataclass
@@ -13,11 +13,13 @@ from relay.model.signal import Signal
 class Meaning:
     """What a kind of failure tells the relay."""
 
+    #: Its name in the column `failure_kind`. A job that arrives brings along those that have failed in the same kind.
+    kind: str
     #: What flow control learns from it.
     signal: Signal
-    #: Whether a receiver that is down or misconfigured can look like this, so that timed tries follow.
-    may_be_outage: bool = True
-    #: Whether the request has seldom reached the application, so that it may be repeated more often.
+    #: Whether it is about this job alone, so that a receiver that is down or misconfigured does not look like this.
+    judges_job: bool = False
+    #: Whether the request has seldom reached the application.
     is_cheap: bool = False
     #: Whether its Retry-After applies to the whole destination. That of any other answer is ignored.
     may_hold: bool = False
@@ -25,22 +27,22 @@ class Meaning:
     fails_endpoint: bool = False
 
 
-MISDIRECTED = Meaning("success", fails_endpoint=True)
-NOT_FOUND = Meaning("success", is_cheap=True, fails_endpoint=True)
-UNAUTHENTICATED = Meaning("success", is_cheap=True, fails_endpoint=True)
-FORBIDDEN = Meaning("success", is_cheap=True, may_hold=True, fails_endpoint=True)
-NOT_PASSED_ON = Meaning("success")
-REJECTED = Meaning("success", may_be_outage=False)
-GONE = Meaning("success", may_be_outage=False)
-RATE_LIMITED = Meaning("refusal", may_be_outage=False, is_cheap=True, may_hold=True)
-UNAVAILABLE = Meaning("unavailable", is_cheap=True, may_hold=True)
-SERVER_ERROR = Meaning("error")
-UNANSWERED = Meaning("failure")
-UNREACHABLE = Meaning("failure", is_cheap=True)
-TIMED_OUT = Meaning("timeout")
-NO_TOKEN = Meaning("outage", is_cheap=True)
-UNSENDABLE = Meaning("neutral", may_be_outage=False)
-OF_RELAY = Meaning("neutral")
+MISDIRECTED = Meaning("misdirected", "success", fails_endpoint=True)
+NOT_FOUND = Meaning("not_found", "success", is_cheap=True, fails_endpoint=True)
+UNAUTHENTICATED = Meaning("unauthenticated", "success", is_cheap=True, fails_endpoint=True)
+FORBIDDEN = Meaning("forbidden", "success", is_cheap=True, may_hold=True, fails_endpoint=True)
+NOT_PASSED_ON = Meaning("not_passed_on", "success")
+REJECTED = Meaning("rejected", "success", judges_job=True)
+GONE = Meaning("gone", "success", judges_job=True)
+RATE_LIMITED = Meaning("rate_limited", "refusal", is_cheap=True, may_hold=True)
+UNAVAILABLE = Meaning("unavailable", "unavailable", is_cheap=True, may_hold=True)
+SERVER_ERROR = Meaning("server_error", "error")
+UNANSWERED = Meaning("unanswered", "failure")
+UNREACHABLE = Meaning("unreachable", "failure", is_cheap=True)
+TIMED_OUT = Meaning("timed_out", "timeout")
+NO_TOKEN = Meaning("no_token", "outage", is_cheap=True)
+UNSENDABLE = Meaning("unsendable", "neutral", judges_job=True)
+OF_RELAY = Meaning("of_relay", "neutral")
 
 #: The receiver does not accept the signature or the credentials.
 DENIED = frozenset({UNAUTHENTICATED, FORBIDDEN})
@@ -69,6 +71,15 @@ _TABLE: dict[int | str, Meaning] = {
     **dict.fromkeys((ErrorClass.PATH, ErrorClass.BODY), UNSENDABLE),
     **dict.fromkeys((ErrorClass.INTERNAL, ErrorClass.LEASE_EXPIRED), OF_RELAY),
 }
+#: A receiver that was not reached has not seen the job, so the job cannot be at fault.
+NOT_REACHED = frozenset({ErrorClass.DNS, ErrorClass.CONNECT, ErrorClass.EGRESS, ErrorClass.TLS})
+# Outcomes are dated when they are written, which can swap two that are this close.
+_LATER_S = 2.0
+
+
+def has_outlived(failed_s: float, delivered_s: float) -> bool:
+    """Whether the receiver has worked after a failure."""
+    return delivered_s > failed_s + _LATER_S
 
 
 def meaning(way: Way) -> Meaning:

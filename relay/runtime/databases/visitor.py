@@ -72,7 +72,6 @@ class Visitor:
         #: The destinations that were paused when the database last answered.
         self.paused: Sequence[str] = ()
         self._known: _Known | None = None
-        self._created_s = time.monotonic()
         settings = process.settings
         has_dashboard = not process.until_idle and bool(settings.web.admin_token or settings.web.viewer_token)
         has_list = settings.databases.is_present and has_dashboard
@@ -146,6 +145,8 @@ class Visitor:
             return Answer(_ALWAYS, await identity(database))
         began_s, parameters = time.monotonic(), self._parameters(waking=waking)
         [visit], [work], *_ = await database.transact(("visit", parameters), *self._question(parameters))
+        if waking:
+            self._process.context.memory.on_waking(self._section.name, work.failing or {}, began_s)
         return self._remember(visit, work, began_s, parameters)
 
     def _question(self, parameters: Parameters) -> list[Statement]:
@@ -177,10 +178,6 @@ class Visitor:
     def _remember(self, visit: Row, work: Row, began_s: float, asked: Parameters) -> Answer:
         self.gauges = [Gauge(*each) for each in work.gauges]
         found, scheduler = work.into(Visited), self._process.scheduler
-        # `resume --now` asks for an early try, which a heartbeat has to start. One before this start is `untidy`.
-        resumes = self._process.context.memory.new_resumes(self._section.name, found.resumed or {}, began_s)
-        if any(at_s > self._created_s for at_s in resumes.values()):
-            found = work.into(Visited, due_in_s=0.0)
         self.paused = found.paused or ()
         lasts = visit.change_token is not None and found.due_in_s is None and not found.untidy
         self._known = (

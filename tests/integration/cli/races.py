@@ -44,7 +44,8 @@ def settle(job_id: int) -> tuple[bytes, dict[str, object]]:
         "charged": [True], "holds_lane": [False], "answers": [None], "replica": "r1-0badcafe", "failed_ordinals": [],
         "failed_attempts": [], "error_classes": [], "details": [], "http_statuses": [], "durations_s": [],
         "responses": [], "trace_ids": [], "retry_afters_s": [], "delivered_ago_s": [], "keep_done": True,
-        "lock_timeout": "500ms",
+        "lock_timeout": "500ms", "failure_kinds": [], "failures_begin": [], "not_before_s": [], "early_in_s": [],
+        "alive": "15 s",
     }  # fmt: skip
 
 

@@ -255,6 +255,13 @@ async def test_retries_behind_a_breaker_that_bad_jobs_have_opened_are_left_out_o
     assert (await gauges(pool)).get(("relay.backlog.urgent_age", "")) == age_s
 
 
+@pytest.mark.parametrize(("planned_in", "age_s"), [("1 hour", 0), ("0 s", None)])
+async def test_due_early_tries_are_left_out_of_the_urgent_age(pool, connection, insert, planned_in, age_s):
+    await insert(**URGENT, attempts="3", claims="3")
+    await connection.execute("UPDATE outbox.job SET planned_at = now() + %s::interval", (planned_in,))
+    assert (await gauges(pool)).get(("relay.backlog.urgent_age", "")) == age_s
+
+
 async def test_a_job_that_a_replica_has_put_off_does_not_shrink_the_backlog(
     pool: Database, connection: Connection
 ) -> None:

@@ -7,13 +7,19 @@ from dataclasses import replace
 import pytest
 
 from relay.engine.flow.breaker import FAILURES_TO_OPEN
+from relay.model.delivery import ErrorClass, Failure
 from tests.support.engine.jobs import FAILURE, claim, done, retry
 from tests.support.engine.reporter import Reporter
 from tests.support.engine.stage import job
 from tests.support.logged import records
 from tests.support.waiting import eventually
 
-TIMES = (("attempt", "failed_at"), ("last_delivery", "sent_at"), ("destination", "failing_since"))
+TIMES = (
+    ("attempt", "failed_at"),
+    ("last_delivery", "sent_at"),
+    ("destination", "failing_since"),
+    ("job", "created_at"),
+)
 
 
 class Story:
@@ -26,7 +32,8 @@ class Story:
         for id_ in ids or [await self.jobs.add()]:
             await self.jobs.change(id_, "run_at = now()")
             [claimed] = await claim(self.store)
-            failed = replace(retry(claimed, 86_400), failure=replace(FAILURE, status=status))
+            failure = replace(FAILURE, status=status) if isinstance(status, int) else Failure(status, "it failed", 0.1)
+            failed = replace(retry(claimed, 86_400), failure=failure)
             self.one.end(failed)
             await self.store.settle([failed])
         await self.one.report()
@@ -113,6 +120,32 @@ async def test_an_outage_that_returns_and_blocks_every_entity_shows_after_failin
     it.one = Reporter(it.store.database)  # a run remembers nothing
     await it.fail(503, first)
     assert (await it.state(), it.log()) == ("event", ["failing"])
+
+
+@pytest.mark.parametrize("fault", [ErrorClass.DNS, ErrorClass.CONNECT, ErrorClass.TLS, ErrorClass.EGRESS])
+async def test_a_receiver_that_is_not_reached_is_failing_although_it_took_a_job_between_two_crashes(it, fault):
+    waiting = await it.bad_jobs(fault, 1)
+    await it.wait(30)
+    await it.fail(fault, *waiting)
+    assert (await it.state(), it.log()) == ("failing", ["failing"])
+
+
+@pytest.mark.parametrize("status", [422, 503])
+@pytest.mark.parametrize(("follower", "state"), [("before", "ok"), ("scheduled", "ok"), ("new", "event")])
+async def test_new_jobs_behind_a_bad_one_show_an_outage_after_failing_after_s(it, status, follower, state):
+    bad = await it.fail(status, await it.jobs.add("order-1"))
+    later = await it.jobs.add("order-1", run_at="2999-01-01" if follower == "scheduled" else None)
+    await it.jobs.change(later, "status = 'blocked'")
+    await it.wait(30)
+    await it.two.delivers()
+    await it.wait(60)
+    if follower != "before":
+        await it.jobs.change(later, "created_at = now()")
+    await it.fail(status, bad)
+    assert await it.state() == "ok"
+    await it.wait(300)
+    await it.fail(status, bad)
+    assert await it.state() == state
 
 
 async def test_the_deliveries_of_another_database_hide_no_outage(it):

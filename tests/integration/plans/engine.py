@@ -8,12 +8,12 @@ from datetime import UTC, datetime
 from relay.database.statements import Parameters
 from relay.engine.claim.store import claim_parameters
 from relay.engine.dispatch.health import FailedAttempt
-from relay.engine.early.plan import Position
-from relay.engine.early.store import page_parameters
 from relay.engine.fleet.reports import read_health
 from relay.engine.lanes.locking import lane_parameters
 from relay.engine.leases.store import policy_parameters
 from relay.engine.owner import token_parameters
+from relay.engine.retries.loop import page_parameters
+from relay.engine.retries.recovery import Position
 from relay.engine.settle.store import discard_parameters, discarded_parameters, failure_parameters, outcome_parameters
 from relay.model.claim import Range
 from relay.model.delivery import Job, Settlement
@@ -107,15 +107,6 @@ def settle_lanes(*, chain: bool) -> Case:
     return Case("settle_lanes", parameters, WRITES)
 
 
-def in_backoff(planner: Planner) -> Parameters:
-    """Returns the parameters for early tries of 32 holders of lanes."""
-    found = planner.fetch(
-        "SELECT id, claims FROM outbox.job WHERE destination = 'backoff' AND status = 'pending' ORDER BY id LIMIT 32"
-    )
-    ids, claims = [id_ for id_, _ in found], [claims for _, claims in found]
-    return {"destination": "backoff", "ids": ids, "claims": claims, "jobs": 32, **LEASE}
-
-
 def leases(planner: Planner) -> Parameters:
     """Returns the parameters for 64 leases."""
     jobs = in_flight(planner, "plain")
@@ -206,8 +197,12 @@ CASES = {
     "claim_few": given("claim_few", {"destination": "plain", "width": 4, **LEASE}, extra=160),
     "claim_few, lanes": given("claim_few", {"destination": "lanes", "width": 4, **LEASE}, extra=160),
     "claim_few, one hot lane": given("claim_few", {"destination": "hot", "width": 4, **LEASE}, extra=160),
-    "early_candidates": given("early_candidates", page_parameters(webhook("backoff"), Position(), 64), extra=WRITES),
-    "claim_early": Case("claim_early", in_backoff, WRITES),
+    "bring_along": given(
+        "bring_along",
+        {**page_parameters("backoff", webhook("backoff"), {}, Position(), most=32, only_now=False), "width": 64},
+        extra=WRITES,
+    ),
+    "resume_try": given("resume_try", {"name": "backoff"}),
     "total_left": given("total_left", {"names": list(DESTINATIONS), "totals": [10] * len(DESTINATIONS)}),
     "first_due": given("first_due", {"known": ["dead"]}),
     "newest_due": given("newest_due", {"limit": 64}, extra=WRITES),

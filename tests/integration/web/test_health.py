@@ -45,6 +45,7 @@ LOOPS = (
     "settle",
     "renew",
     "supersede",
+    "recover",
     "reclaim",
     "heal",
     "expire",

@@ -93,8 +93,7 @@ class History:
         for replica in self._replicas:
             if actors.claimers[replica.number].task is None:
                 moves.append((5, partial(self._claim, replica)))
-                # A usual claim would soon take the retry, which is due at once here.
-                moves.append((20 if self.record.has_new_retry else 1, partial(self._claim_early, replica)))
+                moves.append((20 if self.record.has_new_retry else 1, partial(self._bring_along, replica)))
             if actors.settlers[replica.number].task is None and replica.held:
                 moves.append((eager, partial(self._settle, replica)))
         if any(actor.closed is not None for actor in actors.all):
@@ -136,14 +135,10 @@ class History:
         what = f"{replica.number} claims {free} of {width}"
         await self._begin(self._actors.claimers[replica.number], work, what, "claim", "claim_few", stops=0.8)
 
-    async def _claim_early(self, replica: Replica) -> None:
-        free = self.rng.randint(1, 3)
-
-        async def work() -> None:
-            await replica.claim(free, free, early=True)
-
-        what = f"{replica.number} tries {free} early"
-        await self._begin(self._actors.claimers[replica.number], work, what, "claim_early", stops=0.8)
+    async def _bring_along(self, replica: Replica) -> None:
+        most = self.rng.randint(1, 6)
+        work, what = partial(replica.bring_along, most), f"{replica.number} brings {most} along"
+        await self._begin(self._actors.claimers[replica.number], work, what, "bring_along", stops=0.8)
 
     async def _settle(self, replica: Replica) -> None:
         outcomes = replica.outcomes()

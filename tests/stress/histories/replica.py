@@ -2,15 +2,16 @@
 
 import random
 from collections import Counter
-from dataclasses import dataclass, field, replace
+from dataclasses import dataclass, field
 
 from psycopg import errors
 
 from relay.database.connection.faults import CONFLICTS
-from relay.engine.early.plan import Candidate, Position
+from relay.engine.retries.loop import page_parameters
+from relay.engine.retries.recovery import Position
 from relay.model.claim import Range
-from relay.model.delivery import EarlyTry, Job, Settlement
-from relay.model.destination import Destination, RetryPolicy
+from relay.model.delivery import Job, Retry, Settlement
+from relay.model.destination import Destination
 from tests.stress.histories.rules import Rules
 from tests.support.engine.jobs import settled_ids
 from tests.support.engine.store import Store
@@ -50,20 +51,19 @@ class Replica:
         self._record = record
         self._rng = rng
 
-    async def claim(self, free: int, width: int, *, certain: bool = False, early: bool = False) -> bool:
+    async def claim(self, free: int, width: int, *, certain: bool = False) -> bool:
         """Claims jobs. Returns whether there were any. The reply may be lost unless `certain`."""
         ranges = [
             Range(self._policy.name, priority, free, width, retries=retries)
             for priority in (0, 1, 2, 3)
             for retries in (False, True)
         ]
-        if early:
-            jobs = await self._claim_early(free)
-        elif not certain and self._rng.random() < 0.3:
+        if not certain and self._rng.random() < 0.3:
             jobs, _ = await self._claims.claim_few(self._policy.name, width=width)
         else:
             jobs = (await self._claims.claim(ranges, payload_bytes=1 << 30)).jobs
         self._record.tally["claims"] += 1
+        self._record.tally["early tries"] += sum(job.early for job in jobs)
         if not certain and self._rng.random() < 0.1:
             self.unknown += jobs
             self._record.tally["lost claims"] += len(jobs)
@@ -73,15 +73,13 @@ class Replica:
         self._record.moves.append(f"{self.number} has claimed {[job.id for job in jobs]}")
         return bool(jobs)
 
-    async def _claim_early(self, free: int) -> list[Job]:
-        """Names every retry, also those that are not the holders of their lanes, or have no attempt left."""
+    async def bring_along(self, most: int) -> None:
+        """Makes waiting retries due, also those that are not the holders of their lanes, or have no attempt left."""
         self._record.has_new_retry = False
-        page = await self._claims.early.page(replace(self._policy, retry=RetryPolicy()), Position(with_due=True))
-        candidates = [Candidate(0.0, 0.0, each.id, each.claims, EarlyTry()) for each in page.jobs]
-        self._rng.shuffle(candidates)
-        jobs, _ = await self._claims.early.claim(self._policy, candidates, jobs=free)
-        self._record.tally["early tries"] += len(jobs)
-        return jobs
+        name, reach_s = self._policy.name, {"*": 3_600.0}
+        page = page_parameters(name, self._policy, reach_s, Position(), most=most, only_now=True)
+        [[row]] = await self._claims.database.transact(("bring_along", page))
+        self._record.moves.append(f"{self.number} has brought {row.jobs} jobs along")
 
     def outcomes(self) -> list[Settlement]:
         """Takes some of its running jobs and returns a random outcome for each."""
@@ -92,7 +90,8 @@ class Replica:
     def _outcome(self, job: Job) -> Settlement:
         chance, chain = self._rng.random(), self._rng.random() < 0.5
         if chance < 0.14:
-            return Settlement(job, "pending", charged=not job.early)
+            retry = Retry("server_error", begins=job.failing is None, not_before_s=0.0)
+            return Settlement(job, "pending", delay_s=3_600.0, charged=not job.early, retry=retry)
         if chance < 0.22:
             return Settlement(job, "pending", charged=False)
         if chance < 0.36:
@@ -119,7 +118,7 @@ class Replica:
         self.held += settled.started
         record, written = self._record, settled_ids(settled)
         record.tally["settles"] += 1
-        record.has_new_retry |= any(each.status == "pending" and each.charged for each in outcomes)
+        record.has_new_retry |= any(each.retry is not None for each in outcomes)
         record.tally["chained"] += len(settled.started)
         record.moves.append(
             f"{self.number} has settled {sorted(written)}, started {[job.id for job in settled.started]}"

@@ -1,10 +1,7 @@
 """All statements of the lane protocol on one object, with which a test acts as a replica."""
 
-import random
-
 from relay.database.connection.pool import Database
 from relay.engine.claim.store import ClaimStore
-from relay.engine.early.store import EarlyStore
 from relay.engine.leases.store import LeaseStore
 from relay.engine.owner import LeaseOwner
 from relay.engine.settle.store import SettleStore
@@ -18,4 +15,3 @@ class Store(ClaimStore, SettleStore, LeaseStore):
         ClaimStore.__init__(self, owner)
         SettleStore.__init__(self, owner, keep_done=keep_done)
         LeaseStore.__init__(self, owner)
-        self.early = EarlyStore(owner, random.Random(1))

@@ -1,4 +1,4 @@
-"""An `httpx.Auth` that fails only one job. tests/unit/engine/test_early_plan.py has the rule."""
+"""An `httpx.Auth` that fails only one job. tests/unit/engine/test_free_refusals.py has the rule."""
 
 from tests.support.modes import modes
 from tests.support.table import rows

@@ -103,7 +103,7 @@ async def test_a_certificate_has_expired(it, tmp_path):
         await it.fail(await it.insert())
         await diagnose(it, "certificate")
         authority.issue_cert("127.0.0.1").configure_cert(context)
-        await it.type("relay job retry --destination billing --yes")  # an early try would take a minute
+        await it.type("relay job retry --destination billing --yes")  # an early try would take seconds
         await it.reach("done")
 
 

@@ -1,23 +1,15 @@
 """Jobs and attempts for the tests of the engine's pure rules."""
 
 from relay.engine.deliver.outcome import decide
-from relay.model.delivery import NO_OTHERS, Answer, ErrorClass, Fault, Job
+from relay.model.delivery import NO_OTHERS, Job
 from relay.model.destination import Destination
-from tests.support.troubles import Reply
+from tests.support.troubles import Reply, result_of
 
 SHOP = Destination("shop", "http://127.0.0.1:1/")
-_FAULTS = {"hangs": ErrorClass.DEADLINE, "resets": ErrorClass.READ}
 
 
 def job(number=1, *, attempts=1, uncharged=0, **others):
     return Job(number, "shop", "t", None, "key", "application/json", b"", {}, attempts, attempts + uncharged, **others)
-
-
-def result_of(reply):
-    """Returns what the sender makes of a `Reply`, whose status may also be an error class."""
-    if isinstance(reply.status, str):
-        return Fault(ErrorClass(_FAULTS.get(reply.status, reply.status)), "it failed")
-    return Answer(reply.status, {"retry-after": str(reply.retry_after_s)} if reply.retry_after_s else {}, b"")
 
 
 def attempt(of, status, destination=SHOP, *, retry_after_s=None, others=NO_OTHERS, rng=0.0):

@@ -1,6 +1,6 @@
-"""Replicas that live through a `Trouble` on a simulated clock, with the real decisions, plans and flow control.
+"""Replicas that live through a `Trouble` on a simulated clock, with the real decisions, rules and flow control.
 
-A list stands for the table. tests/integration/engine/test_early.py checks that the statements read it in the same way.
+A list stands for the table. tests/integration/engine/test_retries.py checks that the statements treat it alike.
 """
 
 import heapq
@@ -8,19 +8,22 @@ import itertools
 import math
 import random
 from collections import defaultdict, deque
-from dataclasses import dataclass, field
+from dataclasses import dataclass
 from functools import partial
 
 from relay.engine.deliver.outcome import decide
-from relay.engine.early.history import Failures, History, judged
-from relay.engine.early.plan import Page, Plan
-from relay.engine.early.recent import Recent
 from relay.engine.flow.flow_control import FlowControl
+from relay.engine.retries.recent import Recent
+from relay.engine.retries.recovery import MOST_DUE, RECOVERY_FROM_S, Position, Recovery
+from relay.engine.retries.schedule import with_early_try
+from relay.model.delivery import Failing
 from relay.model.destination import Destination, RetryPolicy
-from tests.support.troubles import HANGS, Troubled
-from tests.unit.engine.attempts import job, result_of
+from relay.model.fleet import HEARTBEAT_S
+from relay.rules.backoff import AFTER_FAILURE_S
+from tests.support.troubles import HANGS, Troubled, result_of
+from tests.unit.engine.attempts import job
 
-_TAKES_S, _SOON_S, _HEARTBEAT_S = 0.05, 10.0, 5.0
+_TAKES_S = 0.05
 
 
 @dataclass(eq=False)
@@ -31,34 +34,16 @@ class _Row:
     run_at_s: float
     attempts: int = 0
     claims: int = 0
-    #: For each way to fail, with the latest last: the failures, and the lowest number among their attempts.
-    failed: dict = field(default_factory=dict)
-
-    def record(self, failure, now_s):
-        before, lowest = self.failed.pop(failure.way, None) or (
-            Failures(failure.way, 0, now_s, now_s, -math.inf, 0.0, has_charged=False),
-            self.attempts,
-        )
-        delivered_s = -math.inf if failure.delivered_ago_s is None else now_s - failure.delivered_ago_s
-        after = before._replace(
-            attempts=before.attempts + 1,
-            last_s=now_s,
-            delivered_s=max(before.delivered_s, delivered_s),
-            retry_after_s=max(before.retry_after_s, failure.retry_after_s or 0.0),
-        )
-        self.failed[failure.way] = after, lowest
-
-    def history(self, destination, rank):
-        failures = [each._replace(has_charged=lowest <= self.attempts) for each, lowest in self.failed.values()]
-        first_s = min(each.first_s for each in failures)
-        known = History(self.id, self.claims, self.claims - self.attempts, rank, None, first_s)
-        return judged(known, failures, destination, destination.retry.max_attempts)
+    planned_s: float = -math.inf
+    since_s: float = 0.0
+    kind: str | None = None
+    not_before_s: float | None = None
 
 
 class _Replica:
     def __init__(self):
-        self.flow, self.plan, self.recent = FlowControl(64), Plan(0.0), Recent()
-        self.timer_s, self.turn = 0.0, 0
+        self.flow, self.recent, self.recovery = FlowControl(64), Recent(), Recovery()
+        self.timer_s, self.turn, self.delivered_s = 0.0, 0, -math.inf
 
 
 def lived(trouble, until_s, *, replicas=1, early=True, seed=1):
@@ -75,6 +60,8 @@ class _Fleet:
         # The pending retries, and the due first attempts and retries, by their ids.
         self._retries, self._due = {}, {False: {}, True: {}}
         self._lanes = defaultdict(deque)
+        # The last delivery that a heartbeat has stored.
+        self._delivered_s = -math.inf
         for number, each in enumerate(trouble.inserts):
             entity = object() if each.entity is None else each.entity
             self._at(each.at_s, self._insert, _Row(number, each.at_s, entity, each.at_s))
@@ -85,9 +72,13 @@ class _Fleet:
             event()
             self._rng.shuffle(self._replicas)
             for replica in self._replicas:
+                if replica.recovery.next_page_s <= self._now_s:
+                    self._bring_along(replica.recovery)
                 self._claim(replica)
-                early_s = self._claim_early(replica) if self._retries and self._shop.retry.early else math.inf
-                next_s = min(early_s, self._now_s + (replica.flow.next_change_s(self._now_s) or math.inf)) + 0.001
+                # While a breaker sifts, first attempts may start at once, and the retries wait for its probe.
+                flow = replica.flow
+                change_s = self._now_s + (flow.next_change_s(self._now_s) or flow.wait_s(self._now_s) or math.inf)
+                next_s = max(self._now_s, min(replica.recovery.next_page_s, change_s)) + 0.001
                 if next_s < math.inf and not self._now_s < replica.timer_s <= next_s:
                     replica.timer_s = next_s
                     self._at(next_s, bool)
@@ -115,83 +106,85 @@ class _Fleet:
             replica.turn += 1
             saved = flow.save(now_s)
             if saved.breaker == "half_open" and saved.has_opened and saved.probes % 2 == 0:
-                self._send(replica, next(reversed((fresh or retries).values())))
+                self._send(replica, max((*fresh.values(), *retries.values()), key=lambda row: row.created_s))
             else:
                 due = (fresh or retries) if replica.turn % 3 else (retries or fresh)
                 self._send(replica, next(iter(due.values())))
 
-    def _claim_early(self, replica):
-        """Does what `EarlyTries.step` does, and returns when to look again."""
-        flow, plan, now_s = replica.flow, replica.plan, self._now_s
-        if held := flow.held(now_s):
-            plan.wait_for_due_jobs(now_s, held[1] - now_s)
-        while (next_s := min(plan.credit_s, plan.timed_s)) <= now_s:
-            passes = plan.passes_breaker or plan.timed_s <= now_s
-            room = 0 if plan.timed_s <= now_s and flow.state(now_s) != "closed" else flow.free_for_retries(now_s)
-            if not (room := 1 if passes and flow.can_admit(now_s) else room):
-                return now_s + min(max(flow.wait_s(now_s), 0.05), 5.0)
-            if plan.timed_s <= now_s:
-                jobs = self._page(plan.timed_page(is_closed=flow.state(now_s) == "closed"))
-                chosen = [choice[0] for choice in plan.timed_tries(now_s, jobs)]
-            elif chosen := plan.take(now_s, room):
-                waiting = (each for each in chosen if each.id in self._retries)
-                chosen = [each for each in waiting if self._retries[each.id].claims == each.claims]
-                plan.spend(len(chosen))
-            else:
-                plan.on_page(now_s, Page(self._page(plan.begin_page(now_s)), None))
-            for each in chosen:
-                if passes:
-                    flow.admit(now_s)
-                if flow.free_for_retries(now_s):
-                    self._send(replica, self._retries[each.id], each.early)
-        return next_s
+    def _bring_along(self, recovery):
+        """Does what bring_along.sql does, in a page that has all retries."""
+        now_s, after = self._now_s, recovery.begin_page(self._now_s)
+        start = max((now_s + AFTER_FAILURE_S, math.inf), (after.run_at or 0.0, after.id))
+        room = MOST_DUE - sum(row.run_at_s <= now_s + AFTER_FAILURE_S for row in self._retries.values())
+        reached = [
+            row
+            for row in self._retries.values()
+            if now_s - row.since_s <= recovery.reach_s.get(row.kind, -1) and self._shop.retry.early
+            if (row.run_at_s, row.id) > start and row.not_before_s is not None and row.not_before_s < row.run_at_s
+        ]
+        for row in sorted(reached, key=lambda row: (row.run_at_s, row.id)):
+            if (room := room - 1) < 0:
+                return recovery.end_page(Position(1, row.run_at_s, row.id - 1), is_full=True)
+            row.run_at_s, row.not_before_s = max(now_s, row.not_before_s), None
+            self._at(row.run_at_s, self._become_due, row, row.claims)
+        return recovery.end_page(None, is_full=False)
 
-    def _page(self, position):
-        rows = (row for row in self._retries.values() if position.with_due or row.run_at_s > self._now_s + _SOON_S)
-        return [row.history(self._shop, self._rng.random()) for row in rows]
-
-    def _send(self, replica, row, early=None):
+    def _send(self, replica, row):
+        now_s, failing = self._now_s, None
         self._due[row.attempts > 0].pop(row.id, None)
         self._retries.pop(row.id, None)
-        permit = replica.flow.take(self._now_s, retry=row.attempts > 0)
+        permit = replica.flow.take(now_s, retry=row.attempts > 0)
+        if row.attempts:
+            is_early, is_brought_along = row.planned_s > now_s, row.not_before_s is None
+            failing = Failing(row.planned_s, is_early, row.since_s, row.kind, is_brought_along, self._delivered_s)
         row.attempts, row.claims = row.attempts + 1, row.claims + 1
-        kind = {"early": early, "extra": permit.role == "extra", "due_s": row.created_s}
-        sent = job(row.id, attempts=row.attempts, uncharged=row.claims - row.attempts, **kind)
-        reply = self._receiver.reply(row.id, self._now_s)
+        role = {"probe": permit.role == "probe", "extra": permit.role == "extra"}
+        sent = job(row.id, attempts=row.attempts, uncharged=row.claims - row.attempts, failing=failing, **role)
+        reply = self._receiver.reply(row.id, now_s)
         takes_s = self._shop.deadline_s if reply == HANGS else _TAKES_S
-        self._at(self._now_s + takes_s, self._end, replica, row, sent, permit, reply)
+        self._at(now_s + takes_s, self._end, replica, row, sent, permit, reply)
 
     def _end(self, replica, row, sent, permit, reply):
-        flow, plan, now_s, rng = replica.flow, replica.plan, self._now_s, self._rng.random()
-        took_s = now_s - permit.began_s
-        others = replica.recent.others(sent, now_s, delivered_s=plan.delivered_s, any_delivered_s=plan.delivered_s)
+        flow, recent, now_s, rng = replica.flow, replica.recent, self._now_s, self._rng.random()
+        took_s, others = now_s - permit.began_s, recent.others(sent, now_s, replica.delivered_s)
         ended = decide(sent, result_of(reply), self._shop, duration_s=took_s, rng=rng, now_epoch_s=0, others=others)
+        settlement = with_early_try(
+            ended.settlement,
+            self._shop,
+            [recent.budget],
+            now_s,
+            delivered_s=replica.delivered_s,
+            is_recovering=replica.recovery.reaches(sent.failing, now_s),
+        )
         flow.finish(permit, ended.signal, now_s, self._rng.random(), ended.retry_after_s, took_s=took_s)
         if ended.retry_after_s:
-            self._at(now_s + rng * _HEARTBEAT_S, self._share_hold, now_s + ended.retry_after_s)
-        replica.recent.record(ended.settlement, now_s)
-        if ended.settlement.status == "done":
-            plan.on_delivered(now_s, sent, self._shop.retry)
-        else:
-            plan.on_undelivered(now_s, ended.settlement, wait_s=flow.wait_s(now_s))
-        self._settle(replica, row, ended.settlement)
+            self._at(now_s + rng * HEARTBEAT_S, self._share_hold, now_s + ended.retry_after_s)
+        recent.record(settlement, now_s)
+        if settlement.status == "done":
+            replica.delivered_s = now_s
+            self._at(now_s + rng * HEARTBEAT_S, self._store_delivery, now_s)
+            if sent.failing and (sent.failing.is_brought_along or now_s - row.since_s >= RECOVERY_FROM_S):
+                replica.recovery.on_arrival(row.kind, now_s - row.since_s)
+        self._settle(row, settlement)
+
+    def _store_delivery(self, at_s):
+        self._delivered_s = max(self._delivered_s, at_s)
 
     def _share_hold(self, until_s):
         for each in self._replicas:
             each.flow.hold(self._now_s, until_s - self._now_s)
 
-    def _settle(self, replica, row, settlement):
+    def _settle(self, row, settlement):
         if settlement.status != "pending":
             (lane := self._lanes[row.entity]).popleft()
             if lane:
                 self._become_due(lane[0], 0)
             return
-        if not self._retries and row.claims == 1:
-            for other in self._replicas:
-                if other is not replica:
-                    other.plan.on_retries_appeared(self._now_s)
-        row.record(settlement.failure, self._now_s)
+        now_s, retry = self._now_s, settlement.retry
         row.attempts -= not settlement.charged
-        row.run_at_s = max(row.run_at_s, self._now_s + settlement.delay_s)
+        row.planned_s = max(now_s + settlement.delay_s, -math.inf if settlement.charged else row.planned_s)
+        row.run_at_s = min(row.planned_s, math.inf if retry.early_in_s is None else now_s + retry.early_in_s)
+        row.since_s = now_s if retry.begins else row.since_s
+        row.kind, row.not_before_s = retry.kind, now_s + retry.not_before_s
         self._retries[row.id] = row
         self._at(row.run_at_s, self._become_due, row, row.claims)

@@ -40,27 +40,6 @@ def test_ending_a_wait_allows_one_probe_at_once() -> None:
     assert flow.state(0.6) == "closed"
 
 
-def test_an_admitted_request_leaves_the_probe_to_another_job() -> None:
-    flow = opened()
-    flow.admit(1.5)
-    assert [flow.take(1.5, retry=True).role for _ in range(flow.free_for_retries(1.5))] == ["extra", "probe"]
-
-
-def test_an_open_breaker_admits_two_requests_at_once_and_then_three_a_minute() -> None:
-    flow, admitted_s = opened(), []
-    for now_s in range(62):
-        if flow.can_admit(now_s):
-            flow.admit(now_s)
-            admitted_s.append(now_s)
-    assert admitted_s == [0, 1, 20, 40, 60]
-
-
-def test_no_request_is_admitted_during_a_hold() -> None:
-    flow = opened()
-    flow.hold(0.0, 30.0)
-    assert (flow.can_admit(29.0), flow.can_admit(30.0)) == (False, True)
-
-
 def test_a_finished_job_frees_a_slot_for_the_next() -> None:
     flow = Flow(2)
     flow.start(2, 0)

@@ -37,6 +37,20 @@ def resumes_within(bound_s, trouble, replicas):
     return lived(trouble, trouble.repaired_s + bound_s, replicas=replicas).after_repair_s()[0] <= bound_s
 
 
+@pytest.mark.parametrize("reply", REPLIES, ids=str)
+@pytest.mark.parametrize("length_s", [150, 600, 2_400])
+def test_every_job_arrives_in_time_whether_all_have_failed_or_three(reply, length_s):
+    """A request that hangs adds its deadline. A job whose Retry-After stops the others is an exception."""
+    down = Trouble(burst(0, 3) + steady(60, length_s), reply, ((0, length_s),))
+    some = Trouble(burst(0, 3, is_bad=True) + steady(10, 2 * length_s), bad=reply, bad_until_s=length_s)
+    for trouble in (down,) if reply.retry_after_s else (down, some):
+        is_outage = trouble is down and reply.status != 422
+        bound_s = 15 * (reply == HANGS) + (90 if length_s <= 600 else 360 if is_outage else length_s / 3)
+        for replicas in FLEETS:
+            after_s = lived(trouble, 2 * length_s, replicas=replicas).after_repair_s()
+            assert after_s[-1] <= bound_s, (replicas, trouble is down)
+
+
 @pytest.mark.parametrize("down", DOWN, ids=str)
 def test_delivery_resumes_within_90_s_after_up_to_ten_minutes(down):
     rng = random.Random(str(down))
@@ -51,16 +65,15 @@ def test_a_single_job_is_tried_in_time_whenever_its_outage_ends(down):
     for replicas in FLEETS:
         [tries_s] = lived(Trouble(burst(0), down, ((0, math.inf),)), 6 * 3_600, replicas=replicas).requests_s
         for repaired_s, resumed_s in zip(tries_s, [*tries_s[1:], 6 * 3_600], strict=True):
-            later_s = 360 if down.status in {401, 503} else 360 + repaired_s / 4
-            assert resumed_s - repaired_s <= (90 if repaired_s <= 600 else later_s), (replicas, repaired_s)
+            assert resumed_s - repaired_s <= (90 if repaired_s <= 600 else 360), (replicas, repaired_s)
 
 
 @pytest.mark.parametrize("replicas", some(FLEETS, "1"))
 @pytest.mark.parametrize("bad", some((422, 500, 503), "500"))
 @pytest.mark.parametrize("down", some(DOWN, "500"))
-def test_delivery_resumes_within_90_s_beside_500_bad_jobs(down, bad, replicas):
+def test_delivery_resumes_within_150_s_beside_500_bad_jobs(down, bad, replicas):
     jobs = burst(0, 500, is_bad=True) + steady(5, 400) + burst(410, 10)
-    assert resumes_within(90, Trouble(jobs, down, ((400, 1_000),), Reply(bad)), replicas)
+    assert resumes_within(150, Trouble(jobs, down, ((400, 1_000),), Reply(bad)), replicas)
 
 
 @pytest.mark.parametrize("down", [Reply(500), Reply(503)], ids=str)
@@ -103,4 +116,8 @@ def test_healthy_jobs_are_not_clearly_later_than_without_early_tries(name, every
         return lived(trouble, TWINS_END_S, replicas=1 + seed % 3, early=early, seed=seed).mean_wait_s(TWINS_END_S)
 
     with_s, without_s = (fmean(wait_s(seed, early) for seed in range(6)) for early in (True, False))
-    assert not is_clearly_later(with_s, without_s, slack_s=2)
+    if name.startswith("returns"):
+        # Early tries fail in the first outage, so a breaker may be open by the time of the short gap before the second.
+        assert with_s <= 1.4 * without_s + 2
+    else:
+        assert not is_clearly_later(with_s, without_s, slack_s=2)

@@ -14,8 +14,8 @@ from collections import Counter, deque
 from dataclasses import dataclass
 from functools import partial
 
-from relay.engine.early.recent import Recent
 from relay.engine.flow.flow_control import FlowControl
+from relay.engine.retries.recent import Recent
 from tests.unit.engine import attempts
 
 DEADLINE_S = 15.0
@@ -224,7 +224,7 @@ class Life:
             self._delivered_s[sender] = now_s
             self.delivered += now_s > JUDGED_FROM_S
         else:
-            others = recent.others(sent, now_s, delivered_s=delivered_s, any_delivered_s=delivered_s)
+            others = recent.others(sent, now_s, delivered_s)
             how = "hangs" if status == HANGS else status
             ended = attempts.attempt(sent, how, retry_after_s=retry_after_s, others=others, rng=self._rng.random())
             if not ended.settlement.charged:

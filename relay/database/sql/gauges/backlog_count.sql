@@ -6,9 +6,9 @@
 -- Otherwise it is `moving`, as for jobs without a lane. `held_s` is the age of the oldest such first job. `queues` are
 -- the lanes with several jobs, of which so many wait `behind` the first; `queued` of those are due or blocked.
 --
--- `due_retries` are among the due jobs. `postponed` are among the scheduled ones, but have been put off by a replica, as
--- after a failure that is not charged. `retry_in_s` is the time until the last retry or postponed job is due, and
--- `next_retry_in_s` until the first.
+-- `due_retries` are among the due jobs, and `due_early` are those of them whose planned attempt is still to come.
+-- `postponed` are among the scheduled ones, but have been put off by a replica, as after a failure that is not charged.
+-- `retry_in_s` is the time until the last retry or postponed job is due, and `next_retry_in_s` until the first.
 --
 -- A job is late since it could first be sent, or since its last redrive; a replay sets `scheduled_at`. No job is late
 -- while its lane's first one is scheduled for later. `free_s` and `queued_s` also leave out the time for which a lane
@@ -44,6 +44,7 @@ WITH lane AS (
            count(*) FILTER (WHERE j.state = 'blocked') AS blocked,
            count(*) FILTER (WHERE j.state = 'dead') AS dead,
            count(*) FILTER (WHERE j.attempts > 0 AND j.state = 'due') AS due_retries,
+           count(*) FILTER (WHERE j.attempts > 0 AND j.state = 'due' AND j.planned_at > now()) AS due_early,
            count(*) FILTER (WHERE j.is_postponed AND j.attempts = 0) AS postponed,
            max(j.run_at) FILTER (WHERE j.is_postponed) AS retry_at,
            min(j.run_at) FILTER (WHERE j.is_postponed) AS next_retry_at,
@@ -66,7 +67,7 @@ WITH lane AS (
                FILTER (WHERE j.attempts > 0 AND j.state IN ('due', 'backoff')) AS failing,
            max(ARRAY[date_part('epoch', j.finished_at)::bigint, j.id]) FILTER (WHERE j.state = 'dead') AS death,
            min(ARRAY[date_part('epoch', j.locked_until)::bigint, j.id]) FILTER (WHERE j.locked_until < now()) AS lease
-      FROM (SELECT k.id, k.priority, k.attempts, k.run_at, k.finished_at, k.locked_until,
+      FROM (SELECT k.id, k.priority, k.attempts, k.run_at, k.planned_at, k.finished_at, k.locked_until,
                    coalesce(k.destination, '') COLLATE "C" AS destination,
                    CASE WHEN k.holds_lane AND k.destination IS NOT NULL
                              AND (k.status <> 'pending' OR row_number() OVER () <= %(in_lanes)s)
@@ -97,7 +98,8 @@ counted AS (
            coalesce(sum(l.jobs - 1) FILTER (WHERE l.is_lane), 0)::bigint AS behind,
            coalesce(sum(l.due + l.blocked - (l.why = 'moving' AND l.running = 0)::integer)
                     FILTER (WHERE l.is_lane AND l.jobs > 1), 0)::bigint AS queued,
-           sum(l.due_retries)::bigint AS due_retries, sum(l.postponed)::bigint AS postponed, max(l.retry_at) AS retry_at,
+           sum(l.due_retries)::bigint AS due_retries, sum(l.due_early)::bigint AS due_early,
+           sum(l.postponed)::bigint AS postponed, max(l.retry_at) AS retry_at,
            min(l.next_retry_at) AS next_retry_at, min(l.held_since) AS held_since, min(l.late_since) AS late_since,
            bool_or(l.has_bulk) AS has_bulk, min(l.urgent_since) AS urgent_since,
            min(greatest(l.late_since, l.redriven_at)) AS free_since,
@@ -120,7 +122,8 @@ placed AS (
            SELECT c.name IN ('', 'ep.*') OR c.name IN (SELECT d.name FROM outbox.destination d) AS is_known) k
 )
 SELECT p.name, p.why, p.jobs, p.due, p.retrying, p.scheduled, p.running, p.blocked, p.dead, p.standing_lanes, p.queues,
-       p.behind, p.queued, p.due_retries, p.postponed, extract(epoch FROM p.retry_at - now())::float8 AS retry_in_s,
+       p.behind, p.queued, p.due_retries, p.due_early, p.postponed,
+       extract(epoch FROM p.retry_at - now())::float8 AS retry_in_s,
        extract(epoch FROM p.next_retry_at - now())::float8 AS next_retry_in_s,
        greatest(extract(epoch FROM now() - p.held_since), 0)::float8 AS held_s,
        extract(epoch FROM now() - p.late_since)::float8 AS late_s,

@@ -1,8 +1,8 @@
 -- Makes jobs that wait for a retry due at once, and records the operations. With `reset_attempts` they get a new budget
 -- of attempts.
 --
--- Only `run_at` and `attempts` change, so a job keeps its position in its lane. The row version in the snapshot may be
--- running; the two columns are valid there too (see claim.sql).
+-- The next request is the job's planned attempt, and no early try. Only its times and `attempts` change, so a job keeps
+-- its position in its lane. The row version in the snapshot may be running; these columns are valid there too (see claim.sql).
 --
 -- locks   the rows, waited for; their state is checked again.
 -- index   job_pkey.
@@ -19,7 +19,8 @@ WITH found AS MATERIALIZED (
 ),
 retried AS (
     UPDATE outbox.job j
-       SET run_at = now(), attempts = CASE WHEN %(reset_attempts)s::boolean THEN 0 ELSE j.attempts END
+       SET run_at = now(), planned_at = CASE WHEN j.run_at <= j.planned_at THEN now() END,
+           attempts = CASE WHEN %(reset_attempts)s::boolean THEN 0 ELSE j.attempts END
      WHERE j.id = ANY (ARRAY(SELECT f.id FROM found f))
     RETURNING j.id, j.destination, j.entity_key
 ),

@@ -20,7 +20,8 @@ BEGIN
                   priority, max_attempts, traceparent, tracestate, expires_at, tenant),
           -- The trigger job_route refuses every value but the default in these.
           INSERT (id, status, holds_lane, redrive, attempts, claims, locked_until, finished_at, locked_by, created_at,
-                  scheduled_at, reported_at, discard_reason, superseded_by, revived),
+                  scheduled_at, reported_at, discard_reason, superseded_by, revived, planned_at, failure_since,
+                  failure_kind, not_before),
           SELECT (id)
        ON outbox.job TO outbox_producer;
     GRANT EXECUTE ON FUNCTION outbox.enqueue_ordered TO outbox_producer;
@@ -66,7 +67,8 @@ BEGIN
     GRANT SELECT, UPDATE ON SEQUENCE outbox.idle TO outbox_relay;
     GRANT SELECT ON SEQUENCE outbox.job_id_seq, outbox.operation_id_seq TO outbox_relay;
     GRANT EXECUTE ON FUNCTION outbox.subscribers, outbox.route_unrouted, outbox.longest_wait_s, outbox.write_event,
-                              outbox.reserve_ids, outbox.copy_jobs, outbox.needed_since, outbox.undo_backfill
+                              outbox.reserve_ids, outbox.copy_jobs, outbox.needed_since, outbox.undo_backfill,
+                              outbox.failure_state, outbox.has_older_replica
        TO outbox_relay;
     GRANT EXECUTE ON FUNCTION outbox.advance_ids, outbox.try_lock TO outbox_relay;
     GRANT SELECT, INSERT, UPDATE         ON outbox.endpoint_setting TO outbox_relay;

@@ -1,5 +1,6 @@
 -- Writes what the attempts of a settle say about their endpoints; see relay/endpoints/outcome.py. A healthy endpoint
--- is only read. Triggers write the events. Returns one row with the seconds until the next probe among these, if any.
+-- is only read. Triggers write the events. Returns one row with the seconds until the next probe among these, if any,
+-- and for how many seconds those had been failing that have now taken a job.
 --
 -- After `failures_to_probe` failures in a row, or a Retry-After, an endpoint is probing until it answers. Its next
 -- probe comes after a quarter of the time for which it has failed, within 1 s and `probe_cap_s`. A probe that is far
@@ -19,6 +20,7 @@
 -- index   endpoint_pkey.
 WITH counted AS MATERIALIZED (
     SELECT o.name, o.error, o.delivered, o.gone, o.wait_s, o.retry_s, o.erred, o.at_once, o.per_s, n.failures,
+           e.failing_since,
            n.failures >= %(failures_to_probe)s OR o.wait_s IS NOT NULL OR (e.probing AND NOT o.answered) AS probing,
            CASE WHEN o.delivered THEN 0
                 ELSE e.failed_for_s + CASE WHEN e.retry_at > e.failed_at
@@ -30,7 +32,7 @@ WITH counted AS MATERIALIZED (
                   %(retries_s)s::float8[], %(erred)s::boolean[], %(at_once)s::integer[], %(per_s)s::float8[])
            AS o (name, version, delivered, answered, gone, failures, error, wait_s, retry_s, erred, at_once, per_s)
      CROSS JOIN LATERAL (
-           SELECT k.failures, k.probing, k.failed_for_s, k.failed_at, k.retry_at
+           SELECT k.failures, k.probing, k.failed_for_s, k.failed_at, k.retry_at, k.failing_since
              FROM outbox.endpoint k
             WHERE k.name = o.name AND k.version = o.version
               AND (o.error IS NOT NULL OR o.wait_s IS NOT NULL OR k.failing_since IS NOT NULL OR k.probing
@@ -90,4 +92,8 @@ recorded AS (
         -- The sequence may be behind (sequences.sql), which must not hold up a replica.
         ON CONFLICT (id) DO NOTHING
 )
-SELECT extract(epoch FROM min(w.probe_at) - now())::float8 AS probe_in_s FROM written w
+SELECT extract(epoch FROM min(w.probe_at) - now())::float8 AS probe_in_s,
+       (SELECT jsonb_object_agg(c.name, extract(epoch FROM now() - c.failing_since))
+          FROM counted c
+         WHERE c.delivered AND c.failing_since IS NOT NULL) AS recovered_s
+  FROM written w

@@ -58,7 +58,7 @@ async def test_a_discarded_job_is_found_by_its_keys(mode: Mode, collector, conne
 @pytest.mark.long
 @modes("single", without=["endpoint", "run"])
 async def test_a_failed_early_try_has_the_delay_until_the_planned_attempt(mode: Mode, collector, connection):
-    await mode.configure("shop", retry=HOURS)
+    await mode.configure("shop", retry=HOURS | UNTIL_DUE)
     mode.receiver.answer = status(422)
     await mode.insert("shop", priority=3)
     await mode.start()

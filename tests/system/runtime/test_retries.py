@@ -9,11 +9,12 @@ import pytest
 from tests.support.answers import never
 from tests.support.modes import modes
 from tests.support.receiver import accept, status
-from tests.support.retries import insert_waiting
+from tests.support.retries import insert_planned, insert_waiting
 from tests.support.table import counts, rows, until, value
 
 INSERT = """INSERT INTO outbox.job (topic, destination, entity_key, payload)
             SELECT %s, 'shop', %s, '{}' FROM generate_series(1, %s)"""
+PLAN = "SELECT status, attempts, planned_at FROM outbox.job ORDER BY id"
 
 
 @pytest.fixture
@@ -32,7 +33,7 @@ async def run(installation):
 
 
 @pytest.mark.usefixtures("shop")
-async def test_a_run_makes_one_timed_try_and_ends(installation, connection, receiver):
+async def test_a_run_tries_one_retry_of_an_earlier_release_and_ends(installation, connection, receiver):
     receiver.answer = status(503)
     await insert_waiting(connection, jobs=5, status=503)
 
@@ -42,7 +43,7 @@ async def test_a_run_makes_one_timed_try_and_ends(installation, connection, rece
     assert await rows(connection, "SELECT DISTINCT status, attempts FROM outbox.job") == [("pending", 3)]
 
 
-async def test_a_run_follows_its_evidence_at_the_configured_rate(shop, installation, connection, receiver):
+async def test_a_run_brings_jobs_along_at_the_configured_rate(shop, installation, connection, receiver):
     shop(rate_per_s=1.5, max_in_flight=1)
     await insert_waiting(connection, jobs=4, status=503)
 
@@ -78,9 +79,9 @@ async def test_no_early_try_passes_a_retry_after(shop, installation, connection,
 
 async def test_an_expired_job_is_not_sent(shop, installation, connection, receiver):
     shop(max_age_s=60)
-    [expired, _] = await insert_waiting(connection, jobs=2, status=503)
+    [expired, _, due] = await insert_planned(connection, jobs=3)
     await connection.execute("UPDATE outbox.job SET created_at = now() - interval '1 day' WHERE id = %s", [expired])
-    await connection.execute(INSERT, ("t", None, 1))
+    await connection.execute("UPDATE outbox.job SET run_at = now() WHERE id = %s", [due])
 
     await run(installation)
 
@@ -89,10 +90,13 @@ async def test_an_expired_job_is_not_sent(shop, installation, connection, receiv
 
 
 @pytest.mark.usefixtures("shop")
-async def test_an_early_try_that_is_cut_off_leaves_a_failure_and_the_plan(installation, connection, receiver):
+async def test_an_early_try_that_is_cut_off_keeps_its_plan_and_waits_out_the_deadline(
+    installation, connection, receiver
+):
     receiver.answer = never
-    await insert_waiting(connection, status=503)
-    before = await rows(connection, "SELECT status, attempts, run_at FROM outbox.job")
+    await insert_planned(connection)
+    await connection.execute("UPDATE outbox.job SET run_at = now()")
+    before = await rows(connection, PLAN)
     replica = await installation.start()
     await receiver.wait_arrived(1)
 
@@ -100,8 +104,10 @@ async def test_an_early_try_that_is_cut_off_leaves_a_failure_and_the_plan(instal
     await replica.cut_off()
     await replica.ended()
 
-    assert await rows(connection, "SELECT status, attempts, run_at FROM outbox.job") == before
-    assert await value(connection, "SELECT error_class FROM outbox.attempt WHERE claim = 4") == "read"
+    assert await rows(connection, PLAN) == before
+    assert await value(
+        connection, "SELECT run_at = not_before AND run_at > created_at + interval '15 s' FROM outbox.job"
+    )
 
 
 @pytest.mark.parametrize(("jobs", "ends"), [(1, "dead"), (4, "done")])
@@ -123,26 +129,12 @@ async def test_only_jobs_that_are_refused_together_outlive_their_attempts(
 
 
 @pytest.mark.usefixtures("shop")
-async def test_a_bad_job_with_a_retry_after_stops_its_destination_only_once(installation, connection, receiver):
-    async def answer(arrival):
-        if arrival.sequence == bad + 2:  # its delivery would make the refusal look like that of a full receiver
-            await until(connection, "SELECT count(*) > 0 FROM outbox.attempt WHERE claim = 4")
-        return await (status(429, Retry_After="30") if arrival.sequence == bad else accept)(arrival)
+async def test_job_retry_makes_the_planned_attempt_at_once(installation, connection, receiver):
+    receiver.answer = status(500)
+    [job] = await insert_planned(connection, attempts=11)
+    await installation.succeed("job", "retry", str(job), "--yes")
 
-    receiver.answer = answer
-    [bad] = await insert_waiting(connection, status=429)
-    await connection.execute("UPDATE outbox.attempt SET retry_after_s = 30")
-    for _ in range(2):
-        # The delivery of a retry is evidence, and that of the second job shows that a pass has followed.
-        [due, _] = await insert_waiting(connection, jobs=2, status=429)
-        await connection.execute("UPDATE outbox.job SET run_at = now() WHERE id = %s", [due])
-        replica = await installation.start()
-        await until(connection, "SELECT bool_and(status = 'done' OR id = %s) FROM outbox.job", bad)
-        await replica.stop()
-        await connection.execute("DELETE FROM outbox.replica")  # and with it the hold
-        await connection.execute("UPDATE outbox.attempt SET failed_at = failed_at - interval '10 min'")
-
-    assert [each.status for each in receiver.arrivals if each.sequence == bad] == [429]
+    assert (await run(installation))["dead"] == 1
 
 
 @modes("single", "sleeping", "run", without=["endpoint"])
@@ -150,8 +142,8 @@ async def test_a_bad_job_with_a_retry_after_stops_its_destination_only_once(inst
 async def test_resume_now_sends_a_job_although_all_wait_for_a_retry(mode, connection, receiver, early):
     await mode.configure("shop", retry={"early": early})
     receiver.answer = status(422)
-    await insert_waiting(connection, jobs=3, status=422)
-    before = await rows(connection, "SELECT status, attempts, run_at FROM outbox.job ORDER BY id")
+    await insert_planned(connection, jobs=3, kind="rejected", failing_s=3_000)
+    before = await rows(connection, PLAN)
     replica = await mode.start()
     await (replica.ended() if mode.name == "run" else mode.rest())
 
@@ -159,7 +151,7 @@ async def test_resume_now_sends_a_job_although_all_wait_for_a_retry(mode, connec
     await mode.go_on()
 
     await until(connection, "SELECT count(*) = 1 FROM outbox.attempt WHERE claim = 4")
-    assert await rows(connection, "SELECT status, attempts, run_at FROM outbox.job ORDER BY id") == before
+    assert await rows(connection, PLAN) == before
     assert len(receiver.arrivals) == 1
 
 

@@ -6,9 +6,9 @@ the full one takes a job later that it has refused before.
 
 import math
 
-from relay.engine.early.history import has_outlived
+from relay.engine.retries.schedule import new_budget
 from relay.model.delivery import Job, Key, Others, Settlement, Way
-from relay.rules.outcomes.meaning import NO_TOKEN, REFUSALS, meaning
+from relay.rules.outcomes.meaning import NO_TOKEN, REFUSALS, has_outlived, meaning
 
 #: This outlasts a quota for each minute, and the longest wait of a circuit breaker.
 LATELY_S = 90.0
@@ -20,17 +20,22 @@ class Recent:
     """The recent outcomes of one destination, from all sources. `now_s` is any monotonic clock in seconds."""
 
     def __init__(self) -> None:
+        self.budget = new_budget()
         # How and when each job was last refused, and when each first got no token.
         self._refused: dict[Key, tuple[Way, float]] = {}
         self._no_token_s: dict[Key, float] = {}
-        # When a job was last delivered after each way of refusal, and by an early try.
+        # When a job was last delivered after each way of refusal.
         self._overcome_s: dict[Way, float] = {}
-        self._recovered_s = -math.inf
         # When a job last failed in each way.
         self._failed_s: dict[Way, float] = {}
         # The current series of refusals: its jobs, its last refusal, and since when none of its jobs was delivered.
         self._jobs = 0
         self._refused_s = self._unproven_s = -math.inf
+
+    @property
+    def failed_s(self) -> float:
+        """When a job has last failed."""
+        return max(self._failed_s.values(), default=-math.inf)
 
     def record(self, settlement: Settlement, now_s: float) -> None:
         """Records an outcome. The caller may leave out a first attempt that has delivered its job."""
@@ -53,8 +58,6 @@ class Recent:
                 del remembered[next(iter(remembered))]
 
     def _on_retry_delivered(self, job: Job, now_s: float) -> None:
-        if job.early:
-            self._recovered_s = now_s
         if refused := self._refused.pop(job.key, None):
             self._overcome_s[refused[0]] = self._unproven_s = now_s
         elif self._jobs >= _SEVERAL:
@@ -63,17 +66,15 @@ class Recent:
             if len(ways) == 1:
                 self._overcome_s[ways[0]] = self._unproven_s = now_s
 
-    def others(self, job: Job, now_s: float, *, delivered_s: float, any_delivered_s: float) -> Others:
-        """Returns what the other jobs have got. The times are of the last delivery from its source, and from any."""
+    def others(self, job: Job, now_s: float, delivered_s: float) -> Others:
+        """Returns what the other jobs have got. `delivered_s` is the last delivery."""
         lately_s = since_s = now_s - LATELY_S
         if (refused := self._refused.get(job.key)) and refused[0].has_retry_after:
             # Each refusal of this job stops all others, so each needs new proof.
             since_s = max(since_s, refused[1])
         return Others(
             delivered_ago_s=now_s - delivered_s if math.isfinite(delivered_s) else None,
-            any_delivered_ago_s=now_s - any_delivered_s if math.isfinite(any_delivered_s) else None,
             overcame=frozenset(way for way, at_s in self._overcome_s.items() if at_s > since_s),
-            recover=self._recovered_s > since_s,
-            are_refused=self._jobs >= _SEVERAL and min(self._unproven_s, any_delivered_s) > lately_s,
-            have_token=has_outlived(self._no_token_s.get(job.key, math.inf), any_delivered_s),
+            are_refused=self._jobs >= _SEVERAL and min(self._unproven_s, delivered_s) > lately_s,
+            have_token=has_outlived(self._no_token_s.get(job.key, math.inf), delivered_s),
         )

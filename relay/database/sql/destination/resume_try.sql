@@ -1,0 +1,28 @@
+-- Makes the next retry of a destination due, so that `resume --now` causes a request although all jobs wait. The job
+-- keeps its planned attempt, so that request is an early try. After a broken connection it waits for its `not_before`,
+-- since the receiver may still be at work. Nothing changes while a replica is alive that would charge the try.
+--
+-- locks   the job, SKIP LOCKED.
+-- index   job_due, the first retry of each priority; job_pkey.
+UPDATE outbox.job j
+   SET run_at = least(j.run_at, greatest(now(), CASE WHEN j.failure_kind = 'unanswered' THEN j.not_before END)),
+       planned_at = greatest(j.planned_at, j.run_at),
+       failure_since = CASE WHEN j.run_at <= j.planned_at THEN j.failure_since END
+ WHERE j.id = (
+       SELECT l.id
+         FROM outbox.job l
+        WHERE l.id = (SELECT first.id
+                        FROM unnest('{0,1,2,3}'::smallint[]) AS p (priority)
+                       CROSS JOIN LATERAL (
+                             SELECT k.id, k.run_at
+                               FROM outbox.job k
+                              WHERE k.status = 'pending' AND k.destination = %(name)s::text AND k.priority = p.priority
+                                AND (k.attempts > 0) = true
+                              ORDER BY k.run_at, k.id
+                              LIMIT 1
+                             ) first
+                       ORDER BY first.run_at
+                       LIMIT 1)
+          AND (l.status = 'pending' AND l.run_at > now()) IS TRUE
+          AND NOT outbox.has_older_replica(%(name)s::text, %(alive)s::interval)
+          FOR UPDATE SKIP LOCKED)

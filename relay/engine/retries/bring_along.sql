@@ -1,0 +1,92 @@
+-- Reads the next `width` waiting retries of a destination, and makes those due that are within `reach_s`: seconds of
+-- failing, by the kind of the last failure or `*`. They keep their planned attempt, so their next request is an early
+-- try. No job becomes due before its `not_before`, and with `only_now` such a job is left alone.
+--
+-- A retry that an earlier release has planned is within every reach, since its row does not say how it has failed. It
+-- waits `unknown_s` after its last failure, or is left alone if it may have been cut off, which leaves no failure.
+--
+-- Returns the position of the next page, if there is one. The page ends early and `is_full` if `most` retries are due
+-- within `soon_s`. Nothing changes while a replica `is_older`, since it would charge the tries.
+--
+-- locks   the rows that change, SKIP LOCKED; their state is checked again.
+-- index   job_due, two ranges for each priority; attempt_pkey; job_pkey.
+-- order   priority, run_at, id.
+WITH room AS MATERIALIZED (
+    SELECT outbox.has_older_replica(%(destination)s::text, %(alive)s::interval) AS is_older,
+           greatest(0, %(most)s::integer - count(*)) AS jobs
+      FROM unnest('{0,1,2,3}'::smallint[]) AS p (priority)
+     CROSS JOIN LATERAL (
+           SELECT
+             FROM outbox.job k
+            WHERE k.status = 'pending' AND k.destination = %(destination)s::text AND k.priority = p.priority
+              AND (k.attempts > 0) = true AND k.run_at <= now() + %(soon_s)s::float8 * interval '1 s'
+            ORDER BY k.run_at, k.id
+            LIMIT %(most)s::integer
+           ) due
+),
+page AS MATERIALIZED (
+    SELECT j.*
+      FROM generate_series(%(priority)s::integer, 3) AS p (priority)
+     CROSS JOIN LATERAL (
+           SELECT k.id, k.priority, k.run_at, k.claims, k.failure_since, k.failure_kind, k.not_before,
+                  (k.run_at <= k.planned_at) IS TRUE AS is_known
+             FROM outbox.job k
+            WHERE k.status = 'pending' AND k.destination = %(destination)s::text AND k.priority = p.priority::smallint
+              AND (k.attempts > 0) = true
+              AND (k.run_at, k.id) > (greatest(now() + %(soon_s)s::float8 * interval '1 s',
+                                               CASE WHEN p.priority = %(priority)s::integer THEN %(run_at)s::timestamptz END),
+                                      %(id)s::bigint)
+            ORDER BY k.run_at, k.id
+            LIMIT %(width)s::integer
+           ) j
+     WHERE NOT (SELECT r.is_older FROM room r)
+     ORDER BY j.priority, j.run_at, j.id
+     LIMIT %(width)s::integer
+),
+reached AS MATERIALIZED (
+    SELECT j.*, n.is_alike, greatest(now(), n.at) AS due_at,
+           row_number() OVER (ORDER BY j.priority, j.run_at, j.id) <= (SELECT r.jobs FROM room r) AS fits
+      FROM page j
+     CROSS JOIN LATERAL (
+           SELECT date_part('epoch', now() - j.failure_since) <= (%(reach_s)s::jsonb ->> j.failure_kind)::float8 AS is_alike,
+                  CASE WHEN j.is_known THEN j.not_before
+                       ELSE coalesce((SELECT a.failed_at + greatest(a.retry_after_s, %(unknown_s)s::float8) * interval '1 s'
+                                        FROM outbox.attempt a
+                                       WHERE a.job_id = j.id AND a.claim = j.claims),
+                                     CASE WHEN j.run_at > now() + %(unknown_s)s::float8 * interval '1 s' THEN now() END)
+                  END AS at
+           OFFSET 0
+           ) n
+     WHERE (n.is_alike OR NOT j.is_known
+            OR date_part('epoch', now() - j.failure_since) <= (%(reach_s)s::jsonb ->> '*')::float8)
+       AND n.at < CASE WHEN %(only_now)s::boolean THEN now() + interval '1 s' ELSE j.run_at END
+),
+moved AS (
+    UPDATE outbox.job j
+       SET run_at = m.due_at,
+           planned_at = greatest(j.planned_at, j.run_at),
+           failure_since = CASE WHEN m.is_known THEN j.failure_since END,
+           not_before = CASE WHEN m.is_known AND m.is_alike IS NOT TRUE THEN j.not_before END
+      FROM reached m
+     WHERE j.id = m.id
+       AND j.id = ANY (ARRAY(
+           SELECT k.id
+             FROM reached r
+            CROSS JOIN LATERAL (
+                  SELECT l.id
+                    FROM outbox.job l
+                   WHERE l.id = r.id AND (l.status = 'pending' AND l.claims = r.claims AND l.run_at = r.run_at) IS TRUE
+                     FOR UPDATE SKIP LOCKED
+                  ) k
+            WHERE r.fits))
+    RETURNING j.id
+)
+SELECT r.is_older, (SELECT count(*) FROM moved) AS jobs, next.*
+  FROM room r
+  LEFT JOIN ((SELECT true AS is_full, m.priority, m.run_at, m.id - 1 AS id
+                FROM reached m WHERE NOT m.fits ORDER BY m.priority, m.run_at, m.id LIMIT 1)
+              UNION ALL
+             (SELECT false, j.priority, j.run_at, j.id
+                FROM page j ORDER BY j.priority, j.run_at, j.id OFFSET %(width)s::integer - 1)
+              ORDER BY is_full DESC
+              LIMIT 1) next ON true

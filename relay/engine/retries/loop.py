@@ -1,0 +1,208 @@
+"""Applies the two rules to the outcomes of one source. The loop "recover" carries out the second."""
+
+import asyncio
+import math
+import time
+from collections import defaultdict
+from collections.abc import Callable, Iterable, Mapping, Sequence
+from dataclasses import dataclass, field
+
+from relay.database.connection.pool import Database
+from relay.database.row import Row
+from relay.database.statements import Parameters, as_jsonb
+from relay.database.wake import wake
+from relay.engine.retries.recent import LATELY_S, Recent
+from relay.engine.retries.recovery import ANY_KIND, MOST_DUE, RECOVERY_FROM_S, Position, Recovery
+from relay.engine.retries.schedule import new_budget, with_early_try
+from relay.model.delivery import Job, Others, Settlement
+from relay.model.destination import Destination
+from relay.model.fleet import ALIVE_S
+from relay.rules.backoff import AFTER_FAILURE_S, AFTER_TIMEOUT_S
+from relay.rules.token_bucket import TokenBucket
+
+_PAGE, _AT_ONCE = 1_000, 20
+_BETWEEN_PAGES_S = 0.05
+# So many retries of an earlier release get an early try. The others follow when one of these arrives.
+_TAKEN_OVER = 15
+_FORGET_EVERY_S = 600.0
+
+
+@dataclass(slots=True)
+class Memory:
+    """What a process knows of its destinations. It outlasts the engine of a database that falls asleep."""
+
+    #: When each destination was last sent a job that it took, of any source.
+    delivered_s: dict[str, float] = field(default_factory=dict)
+    #: The outcomes and the retry budget of each destination at which a job has failed lately.
+    recent: defaultdict[str, Recent] = field(default_factory=lambda: defaultdict(Recent))
+    endpoints_budget: TokenBucket = field(default_factory=lambda: new_budget(of_all_endpoints=True))
+    #: For each source that sleeps, since when each of its configured destinations has been failing.
+    failing_s: defaultdict[str, dict[str, float]] = field(default_factory=lambda: defaultdict(dict))
+    forgotten_s: float = field(default_factory=time.monotonic)
+
+    def on_waking(self, source: str, ages_s: Mapping[str, float], asked_s: float) -> None:
+        """Takes a source's failing destinations from its database, since other replicas may have served it."""
+        self.failing_s[source] = {name: asked_s - age_s for name, age_s in ages_s.items()}
+
+    def forget_old(self, now_s: float) -> None:
+        """Keeps the memory small, although endpoints come and go."""
+        for name in [name for name, each in self.recent.items() if now_s - each.failed_s > _FORGET_EVERY_S]:
+            del self.recent[name]
+        self.delivered_s = {
+            name: at_s for name, at_s in self.delivered_s.items() if name in self.recent or now_s - at_s <= LATELY_S
+        }
+        self.forgotten_s = now_s
+
+
+class Retries:
+    """The retries of one source. If it `sleeps`, rule 1 does not apply, since an early try would have to wake it.
+
+    `destination` returns the settings of a name, or None if it is not served. `wake_loop` makes `step` run, and
+    `on_due` is called with a destination whose jobs it has made due.
+    """
+
+    def __init__(
+        self,
+        database: Database,
+        memory: Memory,
+        *,
+        source: str,
+        sleeps: bool,
+        destination: Callable[[str], Destination | None],
+        wake_loop: Callable[[], None],
+        on_due: Callable[[str], None],
+    ) -> None:
+        self._database = database
+        self._memory = memory
+        self._source = source
+        self._sleeps = sleeps
+        self._destination = destination
+        self._wake_loop = wake_loop
+        self._on_due = on_due
+        self._recoveries = defaultdict[str, Recovery](Recovery)
+        # When to look for the retries of an earlier release at each destination; infinite once that is done.
+        self._take_over_s: dict[str, float] = {}
+
+    def others(self, job: Job) -> Others:
+        """Returns what the other jobs of a job's destination have got."""
+        delivered_s = self._memory.delivered_s.get(job.destination, -math.inf)
+        return self._memory.recent[job.destination].others(job, time.monotonic(), delivered_s)
+
+    def scheduled(self, settlement: Settlement, destination: Destination) -> Settlement:
+        """Returns the settlement of a failed attempt, with the early try of rule 1 if there is one."""
+        if self._sleeps:
+            return settlement
+        memory, name = self._memory, destination.name
+        budgets = [memory.recent[name].budget, *([memory.endpoints_budget] if destination.tenancy else [])]
+        now_s, recovery = time.monotonic(), self._recoveries.get(name)
+        return with_early_try(
+            settlement,
+            destination,
+            budgets,
+            now_s,
+            delivered_s=memory.delivered_s.get(name, -math.inf),
+            is_recovering=recovery is not None and recovery.reaches(settlement.job.failing, now_s),
+        )
+
+    def on_settled(self, batch: Sequence[Settlement], recovered_s: Mapping[str, float]) -> None:
+        """Records written outcomes. `recovered_s` has the endpoints whose failing they have ended, and its length."""
+        now_s, memory, failing_s = time.monotonic(), self._memory, self._memory.failing_s[self._source]
+        for each in batch:
+            job, name = each.job, each.job.destination
+            if each.status == "done":
+                # When an outage begins, the requests that are open may still succeed.
+                memory.delivered_s[name] = now_s - (each.duration_s or 0.0)
+                if job.is_retry:
+                    self._on_retry_delivered(each, now_s)
+                if name in failing_s:
+                    self._on_outage_ended(name, now_s - failing_s.pop(name))
+            elif each.failure is not None:
+                memory.recent[name].record(each, now_s)
+                if self._sleeps and not job.early and job.endpoint_version is None:
+                    failing_s.setdefault(name, now_s)
+        for name, lasted_s in recovered_s.items():
+            self._on_outage_ended(name, lasted_s)
+        if now_s - memory.forgotten_s > _FORGET_EVERY_S:
+            memory.forget_old(now_s)
+
+    def _on_retry_delivered(self, settlement: Settlement, now_s: float) -> None:
+        name, failing = settlement.job.destination, settlement.job.failing
+        if name in self._memory.recent:
+            self._memory.recent[name].record(settlement, now_s)
+        if failing is None or failing.kind is None:
+            self._on_arrival(name, ANY_KIND, 0.0)  # this reaches only the other retries of an earlier release
+        elif failing.is_brought_along or now_s - failing.since_s >= RECOVERY_FROM_S:
+            self._on_arrival(name, failing.kind, now_s - failing.since_s)
+
+    def _on_outage_ended(self, name: str, lasted_s: float) -> None:
+        """Starts rule 2 where rule 1 may have planned no try, even if the job that has arrived is a new one."""
+        if lasted_s >= AFTER_FAILURE_S:
+            self._on_arrival(name, ANY_KIND, lasted_s)
+
+    def _on_arrival(self, name: str, kind: str, failing_s: float) -> None:
+        self._recoveries[name].on_arrival(kind, failing_s)
+        self._wake_loop()
+
+    def on_polled(self, retrying: Iterable[str]) -> None:
+        """Records which configured destinations have retries."""
+        if new := [name for name in retrying if name not in self._take_over_s]:
+            self._take_over_s |= dict.fromkeys(new, -math.inf)
+            self._wake_loop()
+
+    @property
+    def is_busy(self) -> bool:
+        """Whether `step` has work now. The database then stays awake."""
+        return self._next_step_s() <= time.monotonic()
+
+    def _next_step_s(self) -> float:
+        return min([math.inf, *self._take_over_s.values(), *(each.next_page_s for each in self._recoveries.values())])
+
+    async def step(self) -> float:
+        """Reads one page for some of the destinations for which that is due; returns the seconds to the next step."""
+        now_s = time.monotonic()
+        taken_over = [name for name, at_s in self._take_over_s.items() if at_s <= now_s][:_AT_ONCE]
+        recovering = [name for name, each in self._recoveries.items() if each.next_page_s <= now_s][:_AT_ONCE]
+        for name in taken_over:
+            row = await self._bring_along(name, {}, Position(), most=1 if self._sleeps else _TAKEN_OVER)
+            self._take_over_s[name] = now_s + ALIVE_S if row and row.is_older else math.inf
+        for name in recovering:
+            # It moves to the end, so that the destinations take turns.
+            recovery = self._recoveries[name] = self._recoveries.pop(name)
+            position = recovery.begin_page(time.monotonic())
+            row = await self._bring_along(name, recovery.reach_s, position, most=MOST_DUE)
+            following = row.into(Position) if row and row.id is not None else None
+            recovery.end_page(following, is_full=bool(row and row.is_full))
+        for name in [name for name, each in self._recoveries.items() if each.is_over(now_s)]:
+            del self._recoveries[name]
+        if recovering:
+            # Each arrival wakes this loop, so a pause that the step returns would not limit its statements.
+            await asyncio.sleep(_BETWEEN_PAGES_S)
+        return max(0.0, self._next_step_s() - time.monotonic())
+
+    async def _bring_along(self, name: str, reach_s: Mapping[str, float], after: Position, *, most: int) -> Row | None:
+        """Returns the row of bring_along.sql, or None if the destination gets no early tries."""
+        destination = self._destination(name)
+        if destination is None or not destination.retry.early:
+            return None
+        parameters = page_parameters(name, destination, reach_s, after, most=most, only_now=self._sleeps)
+        [[row]] = await self._database.transact(("bring_along", parameters))
+        if row.jobs:
+            self._on_due(name)
+            await wake(self._database, [name])
+        return row
+
+
+def page_parameters(
+    name: str, destination: Destination, reach_s: Mapping[str, float], after: Position, *, most: int, only_now: bool
+) -> Parameters:
+    """Returns the parameters of bring_along.sql. The `destination` of an endpoint is the template of all."""
+    return {
+        **after._asdict(),
+        "destination": name,
+        "reach_s": as_jsonb(reach_s),
+        "most": most,
+        "only_now": only_now,
+        "width": _PAGE,
+        "soon_s": AFTER_FAILURE_S,
+        "unknown_s": max(destination.deadline_s, AFTER_TIMEOUT_S),
+    }

@@ -1,0 +1,72 @@
+"""Rule 1: a failed job waits a third of the time for which it has been failing, within a retry budget. No I/O."""
+
+import math
+from dataclasses import replace
+
+from relay.model.delivery import Settlement
+from relay.model.destination import Destination
+from relay.rules.outcomes.meaning import meaning
+from relay.rules.token_bucket import TokenBucket
+
+_SHARE = 1 / 3
+# A job is young for as long as the promised recovery from a short failure can take: ten minutes and 90 s.
+_YOUNG_S, _LONGEST_YOUNG_S = 720.0, 55.0
+_LONGEST_IN_OUTAGE_S = 300.0
+_TRIES_A_MINUTE, _OF_ALL_ENDPOINTS = 30, 300
+# A Retry-After stops all other jobs. So while those are delivered, each of its seconds costs as much as ten tries.
+_COST_OF_HOLD = 10
+
+
+def new_budget(*, of_all_endpoints: bool = False) -> TokenBucket:
+    """Returns the retry budget of one destination at one replica, or the one that its endpoints also share."""
+    tries = _OF_ALL_ENDPOINTS if of_all_endpoints else _TRIES_A_MINUTE
+    return TokenBucket(tries / 60, tries)
+
+
+def with_early_try(
+    settlement: Settlement,
+    destination: Destination,
+    budgets: list[TokenBucket],
+    now_s: float,
+    *,
+    delivered_s: float,
+    is_recovering: bool,
+) -> Settlement:
+    """Adds an early try to a failed job's settlement, if that comes before its planned attempt and `budgets` allow it.
+
+    `delivered_s` is when this replica last delivered a job of the destination, on the monotonic clock of `now_s`.
+    `is_recovering` says that a job has just arrived here which had failed like this one.
+    """
+    failure, retry, earlier = settlement.failure, settlement.retry, settlement.job.failing
+    if failure is None or retry is None or settlement.refused or not destination.retry.early:
+        return settlement
+    if failure.status in destination.permanent_statuses:
+        return settlement
+    failing_s = 0.0 if earlier is None or retry.begins else now_s - earlier.since_s
+    if earlier and (earlier.is_brought_along or is_recovering) and failing_s > _YOUNG_S:
+        # The outage may have returned, and a new one deserves the short waits again.
+        failing_s, retry = 0.0, retry._replace(begins=True)
+        settlement = replace(settlement, retry=retry)
+    silent_s = now_s - max(delivered_s, earlier.delivered_s if earlier else -math.inf)
+    judges_job = meaning(failure.way).judges_job
+
+    wait_s = _SHARE * failing_s
+    if failing_s < _YOUNG_S:
+        wait_s = min(wait_s, _LONGEST_YOUNG_S)
+    elif silent_s > wait_s and not judges_job and destination.tenancy is None:
+        # An endpoint may be abandoned for good, and thousands of those would use up the budget of the others.
+        wait_s = min(wait_s, _LONGEST_IN_OUTAGE_S)
+    wait_s = max(wait_s, retry.not_before_s)
+    stops_others = bool(failure.retry_after_s) and silent_s < failing_s
+    # After a hold, each failure is that of a probe. Without deliveries in between, the breaker's wait would grow.
+    if wait_s >= settlement.next_request_in_s(now_s) or (stops_others and silent_s > wait_s):
+        return settlement
+
+    cost = math.ceil(_COST_OF_HOLD * (failure.retry_after_s or 0.0)) if stops_others else 1
+    # The jobs that a receiver has judged one by one leave half of the budget to those of an outage.
+    reserved = _TRIES_A_MINUTE // 2 if judges_job else 0
+    if any(budget.whole(now_s) < cost + reserved for budget in budgets):
+        return settlement
+    for budget in budgets:
+        budget.take(now_s, cost)
+    return replace(settlement, retry=retry._replace(early_in_s=wait_s))

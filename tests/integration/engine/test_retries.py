@@ -1,0 +1,348 @@
+"""The statements of retries: what a failure leaves in a job's row, and which jobs an arrival brings along."""
+
+import math
+import time
+from dataclasses import replace
+
+import pytest
+
+from relay.database.statements import SQL
+from relay.engine.deliver.outcome import decide
+from relay.engine.retries.loop import Memory, Retries, page_parameters
+from relay.engine.retries.recovery import MOST_DUE, Position
+from relay.model.delivery import NO_OTHERS, Others, Settlement, Way
+from relay.model.destination import Destination, RetryPolicy
+from tests.support.databases import connected
+from tests.support.engine.plan import buffers
+from tests.support.retries import insert_planned, insert_waiting
+from tests.support.table import rows, value
+from tests.support.troubles import Reply, result_of
+
+SHOP = Destination("shop", "http://127.0.0.1:1/")
+PLAN = "SELECT status, attempts, planned_at FROM outbox.job ORDER BY id"
+DUE = "SELECT id FROM outbox.job WHERE status = 'pending' AND run_at <= now() ORDER BY id"
+DUE_IN_S = "SELECT date_part('epoch', j.run_at - max(a.failed_at)) FROM outbox.job j, outbox.attempt a GROUP BY j.id"
+OLDER = """INSERT INTO outbox.replica (name, version, started_at, destinations, seen_at)
+           VALUES ('older', '1.11.2', now(), %s, now() + interval '1 hour')"""
+
+
+class Relay:
+    """Sends nothing, but decides, settles and applies the rules as a replica does."""
+
+    def __init__(self, store, connection, *, destination=SHOP, sleeps=False):
+        self.store, self.connection, self.destination = store, connection, destination
+        self.retries = Retries(
+            store.database,
+            Memory(),
+            source="",
+            sleeps=sleeps,
+            destination=lambda _name: self.destination,
+            wake_loop=bool,
+            on_due=bool,
+        )
+
+    async def claim(self, id_):
+        await self.connection.execute("UPDATE outbox.job SET run_at = least(run_at, now()) WHERE id = %s", [id_])
+        jobs, _ = await self.store.claim_few("shop", width=1)
+        assert [job.id for job in jobs] == [id_]
+        return jobs[0]
+
+    async def send(self, id_, status, retry_after_s=None, others=NO_OTHERS):
+        result, job = result_of(Reply(status, retry_after_s)), await self.claim(id_)
+        ended = decide(job, result, self.destination, duration_s=0.1, rng=0.0, now_epoch_s=0.0, others=others)
+        settlement = self.retries.scheduled(ended.settlement, self.destination)
+        await self.store.settle([settlement])
+        self.retries.on_settled([settlement], {})
+
+    async def recover(self):
+        """Carries out rule 2, and returns the jobs that are then due."""
+        while self.retries.is_busy:
+            await self.retries.step()
+        return [id_ for (id_,) in await rows(self.connection, DUE)]
+
+
+@pytest.fixture
+def relay(store, connection):
+    return Relay(store, connection)
+
+
+# What an early try leaves
+
+
+@pytest.mark.parametrize("role", ["plain", "hostile"], indirect=True)
+@pytest.mark.parametrize("status", [500, 503, 410, 422])
+async def test_a_failed_try_leaves_the_attempts_and_the_planned_time(relay, connection, status):
+    relay.destination = replace(SHOP, permanent_statuses=frozenset({422}))
+    [job] = await insert_planned(connection, attempts=11)
+    before = await rows(connection, PLAN)
+
+    await relay.send(job, status)
+
+    assert await rows(connection, PLAN) == before
+
+
+async def test_a_free_refusal_does_not_move_the_planned_time_earlier(relay, connection):
+    [job] = await insert_planned(connection)
+    before = await rows(connection, PLAN)
+
+    await relay.send(job, 429, others=Others(overcame=frozenset({Way(429)})))
+
+    assert (await rows(connection, PLAN), await value(connection, DUE_IN_S)) == (before, 5)
+
+
+async def test_a_released_try_is_due_and_keeps_the_planned_time(relay, connection):
+    [job] = await insert_planned(connection)
+    before = await rows(connection, PLAN)
+
+    await relay.store.settle([Settlement(await relay.claim(job), "pending", charged=False)])
+
+    assert (await rows(connection, PLAN), await rows(connection, DUE)) == (before, [(job,)])
+
+
+async def test_a_released_attempt_still_knows_since_when_its_job_has_failed(relay, connection):
+    [job] = await insert_planned(connection, planned_in_s=-5)
+    await relay.store.settle([Settlement(await relay.claim(job), "pending", charged=False)])
+
+    failing = (await relay.claim(job)).failing
+
+    assert (failing.is_early, failing.kind) == (False, "server_error")
+    assert time.monotonic() - failing.since_s >= 300
+
+
+async def test_a_try_whose_lease_expires_cannot_end_its_job_and_is_repeated_once(relay, connection):
+    [job] = await insert_planned(connection, attempts=12)
+    before, due = await rows(connection, PLAN), []
+
+    for _ in range(2):
+        claimed = await relay.claim(job)
+        await connection.execute("UPDATE outbox.job SET locked_until = now() - interval '1 s'")
+        assert len(await relay.store.reclaim([SHOP], [claimed.token])) == 1
+        due.append(len(await rows(connection, DUE)))
+
+    assert (await rows(connection, PLAN), due) == (before, [1, 0])
+
+
+@pytest.mark.parametrize(
+    ("failing_s", "reply", "due_in_s"),
+    [
+        (3, Reply(500), 10),
+        (300, Reply(500), 55),
+        (3, Reply("hangs"), 55),
+        (3, Reply("resets"), 200),
+        (3, Reply(503, 100), 100),
+        (3, Reply(503, 7_200), 7_200),
+    ],
+    ids=str,
+)
+async def test_the_next_try_passes_no_retry_after_and_no_deadline(relay, connection, failing_s, reply, due_in_s):
+    relay.destination = replace(SHOP, deadline_s=200)
+    [job] = await insert_planned(connection, failing_s=failing_s)
+    await relay.send(job, *reply)
+    assert await value(connection, DUE_IN_S) == due_in_s
+
+
+@pytest.mark.parametrize(("delivered", "due_in_s"), [("1 min", 1_200), ("1 hour", 300)])
+async def test_the_deliveries_of_other_replicas_tell_a_bad_job_from_an_outage(relay, connection, delivered, due_in_s):
+    await connection.execute(
+        "INSERT INTO outbox.last_delivery VALUES ('shop', now() - %s::interval, '{}')", [delivered]
+    )
+    [job] = await insert_planned(connection, failing_s=3_600)
+    await relay.send(job, 500)
+    assert await value(connection, DUE_IN_S) == pytest.approx(due_in_s, rel=0.1)
+
+
+async def test_the_failures_before_a_redrive_do_not_count(relay, connection):
+    relay.destination = replace(SHOP, retry=RetryPolicy(base_s=600))
+    [job] = await insert_planned(connection, failing_s=86_400)
+    await connection.execute("UPDATE outbox.job SET attempts = 0")
+
+    await relay.send(job, 422)
+
+    assert await value(connection, DUE_IN_S) == 10
+    assert await value(connection, "SELECT planned_at - failure_since = interval '600 s' FROM outbox.job")
+
+
+async def test_a_full_history_forgets_early_tries_before_charged_attempts(relay, connection):
+    relay.destination = replace(SHOP, retry=RetryPolicy(max_attempts=50))
+    [job] = await insert_waiting(connection, attempts=1)
+    await connection.execute("UPDATE outbox.job SET planned_at = run_at")
+    for _ in range(10):
+        await relay.send(job, 500)
+
+    for _ in range(49):
+        await connection.execute("UPDATE outbox.job SET planned_at = now()")
+        await relay.send(job, 504)
+
+    history = await rows(connection, "SELECT attempt, status FROM outbox.attempt ORDER BY claim")
+    assert history == [(1, 500), *((attempt, 504) for attempt in range(2, 51))]
+
+
+# Rule 2
+
+
+async def test_an_arrival_brings_along_those_that_have_failed_like_it_for_up_to_four_times_as_long(relay, connection):
+    [arrives] = await insert_planned(connection, failing_s=1_000)
+    alike = await insert_planned(connection, failing_s=3_900) + await insert_planned(connection, failing_s=40)
+    await insert_planned(connection, failing_s=5_000)
+    await insert_planned(connection, failing_s=1_000, kind="rejected")
+    before = await rows(connection, PLAN)
+
+    await relay.send(arrives, 204)
+
+    assert await relay.recover() == alike
+    assert (await rows(connection, PLAN))[1:] == before[1:]
+
+
+async def test_the_arrival_of_a_job_that_was_brought_along_reaches_further_back(relay, connection):
+    first, second, third = [(await insert_planned(connection, failing_s=each))[0] for each in (1_000, 3_900, 15_000)]
+    await relay.send(first, 204)
+    assert await relay.recover() == [second]
+
+    await relay.send(second, 204)
+
+    assert await relay.recover() == [third]
+
+
+async def test_a_stray_failure_starts_nothing(relay, connection):
+    [arrives, _] = await insert_planned(connection, jobs=2, failing_s=0)
+    await relay.send(arrives, 204)
+    assert (relay.retries.is_busy, await relay.retries.step()) == (False, math.inf)
+
+
+async def test_a_job_is_brought_along_no_sooner_than_its_last_failure_allows(relay, connection):
+    relay.destination = replace(SHOP, deadline_s=900)
+    [arrives, broken] = await insert_planned(connection, jobs=2, kind="unanswered")
+    await relay.send(broken, "resets")
+    await connection.execute("UPDATE outbox.job SET run_at = planned_at WHERE id = %s", [broken])
+
+    await relay.send(arrives, 204)
+
+    assert await relay.recover() == []
+    assert await value(connection, "SELECT run_at < planned_at FROM outbox.job WHERE id = %s", broken)
+    assert (await rows(connection, DUE_IN_S + " ORDER BY j.id"))[1] == (900,)
+
+
+async def test_an_old_job_that_is_brought_along_and_fails_at_another_replica_begins_anew(relay, store, connection):
+    [arrives, fails] = await insert_planned(connection, jobs=2, failing_s=7_200)
+    await relay.send(arrives, 204)
+    await relay.recover()
+
+    await Relay(store, connection).send(fails, 500)
+
+    assert (await rows(connection, DUE_IN_S + " ORDER BY j.id"))[1] == (10,)
+
+
+async def test_a_receiver_that_fails_again_gets_one_page_and_the_next_arrival_brings_the_next(relay, connection):
+    first, second, *waiting = await insert_planned(connection, jobs=2 * MOST_DUE + 50)
+    await connection.execute("UPDATE outbox.job SET priority = 4 * id / (SELECT max(id) + 1 FROM outbox.job)")
+    await relay.send(first, 204)
+    assert await relay.recover() == [second, *waiting[: MOST_DUE - 1]]
+    await connection.execute("DELETE FROM outbox.job WHERE run_at <= now() AND id <> %s", [second])
+
+    await relay.send(second, 204)
+
+    assert await relay.recover() == waiting[MOST_DUE - 1 : 2 * MOST_DUE - 1]
+
+
+async def test_a_pass_goes_on_behind_pages_of_other_failures(relay, connection):
+    await insert_planned(connection, jobs=2_100, kind="rejected", planned_in_s=600)
+    [arrives, behind] = await insert_planned(connection, jobs=2)
+    await relay.send(arrives, 204)
+    assert await relay.recover() == [behind]
+
+
+async def test_a_pass_waits_for_no_locked_job(relay, connection, database):
+    [arrives, locked, free] = await insert_planned(connection, jobs=3)
+    await relay.send(arrives, 204)
+    async with connected(database) as other, other.transaction():
+        await other.execute("SELECT FROM outbox.job WHERE id = %s FOR UPDATE", [locked])
+        assert await relay.recover() == [free]
+
+
+async def test_own_delays_are_kept(relay, connection):
+    relay.destination = replace(SHOP, retry=RetryPolicy(early=False))
+    [arrives, _] = await insert_planned(connection, jobs=2)
+    await relay.send(arrives, 204)
+    assert await relay.recover() == []
+
+
+async def test_a_page_costs_no_more_among_many_waiting_jobs(connection):
+    explain, pages = b"EXPLAIN (ANALYZE, BUFFERS, FORMAT JSON) " + SQL["bring_along"], []
+    parameters = page_parameters("shop", SHOP, {"server_error": 1e6}, Position(), most=20, only_now=False)
+    await connection.execute("SET enable_seqscan = off; SET enable_bitmapscan = off")  # as in the sessions of a replica
+    for jobs in (100, 3_000):
+        await insert_planned(connection, jobs=jobs)
+        async with connection.transaction(force_rollback=True):
+            cursor = await connection.execute(explain, {**parameters, "width": 50, "alive": "15 s"})
+            [[[explained]]] = await cursor.fetchall()
+        pages.append(buffers(explained["Plan"]))
+
+    assert 50 < pages[1] <= 2 * pages[0]
+
+
+# A database that sleeps
+
+
+async def test_a_database_that_sleeps_gets_no_try_that_would_wake_it(store, connection):
+    sleeper = Relay(store, connection, sleeps=True)
+    [failed, arrives, waiting] = await insert_planned(connection, jobs=3)
+    await sleeper.send(failed, 500)
+    await sleeper.send(arrives, 204)
+
+    assert await sleeper.recover() == [waiting]
+    assert await value(connection, "SELECT run_at = planned_at FROM outbox.job WHERE id = %s", failed)
+
+
+# Earlier releases
+
+
+@pytest.mark.parametrize(("serves", "due_in_s"), [("shop", 320), ("other", 55)])
+async def test_no_try_is_planned_while_a_replica_is_alive_that_would_charge_it(relay, connection, serves, due_in_s):
+    await connection.execute(OLDER, [[serves]])
+    [job] = await insert_planned(connection, planned_in_s=0)
+    await relay.send(job, 500)
+    assert await value(connection, DUE_IN_S) == due_in_s
+
+
+async def test_retries_are_taken_over_when_the_last_older_replica_has_gone(relay, store, connection):
+    await connection.execute(OLDER, [["shop"]])
+    waiting = await insert_waiting(connection, jobs=2)
+    relay.retries.on_polled({"shop"})
+    assert (await relay.recover(), await relay.retries.step() < math.inf) == ([], True)
+    await connection.execute("DELETE FROM outbox.replica")
+
+    (later := Relay(store, connection)).retries.on_polled({"shop"})
+
+    assert (await later.recover(), await later.retries.step()) == (waiting, math.inf)
+    assert (await later.claim(waiting[0])).early
+
+
+async def test_a_job_that_an_earlier_release_has_redriven_and_failed_is_within_every_reach(relay, connection):
+    [arrives] = await insert_planned(connection, failing_s=100)
+    [redriven] = await insert_planned(connection, failing_s=200_000, kind="rejected", planned_in_s=-60)
+    await connection.execute("UPDATE outbox.job SET run_at = now() + interval '1 hour' WHERE id = %s", [redriven])
+    await relay.send(arrives, 204)
+    assert await relay.recover() == [redriven]
+
+    await relay.send(redriven, 422)
+
+    assert (await rows(connection, DUE_IN_S + " ORDER BY j.id"))[1] == (10,)
+
+
+@pytest.mark.parametrize(
+    "change",
+    [
+        "UPDATE outbox.job SET attempts = 0, claims = 0, scheduled_at = run_at",
+        "UPDATE outbox.job SET status = 'dead', finished_at = now(), holds_lane = false",
+        "UPDATE outbox.job SET run_at = now() + interval '200 s', claims = claims + 1",
+        "UPDATE outbox.attempt SET failed_at = now(), error_class = 'read', status = NULL",
+        "UPDATE outbox.attempt SET retry_after_s = 3000",
+    ],
+    ids=["scheduled", "dead", "cut off", "broken connection", "Retry-After"],
+)
+async def test_these_jobs_of_an_earlier_release_do_not_become_due(relay, connection, change):
+    relay.destination = replace(SHOP, deadline_s=250)
+    await insert_waiting(connection)
+    await connection.execute(change)
+    relay.retries.on_polled({"shop"})
+    assert await relay.recover() == []

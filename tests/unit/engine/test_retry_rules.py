@@ -1,0 +1,114 @@
+"""The two rules of retries and their budget, on a clock that the test moves."""
+
+import math
+from dataclasses import replace
+
+import pytest
+
+from relay.endpoints.outcome import outcomes
+from relay.engine.retries.recovery import Position, Recovery
+from relay.engine.retries.schedule import new_budget, with_early_try
+from relay.model.delivery import Failing
+from relay.model.destination import RetryPolicy, Tenancy
+from tests.unit.engine.attempts import SHOP, attempt, job
+
+NEVER = -math.inf
+
+
+def early_try(failing_s, now_s=0.0, planned_in_s=86_400.0, **others):
+    return job(
+        attempts=5,
+        failing=Failing(now_s + planned_in_s, is_early=True, since_s=now_s - failing_s, kind="server_error"),
+        **others,
+    )
+
+
+def early_in_s(of, status, destination=SHOP, *, budgets=None, now_s=0.0, delivered_s=NEVER, retry_after_s=None):
+    failed = attempt(of, status, destination, retry_after_s=retry_after_s).settlement
+    found = with_early_try(
+        failed, destination, budgets or [new_budget()], now_s, delivered_s=delivered_s, is_recovering=False
+    )
+    return found.retry.early_in_s
+
+
+@pytest.mark.parametrize(("failing_s", "wait_s"), [(5, 10), (90, 30), (700, 55), (900, 300), (9_000, 3_000)])
+def test_a_job_waits_a_third_of_the_time_for_which_it_has_been_failing(failing_s, wait_s):
+    assert early_in_s(early_try(failing_s), 500, delivered_s=-1.0) == wait_s
+
+
+@pytest.mark.parametrize("status", [301, 400, 401, 403, 404, 408, 409, 422, 429, 500, 502, 503, 504, "hangs", "resets"])
+def test_while_nothing_is_delivered_it_waits_five_minutes_unless_the_answer_judges_one_job(status):
+    assert early_in_s(early_try(9_000), status) == (3_000 if status in {400, 409, 422} else 300)
+
+
+def test_no_try_is_planned_at_or_behind_the_planned_attempt():
+    assert [early_in_s(early_try(90, planned_in_s=each), 500) for each in (30, 31)] == [None, 30]
+
+
+@pytest.mark.parametrize(
+    "destination", [replace(SHOP, retry=RetryPolicy(early=False)), replace(SHOP, permanent_statuses=frozenset({404}))]
+)
+def test_own_delays_and_a_permanent_status_allow_no_try(destination):
+    assert early_in_s(early_try(90), 404, destination) is None
+
+
+@pytest.mark.parametrize(("status", "at_first"), [(500, 30), (422, 15)])
+def test_a_broken_topic_gets_thirty_tries_a_minute(status, at_first):
+    budgets, times_s = [new_budget()], [number / 5 for number in range(3_001)]
+    tries = [early_in_s(early_try(90, now_s), status, budgets=budgets, now_s=now_s) for now_s in times_s]
+    assert sum(each is not None for each in tries) == at_first + 30 * 10
+
+
+def test_all_endpoints_share_a_further_budget():
+    shared = new_budget(of_all_endpoints=True)
+    assert sum(early_in_s(early_try(90), 500, budgets=[new_budget(), shared]) is not None for _ in range(400)) == 300
+
+
+@pytest.mark.parametrize(
+    ("retry_after_s", "delivered_s", "tries"), [(1, -1.0, 3), (4, -1.0, 0), (1, -60.0, 0), (4, NEVER, 30)]
+)
+def test_a_retry_after_that_stops_other_jobs_is_worth_few_tries(retry_after_s, delivered_s, tries):
+    how = {"budgets": [new_budget()], "delivered_s": delivered_s, "retry_after_s": retry_after_s}
+    assert sum(early_in_s(early_try(90), 429, **how) is not None for _ in range(40)) == tries
+
+
+@pytest.mark.parametrize(
+    ("probe", "retry_after_s", "signal"),
+    [(False, None, "neutral"), (True, None, "unavailable"), (False, 5, "unavailable")],
+)
+def test_a_failed_try_moves_flow_control_only_as_a_probe_or_by_its_retry_after(probe, retry_after_s, signal):
+    assert attempt(early_try(90, probe=probe), 503, retry_after_s=retry_after_s).signal == signal
+
+
+def test_an_endpoint_counts_as_failing_up_to_the_planned_attempt_whatever_is_tried_before():
+    endpoint = replace(SHOP, tenancy=Tenancy("acme", 1))
+    due = job(attempts=5, failing=Failing(0.0, since_s=-400.0, kind="server_error"))
+    failed = attempt(due, 500, endpoint).settlement
+    planned = with_early_try(failed, endpoint, [new_budget()], 0.0, delivered_s=NEVER, is_recovering=False)
+    tried = attempt(early_try(455), 500, endpoint).settlement
+
+    assert planned.retry.early_in_s == 55
+    assert [(each.failures, each.retry_s) for each in outcomes([planned, tried])] == [(1, 1_280)]
+
+
+def after_a_pass(*, is_full=False):
+    recovery = Recovery()
+    recovery.on_arrival("unavailable", 100.0)
+    assert (recovery.begin_page(0.0), recovery.reach_s) == (Position(), {"unavailable": 400})
+    recovery.end_page(Position(1, None, 7) if is_full else None, is_full=is_full)
+    return recovery
+
+
+@pytest.mark.parametrize(("failing_s", "next_s"), [(200, 15), (201, NEVER)])
+def test_the_next_pass_waits_unless_it_reaches_twice_as_far(failing_s, next_s):
+    recovery = after_a_pass()
+    assert recovery.next_page_s == math.inf
+    recovery.on_arrival("unavailable", failing_s)
+    assert recovery.next_page_s == next_s
+
+
+def test_after_a_full_page_a_pass_goes_on_only_when_a_job_arrives():
+    recovery = after_a_pass(is_full=True)
+    assert recovery.next_page_s == math.inf
+    recovery.on_arrival("unavailable", 100.0)
+    assert (recovery.next_page_s, recovery.begin_page(1.0).id) == (NEVER, 7)
