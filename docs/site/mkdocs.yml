@@ -42,6 +42,7 @@ plugins:
         docs/receive/connections.md: docs/reference/requests.md
         docs/receivers.md: docs/receive/README.md
         docs/receivers/python.md: docs/receive/python.md
+        docs/reference/early-tries.md: docs/reference/retries.md
         docs/testing.md: docs/produce/testing.md
         docs/tracing.md: docs/operate/tracing.md
 

@@ -35,7 +35,7 @@ from relay.model.destination import DEFAULT_DEADLINE_S, AuthStyle, Method
 
 
 class Retry(Section):
-    """When a failed job is retried: after base_s × factor^(n-1), at most cap_s, plus a random share up to `jitter`."""
+    """The planned attempts of a failed job: after base_s × factor^(n-1), at most cap_s, plus up to `jitter` of that."""
 
     max_attempts: Annotated[int, Field(ge=1, le=1_000), Number] = 12
     """Number of attempts after which a job becomes a dead letter. A job's own `max_attempts` takes precedence. If the
@@ -51,8 +51,8 @@ class Retry(Section):
     retry_after_cap_s: Seconds = 86_400.0
     """Longest wait that a receiver can request with Retry-After."""
     early: bool | None = None
-    """Whether a waiting job is tried before its time when the receiver may work again, and whether a 429 or 503 is free
-    while the receiver is full. Without it, both hold unless `base_s`, `factor` or `cap_s` is set."""
+    """Whether a job gets early tries between its planned attempts, and whether a 429 or 503 is free while the receiver
+    is full. Without it, both hold unless `base_s`, `factor` or `cap_s` is set."""
 
     @property
     def own_delays(self) -> set[str]:

@@ -89,7 +89,7 @@ class DeadLetters(Bulk):
     async def redrive(
         self, selection: Selection, *, force: bool = False, delivered: bool = True, **how: Unpack[How]
     ) -> Report:
-        """Makes dead letters due again, with the same idempotency key and a new retry budget.
+        """Makes dead letters due again, with the same idempotency key and all their attempts.
 
         With `delivered`, delivered jobs that are selected by id are sent again too. A job is refused if later jobs of
         its entity may already have been delivered; `force` sends it anyway, marked. Jobs that a rule has discarded are

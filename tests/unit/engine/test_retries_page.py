@@ -1,0 +1,36 @@
+"""The table of requests in docs/reference/retries.md is what the code does."""
+
+import re
+from dataclasses import replace
+
+from relay.engine.retries.schedule import new_budget, with_early_try
+from relay.model.delivery import Failing
+from tests.support.repository import ROOT
+from tests.unit.engine.attempts import SHOP, attempt, job
+
+
+def documented():
+    """Returns the time of each request in seconds, and whether it is a planned attempt."""
+    page = (ROOT / "docs/reference/retries.md").read_text()
+    table = page.split("<!-- test: requests -->")[1].strip().split("\n\n")[0]
+    return [
+        (sum(int(part) * 60**power for power, part in enumerate(reversed(time.split(":")))), position == 0)
+        for row in table.splitlines()[2:]
+        for position, time in enumerate(re.findall(r"\d+(?::\d\d)+", row))
+    ]
+
+
+def test_the_table_has_the_requests_of_a_job_that_fails_beside_deliveries():
+    requests, sent, now_s = [], job(), 0.0
+    while True:
+        requests.append((round(now_s), not sent.early))
+        failed = attempt(sent, 500).settlement
+        if failed.status == "dead":
+            break
+        failed = with_early_try(failed, SHOP, [new_budget()], now_s, delivered_s=now_s, is_recovering=False)
+        planned_s = sent.failing.planned_s if sent.early else now_s + failed.delay_s
+        now_s = planned_s if failed.retry.early_in_s is None else now_s + failed.retry.early_in_s
+        failing = Failing(planned_s, is_early=now_s < planned_s, kind=failed.retry.kind)
+        sent = replace(sent, attempts=sent.attempts + failed.charged, claims=sent.claims + 1, failing=failing)
+
+    assert requests == documented()
