@@ -22,8 +22,7 @@ CREATE TABLE outbox.attempt (
     trace_id    text,
     -- The wait that the receiver has asked of the whole destination.
     retry_after_s      double precision,
-    -- When the replica had last delivered a job of this destination, which tells a bad job from an outage. NULL if it
-    -- knows of none, and for the refusal of a full receiver, which says nothing about the job.
+    -- Compatibility: only releases 1.10 and 1.11 write and read this, to tell a bad job from an outage.
     other_delivered_at timestamptz,
     CONSTRAINT attempt_pkey PRIMARY KEY (job_id, claim),
     CONSTRAINT attempt_response_is_at_most_4_kib CHECK (octet_length(response) <= 4096),

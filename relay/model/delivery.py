@@ -85,8 +85,6 @@ class Retry(NamedTuple):
 class Others(NamedTuple):
     """What a destination's other jobs have got at this replica when an attempt fails; see `relay.engine.retries`."""
 
-    #: How long ago one was delivered, if that is known.
-    delivered_ago_s: float | None = None
     #: The refusals after which one was delivered lately.
     overcame: frozenset[Way] = frozenset()
     #: Whether several have just begun to be refused, while some are delivered.
@@ -239,7 +237,7 @@ Outcome = Delivered | Failed | Refused | Gone | Unauthorized
 class Failure:
     """What `outbox.attempt` stores about a failed attempt. `trace_id` is that of its span, 32 hex digits.
 
-    `retry_after_s` is the wait that the receiver has asked for, and `delivered_ago_s` is that of `Others`.
+    `retry_after_s` is the wait that the receiver has asked for.
     """
 
     error_class: ErrorClass
@@ -249,7 +247,6 @@ class Failure:
     response: bytes = field(default=b"", repr=False)
     trace_id: str | None = None
     retry_after_s: float | None = None
-    delivered_ago_s: float | None = None
 
     @property
     def way(self) -> Way:

@@ -21,8 +21,6 @@ A dead job blocks its lane if the destination's `on_dead` is `block`. The except
 operator has queued it again after later jobs of its lane were delivered.
 """
 
-from dataclasses import replace
-
 from relay.model.delivery import (
     NO_OTHERS,
     Answer,
@@ -106,8 +104,7 @@ def decide(
         charged=charged,
         holds_lane=is_dead and destination.on_dead == "block" and job.entity_key is not None and not job.redrive,
         pauses=is_gone and tenancy is None,
-        # A full receiver's refusal must not make the job a bad one.
-        failure=failure if is_full else replace(failure, delivered_ago_s=others.delivered_ago_s),
+        failure=failure,
         duration_s=duration_s,
         health=health,
         refused=is_full,

@@ -73,7 +73,6 @@ class Recent:
             # Each refusal of this job stops all others, so each needs new proof.
             since_s = max(since_s, refused[1])
         return Others(
-            delivered_ago_s=now_s - delivered_s if math.isfinite(delivered_s) else None,
             overcame=frozenset(way for way, at_s in self._overcome_s.items() if at_s > since_s),
             are_refused=self._jobs >= _SEVERAL and min(self._unproven_s, delivered_s) > lately_s,
             have_token=has_outlived(self._no_token_s.get(job.key, math.inf), delivered_s),

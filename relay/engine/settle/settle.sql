@@ -73,15 +73,13 @@ deleted AS (
 ),
 recorded AS (
     INSERT INTO outbox.attempt (job_id, claim, attempt, replica, error_class, detail, status, duration_s, response,
-                                trace_id, retry_after_s, other_delivered_at)
+                                trace_id, retry_after_s)
     SELECT s.id, s.claims, f.attempt, %(replica)s, f.error_class, f.detail, f.status, f.duration_s, f.response,
-           f.trace_id, f.retry_after_s, now() - f.delivered_ago_s * interval '1 s'
+           f.trace_id, f.retry_after_s
       FROM unnest(%(failed_ordinals)s::bigint[], %(failed_attempts)s::integer[], %(error_classes)s::text[],
                   %(details)s::text[], %(http_statuses)s::integer[], %(durations_s)s::float8[],
-                  %(responses)s::bytea[], %(trace_ids)s::text[], %(retry_afters_s)s::float8[],
-                  %(delivered_ago_s)s::float8[])
-           AS f (ordinal, attempt, error_class, detail, status, duration_s, response, trace_id, retry_after_s,
-                 delivered_ago_s)
+                  %(responses)s::bytea[], %(trace_ids)s::text[], %(retry_afters_s)s::float8[])
+           AS f (ordinal, attempt, error_class, detail, status, duration_s, response, trace_id, retry_after_s)
       JOIN settled s ON s.ordinal = f.ordinal
         -- After a restore of outbox.attempt without outbox.job the row may exist already. The outcome still counts.
         ON CONFLICT (job_id, claim) DO NOTHING

@@ -159,7 +159,6 @@ def failure_parameters(batch: Sequence[Settlement]) -> Parameters:
         "responses": [f.response for f in failures],
         "trace_ids": [f.trace_id for f in failures],
         "retry_afters_s": [f.retry_after_s for f in failures],
-        "delivered_ago_s": [f.delivered_ago_s for f in failures],
     }
 
 

@@ -8,7 +8,7 @@ from relay.text.counts import counted
 
 
 def waits_for_retry(job: JobSummary) -> bool:
-    """Whether the job's next attempt is planned for later, because it or its endpoint has failed."""
+    """Whether the job's next request is planned for later, because it or its endpoint has failed."""
     return job.retry_at is not None
 
 

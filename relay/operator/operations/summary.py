@@ -13,7 +13,7 @@ class JobSummary:
     """A job in a list. `error` is that of its last failed attempt.
 
     `holds_lane` is false for a finished job, and for a dead one that does not block its lane. `behind` counts the jobs
-    that wait behind it in its lane, up to a cap; None without `holds_lane`. `retry_at` is the time of its next attempt,
+    that wait behind it in its lane, up to a cap; None without `holds_lane`. `retry_at` is the time of its next request,
     None unless it waits for a retry. `discard_reason` is the rule that has discarded it. A job is `past_expiry` after
     its `expires_at`, or when it is older than the `max_age_s` of its destination. `endpoint` is None unless its
     destination is an endpoint that still exists.

@@ -43,7 +43,7 @@ def settle(job_id: int) -> tuple[bytes, dict[str, object]]:
         "ids": [job_id], "claims": [1], "locked_by": ["r1-0badcafe 1f"], "statuses": ["done"], "delays_s": [0.0],
         "charged": [True], "holds_lane": [False], "answers": [None], "replica": "r1-0badcafe", "failed_ordinals": [],
         "failed_attempts": [], "error_classes": [], "details": [], "http_statuses": [], "durations_s": [],
-        "responses": [], "trace_ids": [], "retry_afters_s": [], "delivered_ago_s": [], "keep_done": True,
+        "responses": [], "trace_ids": [], "retry_afters_s": [], "keep_done": True,
         "lock_timeout": "500ms", "failure_kinds": [], "failures_begin": [], "not_before_s": [], "early_in_s": [],
         "alive": "15 s",
     }  # fmt: skip
