@@ -2,8 +2,8 @@ apiVersion: v2
 name: relay
 description: Delivers jobs from PostgreSQL to webhooks - signed, retried, in order for each entity
 type: application
-version: 1.11.2
-appVersion: "1.11.2"
+version: 1.12.0
+appVersion: "1.12.0"
 kubeVersion: ">=1.27.0-0"
 keywords: [outbox, postgresql, transactional-outbox, webhooks]
 maintainers:
