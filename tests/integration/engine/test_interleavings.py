@@ -11,7 +11,7 @@ from psycopg.types.numeric import Int8Dumper
 
 from relay.database.connection.faults import CONFLICTS
 from relay.database.connection.pool import Database
-from relay.database.statements import Parameters
+from relay.database.statements import CONSTANTS, Parameters
 from relay.engine.lanes.locking import lane_parameters
 from relay.engine.lanes.repair import repair_stranded, unblock_lanes
 from relay.engine.settle.store import failure_parameters, lanes_of, outcome_parameters
@@ -35,7 +35,7 @@ async def gate(connection: Connection) -> AsyncIterator[Gate]:
 
 def outcomes(*settlements: Settlement, replica: str = "first") -> Parameters:
     """Returns the parameters of settle.sql."""
-    return {**outcome_parameters(settlements), **failure_parameters(settlements), "replica": replica}
+    return {**CONSTANTS, **outcome_parameters(settlements), **failure_parameters(settlements), "replica": replica}
 
 
 def lanes(*settlements: Settlement, locked_by: str = "first") -> Parameters:
