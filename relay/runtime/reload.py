@@ -10,6 +10,7 @@ import logging
 import math
 import signal
 from collections.abc import Mapping
+from functools import partial
 from pathlib import Path
 
 from relay.config import Settings, load, renewed
@@ -72,7 +73,7 @@ class Reloader:
 
     async def _reload(self, *, requested: bool) -> None:
         try:
-            wanted, usable, skipped = await asyncio.to_thread(self._load)
+            wanted, usable, skipped = await asyncio.to_thread(self._load, asyncio.get_running_loop())
         except ConfigError as error:
             self._refuse(str(error), requested=requested)
             await self._renew_secrets()
@@ -101,14 +102,14 @@ class Reloader:
                 self._apply(Configuration(settings, after), live(settings, self._started_with))
                 event(logging.INFO, "secrets_renewed", destinations=names)
 
-    def _load(self) -> tuple[Configuration, Settings, Mapping[str, str]]:
+    def _load(self, loop: asyncio.AbstractEventLoop) -> tuple[Configuration, Settings, Mapping[str, str]]:
         """Returns the configuration on disk, the settings that can be used without a restart, and what they skip.
 
         Raises ConfigError if it is invalid, or breaks a destination that is in use.
         """
         file = self._started_with.origin.file
         sender = self._replica.process.senders.configured
-        settings = load(Path(file) if file else None).with_code(sender.authenticators.load)
+        settings = load(Path(file) if file else None).with_code(partial(sender.authenticators.load, loop=loop))
         usable = live(settings, self._started_with)
         in_use = {each.name for each in self._configuration.destinations}
         skipped = usable.broken_destinations()

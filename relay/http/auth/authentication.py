@@ -56,11 +56,14 @@ class Authenticators:
             return self._flow(destination, auth)
         return _Renewed(self._renewal(destination, auth), auth)
 
-    def load(self, destination: Destination) -> str | None:
-        """Make the destination's `httpx.Auth` unless it exists; return why that fails. Any thread may call this."""
+    def load(self, destination: Destination, loop: asyncio.AbstractEventLoop | None = None) -> str | None:
+        """Make the destination's `httpx.Auth` unless it exists; return why that fails.
+
+        A caller in another thread must pass the sender's event loop.
+        """
         try:
             if isinstance(destination.auth, Httpx):
-                self._flow(destination, destination.auth)
+                self._flow(destination, destination.auth, loop)
         except ConfigError as error:
             return str(error)
         return None
@@ -85,10 +88,12 @@ class Authenticators:
         if not self._stopping.done():
             self._stopping.set_result(None)
 
-    def _flow(self, destination: Destination, auth: Httpx) -> HttpxAuthenticator:
+    def _flow(
+        self, destination: Destination, auth: Httpx, loop: asyncio.AbstractEventLoop | None = None
+    ) -> HttpxAuthenticator:
         client = _client(destination)
         if (found := self._flows.get(client)) is None:
-            made = HttpxAuthenticator(auth, functools.partial(self._transport, destination))
+            made = HttpxAuthenticator(auth, functools.partial(self._transport, destination), loop)
             found = self._flows.setdefault(client, made)
         return found
 

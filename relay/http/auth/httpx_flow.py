@@ -15,8 +15,8 @@ import httpx
 from relay.errors import ShortageError, UnsentError
 from relay.http.auth.authenticator import Post, Request
 from relay.http.auth.httpx_request import FlowError, JobRequest
-from relay.http.auth.httpx_thread import unblocking
-from relay.http.auth.user_code import make_auth
+from relay.http.auth.httpx_thread import make_auth
+from relay.http.auth.user_code import Factory
 from relay.http.connections.dial import authority, host
 from relay.http.connections.response_parser import BODY_BYTES
 from relay.http.httpx_transport import ClientTransport, response_of
@@ -43,11 +43,13 @@ logging.getLogger("httpx").setLevel(logging.WARNING)
 class HttpxAuthenticator:
     """The `httpx.Auth` of one destination, which all its attempts share. Raises ConfigError if it cannot be made.
 
-    `transport` makes the connections for the flow's own requests.
+    `transport` makes the connections for the flow's own requests. `loop` is as for `make_auth`.
     """
 
-    def __init__(self, setting: Httpx, transport: Callable[[], ClientTransport]) -> None:
-        self._auth = None if setting.factory is None else unblocking(make_auth(setting.factory, setting.arguments))
+    def __init__(
+        self, setting: Httpx, transport: Callable[[], ClientTransport], loop: asyncio.AbstractEventLoop | None
+    ) -> None:
+        self._auth = None if setting.factory is None else make_auth(Factory(setting.factory, setting.arguments), loop)
         self._insecure_http = setting.insecure_http
         self._make_transport = transport
         self._transport: ClientTransport | None = None

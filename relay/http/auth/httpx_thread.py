@@ -1,6 +1,7 @@
 """Runs the steps of a plain `auth_flow` in a thread, since they may block. httpx would run them in the event loop.
 
 A destination has one thread, so its `httpx.Auth` need not be thread-safe, and a provider that hangs costs one thread.
+Each `httpx.Auth` is made in the thread that runs its flow, since what it opens, such as SQLite, may work in no other.
 """
 
 import asyncio
@@ -10,24 +11,89 @@ import threading
 import weakref
 from collections import deque
 from collections.abc import AsyncGenerator, Callable, Generator
+from concurrent.futures import Future
+from typing import TypeVar
 
 import httpx
 
+from relay.errors import ConfigError
+from relay.http.auth.user_code import Factory, NoEventLoopError
+
 _NEVER_BLOCK = (httpx.Auth, httpx.BasicAuth, httpx.DigestAuth, httpx.NetRCAuth)
+_NO_AUTH = httpx.Auth()
 
 _Call = Callable[[], None]
+_T = TypeVar("_T")
 
 
-def unblocking(auth: httpx.Auth) -> httpx.Auth:
-    """Return `auth` with a thread, unless it is one of httpx's own or was written for an event loop."""
-    is_plain = getattr(auth.async_auth_flow, "__func__", None) is httpx.Auth.async_auth_flow
-    return _Threaded(auth) if is_plain and type(auth) not in _NEVER_BLOCK else auth
+def make_auth(factory: Factory, loop: asyncio.AbstractEventLoop | None) -> httpx.Auth:
+    """Return what `factory` makes, with a thread unless it is one of httpx's own or was written for an event loop.
+
+    `loop` will run the attempts; it is None if the caller is in that loop's thread. Blocks, and raises ConfigError.
+
+    A function may block, so it is called in a new thread first. If its result then turns out to belong to the event
+    loop, or if it has asked for that loop, it is called again there.
+    """
+    if factory.kind in _NEVER_BLOCK:
+        return factory.make()
+    if factory.kind is None or factory.kind.async_auth_flow is httpx.Auth.async_auth_flow:
+        with contextlib.suppress(NoEventLoopError):
+            if (auth := _made_in_thread(factory)) is not None:
+                return auth
+    auth = factory.make() if loop is None else _result(factory.make, loop.call_soon_threadsafe)
+    return _unblocking(auth, _Worker())
+
+
+def _made_in_thread(factory: Factory) -> httpx.Auth | None:
+    """Return None for an object with `async_auth_flow`, which is then freed in the thread that has made it."""
+
+    def make() -> httpx.Auth | None:
+        auth = factory.make()
+        return _unblocking(auth, worker) if _is_plain(auth) else None
+
+    def start(call: _Call) -> None:
+        try:
+            worker.add(call, urgent=True)
+        except RuntimeError:
+            raise ConfigError(f"no thread can be started for {factory.name}; raise the limit of processes") from None
+
+    worker, made = _Worker(), None
+    try:
+        made = _result(make, start)
+    finally:
+        if not isinstance(made, _Threaded):
+            worker.close()
+    return made
+
+
+def _is_plain(auth: httpx.Auth) -> bool:
+    return getattr(auth.async_auth_flow, "__func__", None) is httpx.Auth.async_auth_flow
+
+
+def _unblocking(auth: httpx.Auth, worker: "_Worker") -> httpx.Auth:
+    return _Threaded(auth, worker) if _is_plain(auth) and type(auth) not in _NEVER_BLOCK else auth
+
+
+def _result(function: Callable[[], _T], start: Callable[[_Call], object]) -> _T:
+    """Have `start` run the function in another thread, and wait for what it returns or raises."""
+    future = Future[_T]()
+
+    def call() -> None:
+        try:
+            future.set_result(function())
+        except BaseException as error:  # noqa: BLE001 - `result` raises it again
+            future.set_exception(error)
+
+    start(call)
+    return future.result()
 
 
 class _Worker:
     """Runs calls one at a time. Unlike an executor, it lets the process exit while one hangs, and can forget a call."""
 
     def __init__(self) -> None:
+        #: What the calls use. The thread lets go of it at its end, so that a `__del__` runs there too.
+        self.auth = _NO_AUTH
         self._urgent = deque[_Call]()
         self._others = deque[_Call]()
         self._changed = threading.Condition()
@@ -61,6 +127,7 @@ class _Worker:
         while call := self._next():
             call()
             del call  # an idle thread must keep no payload in memory
+        self.auth = _NO_AUTH
 
     def _next(self) -> _Call | None:
         with self._changed:
@@ -70,11 +137,13 @@ class _Worker:
 
 
 class _Threaded(httpx.Auth):
-    def __init__(self, auth: httpx.Auth) -> None:
-        self._auth = auth
-        self._worker = _Worker()
+    def __init__(self, auth: httpx.Auth, worker: _Worker) -> None:
+        self._worker = worker
+        worker.auth = auth
         # A reload may remove the destination while its attempts still need the thread.
-        weakref.finalize(self, self._worker.close)
+        finalizer = weakref.finalize(self, worker.close)
+        # At the exit, the thread would run a `__del__` while the interpreter shuts down.
+        finalizer.atexit = False
 
     async def async_auth_flow(self, request: httpx.Request) -> AsyncGenerator[httpx.Request, httpx.Response]:
         """Unlike httpx's own method it reads no body, since the relay's requests and responses are in memory."""
@@ -88,7 +157,7 @@ class _Threaded(httpx.Auth):
 
     def _steps(self, request: httpx.Request) -> Generator[httpx.Request, httpx.Response, None]:
         # `auth_flow` may be a function that blocks before it returns a generator.
-        yield from self._auth.auth_flow(request)
+        yield from self._worker.auth.auth_flow(request)
 
 
 class _Flow:

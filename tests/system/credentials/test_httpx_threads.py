@@ -1,0 +1,106 @@
+"""An `httpx.Auth` is made in the thread that runs its flow."""
+
+import json
+import signal
+import threading
+
+import pytest
+
+from relay.model.destination import Httpx
+from tests.support.modes import modes
+from tests.support.waiting import eventually
+from tests.system.credentials import bound_flows
+
+FLOWS = bound_flows.__name__
+NAMES = (
+    "Plain", "PlainAndSync", "PlainWithLoop", "plain",
+    "Async", "PlainAndAsync", "asynchronous", "asynchronous_with_loop",
+)  # fmt: skip
+INSERT = "INSERT INTO outbox.job (topic, destination, payload) SELECT 't', unnest(%s::text[]), '{}'"
+
+
+@pytest.fixture
+def history(monkeypatch):
+    monkeypatch.setattr(bound_flows, "history", [])
+    return bound_flows.history
+
+
+def setting(name):
+    return Httpx(f"{FLOWS}:{name}", json.dumps({"key": "k"}))
+
+
+def configure(installation, receiver, key, names=NAMES):
+    """Gives each callable a destination at the path /NAME, and returns the names of these."""
+    destinations = {
+        f"shop{number}": {
+            "url": receiver.url(f"/{name}"),
+            "httpx": {"auth": f"{FLOWS}:{name}", "arguments": {"key": key}},
+        }
+        for number, name in enumerate(names)
+    }
+    installation.configure(destinations)
+    return list(destinations)
+
+
+def keys(arrivals):
+    return {each.path[1:]: each.headers["X-Key"] for each in arrivals}
+
+
+@modes("several", without=["endpoint"])
+async def test_each_kind_delivers_from_the_start(mode, receiver):
+    destinations = configure(mode.installation, receiver, "k")
+    for connection in mode.connections:
+        await connection.execute(INSERT, [destinations])
+    await mode.start()
+    await mode.delivered()
+    assert keys(receiver.arrivals) == dict.fromkeys(NAMES, "k")
+
+
+async def test_each_kind_delivers_after_a_reload(installation, receiver, connection):
+    configure(installation, receiver, "first")
+    replica = await installation.start()
+    destinations = configure(installation, receiver, "second")
+    replica.signal(signal.SIGHUP)
+    await replica.event("configuration_read")
+    await connection.execute(INSERT, [destinations])
+    assert keys(await receiver.wait_for(len(NAMES))) == dict.fromkeys(NAMES, "second")
+    assert await replica.stop() == 0
+
+
+async def test_check_accepts_each_kind_and_ping_runs_it(installation, receiver):
+    names = ("plain", "asynchronous", "asynchronous_with_loop")
+    destinations = configure(installation, receiver, "k", names)
+    await installation.succeed("sync")
+    for command in (["check"], *(["ping", each] for each in destinations)):
+        done = await installation.command(*command)
+        assert (done.code, "Exception ignored" in done.error) == (0, False), done
+    assert keys(receiver.arrivals) == dict.fromkeys(names, "k")
+
+
+@pytest.mark.parametrize("name", NAMES)
+async def test_each_kind_can_be_made_by_its_first_attempt(sender, receiver, name):
+    await sender.send(receiver.destination(auth=setting(name)), [], b"{}")
+    assert [each.headers["X-Key"] for each in receiver.arrivals] == ["k"]
+
+
+@pytest.mark.parametrize("name", ["Plain", "plain", "Async"])
+async def test_an_object_is_made_once_and_freed_in_its_thread(sender, receiver, history, name):
+    assert sender.authenticators.load(receiver.destination(auth=setting(name))) is None
+    sender.configure([])
+    await eventually(lambda: len(history) > 1)
+    thread = history[0][1]
+    assert history == [("made", thread), ("freed", thread)]
+
+
+async def test_the_first_async_object_of_a_function_is_freed_before_the_second_is_made(sender, receiver, history):
+    sender.authenticators.load(receiver.destination(auth=setting("asynchronous")))
+    thread = history[0][1]
+    assert history == [("made", thread), ("freed", thread), ("made", threading.current_thread())]
+    await eventually(lambda: not thread.is_alive())
+
+
+@pytest.mark.parametrize("name", ["basic", "failing"])
+async def test_a_function_that_gives_no_flow_to_a_thread_is_called_once_and_keeps_none(sender, receiver, history, name):
+    sender.authenticators.load(receiver.destination(auth=setting(name)))
+    [(_, thread)] = history
+    await eventually(lambda: not thread.is_alive())
