@@ -75,6 +75,7 @@ class ConfiguredGroup:
             applies=lambda: flag.shows_traffic and not briefly and not held_rows(),
             polls=lambda: flag.lowered,
             usage=partial(_usage, dispatcher),
+            epoch_s=engine.clock.epoch_s,
         )
         self._policy = policy = ClaimPolicy(
             engine.destinations,

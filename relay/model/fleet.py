@@ -17,7 +17,7 @@ class Peer:
 
     `knows` is whether it has read the row of the replica that asks. `rate_totals` has the `rate_per_s_total` of each
     destination that has one. `started_us` is its start in microseconds since the epoch. `unserved` has the asking
-    replica's destinations that it does not serve, and `troubled` those where it has a limit or recent failures.
+    replica's destinations that it does not serve.
     """
 
     name: str
@@ -25,7 +25,6 @@ class Peer:
     rate_totals: Mapping[str, float]
     started_us: int = 0
     unserved: frozenset[str] = frozenset()
-    troubled: frozenset[str] = frozenset()
 
 
 @dataclass(frozen=True, slots=True)

@@ -17,7 +17,7 @@ from relay.config.sections import ReplicaSection
 from relay.engine.claim.idle_flag import IdleFlag
 from relay.engine.claim.schedule import Polls, Schedule
 from relay.engine.claim.search import PRIORITIES, RANGES, restart_after_s
-from relay.engine.claim.standby import LOOK_S, Standby
+from relay.engine.claim.standby import Standby
 from relay.model.claim import Capacity, Claimed, FirstDue, Limit, Range, Scanned
 from relay.model.delivery import Job
 from relay.model.served import ServedDestinations
@@ -253,9 +253,11 @@ class ClaimPolicy:
         the poll took `took_s` seconds. A `marked` poll is one of `MarkedPoll`.
         """
         now_s = self._clock()
-        if self._standby.follows and self._flag.lowered:
-            # No NOTIFY causes a look, so the polls are the looks.
-            next_due_s = min(next_due_s, LOOK_S)
+        if self._flag.lowered and self._standby.has_terms:
+            # No NOTIFY causes a look, so the polls are the looks. The first replica takes over with short pauses.
+            next_due_s = min(next_due_s, self._standby.next_term_in_s())
+            if self._standby.expects_jobs:
+                self._polls.stay_quick()
         hurry = not all(self._standby.stands_by(due.destination, now_s) for due in first_due)
         pause_s = self._polls.record(now_s, first_due, next_due_s=next_due_s, took_s=took_s, marked=marked, hurry=hurry)
         self._marked = marked

@@ -4,8 +4,7 @@
 -- `knows` is whether that replica has read this one's row; see relay/engine/flow/fleet_rate_limit.py. `waits`, in this
 -- replica's own row, has what stored_waits.sql would return of the other rows.
 --
--- `started_us`, `unserved` and `troubled` decide which replica claims first; see relay/engine/claim/standby.py. A state
--- that only has an error stops counting as trouble after a minute.
+-- `started_us` and `unserved` decide which replica claims first; see relay/engine/claim/standby.py.
 --
 -- `resumed` says how many seconds ago an operator last ended all waits of a destination (resume_now.sql).
 --
@@ -68,10 +67,6 @@ SELECT r.name, r.seen_at >= b.joined_at AS knows, r.rate_totals,
        CASE WHEN r.destinations = b.destinations THEN '{}'
             ELSE ARRAY(SELECT unnest(b.destinations) EXCEPT SELECT unnest(r.destinations))
        END AS unserved,
-       ARRAY(SELECT s.key
-               FROM jsonb_each(r.state) s
-              WHERE s.value <> jsonb_build_object('error', s.value -> 'error')
-                 OR (s.value #>> '{error,at}')::float8 > date_part('epoch', now()) - 60) AS troubled,
        CASE WHEN r.name = b.name
             THEN (SELECT jsonb_agg(jsonb_build_array(s.key, s.value -> 'until', s.value -> 'since', s.value -> 'server'))
                     FROM outbox.replica o

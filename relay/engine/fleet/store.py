@@ -36,7 +36,6 @@ class _HeartbeatRow(NamedTuple):
     rate_totals: Mapping[str, float]
     started_us: int
     unserved: Sequence[str]
-    troubled: Sequence[str]
     waits: Sequence[Sequence[Any]] | None
     to_compare: Sequence[str]
     unpaused: Sequence[str]
@@ -122,10 +121,7 @@ class Fleet:
         self.due = own.due if own else []
         self._alone = len(found) < 2
         await wake(self.database, own.unpaused if own else ())
-        return [
-            Peer(row.name, row.knows, row.rate_totals, row.started_us, frozenset(row.unserved), frozenset(row.troubled))
-            for row in found
-        ]
+        return [Peer(row.name, row.knows, row.rate_totals, row.started_us, frozenset(row.unserved)) for row in found]
 
     async def fingerprint(self, now_epoch_s: float) -> None:
         """Computes the fingerprints that the last heartbeat showed to be missing; the next heartbeat publishes them.

@@ -1,7 +1,6 @@
 """The table of live replicas: who is in it, and who knows whom."""
 
 import asyncio
-import time
 from collections.abc import Awaitable, Callable
 
 import pytest
@@ -209,10 +208,3 @@ async def test_a_heartbeat_reads_which_of_its_destinations_the_others_do_not_ser
     await known(Fleet(connections, ServedDestinations([Destination("shop", ""), Destination("crm", "")]), name="two"))
     peers = await (await join("one")).heartbeat({}, idle=False)
     assert {each.name: each.unserved for each in peers} == {"one": set(), "two": {"mail"}}
-
-
-async def test_any_state_but_an_old_error_counts_as_trouble(join: Join) -> None:
-    old, recent = ({"error": {"at": time.time() - age_s}} for age_s in (300, 0))
-    state = {"old": old, "recent": recent, "failing": {**old, "failures": 1}, "limited": {"limit": "payload"}}
-    [peer] = await (await join("one")).heartbeat(state, idle=False)
-    assert peer.troubled == {"recent", "failing", "limited"}

@@ -46,7 +46,11 @@ class Surroundings:
         self.served = ServedDestinations(self.destinations)
         self.flag = IdleFlag(notify=self.notify, hears=lambda: self.hears, locks=NotifyLocks(), wake=lambda: None)
         self.standby = Standby(
-            self.served, applies=lambda: self.flag.shows_traffic, polls=lambda: self.flag.lowered, usage=self.usage
+            self.served,
+            applies=lambda: self.flag.shows_traffic,
+            polls=lambda: self.flag.lowered,
+            usage=self.usage,
+            epoch_s=self.epoch_s,
         )
         self.policy = ClaimPolicy(
             self.served,
@@ -67,6 +71,9 @@ class Surroundings:
 
     def usage(self, name: str) -> Usage:
         return Usage(self.served[name].max_in_flight - self.free, self.more.get(name, False))
+
+    def epoch_s(self) -> float:
+        return self.now_s
 
     def will_wake(self, name: str) -> bool:
         return name in self.in_line

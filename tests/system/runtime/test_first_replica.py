@@ -1,10 +1,11 @@
-"""Two replicas, of which one claims first."""
+"""Two replicas, which are first by turns."""
 
 import signal
-from collections import Counter
+import time
 
 import pytest
 
+from relay.engine.claim.standby import TERM_S
 from tests.support.answers import Hold
 from tests.support.installation import Installation
 from tests.support.receiver import Receiver
@@ -18,7 +19,7 @@ ACQUAINTED = "SELECT count(joined_at) = 2 AND min(seen_at) > max(joined_at) + in
 SENDER = "SELECT split_part(locked_by, '-', 1) FROM outbox.job WHERE status = 'running'"
 
 
-async def test_one_replica_delivers_nearly_all_jobs_and_the_other_takes_over_when_it_freezes(
+async def test_both_replicas_deliver_and_one_takes_over_when_the_other_freezes(
     installation: Installation, connection: Connection, receiver: Receiver
 ) -> None:
     installation.configure({"shop": {"url": receiver.url()}}, replica={"poll_s": 600, "idle_poll_s": 600})
@@ -35,7 +36,12 @@ async def test_one_replica_delivers_nearly_all_jobs_and_the_other_takes_over_whe
         await until(connection, DELIVERED)
         return name
 
-    [(first, jobs)] = Counter([await sender() for _ in range(60)]).most_common(1)
-    assert jobs >= 50
-    installation.latest[first].signal(signal.SIGSTOP)
-    assert await sender() != first
+    async def senders(terms: int) -> set[str]:
+        until_s, names = time.monotonic() + terms * TERM_S, set[str]()
+        while time.monotonic() < until_s:
+            names.add(await sender())
+        return names
+
+    assert await senders(8) == {"one", "two"}
+    installation.latest["one"].signal(signal.SIGSTOP)
+    assert await senders(4) == {"two"}

@@ -10,7 +10,7 @@ from dataclasses import replace
 from functools import partial
 
 from relay.engine.claim.policy import LongClaim, ShortClaim
-from relay.engine.claim.standby import Usage, rank
+from relay.engine.claim.standby import TERM_S, Usage, ranked
 from relay.model.claim import Capacity, Claimed, Cursor, FirstDue
 from relay.model.delivery import Job
 from relay.model.destination import Destination
@@ -26,9 +26,14 @@ _SETTLE = 2
 class Replica(Surroundings):
     """The loops around a claim policy. It claims no job ahead of its slots."""
 
+    #: How far its reading of the database's clock is ahead.
+    skew_s = 0.0
+
     def start(self, fleet: "Fleet") -> None:
         self.fleet, self.is_alive = fleet, True
         self.in_flight = Counter[str]()
+        #: How long its requests take, and how many it has begun.
+        self.answer_s, self.attempts = fleet.answer_s, 0
         self._is_claiming, self._timer_s = False, math.inf
         self.flag.on_measured(self.now_s, CommitTime(server=1, seconds=fleet.commit_s))
         if fleet.notifies:
@@ -41,6 +46,9 @@ class Replica(Surroundings):
 
     def usage(self, name: str) -> Usage:
         return Usage(self.in_flight[name], self.more.get(name, False))
+
+    def epoch_s(self) -> float:
+        return self.fleet.now_s + self.skew_s
 
     def after(self, wait_s: float, action: Callable[[], object], *, steps: bool = False) -> None:
         """Plans an action. The claim loop has a step after it if it `steps`, or if the policy wakes the loop."""
@@ -77,12 +85,13 @@ class Replica(Surroundings):
     def _on_claimed(self, claim: ShortClaim | LongClaim, jobs: list[Job]) -> None:
         self._is_claiming = False
         self.in_flight.update(job.destination for job in jobs)
+        self.attempts += len(jobs)
         if isinstance(claim, ShortClaim):
             self.policy.on_short_claim(claim, jobs, more=len(jobs) == claim.width)
         else:
             self.policy.on_long_claim(claim, Claimed(jobs, []))
         if jobs:
-            self.after(self.fleet.answer_s, partial(self._settle, jobs))
+            self.after(self.answer_s, partial(self._settle, jobs))
 
     def _settle(self, jobs: Sequence[Job]) -> None:
         self.fleet.statements += _SETTLE
@@ -99,7 +108,7 @@ class Replica(Surroundings):
 
 
 class Fleet:
-    """Idle replicas, in the order of their ranks. Until `heartbeat`, each claims as if it were alone."""
+    """Idle replicas. Until `heartbeat`, each claims as if it were alone."""
 
     def __init__(
         self, replicas: int, destinations: Sequence[Destination] = (SHOP,), *, notifies: bool, answer_s: float = 0.01
@@ -114,15 +123,20 @@ class Fleet:
         self._events = list[tuple[float, int, Callable[[], object]]]()
         self._serials = itertools.count()
         self.replicas = [Replica(destinations, budget_bytes=256 * MIB, seed=seed) for seed in range(replicas)]
+        self._peers = [Peer(str(each.seed), knows=True, rate_totals={}) for each in self.replicas]
         for each in self.replicas:
             each.start(self)
         self.run(10)
         self.statements = 0
 
+    def in_order(self) -> list[Replica]:
+        """The replicas in the order of the present term."""
+        return [self.replicas[int(each.name)] for each in ranked(self._peers, int(self.now_s // TERM_S))]
+
     def heartbeat(self, **of_first: frozenset[str]) -> "Fleet":
-        """Tells the replicas of each other. `of_first` has fields of the first one's `Peer`."""
-        peers = sorted((Peer(str(each.seed), knows=True, rate_totals={}) for each in self.replicas), key=rank)
-        peers[0] = replace(peers[0], **of_first)
+        """Tells the replicas of each other. `of_first` has fields of the `Peer` of the one that is first now."""
+        peers, first = list(self._peers), self.in_order()[0].seed
+        peers[first] = replace(peers[first], **of_first)
         for peer, each in zip(peers, self.replicas, strict=True):
             each.standby.on_heartbeat(peer.name, peers)
         return self

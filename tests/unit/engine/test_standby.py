@@ -5,6 +5,8 @@ from statistics import median
 
 import pytest
 
+from relay.engine.claim.standby import TERM_S
+from relay.model.destination import Destination
 from relay.model.notification import Producers
 from tests.support.engine.policy import SHOP
 from tests.unit.engine.steady import Fleet
@@ -14,7 +16,7 @@ both_ways = pytest.mark.parametrize("notifies", [True, False], ids=["notify", "p
 
 
 def standing_by(fleet: Fleet) -> list[bool]:
-    return [each.standby.stands_by("shop", fleet.now_s) for each in fleet.replicas]
+    return [each.standby.stands_by("shop", fleet.now_s) for each in fleet.in_order()]
 
 
 @both_ways
@@ -24,6 +26,54 @@ def test_further_replicas_add_few_statements(per_s: int, *, notifies: bool) -> N
     assert three.statements <= 1.3 * one.statements
     assert six.statements <= 1.6 * one.statements
     assert median(three.waits_s) <= 1.2 * median(one.waits_s)
+
+
+# A replica with a stale secret gets its answers as quickly as the others.
+@both_ways
+@pytest.mark.parametrize(
+    ("answer_s", "per_s", "destinations"),
+    [(0.01, 2, TWENTY), (0.01, 20, [SHOP]), (30, 10, [SHOP]), (2, 20, [SHOP]), (2, 50, [SHOP])],
+    ids=["stale-quiet", "stale", "hangs", "slow", "slow-busy"],
+)
+def test_an_impaired_replica_gets_at_most_half_of_the_first_attempts(
+    answer_s: float, per_s: int, destinations: list[Destination], *, notifies: bool
+) -> None:
+    for impaired in range(3):
+        fleet = Fleet(3, destinations, notifies=notifies).heartbeat()
+        fleet.replicas[impaired].answer_s = answer_s
+        fleet.traffic(per_s, 300 / per_s)
+        assert fleet.replicas[impaired].attempts <= len(fleet.waits_s) / 2
+
+
+def test_jobs_that_come_once_in_each_round_of_terms_are_shared() -> None:
+    fleet = Fleet(3, notifies=True).heartbeat()
+    fleet.run(TERM_S / 2)
+    for _ in range(60):
+        fleet.commit(["shop"])
+        fleet.run(3 * TERM_S)
+    assert max(each.attempts for each in fleet.replicas) <= 30
+
+
+def test_a_job_between_two_terms_waits_only_for_the_difference_of_the_clocks() -> None:
+    fleet = Fleet(2, notifies=True).heartbeat()
+    fleet.replicas[0].skew_s = 0.02
+    fleet.run(TERM_S - 0.01)
+    for _ in range(20):
+        fleet.commit(["shop"])
+        fleet.run(3 * TERM_S)
+    assert 0.005 < max(fleet.waits_s) < 0.02
+
+
+def test_a_replica_that_becomes_first_finds_unannounced_jobs_soon() -> None:
+    fleet = Fleet(3, notifies=False).heartbeat().traffic(50, 2)
+    fleet.waits_s = []
+    assert max(fleet.traffic(50, 5).waits_s) < 0.07
+
+
+def test_replicas_that_get_no_jobs_poll_once_in_a_term() -> None:
+    fleet = Fleet(3, notifies=False).heartbeat()
+    fleet.run(40 * TERM_S)
+    assert fleet.statements <= 3 * 41
 
 
 @pytest.mark.parametrize(("per_s", "subscribers"), [(100, 1), (10, 20)])
@@ -38,9 +88,9 @@ def test_all_replicas_poll_as_usual_while_several_destinations_have_unannounced_
     fleet = Fleet(2, TWENTY, notifies=False).heartbeat().traffic(100, 2)
     second = fleet.replicas[1].standby
     fleet.heartbeat()
-    assert not second.follows
+    assert not second.has_terms
     fleet.heartbeat()
-    assert second.follows
+    assert second.has_terms
 
 
 @both_ways
@@ -56,12 +106,20 @@ def test_a_job_waits_one_look_if_the_first_replica_is_dead(per_s: int, *, notifi
 
 def test_a_replica_helps_for_a_while_after_it_has_found_a_late_job() -> None:
     fleet = Fleet(2, notifies=True).heartbeat()
-    fleet.replicas[0].is_alive = False
+    first, second = fleet.in_order()
+    first.is_alive = False
     fleet.commit(["shop"])
-    fleet.run(0.3)
-    assert standing_by(fleet) == [False, False]
-    fleet.run(1)
-    assert standing_by(fleet) == [False, True]
+
+    def stands_by_within(terms: int) -> bool:
+        found = False
+        for _ in range(terms):
+            fleet.run(TERM_S)
+            found |= second.standby.stands_by("shop", fleet.now_s)
+        return found
+
+    fleet.run(TERM_S / 2)
+    assert not stands_by_within(4)
+    assert stands_by_within(3)
 
 
 @both_ways
@@ -72,7 +130,7 @@ def test_traffic_that_needs_the_slots_of_several_replicas_stays_shared(*, notifi
 
 
 def test_a_full_first_replica_looks_after_the_others() -> None:
-    first, second = Fleet(2, notifies=True).heartbeat().replicas
+    first, second = Fleet(2, notifies=True).heartbeat().in_order()
     first.in_flight["shop"] = SHOP.max_in_flight
     for each in (first, second):
         each.hear(["shop"])
@@ -92,19 +150,13 @@ def test_no_replica_stands_by_for_a_destination_with_a_limit(limit: str) -> None
     assert standing_by(Fleet(2, [replace(SHOP, **{limit: 8})], notifies=True).heartbeat()) == [False, False]
 
 
-def test_no_replica_stands_by_while_one_reports_trouble() -> None:
-    fleet = Fleet(3, notifies=True)
-    assert standing_by(fleet.heartbeat(troubled=frozenset({"shop"}))) == [False, False, False]
-    assert standing_by(fleet.heartbeat(troubled=frozenset({"mail"}))) == [False, True, True]
-
-
 def test_the_next_replica_is_first_for_a_destination_that_the_first_does_not_serve() -> None:
     assert standing_by(Fleet(3, notifies=True).heartbeat(unserved=frozenset({"shop"})))[1:] == [False, True]
 
 
 def test_a_replica_that_does_not_know_of_traffic_does_not_stand_by() -> None:
     fleet = Fleet(4, notifies=False).heartbeat()
-    _, deaf, quiet, busy = fleet.replicas
+    _, deaf, quiet, busy = fleet.in_order()
     deaf.hears = False
     for each, commits in ((quiet, 2), (busy, 50)):
         each.flag.on_producers(fleet.now_s, Producers(commits, last_id=1, oldest_transaction=9, next_transaction=9))
@@ -112,7 +164,7 @@ def test_a_replica_that_does_not_know_of_traffic_does_not_stand_by() -> None:
 
 
 def test_the_look_for_a_removed_destination_claims_nothing() -> None:
-    second = Fleet(2, notifies=True).heartbeat().replicas[1]
+    second = Fleet(2, notifies=True).heartbeat().in_order()[1]
     second.hear(["shop", "unknown"])
     second.served.replace([])
     second.now_s += 1
