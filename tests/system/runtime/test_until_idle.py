@@ -27,7 +27,8 @@ INSERT = (
     " SELECT 't', %s, 'entity-' || n %% nullif(%s, 0), '{}' FROM generate_series(1, %s) n"
 )
 LATE_RETRY = {"base_s": 3_600, "cap_s": 3_600, **UNTIL_DUE}
-WAITED = "UPDATE outbox.job SET (run_at, created_at) = (SELECT t, t FROM (VALUES (now() - %s::interval)) v (t))"
+WAITED = """UPDATE outbox.job
+               SET (run_at, planned_at, created_at) = (SELECT t, t, t FROM (VALUES (now() - %s::interval)) v (t))"""
 AGE_ROWS = "UPDATE outbox.replica SET seen_at = seen_at - interval '10 minutes'"
 
 
