@@ -31,9 +31,9 @@
 --         table, since the planner expects a LIMIT with a parameter to return a tenth of the rows.
 -- order   run_at, id within a range; ranges in the order given. At most `retries_free` of the jobs started for a
 --         destination are retries.
--- commit  waits for the disk only if a job with an entity key was started. If a crash lost such a claim, the job would
---         be delivered again, and its successor could start while the first request is still open. Without an entity
---         key, a lost claim only costs a second delivery.
+-- commit  waits for the disk if a job was started. That also writes the producer's commit, which may not have waited,
+--         so no receiver sees an event that a crash then loses. And after a lost claim, the lane's next job could start
+--         while the first request is still open.
 --
 -- Each UPDATE of a status writes every state column, though most have the right value already. PostgreSQL first applies
 -- the update to the row version in the snapshot, which may be finished or running, and only then notices a newer one.
@@ -229,7 +229,7 @@ started AS (
 durable AS MATERIALIZED (
     -- Makes this transaction's commit wait for the disk. Read in the last SELECT, since an unread CTE is not executed.
     SELECT set_config('synchronous_commit', 'on', true) AS setting
-     WHERE EXISTS (SELECT FROM started s WHERE s.entity_key IS NOT NULL)
+     WHERE EXISTS (SELECT FROM started)
 ),
 blocked AS (
     UPDATE outbox.job j

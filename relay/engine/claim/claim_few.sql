@@ -17,7 +17,7 @@
 -- index   job_due, one range for each priority, and first attempts or retries; job_running and job_lane to find
 --         holders; then job_pkey by an array.
 -- order   none, since all of them start.
--- commit  waits for the disk only if a job with an entity key was started; see claim.sql.
+-- commit  waits for the disk if a job was started; see claim.sql.
 --
 -- Returns a row for each started job, or one with a null id, each with the number of `due` rows.
 WITH settings AS MATERIALIZED (
@@ -83,6 +83,6 @@ started AS (
                    THEN outbox.endpoint_version(j.destination, j.tenant, j.topic) END AS endpoint_version,
               j.priority
 )
-SELECT s.*, n.due, CASE WHEN s.entity_key IS NOT NULL THEN set_config('synchronous_commit', 'on', true) END
+SELECT s.*, n.due, CASE WHEN s.id IS NOT NULL THEN set_config('synchronous_commit', 'on', true) END
   FROM (SELECT count(*)::integer AS due FROM due) n
   LEFT JOIN started s ON true
