@@ -42,6 +42,8 @@ def _option(parameter: inspect.Parameter) -> dict[str, Any]:
             return {"nargs": "+", "choices": list(default), "default": default, "help": "all parts by default"}
     if get_origin(kind) is Annotated:
         kind, about = get_args(kind)
+    if kind is bool:
+        return {"action": "store_true", "help": about}
     [kind] = set(get_args(kind) or [kind]) - {type(None)}
     notes = [about, "" if default is None else f"{default} by default"]
     return {"type": kind, "default": default, "help": "; ".join(filter(None, notes))}

@@ -1,9 +1,9 @@
 """Steady traffic beside graphile-worker: each job is committed alone, at a random time, and no backlog forms.
 
-pgbench inserts the jobs. The relay's have entity keys, and graphile-worker's have no order. Each side has a server of
-its own, and they take turns. CPU times and statements are for one job, and are the medians of the turns. The latency is
-from the start of the INSERT to the receiver, so it includes the producer's commit; its percentiles are of all turns.
-The short form has one turn of a second.
+pgbench inserts the jobs. The relay's have entity keys unless `--unordered` is given, and graphile-worker's have no
+order. Each side has a server of its own, and they take turns. CPU times and statements are for one job, and are the
+medians of the turns. The latency is from the start of the INSERT to the receiver, so it includes the producer's commit;
+its percentiles are of all turns. The short form has one turn of a second.
 
 Each side runs as one process, and as three. The column "in INSERTs" divides the CPU time of the senders and their
 backends by that of the INSERT in the same turn. It varies less with the machine's speed, so use it to compare two
@@ -39,10 +39,10 @@ _TURNS, _SECONDS, _FEWEST_JOBS = 3, 4.0, 200
 _WARM_UP_S = 2.0
 _PRODUCERS = 8
 _PAYLOAD = "to_json(rpad('inserted at ' || date_part('epoch', statement_timestamp()) || ' ', 498, 'x'))"
+_ENTITY_KEY = "'entity-' || floor(1e6 * random())"
 _INSERTED = re.compile(rb"inserted at ([\d.]+) ")
 _SCRIPTS = {
-    "ours.py": "INSERT INTO outbox.job (topic, entity_key, payload)"
-    " VALUES ('bench', 'entity-' || floor(1e6 * random()), :payload)",
+    "ours.py": "INSERT INTO outbox.job (topic, entity_key, payload) VALUES ('bench', :entity_key, :payload)",
     "peers/graphile.mjs": "SELECT graphile_worker.add_job('deliver', json_build_object('payload', :payload::text))",
 }
 # Whether so many processes have started. Replicas must also have read each other's rows.
@@ -89,7 +89,7 @@ async def started(side: Side, commit_ms: int, processes: int) -> AsyncIterator[R
 
 
 @contextlib.asynccontextmanager
-async def producing(side: Running, rate_per_s: int) -> AsyncIterator[None]:
+async def producing(side: Running, rate_per_s: int, *, unordered: bool = False) -> AsyncIterator[None]:
     """Lets pgbench commit jobs, and at the end waits until they are delivered."""
     options = ("--no-vacuum", "--protocol=prepared", f"--client={_PRODUCERS}", f"--rate={rate_per_s}", "--time=3600")
     dsn = side.stage.dsn.replace("//postgres@", "//producer@")
@@ -99,7 +99,8 @@ async def producing(side: Running, rate_per_s: int) -> AsyncIterator[None]:
     )  # fmt: skip
     try:
         assert pgbench.stdin is not None
-        pgbench.stdin.write(_SCRIPTS[side.stage.side.file].replace(":payload", _PAYLOAD).encode())
+        script = _SCRIPTS[side.stage.side.file].replace(":entity_key", "NULL" if unordered else _ENTITY_KEY)
+        pgbench.stdin.write(script.replace(":payload", _PAYLOAD).encode())
         pgbench.stdin.close()
         yield
         assert pgbench.returncode is None, "pgbench ended early"
@@ -110,9 +111,9 @@ async def producing(side: Running, rate_per_s: int) -> AsyncIterator[None]:
     await asyncio.to_thread(side.stage.drained, side.connection, side.process)
 
 
-async def turn(side: Running, rate_per_s: int, seconds: float) -> Turn:
+async def turn(side: Running, rate_per_s: int, seconds: float, *, unordered: bool = False) -> Turn:
     """Measures for `seconds`, after a warm-up."""
-    async with producing(side, rate_per_s):
+    async with producing(side, rate_per_s, unordered=unordered):
         await asyncio.sleep(_WARM_UP_S)
         # In a thread, since the receiver must not wait for these queries.
         spending = await asyncio.to_thread(side.spending)
@@ -147,7 +148,7 @@ def row(commit_ms: int, processes: int, rate_per_s: int, side: Side, found: Mapp
 
 
 async def compared(
-    sides: Sequence[Side], commit_ms: int, processes: int, rates_per_s: Sequence[int], *, quick: bool
+    sides: Sequence[Side], commit_ms: int, processes: int, rates_per_s: Sequence[int], *, quick: bool, unordered: bool
 ) -> list[dict[str, object]]:
     """Prints a row for each rate and side, and returns their figures."""
     report = list[dict[str, object]]()
@@ -155,7 +156,10 @@ async def compared(
         all_running = [await stack.enter_async_context(started(side, commit_ms, processes)) for side in sides]
         for rate_per_s in rates_per_s:
             number, seconds = (1, 1.0) if quick else (_TURNS, max(_SECONDS, _FEWEST_JOBS / rate_per_s))
-            rounds = [[await turn(each, rate_per_s, seconds) for each in all_running] for _ in range(number)]
+            rounds = [
+                [await turn(each, rate_per_s, seconds, unordered=unordered) for each in all_running]
+                for _ in range(number)
+            ]
             for side, turns in zip(sides, zip(*rounds, strict=True), strict=True):
                 found = summary(side, turns)
                 print(row(commit_ms, processes, rate_per_s, side, found), flush=True)
@@ -171,6 +175,7 @@ def measure(
     commit_ms: Annotated[int | None, "only commits that take so long"] = None,
     processes: Annotated[int | None, "only so many processes on each side"] = None,
     against: Annotated[Path | None, "compare with the relay of this checkout, and not with the peer"] = None,
+    unordered: Annotated[bool, "give the relay's jobs no entity key"] = False,
 ) -> Figures:
     """Prints a table in Markdown."""
     if against:
@@ -183,5 +188,7 @@ def measure(
     rates_per_s, report = list(map(int, only)), []
     commits_ms = COMMITS_MS if commit_ms is None else [commit_ms]
     for each_ms, number in product(commits_ms, [processes] if processes else PROCESSES):
-        report += asyncio.run(compared([RELAY, other], each_ms, number, rates_per_s, quick=length.is_short))
+        report += asyncio.run(
+            compared([RELAY, other], each_ms, number, rates_per_s, quick=length.is_short, unordered=unordered)
+        )
     return {"rows": report}

@@ -38,7 +38,6 @@ async def test_every_committed_job_is_delivered_although_the_database_crashes(
     replicas = await mode.installation.start_two()
     committed = await mode.insert("shop", 12, entities=lanes)
     await receiver.wait_arrived(lanes)
-    # A durable commit also writes the earlier claims to the disk.
     committed += await mode.insert("shop", 12, entities=lanes)
 
     await asyncio.to_thread(postgres.kill)

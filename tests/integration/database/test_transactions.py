@@ -120,7 +120,7 @@ async def test_a_new_connection_has_the_settings_too(store: Store, noted: Jobs) 
 
 
 async def test_a_settle_is_durable_and_a_claim_starts_asynchronous(store: Store, noted: Jobs) -> None:
-    """A claim becomes durable if it starts a job with an entity key; see test_forgotten.py."""
+    """A claim becomes durable if it starts a job; see test_forgotten.py."""
     await noted.add()
     [job] = await claim(store)
     assert await settings(noted, "synchronous_commit") == ["off"]

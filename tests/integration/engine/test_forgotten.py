@@ -64,7 +64,7 @@ def crash(database: str, connection: Connection) -> Crash:
 
 
 @pytest.mark.parametrize("short", [False, True])
-async def test_a_crash_loses_only_claims_without_an_entity_key(store: Store, crash: Crash, short: bool) -> None:  # noqa: FBT001 - a case
+async def test_a_crash_loses_no_claim(store: Store, crash: Crash, short: bool) -> None:  # noqa: FBT001 - a case
     async def work(jobs: Jobs) -> None:
         await jobs.add("e", destination="a")
         await jobs.add(destination="b")
@@ -72,7 +72,7 @@ async def test_a_crash_loses_only_claims_without_an_entity_key(store: Store, cra
             await (store.claim_few(name, width=1) if short else claim(store, name))
         assert await jobs.statuses() == ["running", "running"]
 
-    assert await crash(work) == ["running", "pending"]
+    assert await crash(work) == ["running", "running"]
 
 
 async def test_a_crash_ends_the_marks_that_a_lost_claim_would_be_behind(database: str, crash: Crash) -> None:
@@ -84,15 +84,6 @@ async def test_a_crash_ends_the_marks_that_a_lost_claim_would_be_behind(database
     assert await era() == before
     await crash(lambda jobs: jobs.change(0, "priority = 1"))
     assert await era() not in (before, None)
-
-
-async def test_a_job_with_an_entity_key_makes_its_claim_durable(store: Store, crash: Crash) -> None:
-    async def work(jobs: Jobs) -> None:
-        await jobs.add_many(3)
-        await jobs.add("e")
-        assert len(await claim(store)) == 4
-
-    assert await crash(work) == ["running"] * 4
 
 
 async def test_a_claim_that_starts_no_job_does_not_wait_for_the_disk(store: Store, crash: Crash) -> None:

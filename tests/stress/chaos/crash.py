@@ -1,4 +1,4 @@
-"""A crash of all of PostgreSQL while claims are in its memory alone; and which of them it forgot."""
+"""A crash of all of PostgreSQL just after a claim, and whether it forgot any."""
 
 import asyncio
 import json
@@ -26,12 +26,12 @@ _LOOK_S = 0.002
 _UNORDERED, _ENTITIES = 4, 3
 # Outcomes of requests that were answered so shortly before the crash may not be written.
 _WRITTEN_S = 0.5
-# A job whose claim was forgotten may still wait for a slot, until too little of its lease is left.
+# A claimed job may still wait for a slot, until too little of its lease is left.
 _STARTED_S = 1.0
 _SLOW = json.dumps({"slow": True})
-# What runs as the server has it in memory, up to where its log reaches, and how far that is on the disk.
+# What runs as the server has it in memory.
 _LOOK = b"""
-SELECT clock_timestamp(), pg_current_wal_insert_lsn() - '0/0', pg_current_wal_flush_lsn() - '0/0',
+SELECT clock_timestamp(),
        ARRAY(SELECT id FROM outbox.job WHERE status = 'running' ORDER BY id),
        ARRAY(SELECT claims FROM outbox.job WHERE status = 'running' ORDER BY id)
 """
@@ -58,7 +58,7 @@ class Look:
 async def crash(members: Sequence[Member], answers: Answers, rng: random.Random) -> int:
     """Kills every process of the members' server and starts it again; how many claims of the first one it forgot.
 
-    Its log's writer is stopped a while before, and the kill comes when a claim has been made that is not on the disk.
+    Its log's writer is stopped a while before, and the kill comes as soon as a claim has been made.
     The jobs claimed last are such that their first requests are answered slowly, and later ones are not.
     """
     postgres, dsn = members[0].server.postgres, members[0].dsn
@@ -113,14 +113,13 @@ async def _insert(connection: AsyncConnection, rng: random.Random) -> None:
 
 
 async def _last_look(connection: AsyncConnection) -> Look:
-    """Looks until a claim has been made since the look before that is not on the disk, 2 s at most."""
+    """Looks until a claim has been made since the look before, 2 s at most."""
     end_s = time.monotonic() + _PATIENCE_S
     before: set[tuple[int, int]] = set()
-    reached = 0
     while True:
-        [(at, inserted, flushed, ids, claims)] = await (await connection.execute(_LOOK)).fetchall()
+        [(at, ids, claims)] = await (await connection.execute(_LOOK)).fetchall()
         running = set(zip(ids, claims, strict=True))
-        if time.monotonic() > end_s or (before and running - before and flushed <= reached):
+        if time.monotonic() > end_s or (before and running - before):
             return Look(at, ids, claims)
-        before, reached = running, inserted
+        before = running
         await asyncio.sleep(_LOOK_S)

@@ -29,7 +29,6 @@ FREEZE_S = LEASE_S + 4.0
 _BACKENDS = b"SELECT pid FROM pg_stat_activity WHERE application_name LIKE 'relay %' ORDER BY pid"
 # With a single database, every so many faults one is a crash of its server.
 _CRASH_EVERY = 3
-_MORE_CRASHES = 15
 # A signal takes a moment to arrive.
 _SIGNAL = timedelta(seconds=0.1)
 
@@ -63,15 +62,6 @@ class Faults:
     async def _inject(self, seconds: float) -> None:
         faults = (self._crash if n % _CRASH_EVERY == 1 else self._drawn() for n in count())
         await self._series(faults, seconds, self._rng)
-
-    async def crash_until_a_claim_is_forgotten(self) -> None:
-        """Crashes a server again if no crash has lost a claim yet, which is a matter of chance."""
-        for _ in range(_MORE_CRASHES):
-            if self.forgotten_claims:
-                return
-            self.done.append("crash")
-            await self._crash()
-            await asyncio.sleep(self._rng.uniform(1.0, 2.0))
 
     def _drawn(self) -> Fault:
         weights = {self._kill: 5, self._freeze: 2, self._backends: 3, self._stop: 2, self._rollout: 2}

@@ -41,7 +41,7 @@ _EVENTS = b"SELECT count(*) FROM outbox.job WHERE destination = 'events'"
 class Blow(NamedTuple):
     """A time in which the replicas whose names are LIKE `replicas` could not write their outcomes.
 
-    `sent` are the jobs that were in flight as the receiver saw it, for a crash that may have forgotten their claims.
+    `sent` are the jobs that were in flight at a crash, as the receiver saw it.
     """
 
     replicas: str

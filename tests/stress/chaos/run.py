@@ -22,8 +22,6 @@ from tests.stress.chaos.visitor import Visitor
 from tests.support.installation import SECRET
 from tests.support.waiting import eventually
 
-# With faults for so long, a crash of a single database that is always awake must have forgotten a claim.
-_TELLING_S = 60
 _START_S = 180
 _BUGS = ("lane_healed", "loop_crashed", "attempt_crashed", "page_crashed")
 _NEVER_LOGGED = {"a traceback": "Traceback (most", "a secret": SECRET.removeprefix("whsec_"), "a token": ADMIN_TOKEN}
@@ -41,8 +39,6 @@ async def run(experiment: Experiment, seconds: float) -> oracle.Verdict:
         member.start()
     async with _visited(experiment, verdict) as pages:
         await faults.run(seconds)
-        if seconds >= _TELLING_S and not (experiment.listing or plan.sleeps):
-            await _forget_a_claim(experiment, faults, verdict)
         await breaking
         await standing.stand(verdict)
         await asyncio.gather(*(member.stop() for member in experiment.members))
@@ -61,6 +57,8 @@ async def run(experiment: Experiment, seconds: float) -> oracle.Verdict:
     await fleet.stop()
     await _judge(experiment, pages, verdict)
     verdict.kills, verdict.crashes, verdict.forgotten_claims = faults.kills, faults.crashes, faults.forgotten_claims
+    if faults.forgotten_claims:
+        verdict.faults.append(f"crashes of the database forgot {faults.forgotten_claims} claims")
     _tell(experiment, faults)
     return verdict
 
@@ -84,15 +82,6 @@ async def _visited(experiment: Experiment, verdict: oracle.Verdict) -> AsyncIter
     await visitor.see_all()
     busy = [each.name for each in experiment.served() if not each.quiet]
     verdict.faults += database_oracle.unseen(busy, visitor.pages[before:], visitor.kinds)
-
-
-async def _forget_a_claim(experiment: Experiment, faults: Faults, verdict: oracle.Verdict) -> None:
-    # Each commit writes the claims before it to the disk, so with fewer commits a crash forgets one sooner.
-    for each in experiment.members[0].producers[2:]:
-        each.stopping = True
-    await faults.crash_until_a_claim_is_forgotten()
-    if not faults.forgotten_claims:
-        verdict.faults.append(f"{faults.crashes} crashes of the database forgot no claim: the run does not test that")
 
 
 async def _drain(member: Member, experiment: Experiment, verdict: oracle.Verdict, *, redrives: bool) -> None:

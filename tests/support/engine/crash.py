@@ -12,7 +12,7 @@ from relay.local.sandbox import Sandbox
 from tests.support.majors import binaries
 from tests.support.postgres import Postgres
 from tests.support.surroundings import MAJOR, OPTIONS
-from tests.support.table import Connection, until, value
+from tests.support.table import Connection, until
 from tests.support.waiting import eventually
 from tests.support.wal_writer import stop_wal_writer
 
@@ -68,8 +68,3 @@ class CrashingDatabase:
             with pytest.raises(psycopg.OperationalError):
                 await until(connection, "SELECT false")
         self._writer = None
-
-    async def unwritten(self) -> bool:
-        """Returns whether a crash would lose anything now."""
-        async with self.connect() as connection:
-            return bool(await value(connection, "SELECT pg_current_wal_insert_lsn() > pg_current_wal_flush_lsn()"))

@@ -1,4 +1,4 @@
-"""A crash of PostgreSQL loses the claim of a job whose request is still open."""
+"""A crash of PostgreSQL loses nothing of a job whose request is still open, but a failover can."""
 
 import asyncio
 from collections.abc import AsyncIterator, Iterator
@@ -23,6 +23,10 @@ pytestmark = [
 ]
 
 TOKEN = "SELECT locked_by, claims FROM outbox.job WHERE id = %s"
+# What a standby has that took over before the claim reached it.
+LOSE_CLAIM = """
+UPDATE outbox.job SET status = 'pending', attempts = 0, claims = 0, locked_by = NULL, locked_until = NULL WHERE id = %s
+"""
 
 
 class Held:
@@ -80,7 +84,6 @@ async def replica(
     async with crashing.connect() as connection:
         await until(connection, "SELECT count(*) = 1 FROM outbox.sample")
         await until(connection, "SELECT last_value > 0 FROM outbox.idle")
-    await crashing.hold_back()
     yield replica
     await installation.close()
 
@@ -93,10 +96,11 @@ def held(receiver: Receiver) -> Held:
 
 
 async def claimed_anew(connection: Connection, job: int, before: tuple[str, int]) -> tuple[str, int]:
-    """Waits until a job with a lost claim runs again. Returns its fencing token."""
+    """Loses a job's claim, and waits until it runs again. Returns its fencing token."""
+    await connection.execute(LOSE_CLAIM, [job])
     await until(connection, "SELECT status = 'running' FROM outbox.job WHERE id = %s", job)
     [after] = await rows(connection, TOKEN, job)
-    assert after[1] == before[1], "the crash forgot no claim"
+    assert after[1] == before[1], "no claim was lost"
     return after
 
 
@@ -107,6 +111,33 @@ async def pass_by(connection: Connection) -> int:
     return quiet
 
 
+@pytest.mark.parametrize("jobs", [1, 40], ids=["claim_few", "claim"])
+async def test_a_crash_loses_no_event_that_a_receiver_has_seen(
+    crashing: CrashingDatabase, replica: Replica, receiver: Receiver, jobs: int
+) -> None:
+    """The producer's commit does not wait for the disk, and the jobs have no entity key."""
+    del replica
+    crashed = asyncio.Event()
+
+    async def after_the_crash(_arrival: Arrival) -> web.StreamResponse:
+        await crashed.wait()
+        return web.Response(status=204)
+
+    receiver.answer = after_the_crash
+    await crashing.hold_back()
+    async with crashing.connect() as connection:
+        await connection.execute("SET synchronous_commit = off")
+        await Jobs(connection).add_many(jobs, destination="shop")
+        arrivals = await receiver.wait_arrived(jobs)
+    await crashing.crash()
+    async with crashing.connect() as connection:
+        kept = await rows(connection, "SELECT idempotency_key::text, status, claims FROM outbox.job")
+        crashed.set()
+        assert sorted(kept) == sorted((arrival.key, "running", 1) for arrival in arrivals)
+        await until(connection, "SELECT bool_and(status = 'done') FROM outbox.job")
+    assert len(receiver.arrivals) == jobs
+
+
 async def test_a_job_with_a_lost_claim_is_not_sent_twice_at_once(
     crashing: CrashingDatabase, replica: Replica, receiver: Receiver, held: Held
 ) -> None:
@@ -115,10 +146,6 @@ async def test_a_job_with_a_lost_claim_is_not_sent_twice_at_once(
         job = await Jobs(connection).add(destination="shop")
         await receiver.wait_arrived(1)
         [before] = await rows(connection, TOKEN, job)
-        # A durable commit would have written the claim to the disk too.
-        assert await crashing.unwritten()
-    await crashing.crash()
-    async with crashing.connect() as connection:
         after = await claimed_anew(connection, job, before)
         quiet = await pass_by(connection)
         assert [arrival.sequence for arrival in receiver.arrivals] == [job, quiet]
@@ -138,8 +165,6 @@ async def test_the_outcome_of_a_lost_claim_does_not_settle_a_newer_one(
         job = await Jobs(connection).add(destination="shop")
         await receiver.wait_arrived(1)
         [before] = await rows(connection, TOKEN, job)
-    await crashing.crash()
-    async with crashing.connect() as connection:
         await claimed_anew(connection, job, before)
         held.release(0)
         await receiver.wait_arrived(2)
@@ -156,6 +181,7 @@ async def test_after_a_crash_no_next_job_starts_beside_an_open_request(
     crashing: CrashingDatabase, replica: Replica, receiver: Receiver, held: Held
 ) -> None:
     del replica
+    await crashing.hold_back()
     async with crashing.connect() as connection:
         head, second = await Jobs(connection).add_many(2, "e", destination="shop")
         await receiver.wait_arrived(1)
@@ -171,18 +197,17 @@ async def test_after_a_crash_no_next_job_starts_beside_an_open_request(
     assert [arrival.sequence for arrival in receiver.arrivals] == [head, quiet, second]
 
 
-async def test_a_reused_id_after_a_crash_is_another_job(
+async def test_a_reused_id_after_a_failover_is_another_job(
     crashing: CrashingDatabase, replica: Replica, receiver: Receiver, held: Held
 ) -> None:
-    """The response to a job that the crash lost must not settle the next job with its id, which was never sent."""
+    """The response to a job that the database lost must not settle the next job with its id, which was never sent."""
     del replica
     held.statuses = [204, 204]
     async with crashing.connect() as connection:
-        await connection.execute("SET synchronous_commit = off")
         lost = await Jobs(connection).add(destination="shop", idempotency_key="lost")
         await receiver.wait_arrived(1)
-    await crashing.crash()
-    async with crashing.connect() as connection:
+        await connection.execute("DELETE FROM outbox.job")
+        await connection.execute("SELECT setval('outbox.job_id_seq', %s, false)", [lost])
         assert await Jobs(connection).add(destination="shop", idempotency_key="next") == lost
         arrivals = await receiver.wait_arrived(2)
         held.release(0)
