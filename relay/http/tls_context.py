@@ -19,6 +19,8 @@ def tls_context(tls: Tls) -> ssl.SSLContext:
     context.verify_flags = ssl.VERIFY_X509_TRUSTED_FIRST | ssl.VERIFY_X509_PARTIAL_CHAIN
     if tls.client_certificate_file is not None:
         context.load_cert_chain(tls.client_certificate_file, tls.client_key_file, _no_passphrase)
+        # With TLS 1.3, a server that wants the certificate only for some paths asks after it has read the request.
+        context.post_handshake_auth = True
     context.minimum_version = ssl.TLSVersion.TLSv1_3 if tls.minimum_version == "1.3" else ssl.TLSVersion.TLSv1_2
     context.set_alpn_protocols(["http/1.1"])
     return context

@@ -3,6 +3,7 @@
 import asyncio
 import contextlib
 import random
+import select
 import socket
 import ssl
 import threading
@@ -136,6 +137,35 @@ async def test_a_required_client_certificate_is_presented(
     tls = Tls(ca_file=authority.file, client_certificate_file=certificate, client_key_file=key)
     async with receiving(keep_answering, tls=client_wanted(authority, version)) as receiver:
         assert isinstance(await send(sender, receiver, tls), Answer)
+
+
+async def test_a_client_certificate_is_presented_when_the_server_asks_after_the_request(
+    sender: Sender, authority: Authority
+) -> None:
+    """Apache does so with TLS 1.3, if only some paths need one."""
+    server, presented = client_wanted(authority, ssl.TLSVersion.TLSv1_3), []
+    server.post_handshake_auth = True
+
+    def converse(connection: socket.socket) -> None:
+        assert isinstance(connection, ssl.SSLSocket)
+        connection.recv(65_536)
+        presented.append(bool(connection.getpeercert()))
+        connection.verify_client_post_handshake()
+        # The request for the certificate leaves with the next write, and the certificate arrives with a read.
+        connection.sendall(b"HTTP/1.1 100 Continue\r\n\r\n")
+        connection.setblocking(False)  # noqa: FBT003
+        while not presented[-1] and select.select([connection], [], [], 30)[0]:
+            with contextlib.suppress(ssl.SSLWantReadError):
+                connection.recv(1)
+            with contextlib.suppress(ValueError):  # the exchange is not complete
+                presented.append(bool(connection.getpeercert()))
+        connection.sendall(OK)
+
+    certificate, key = authority.client()
+    tls = Tls(ca_file=authority.file, client_certificate_file=certificate, client_key_file=key)
+    with blocking(converse, server) as port:
+        assert isinstance(await send(sender, Receiver(port=port), tls), Answer)
+    assert (presented[0], presented[-1]) == (False, True)
 
 
 @pytest.mark.parametrize("version", VERSIONS)
