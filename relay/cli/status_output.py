@@ -163,6 +163,8 @@ def _configuration(configured: Configured) -> list[tuple[str, str | None]]:
         ("attempts", str(retry.max_attempts)),
         ("retries", delays),
         ("early tries", _why_no_early_tries(configured.early_off_by)),
+        ("success statuses", ", ".join(map(str, configured.success_statuses)) or None),
+        ("rate limit statuses", ", ".join(map(str, configured.rate_limit_statuses)) or None),
         ("permanent statuses", ", ".join(map(str, configured.permanent_statuses)) or None),
         ("on dead", configured.on_dead),
         ("max age", None if configured.max_age_s is None else duration(configured.max_age_s)),

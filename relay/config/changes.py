@@ -100,6 +100,7 @@ def _keys(configuration: Configuration) -> Iterator[tuple[KeyPath, object]]:
         keys = {**asdict(destination), "headers": dict(destination.headers), "filter": destination.filter}
         # These follow from other keys.
         del keys["withheld"], keys["auth"], keys["tenancy"], keys["early_off_by"]
+        keys |= {f"{kind}_statuses": each for kind, each in keys.pop("statuses").items()}
         # The default of `early` follows from whether a delay is set, even to its own default.
         retry = configuration.settings.destinations[destination.name].retry
         keys["retry"] |= {"early": retry.early} | {key: (keys["retry"][key], True) for key in retry.own_delays}

@@ -207,6 +207,10 @@ def _webhooks(settings: "Settings") -> Iterator[tuple[KeyPath, Defaults]]:
 def _inheritable(each: Defaults, path: KeyPath) -> Iterator[KeyProblem]:
     """Check the keys that `defaults` and destinations have in common."""
     yield from _retry(each.retry, (*path, "retry"))
+    for key in ("success_statuses", "rate_limit_statuses"):
+        if both := getattr(each, key) & each.permanent_statuses:
+            text = f"has {min(both)}, which {{other}} has too; remove it from one of the two"
+            yield KeyProblem((*path, key), text, (*path, "permanent_statuses"))
     if each.tls.client_key_file and not each.tls.client_certificate_file:
         text = f"{each.tls.client_key_file} has no certificate; {{other}} is not set"
         yield KeyProblem((*path, "tls", "client_key_file"), text, (*path, "tls", "client_certificate_file"))

@@ -105,6 +105,11 @@ class Defaults(Section):
     retry: Retry = Retry()
     retention: KeepSection = KeepSection()
     tls: TlsSection = TlsSection()
+    success_statuses: frozenset[Annotated[int, Field(ge=200, le=299), Number]] = frozenset()
+    """The only 2xx statuses that deliver a job, such as `[204]`. Another 2xx is then a failed attempt, since a proxy or
+    a firewall may have given it. Without any, every 2xx delivers."""
+    rate_limit_statuses: frozenset[Annotated[int, Field(ge=400, le=599), Number]] = frozenset()
+    """Further HTTP statuses that count like 429, such as `[403]` for a receiver that throttles with it."""
     permanent_statuses: frozenset[Status] = frozenset()
     """HTTP statuses that make a job a dead letter at once."""
     on_dead: Literal["block", "skip"] = "block"

@@ -79,6 +79,7 @@ def resolve_destination(name: str, settings: DestinationSettings, problems: list
         proxy=_proxy(settings, (*path, "proxy"), problems),
         retry=_retry(settings.retry),
         early_off_by=_early_off_by(settings.retry),
+        statuses=model.Statuses(settings.success_statuses, settings.rate_limit_statuses),
         retention=model.Keep(**settings.retention.model_dump()),
         tls=model.Tls(**settings.tls.model_dump(), contents=tuple((key, file_digest(file)) for key, file in files)),
         requests=resolve_requests(settings),

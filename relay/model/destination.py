@@ -38,6 +38,21 @@ class RetryPolicy:
 
 
 @dataclass(frozen=True, slots=True)
+class Statuses:
+    """The settings `success_statuses` and `rate_limit_statuses`. Without any in `success`, every 2xx is one."""
+
+    success: frozenset[int] = frozenset()
+    rate_limit: frozenset[int] = frozenset()
+
+    def counts_as(self, status: int) -> int:
+        """Returns the status whose meaning a failure with this one has."""
+        return 429 if status in self.rate_limit else status
+
+
+USUAL_STATUSES = Statuses()
+
+
+@dataclass(frozen=True, slots=True)
 class Keep:
     """How long a destination keeps finished jobs. None, or a time above the general one, means the general one."""
 
@@ -241,6 +256,7 @@ class Destination:
     retry: RetryPolicy = RetryPolicy()
     retention: Keep = Keep()
     permanent_statuses: frozenset[int] = frozenset()
+    statuses: Statuses = USUAL_STATUSES
     on_dead: OnDead = "block"
     failing_after_s: float = 300.0
     pause_after_s: float | None = None

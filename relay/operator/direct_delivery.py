@@ -3,7 +3,7 @@
 import time
 import uuid
 from collections.abc import Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 
 from relay.endpoints.outcome import concealed
 from relay.http.sender import Sender
@@ -13,7 +13,7 @@ from relay.rules.outcomes.classify import classify
 from relay.rules.outcomes.redact import credentials
 from relay.rules.outcomes.response_body import kept_body
 from relay.rules.requests.headers import headers
-from relay.rules.requests.method_and_path import PLAIN, with_path
+from relay.rules.requests.method_and_path import PLAIN, PROBE, with_path
 
 
 @dataclass(frozen=True, slots=True)
@@ -88,6 +88,9 @@ async def send(
         result = concealed(result)
     withheld = list(credentials(destination, result))
     url = with_path(destination.url, form.path)
-    outcome = classify(result, destination.permanent_statuses, now_epoch_s, withheld, url, form.also_delivered)
+    # `success_statuses` says how the receiver answers a job, and not how it answers OPTIONS.
+    statuses = replace(destination.statuses, success=frozenset()) if form == PROBE else destination.statuses
+    permanent = destination.permanent_statuses
+    outcome = classify(result, permanent, now_epoch_s, withheld, url, form.also_delivered, statuses)
     response = kept_body(result, withheld) if isinstance(result, Answer) else b""
     return Sent(sent_headers, result, outcome, duration_s, response.decode(errors="replace"))

@@ -6,9 +6,10 @@ from collections.abc import Iterable
 from relay.model.delivery import Answer, Delivered, ErrorClass, Gone, Outcome, Refused, Result, Unauthorized
 from relay.model.destination import Auth, AwsIdentity, AzureIdentity, GoogleIdentity
 from relay.rules.diagnosis.destination_condition import LastError
-from relay.rules.outcomes.classify import meaning_of
-from relay.rules.outcomes.meaning import DENIED, FORBIDDEN, RATE_LIMITED, UNAVAILABLE
+from relay.rules.outcomes.classify import AS_RATE_LIMIT, CHALLENGED, NO_SUCCESS, meaning_of
+from relay.rules.outcomes.meaning import DENIED, FORBIDDEN, RATE_LIMITED, UNAUTHENTICATED, UNAVAILABLE
 from relay.rules.outcomes.redact import redacted
+from relay.rules.outcomes.web_page import match_web_page
 
 _FAULTS = {
     ErrorClass.DNS: "This machine cannot resolve the host: check the host in `url`, and the resolver.",
@@ -33,10 +34,24 @@ _SIGNATURE = (
     "The receiver does not accept the signature or the credentials: it needs a secret of this destination, the body as "
     "it arrives, and a clock that is at most 5 minutes off. Check `headers` too."
 )
+_OTHER_403 = (
+    "A server also answers 403 if it wants a client certificate (`tls`), and some do to throttle: then list 403 in "
+    "`rate_limit_statuses`."
+)
 _MEANINGS = {
-    **dict.fromkeys(DENIED, _SIGNATURE),
+    UNAUTHENTICATED: _SIGNATURE,
+    FORBIDDEN: f"{_SIGNATURE} {_OTHER_403}",
     RATE_LIMITED: "The receiver has no capacity at the moment.",
     UNAVAILABLE: "The receiver has no capacity at the moment, or does not run behind its proxy.",
+}
+# What a detail says beyond its status.
+_EXPLAINED = {
+    CHALLENGED: "A firewall answered in place of the receiver: have its owner exempt the path in `url` from "
+    "challenges, which only a browser can pass.",
+    NO_SUCCESS: "A proxy, a firewall or another program may have answered: check `url`, and add the status to "
+    "`success_statuses` only if it is the receiver's own.",
+    AS_RATE_LIMIT: "The receiver has no capacity at the moment, or gives this status of `rate_limit_statuses` for "
+    "another reason too: its log may say which.",
 }
 _STATUSES = {
     404: "The host answers, but has nothing at this path: check the path in `url`.",
@@ -55,13 +70,10 @@ _CLASSES = {
 _HARMLESS = r"(?:https instead of http|port [0-9]+|(?:a|no) trailing slash|(?:a|no) leading www)"
 _MOVED = re.compile(rf"3[0-9]{{2}}\b.*: the new URL has {_HARMLESS}(?: and {_HARMLESS})*")
 _FOLLOW = "The relay follows no redirects: make the same change in `url`, or in the `path` of `requests`."
-# Content-Type tells nothing, since Express, Flask and Django give text/html even to a bare "OK".
-_WEB_PAGE = re.compile(
-    rb"(?:\xef\xbb\xbf)?\s*(?=<).*?<(?:!doctype html|html|head|form)[\s>]", re.IGNORECASE | re.DOTALL
-)
 _NO_RECEIVER = (
-    "Warning: the response is a web page. If `url` leads to a login form or a start page, jobs count as delivered and "
-    "nobody processes them: check in the receiver's log that this request has arrived."
+    "Warning: the response is a web page or a fatal error. If `url` leads to a login form, a start page or a script "
+    "that crashes, jobs count as delivered and nobody processes them: check in the receiver's log that this request "
+    "was processed."
 )
 _QUOTED = re.compile(r'"(?:[^"\\]|\\.)*"?')
 # A challenge begins with its scheme, and a parameter with its name and "=" (RFC 9110, section 11.6.1).
@@ -91,10 +103,13 @@ def challenge(result: Result, withheld: Iterable[str]) -> str:
 def remedy_for(error: LastError | str | None) -> str:
     """Returns what to check after a stored error, or after its detail alone, as a part of a sentence."""
     detail = error.detail if isinstance(error, LastError) else error or ""
-    if status := int(found[0]) if (found := _STATUS.match(detail)) else None:
+    if explained := _explained(detail):
+        meaning = explained
+    elif status := int(found[0]) if (found := _STATUS.match(detail)) else None:
         if (meant := meaning_of(Answer(status, {}, b""))) in DENIED:
             check = "check that the receiver has this destination's secret, then its credentials and clock"
-            return f"{check}, unless its response says that it throttles, as AWS does" if meant is FORBIDDEN else check
+            other = "if it throttles with 403, as AWS and mod_evasive do, list that in `rate_limit_statuses`"
+            return f"{check}; {other}" if meant is FORBIDDEN else check
         meaning = _MEANINGS.get(meant) or _of_status(status, detail, "such request")
     elif "httpx.auth " in detail:
         meaning = "Check the code of `httpx.auth`, and the servers that it asks."
@@ -107,7 +122,9 @@ def remedy_for(error: LastError | str | None) -> str:
 def probe_advice(result: Result, outcome: Outcome, auth: Auth | None = None) -> str:
     """Returns what the result of an OPTIONS request means, from which little follows for a job."""
     status = result.status if isinstance(result, Answer) else 0
-    if status == 404:
+    if not isinstance(outcome, Delivered) and (explained := _explained(outcome.detail)):
+        meaning = explained
+    elif status == 404:
         meaning = "The host answers. Either `url` is wrong, or the receiver serves only other methods or paths."
     elif status == 400 or meaning_of(result) is FORBIDDEN:
         other = _meaning(result, outcome, "OPTIONS", auth)
@@ -128,11 +145,19 @@ def probe_advice(result: Result, outcome: Outcome, auth: Auth | None = None) -> 
 def _meaning(result: Result, outcome: Outcome, method: str, auth: Auth | None) -> str:
     if isinstance(outcome, Delivered):
         return _warning(result)
+    if explained := _explained(outcome.detail):
+        return explained
     if isinstance(result, Answer):
         if (meant := meaning_of(result)) in DENIED and (remedy := _permission(auth)):
             return f"The receiver does not accept the relay's identity, or its signature: {remedy}."
         return _MEANINGS.get(meant) or _of_status(result.status, outcome.detail, method)
     return _FAULTS.get(result.error_class, "")
+
+
+def _explained(detail: str) -> str | None:
+    # A later part of a detail may quote the receiver.
+    own = detail.partition(";")[0] if _STATUS.match(detail) else ""
+    return next((meaning for words, meaning in _EXPLAINED.items() if words in own), None)
 
 
 def _of_status(status: int, detail: str, method: str) -> str:
@@ -143,7 +168,7 @@ def _of_status(status: int, detail: str, method: str) -> str:
 
 def _warning(result: Result) -> str:
     """Returns a warning if the result is a success that hardly comes from a webhook's handler."""
-    is_page = isinstance(result, Answer) and 200 <= result.status <= 299 and _WEB_PAGE.match(result.body)
+    is_page = isinstance(result, Answer) and 200 <= result.status <= 299 and match_web_page(result.body)
     return _NO_RECEIVER if is_page else ""
 
 

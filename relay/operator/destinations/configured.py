@@ -49,6 +49,8 @@ class Configured:
     filter: str | None
     requests: Sequence[RequestForm]
     early_off_by: Sequence[str]
+    success_statuses: Sequence[int] = ()
+    rate_limit_statuses: Sequence[int] = ()
 
 
 @dataclass(frozen=True, slots=True)
@@ -76,6 +78,8 @@ def configured(destination: Destination) -> Configured:
         destination.filter.text if destination.filter else None,
         list(map(_shown_form, destination.requests)),
         list(destination.early_off_by),
+        sorted(destination.statuses.success),
+        sorted(destination.statuses.rate_limit),
     )
 
 

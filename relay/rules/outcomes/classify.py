@@ -2,8 +2,9 @@
 
 | result                                  | outcome                                                    |
 |-----------------------------------------|------------------------------------------------------------|
-| 2xx, or listed in `also_delivered`      | Delivered                                                  |
+| a success, and no firewall's challenge  | Delivered                                                  |
 | listed in `permanent_statuses`          | Refused, even for 410: the operator's setting comes first  |
+| listed in `rate_limit_statuses`         | as 429                                                     |
 | 410                                     | Gone                                                       |
 | 429, 503, and 403 with Retry-After      | Failed, with the longest wait requested by Retry-After     |
 | 3xx                                     | Failed; never followed. The detail says what differs       |
@@ -11,6 +12,8 @@
 | no token or credentials from a provider | Unauthorized                                               |
 | no usable path or body; nothing is sent | Refused                                                    |
 | no usable response                      | Failed, with the sender's error class                      |
+
+A success is a status in `success_statuses`, or any 2xx without that setting, or a status in `also_delivered`.
 
 Retry-After is used only with 429, 503 and 403, where it applies to the whole destination, which then gets no requests.
 With any other status, such as a 409 while the first request is still being processed, it applies to one request, and
@@ -37,10 +40,16 @@ from relay.model.delivery import (
     Unauthorized,
     Way,
 )
+from relay.model.destination import USUAL_STATUSES, Statuses
+from relay.rules.outcomes.firewalls import challenger
 from relay.rules.outcomes.meaning import GONE, NO_TOKEN, UNSENDABLE, Meaning, meaning
 from relay.rules.outcomes.redact import CREDENTIAL_LENGTH, redacted
 
 DETAIL_CHARACTERS = 500
+#: Parts of a detail, by which `relay.operator.ping_advice` recognises a stored error.
+CHALLENGED = ", a challenge of "
+NO_SUCCESS = ", which is not in success_statuses"
+AS_RATE_LIMIT = ", which counts as 429 by rate_limit_statuses"
 
 _SECONDS = re.compile(r"0*([0-9]{1,10}(?:\.[0-9]+)?)")  # 10 digits are 300 years
 # No server asks for a wait of 31 years. So from this number on, a value is a Unix time.
@@ -68,6 +77,7 @@ def classify(
     withheld: Iterable[str] = (),
     url: str = "",
     also_delivered: tuple[int, ...] = (),
+    statuses: Statuses = USUAL_STATUSES,
 ) -> Outcome:
     """Return the outcome of an attempt from its response or error. The module's docstring lists the cases.
 
@@ -76,52 +86,58 @@ def classify(
     Location and a short Retry-After that is not valid, without the credentials `withheld`. It quotes nothing of `url`,
     to which the request went.
     """
-    if isinstance(result, Answer) and delivers(result, also_delivered):
+    if isinstance(result, Answer) and delivers(result, also_delivered, statuses):
         return Delivered(result.status)
-    return classify_failure(result, permanent_statuses, now_epoch_s, withheld, url)
+    return classify_failure(result, permanent_statuses, now_epoch_s, withheld, url, statuses)
 
 
-def delivers(answer: Answer, also_delivered: tuple[int, ...]) -> bool:
+def delivers(answer: Answer, also_delivered: tuple[int, ...], statuses: Statuses = USUAL_STATUSES) -> bool:
     """Whether the receiver has accepted the job."""
-    return 200 <= answer.status <= 299 or answer.status in also_delivered
+    is_success = answer.status in statuses.success if statuses.success else 200 <= answer.status <= 299
+    return (is_success or answer.status in also_delivered) and challenger(answer.headers) is None
 
 
 def classify_failure(
-    result: Result, permanent_statuses: frozenset[int], now_epoch_s: float, withheld: Iterable[str], url: str
+    result: Result,
+    permanent_statuses: frozenset[int],
+    now_epoch_s: float,
+    withheld: Iterable[str],
+    url: str,
+    statuses: Statuses = USUAL_STATUSES,
 ) -> Failed | Refused | Gone | Unauthorized:
     """Like `classify`, for a result that is known not to deliver the job."""
-    meant = meaning_of(result)
+    meant = meaning_of(result, statuses)
     if isinstance(result, Fault):
         detail = _one_line(result.detail)
         if meant is UNSENDABLE:
             return Refused(result.error_class, detail)
         return Unauthorized(detail) if meant is NO_TOKEN else Failed(result.error_class, detail)
     withheld = tuple(withheld)
-    detail = _status_line(result, withheld, url)
+    detail = _status_line(result, withheld, url) + _explanation(result, statuses)
     if result.flow_error:
         detail += f"; then {_one_line(result.flow_error)}"
     if result.status in permanent_statuses:
         return Refused(ErrorClass.STATUS, detail)
     if meant is GONE:
         return Gone(detail)
-    detail += _invalid_retry_after(result, withheld)
-    return Failed(ErrorClass.STATUS, detail, requested_wait_s(result, now_epoch_s))
+    detail += _invalid_retry_after(result, withheld, statuses)
+    return Failed(ErrorClass.STATUS, detail, requested_wait_s(result, now_epoch_s, statuses))
 
 
-def meaning_of(result: Result) -> Meaning:
+def meaning_of(result: Result, statuses: Statuses = USUAL_STATUSES) -> Meaning:
     """Return the meaning of a result that does not deliver the job."""
     if isinstance(result, Fault):
         return meaning(Way(result.error_class))
-    return meaning(Way(result.status, requested_wait_s(result, 0.0) is not None))
+    return meaning(Way(statuses.counts_as(result.status), requested_wait_s(result, 0.0, statuses) is not None))
 
 
-def requested_wait_s(result: Result, now_epoch_s: float) -> float | None:
+def requested_wait_s(result: Result, now_epoch_s: float, statuses: Statuses = USUAL_STATUSES) -> float | None:
     """Return for how many seconds an answer asks the relay to send nothing to the destination; no limit is applied.
 
     A time is compared with the Date header of the response, so that neither clock needs to be right, or with
     `now_epoch_s` if there is no valid Date.
     """
-    if not isinstance(result, Answer) or not (values := _retry_after(result)):
+    if not isinstance(result, Answer) or not (values := _retry_after(result, statuses)):
         return None
     sent_epoch_s = _http_date_epoch_s(result.headers.get("date", "").strip(" \t"), now_epoch_s)
     from_epoch_s = now_epoch_s if sent_epoch_s is None else sent_epoch_s
@@ -129,15 +145,25 @@ def requested_wait_s(result: Result, now_epoch_s: float) -> float | None:
     return max((wait_s for wait_s in waits_s if wait_s is not None), default=None)
 
 
-def _retry_after(answer: Answer) -> list[str]:
+def _retry_after(answer: Answer, statuses: Statuses) -> list[str]:
     """Return the values of Retry-After if the status is one with which it is used."""
-    joined = answer.headers.get("retry-after") if meaning(Way(answer.status)).may_hold else None
+    may_hold = meaning(Way(statuses.counts_as(answer.status))).may_hold
+    joined = answer.headers.get("retry-after") if may_hold else None
     return [] if joined is None else _COMMA.split(joined)
 
 
-def _invalid_retry_after(answer: Answer, withheld: Iterable[str]) -> str:
+def _explanation(answer: Answer, statuses: Statuses) -> str:
+    """Return what to add to the detail if the status alone would mislead, else nothing."""
+    if firewall := challenger(answer.headers):
+        return f"{CHALLENGED}{firewall}; exempt the webhook's path from the firewall's challenges"
+    if 200 <= answer.status <= 299:
+        return NO_SUCCESS
+    return AS_RATE_LIMIT if answer.status in statuses.rate_limit else ""
+
+
+def _invalid_retry_after(answer: Answer, withheld: Iterable[str], statuses: Statuses) -> str:
     """Return what to add to the detail if a Retry-After is not valid, else nothing."""
-    for value in _retry_after(answer):
+    for value in _retry_after(answer, statuses):
         if retry_after_s(value, 0.0) is None:
             text = value.strip(" \t")
             # A long word may be a credential that the relay does not know, such as one of a proxy on the way.

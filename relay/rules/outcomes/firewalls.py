@@ -1,0 +1,23 @@
+"""Recognises a firewall's challenge, which only a browser can pass. The receiver has not seen such a request.
+
+A firewall is listed only if its own documentation names the header:
+
+- https://docs.aws.amazon.com/waf/latest/developerguide/waf-captcha-and-challenge-actions.html
+- https://developers.cloudflare.com/cloudflare-challenges/challenge-types/challenge-pages/detect-response
+"""
+
+from collections.abc import Mapping
+
+#: The header and the value by which each firewall marks a challenge.
+CHALLENGES = (
+    ("x-amzn-waf-action", "challenge", "AWS WAF"),
+    ("cf-mitigated", "challenge", "Cloudflare"),
+)
+
+
+def challenger(headers: Mapping[str, str]) -> str | None:
+    """Return the name of the firewall whose challenge has these headers, or None."""
+    for header, value, firewall in CHALLENGES:
+        if header in headers and value in headers[header].lower().replace(",", " ").split():
+            return firewall
+    return None
