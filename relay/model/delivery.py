@@ -231,11 +231,13 @@ class Failure:
     trace_id: str | None = None
     retry_after_s: float | None = None
     delivered_ago_s: float | None = None
+    #: The status whose meaning it has, which is 429 for one of `rate_limit_statuses`.
+    counts_as: int | None = field(default=None, compare=False)
 
     @property
     def way(self) -> Way:
         """How the attempt has failed."""
-        return Way(self.error_class if self.status is None else self.status, self.retry_after_s is not None)
+        return Way(self.counts_as or self.status or self.error_class, self.retry_after_s is not None)
 
 
 @_value

@@ -4,7 +4,7 @@ The first row that fits applies. An attempt is *charged* if it counts towards `m
 
 | the attempt                                       | the job is                                | charged |
 |---------------------------------------------------|-------------------------------------------|---------|
-| gets 2xx                                          | done                                      |         |
+| gets a success; see `classify.delivers`           | done                                      |         |
 | is a probe that an endpoint fails                 | due at the next probe                     | no      |
 | is an early try                                   | due at its planned time                   | no      |
 | gets 410, which pauses the destination            | due after the first delay                 | no      |
@@ -78,7 +78,7 @@ def decide(
     Retry-After is a date. `form` is how the job was sent.
     """
     tenancy = destination.tenancy
-    if isinstance(result, Answer) and delivers(result, form.also_delivered):
+    if isinstance(result, Answer) and delivers(result, form.also_delivered, destination.statuses):
         health = None
         if tenancy is not None:
             health = Health(tenancy.version, answered=True, gone=False, wait_s=None, reopens=tenancy.probing)
@@ -86,7 +86,7 @@ def decide(
         return AttemptResult(done, "success")
 
     withheld, url = credentials(destination, result), with_path(destination.url, form.path)
-    outcome = classify_failure(result, destination.permanent_statuses, now_epoch_s, withheld, url)
+    outcome = classify_failure(result, destination.permanent_statuses, now_epoch_s, withheld, url, destination.statuses)
     if isinstance(outcome, Unauthorized) and others.have_token and isinstance(destination.auth, Httpx):
         outcome = Failed(ErrorClass.TOKEN, outcome.detail)
     failure = _failure(result, outcome, destination, duration_s, now_epoch_s)
@@ -120,9 +120,18 @@ def _failure(
         return Failure(result.error_class, outcome.detail, duration_s)
     # An operator who lists 403 as permanent has said that it is no rate limit.
     is_final = isinstance(outcome, Refused) and meaning(Way(result.status)) is FORBIDDEN
-    wait_s = None if is_final else requested_wait_s(result, now_epoch_s)
+    wait_s = None if is_final else requested_wait_s(result, now_epoch_s, destination.statuses)
     response = kept_body(result, credentials(destination, result))
-    return Failure(ErrorClass.STATUS, outcome.detail, duration_s, result.status, response, retry_after_s=wait_s)
+    counts_as = destination.statuses.counts_as(result.status)
+    return Failure(
+        ErrorClass.STATUS,
+        outcome.detail,
+        duration_s,
+        result.status,
+        response,
+        retry_after_s=wait_s,
+        counts_as=counts_as,
+    )
 
 
 def _is_full(job: Job, outcome: _Undelivered, failure: Failure, destination: Destination, others: Others) -> bool:
