@@ -19,6 +19,7 @@ from relay.engine.vacuum import marks
 from relay.engine.vacuum.positions import DEAD_ROWS
 from relay.maintenance.counting import current_count
 from relay.maintenance.marker import Marker
+from relay.maintenance.successes import write_successes
 from relay.maintenance.traffic import TrafficWriter
 from relay.model.endpoints import ALL_ENDPOINTS
 from relay.model.marks import Listing, Mark
@@ -70,7 +71,8 @@ class Sampler:
     While there are jobs to count, a full count precedes the sample, as often as its duration allows.
 
     A lock lets only one replica take a sample. So the database does this work once an interval, however many replicas
-    there are and however often their metrics are read. Each step also writes the attempts in `tally` to outbox.traffic.
+    there are and however often their metrics are read. Each step also writes the attempts in `tally` to outbox.traffic,
+    and the times of its successes for the finding about web pages.
     """
 
     def __init__(
@@ -179,6 +181,7 @@ class Sampler:
                 applied = await transaction.fetch("migrations", {})
                 self.schema = await add_problems(judge(list(applied), self._wanted), transaction)
             await self._traffic.write(transaction, backlog)
+            await write_successes(transaction, self._tally, self._clock)
         for age_s, gauges in latest:
             self._taken_s = now_s - age_s
             self.gauges = [Gauge(*each) for each in gauges]

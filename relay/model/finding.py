@@ -13,7 +13,13 @@ _CriticalOfDestination = Literal[
     "destination_failing", "destination_unregistered", "destination_unserved", "replicas_disagree"
 ]
 _WarningOfDestination = Literal[
-    "destination_paused", "jobs_failing", "jobs_overdue", "jobs_expired", "dead_letters", "jobs_orphaned"
+    "destination_paused",
+    "answers_are_web_pages",
+    "jobs_failing",
+    "jobs_overdue",
+    "jobs_expired",
+    "dead_letters",
+    "jobs_orphaned",
 ]
 _Critical = Literal[
     "database_unavailable",

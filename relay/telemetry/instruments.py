@@ -219,6 +219,7 @@ def _statements(name: str, unit: str, meaning: str, of: Callable[[Tally], Bucket
 INSTRUMENTS = (
     _jobs("relay.jobs.claimed", "Jobs that this replica claimed.", lambda c: c.claimed),
     _jobs("relay.jobs.delivered", "Jobs that were delivered with a 2xx status.", lambda c: c.delivered),
+    _jobs("relay.jobs.web_pages", "Jobs that are done although their 2xx was a web page.", lambda c: c.web_pages),
     _jobs("relay.jobs.retried", "Failed attempts that will be retried.", lambda c: c.retried),
     _jobs("relay.jobs.dead", "Jobs that became dead letters.", lambda c: c.dead),
     _jobs("relay.jobs.reclaimed", "Jobs reclaimed from any replica after their lease expired.", lambda c: c.reclaimed),
@@ -287,6 +288,14 @@ INSTRUMENTS = (
         labels=("database", "error_class"),
         meaning="Failed attempts at all endpoints by error class, probes included.",
         of_outbox=lambda s: [((error_class,), number) for error_class, number in s.tally.endpoints.failed.items()],
+    ),
+    Instrument(
+        kind="counter",
+        name="relay.endpoint.web_pages",
+        unit="{job}",
+        labels=_DATABASE,
+        meaning="Jobs of all endpoints that are done although their 2xx was a web page.",
+        of_outbox=lambda s: [((), s.tally.endpoints.web_pages)],
     ),
     Instrument(
         kind="counter",

@@ -80,6 +80,11 @@ class Counts:
     reclaimed: int = 0
     fenced: int = 0
     malformed: int = 0
+    web_pages: int = 0
+    #: When the last request began whose success was plain, and the last whose success was a web page (monotonic).
+    plain_s: float = -math.inf
+    page_s: float = -math.inf
+    page_logged_s: float = -math.inf
     failed: dict[str, int] = field(default_factory=lambda: dict.fromkeys(ErrorClass, 0))
     discarded: dict[str, int] = field(default_factory=lambda: dict.fromkeys(DISCARD_REASONS, 0))
     attempt_s: Buckets = field(default_factory=lambda: Buckets(ATTEMPT_S))
@@ -102,6 +107,8 @@ class Tally:
         self.settled_s = -math.inf
         #: The counts that are in outbox.traffic already, by destination.
         self.written: dict[str, list[int]] = {}
+        #: The values of `plain_s` and `page_s` that are in the database already, by destination and kind.
+        self.written_successes: dict[tuple[str, str], float] = {}
 
     def add(self, destinations: Iterable[str]) -> None:
         """Adds counts for new destinations. Those of removed ones stay, since their jobs may still be in flight."""

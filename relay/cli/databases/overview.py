@@ -23,6 +23,7 @@ SHOWN = 20
 # The short text for a finding in a table row. A finding that is not listed here is shown by its code.
 _TROUBLES: Mapping[Code, str] = {
     "no_replica": "no replica serves it",
+    "answers_are_web_pages": "answers are web pages",
     "jobs_overdue": "jobs are late",
     "dead_letters": "dead letters",
     "jobs_unrouted": "unrouted jobs",

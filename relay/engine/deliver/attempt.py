@@ -10,10 +10,11 @@ from typing import TYPE_CHECKING
 
 from relay.config.cross_checks import LEASE_MARGIN_S
 from relay.engine.deliver.outcome import decide
+from relay.engine.deliver.web_pages import note_success
 from relay.errors import UnsentError
 from relay.http.resources.cpu_wait import Wait
 from relay.http.resources.shortage import shortage
-from relay.model.delivery import NO_OTHERS, AttemptResult, ErrorClass, Fault, Job, Others, Result, Settlement
+from relay.model.delivery import NO_OTHERS, Answer, AttemptResult, ErrorClass, Fault, Job, Others, Result, Settlement
 from relay.model.destination import Destination, RequestForm
 from relay.model.signal import Signal
 from relay.rules.matching.discard import expires_s
@@ -22,6 +23,7 @@ from relay.rules.requests.headers import headers
 from relay.rules.requests.method_and_path import PLAIN, filled, form_of
 from relay.slices import in_turns
 from relay.telemetry import event, shortages
+from relay.telemetry.tally import Tally
 
 if TYPE_CHECKING:
     # Imported where spans are made; see relay.telemetry.otlp.
@@ -33,6 +35,7 @@ _SETTLE_S = LEASE_MARGIN_S - 1.0
 # time. So the outcome of such a request lingers, which means that it waits for others to share its settle. It lingers
 # for a share of the time that the request has waited.
 _LINGERS_AFTER_S, _LINGER_SHARE, _LONGEST_LINGER_S = 0.02, 0.25, 0.05
+_2XX = range(200, 300)
 
 Send = Callable[[Destination, list[tuple[str, str]], bytes, float, Wait, RequestForm], Awaitable[Result]]
 
@@ -44,6 +47,7 @@ class Deliverer:
     says whether that time is in doubt. With `traces`, each attempt has a span, and the receiver gets its context
     instead of the producer's. `remaining_s` returns how long a job's lease still lasts, which limits how long its
     attempt may wait for the replica's CPU. `others` returns what the other jobs of a job's destination have got.
+    `tally` learns which successes are web pages.
     """
 
     def __init__(
@@ -56,7 +60,9 @@ class Deliverer:
         has_jumped: Callable[[], bool] = lambda: False,
         remaining_s: Callable[[Job], float] = lambda _job: math.inf,
         others: Callable[[Job], Others] = lambda _job: NO_OTHERS,
+        tally: Tally | None = None,
     ) -> None:
+        self._tally = tally
         self._others = others
         self._send = send
         self._epoch_s = epoch_s
@@ -121,6 +127,10 @@ class Deliverer:
             )
             result = Fault(ErrorClass.INTERNAL, f"{type(bug).__name__} in the relay; its log has the traceback")
         waited_s = wait.spent_s
+        # Other jobs say nothing about a success, nor about a firewall's challenge, which is not the job's fault.
+        success = (
+            result if isinstance(result, Answer) and result.status in (destination.statuses.success or _2XX) else None
+        )
         outcome = decide(
             job,
             result,
@@ -130,11 +140,13 @@ class Deliverer:
             rng=self._rng.random(),
             now_epoch_s=now_epoch_s,
             form=form,
-            others=self._others(job) if isinstance(result, Fault) or not 200 <= result.status <= 299 else NO_OTHERS,
+            others=NO_OTHERS if success else self._others(job),
         )
         if waited_s > _LINGERS_AFTER_S:
             linger_s = min(_LINGER_SHARE * waited_s, _LONGEST_LINGER_S)
             outcome = replace(outcome, settlement=replace(outcome.settlement, linger_s=linger_s))
+        if success and self._tally and outcome.settlement.status == "done":
+            note_success(self._tally, job, success, started_s)
         return outcome if attempt is None else replace(outcome, settlement=_traced(attempt, result, outcome.settlement))
 
     async def _shaped(self, job: Job, destination: Destination, form: RequestForm) -> tuple[Job, Wait]:

@@ -66,6 +66,9 @@ class Registration:
     failing_why: str | None
     wanted: Sequence[str] = ()
     delivered_at: datetime | None = None
+    #: When the last request began whose success was plain, and the last whose success was a web page.
+    plain_at: datetime | None = None
+    page_at: datetime | None = None
 
 
 @dataclass(frozen=True, slots=True)

@@ -84,7 +84,7 @@ class _Rule:
         waits = self._orphaned() or self._paused() or self._unserved() or self._failing()
         waits = waits or self._some_failing() or self._overdue()
         registry = self._overwritten() or self._outdated()
-        return filter(None, (waits, self._expired(), self._dead(), registry, self._disagreement()))
+        return filter(None, (waits, self._web_pages(), self._expired(), self._dead(), registry, self._disagreement()))
 
     def _found(self, code: Code, cause: str, remedy: str, since: datetime | None = None) -> Finding:
         return finding(code, self._it.name, cause, remedy, since)
@@ -332,6 +332,22 @@ class _Rule:
         return None if age_s is None else self._facts.before(age_s)
 
     # What can be wrong besides
+
+    def _web_pages(self) -> Finding | None:
+        """Reports successes that have turned into web pages. A receiver that has always answered so is not reported."""
+        row = self._row
+        if row is None or self._it.retired or not (row.plain_at and row.page_at) or row.page_at <= row.plain_at:
+            return None
+        cause = (
+            f"since its last plain success at {instant(row.plain_at)}, it answers with a web page or a fatal error, so "
+            "its jobs may be done unseen"
+        )
+        replay = f"relay replay --destination {self._name} --since {instant(row.plain_at).replace(' ', 'T')}"
+        remedy = (
+            f"`relay ping {self._name}` shows the page; after the repair, run `{replay}`; note that command now, since "
+            "the next plain success ends this finding"
+        )
+        return self._found("answers_are_web_pages", cause, remedy, row.plain_at)
 
     def _expired(self) -> Finding | None:
         if not (jobs := self._it.discarded_last_hour.get("expired")):

@@ -22,7 +22,7 @@ MODES = ("single", "several", "sleeping")
 TOKEN = "the-token-of-the-operator"
 #: A failed job stays failed until the test acts.
 HOURS = {"base_s": 7_200, "cap_s": 7_200, **UNTIL_DUE}
-_CONFIRMED = ("job retry", "job cancel", "dead redrive", "dead discard", "timer cancel")
+_CONFIRMED = ("job retry", "job cancel", "dead redrive", "dead discard", "timer cancel", "replay")
 _SHOWN = re.compile(r'data-finding="(\w+)"')
 
 

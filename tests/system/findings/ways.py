@@ -113,7 +113,7 @@ async def two_bad_jobs_fail_again_at_a_quiet_destination(it):
     await it.until("SELECT count(*) = 2 FROM outbox.attempt")
     it.receiver.answer = accept
     await it.insert()
-    await it.until("SELECT count(*) = 1 FROM outbox.last_delivery")
+    await it.until("SELECT count(*) = 1 FROM outbox.last_delivery WHERE destination = 'shop'")
     await it.sql(f"UPDATE outbox.attempt SET failed_at = {LONG_AGO}")
     it.receiver.answer = status(422)
     # Each new replica knows of the delivery only from the database, and has reported its attempts when it stops.
@@ -167,6 +167,24 @@ async def only_job_is_dead_and_is_given_up(it):
     await it.start({"retry": {"max_attempts": 1}})
     await it.insert()
     await it.apply((yield), "dead discard")
+
+
+@way(None, "answers_are_web_pages")
+async def a_start_page_takes_the_place_of_the_receiver(it):
+    async def page(_arrival):
+        return web.Response(text="<!doctype html>")
+
+    await it.start()
+    await it.insert()
+    await it.until(ALL_DONE)
+    it.receiver.answer = page
+    await it.insert(3)
+    finding = yield
+    it.receiver.answer = accept
+    await it.apply(finding, "ping", "replay")
+    await it.receiver.wait_until(
+        lambda arrivals: {each.sequence for each in arrivals if each.status == 204} >= {2, 3, 4}
+    )
 
 
 @way("discarded", "jobs_expired")

@@ -1,5 +1,6 @@
 -- What the findings need of each registered destination, and the names that live replicas have although they are not
 -- registered. Those have nulls. `wanted` has the topics that live replicas have lately missed in the registry.
+-- `plain_at` and `page_at` are the times of successes_write.sql.
 --
 -- locks   none.
 -- index   last_delivery_pkey. The other tables have one row for each destination and each replica.
@@ -14,11 +15,13 @@ WITH wanted AS MATERIALIZED (
 )
 SELECT d.name, d.topics, d.generation, greatest(d.registered_at, d.retired_at) AS synced_at,
        d.paused_at, d.paused_until, d.failing, d.failing_why, coalesce(w.topics, '{}') AS wanted,
-       (SELECT l.sent_at FROM outbox.last_delivery l WHERE l.destination = d.name) AS delivered_at
+       (SELECT l.sent_at FROM outbox.last_delivery l WHERE l.destination = d.name) AS delivered_at,
+       (SELECT l.sent_at FROM outbox.last_delivery l WHERE l.destination = d.name || ' (plain)') AS plain_at,
+       (SELECT l.sent_at FROM outbox.last_delivery l WHERE l.destination = d.name || ' (page)') AS page_at
   FROM outbox.destination d
   LEFT JOIN wanted w ON w.name = d.name
  UNION ALL
-SELECT n.name, NULL, NULL, NULL, NULL, NULL, NULL, NULL, NULL, NULL
+SELECT n.name, NULL, NULL, NULL, NULL, NULL, NULL, NULL, NULL, NULL, NULL, NULL
   FROM (SELECT unnest(r.destinations) AS name
           FROM outbox.replica r
          WHERE r.seen_at BETWEEN now() - %(alive)s::interval AND statement_timestamp() + %(alive)s::interval

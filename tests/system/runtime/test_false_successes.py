@@ -1,0 +1,95 @@
+"""A 2xx that is not the receiver's success fails the attempt, or is at least noticed."""
+
+import json
+import re
+import shlex
+
+from aiohttp import web
+
+from tests.support.modes import modes
+from tests.support.ports import free_port
+from tests.support.receiver import accept, status
+from tests.support.table import rows, until
+from tests.support.telemetry.scrape import Web
+
+FAILED = "SELECT count(DISTINCT job_id) = 3 FROM outbox.attempt"
+NONE_DONE = "SELECT FROM outbox.job WHERE status = 'done'"
+SLOW_RETRIES = {"base_s": 0.3, "max_attempts": 100}
+
+
+async def page(_arrival):
+    return web.Response(text="<!doctype html><title>Coming soon</title>", content_type="text/html")
+
+
+@modes("endpoint")
+async def test_jobs_wait_behind_a_firewalls_challenge_and_arrive_after_it(mode, receiver, connection):
+    await mode.configure("shop", retry=SLOW_RETRIES)
+    receiver.answer = status(202, x_amzn_waf_action="challenge")
+    jobs = await mode.insert("shop", 3)
+    await mode.start()
+    await until(connection, FAILED)
+    assert await rows(connection, NONE_DONE) == []
+    [(number, detail)] = await rows(connection, "SELECT DISTINCT status, detail FROM outbox.attempt")
+    assert (number, "AWS WAF" in detail) == (202, True)
+    receiver.answer = accept
+    await mode.delivered()
+    assert sorted(each.sequence for each in receiver.arrivals if each.status == 204) == jobs
+
+
+@modes("single", without=["endpoint"])
+async def test_a_2xx_that_is_not_in_success_statuses_fails(mode, receiver, connection):
+    await mode.configure("shop", success_statuses=[204], retry=SLOW_RETRIES)
+    receiver.answer = status(200)
+    await mode.insert("shop", 3)
+    await mode.start()
+    await until(connection, FAILED)
+    assert await rows(connection, NONE_DONE) == []
+    assert await rows(connection, "SELECT FROM outbox.attempt WHERE detail NOT LIKE '%%success_statuses'") == []
+    receiver.answer = accept
+    await mode.delivered()
+
+
+@modes("single", without=["run"])
+async def test_web_pages_are_counted_and_the_first_is_logged(mode, receiver):
+    server = Web(free_port())
+    await mode.configure("shop", max_in_flight=1, groups={"web": {"port": server.port}})
+    receiver.answer = page
+    first, *_ = await mode.insert("shop", 3)
+    replica = await mode.start()
+    await mode.delivered()
+    name = "relay_endpoint_web_pages_total" if mode.name == "endpoint" else "relay_jobs_web_pages_total"
+    assert sum(value for (each, _), value in (await server.scrape()).series.items() if each == name) == 3
+    await replica.stop()
+    [logged] = replica.logged("success_is_web_page")
+    assert (logged["job"], logged["level"]) == (first, "info" if mode.name == "endpoint" else "warning")
+
+
+@modes("run", without=["endpoint"])
+async def test_a_finding_lasts_from_the_turn_to_pages_until_a_plain_success_whichever_replica_sees_them(mode, receiver):
+    installation = mode.installation
+    await mode.configure("shop")
+    await installation.succeed("sync")
+
+    async def findings_after(answer):
+        """Has a new process deliver a job."""
+        receiver.answer = answer
+        [job] = await mode.insert("shop")
+        replica = await mode.start()
+        await mode.delivered()
+        await (replica.ended() if mode.name == "run" else replica.stop())
+        found = json.loads(await installation.succeed("status", "--json", *mode.option))["findings"]
+        return job, [each for each in found if each["code"] == "answers_are_web_pages"]
+
+    _, always_pages = await findings_after(page)
+    _, plain = await findings_after(accept)
+    unseen, [finding] = await findings_after(page)
+    assert (always_pages, plain, finding["level"]) == ([], [], "warning")
+
+    [replay] = re.findall(r"`relay (replay [^`]+)`", finding["remedy"])
+    await installation.succeed(*shlex.split(replay), "--yes")
+    receiver.answer = accept
+    await mode.start()
+    await receiver.wait_until(lambda arrivals: any(each.sequence == unseen and each.status == 204 for each in arrivals))
+    await until(mode.connections[0], "SELECT bool_and(ended_at IS NOT NULL) FROM outbox.replay")
+    await (installation.replicas[-1].ended() if mode.name == "run" else installation.replicas[-1].stop())
+    assert "answers_are_web_pages" not in await installation.succeed("status", "--json", *mode.option)

@@ -1,0 +1,79 @@
+"""Which answers are the receiver's success, and which statuses count as 429."""
+
+from dataclasses import replace
+
+import pytest
+
+from relay.engine.deliver.outcome import decide
+from relay.model.delivery import Answer
+from relay.model.destination import Destination, RequestForm, Statuses
+from relay.operator.direct_delivery import unstored_job
+from relay.operator.ping_advice import remedy_for
+from relay.rules.outcomes.web_page import match_web_page
+
+SHOP = Destination("shop", "https://shop.example/hook")
+JOB = unstored_job("shop", "order.paid", "{}")
+ONLY_204 = Statuses(success=frozenset({204}))
+
+
+def decided(status, headers, statuses=SHOP.statuses, also_delivered=()):
+    destination = replace(SHOP, statuses=statuses)
+    form = RequestForm("*", also_delivered=also_delivered)
+    return decide(JOB, Answer(status, headers, b""), destination, duration_s=0.1, rng=0.0, now_epoch_s=0.0, form=form)
+
+
+@pytest.mark.parametrize(
+    ("status", "headers", "firewall"),
+    [
+        (202, {"x-amzn-waf-action": "challenge"}, "AWS WAF"),
+        (202, {"x-amzn-waf-action": "Challenge, challenge"}, "AWS WAF"),
+        (200, {"cf-mitigated": "challenge"}, "Cloudflare"),
+        (403, {"cf-mitigated": "challenge"}, "Cloudflare"),
+    ],
+)
+def test_a_challenge_fails_whatever_the_settings_accept(status, headers, firewall):
+    settlement = decided(status, headers, Statuses(success=frozenset({200, 202})), also_delivered=(403,)).settlement
+    assert (settlement.status, settlement.failure.status) == ("pending", status)
+    assert f"a challenge of {firewall}; exempt" in settlement.failure.detail
+    assert remedy_for(settlement.failure.detail).startswith("a firewall answered")
+
+
+def test_another_value_of_a_firewalls_header_is_no_challenge():
+    assert decided(202, {"x-amzn-waf-action": "allow", "cf-mitigated": ""}).settlement.status == "done"
+
+
+def test_only_the_named_statuses_and_also_delivered_are_successes():
+    ended = {status: decided(status, {}, ONLY_204, (404,)).settlement for status in (200, 202, 204, 404)}
+    assert [status for status, each in ended.items() if each.status == "done"] == [204, 404]
+    assert ended[200].failure.detail == "200 OK, which is not in success_statuses"
+    assert "`success_statuses`" in remedy_for(ended[200].failure.detail)
+
+
+@pytest.mark.parametrize("headers", [{}, {"retry-after": "30"}])
+@pytest.mark.parametrize("status", [400, 403, 410, 500])
+def test_a_further_status_has_the_effects_of_429_but_is_stored_as_itself(status, headers):
+    listed, real = decided(status, headers, Statuses(rate_limit=frozenset({status}))), decided(429, headers)
+    assert replace(listed, settlement=replace(listed.settlement, failure=real.settlement.failure)) == real
+    failure = listed.settlement.failure
+    assert (failure.way, failure.status) == (real.settlement.failure.way, status)
+    assert "no capacity" in remedy_for(failure.detail)
+
+
+def test_a_receivers_text_in_a_detail_chooses_no_advice():
+    detail = "429 Too Many Requests; Retry-After is neither seconds nor a date: ', a challenge of x'"
+    assert "firewall" not in remedy_for(detail)
+
+
+@pytest.mark.parametrize(
+    ("body", "is_page"),
+    [
+        (b"<br />\n<b>Fatal error</b>:  Uncaught Error: Call to undefined function", True),
+        (b"<br />\n<b>Warning</b>:  require(a.php)<br />\n<br />\n<b>Fatal error</b>:  Uncaught", True),
+        (b"<br />\n<b>Parse error</b>:  syntax error", True),
+        (b"\nFatal error: Uncaught Error", True),
+        (b"<br />\n<b>Deprecated</b>:  strlen(): Passing null<br />\nOK", False),
+        (b'{"stored": "Fatal error: of a customer"}', False),
+    ],
+)
+def test_a_fatal_error_of_php_counts_as_a_web_page(body, is_page):
+    assert bool(match_web_page(body)) == is_page
