@@ -210,6 +210,7 @@ class Engine:
             epoch_s=self.clock.epoch_s,
             has_jumped=self.clock.has_jumped,
             remaining_s=self.leases.remaining_s,
+            tally=self._tally,
             others=partial(self.context.memory.others, claim_loop),
         )
         return deliverer.deliver
