@@ -26,15 +26,19 @@ from relay.text.escaping import escaped
 
 @click.command()
 @destination_argument
+@click.option("--once", is_flag=True, help="Send no second request with a wrong signature.")
 @all_of(dry_run_option, by_option, why_option, json_option)
 @async_command
 async def ping(
-    context: click.Context, *, destination: str, dry_run: bool, by: str, why: str | None, as_json: bool
+    context: click.Context, *, destination: str, once: bool, dry_run: bool, by: str, why: str | None, as_json: bool
 ) -> int:
     """Send DESTINATION a signed test delivery, and explain the outcome.
 
-    It has the topic relay.ping, and is sent once, from this machine, even if the destination is paused. Exits with 1
-    unless the response is 2xx. With --dry-run, print the request without credentials, and send nothing.
+    It has the topic relay.ping, and is sent from this machine, even if the destination is paused. Exits with 1 unless
+    the response is a success. With --dry-run, print the request without credentials, and send nothing.
+
+    After a success, a second request with a wrong signature shows whether anyone checks it. That changes no exit code.
+    It is not sent with --once or --json, nor to a destination that is unsigned or has the setting `requests`.
 
     A destination with the setting `requests` gets the request of its entry relay.ping. Without that entry it gets an
     OPTIONS request, which changes nothing, and to which 405 is a good answer too.
@@ -49,8 +53,13 @@ async def ping(
         request = sending.request(settings.resolved_destinations(), destination, settings.database.name)
         click.echo(output.as_json(request) if as_json else request.text)
         return 0
-    pinged = await sending.ping(settings.resolved_destinations(), destination, settings.database.name)
+    destinations = settings.resolved_destinations()
+    pinged = await sending.ping(destinations, destination, settings.database.name)
     click.echo(output.as_json(pinged) if as_json else output.ping_text(pinged))
+    if not (once or as_json) and (
+        checked := await sending.check_signature(destinations, pinged, settings.database.name)
+    ):
+        click.secho(escaped(checked.sentence), fg="yellow" if checked.passed else None)
     try:
         async with open_database(settings) as database:
             await sending.record(database, pinged, actor=by, why=why)

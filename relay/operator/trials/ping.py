@@ -14,6 +14,7 @@ from relay.operator import direct_delivery
 from relay.operator.destinations.configured import shown_url
 from relay.operator.destinations.registry import no_such_destination
 from relay.operator.ping_advice import advice, challenge, probe_advice
+from relay.operator.trials import wrong_signature
 from relay.rules.outcomes.redact import credentials, redacted
 from relay.rules.requests.body import UnusableBodyError, shaped
 from relay.rules.requests.headers import headers
@@ -96,6 +97,17 @@ async def ping(destinations: Iterable[Destination], name: str, database: str = "
         detail=sent.detail,
         method=form.method,
     )
+
+
+async def check_signature(
+    destinations: Iterable[Destination], pinged: Pinged, database: str = ""
+) -> wrong_signature.Checked | None:
+    """After a signed POST that was delivered, sends a wrongly signed one. Otherwise sends nothing, and returns None."""
+    destination = _find(destinations, pinged.destination)
+    if not (pinged.delivered and wrong_signature.applies(destination)):
+        return None
+    job, _ = _delivery(destination, database)
+    return await wrong_signature.check(destination, job)
 
 
 async def record(database: Database, pinged: Pinged, *, actor: str, why: str | None) -> None:

@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 from aiohttp import web
-from standardwebhooks import Webhook
+from standardwebhooks import Webhook, WebhookVerificationError
 
 from tests.integration.cli.running import SECRETS, Relay, configure
 from tests.integration.cli.shards import Shards, _second, dsns, shards
@@ -27,7 +27,7 @@ async def test_a_ping_is_one_signed_delivery_without_a_job(
 ) -> None:
     async with Receiver() as receiver:
         point_at(configured, receiver.url("/hook?token=hunter2-url"))
-        result = await relay("ping", "billing")
+        result = await relay("ping", "billing", "--once")
     assert (result.code, result.err) == (0, "")
     assert re.fullmatch(r"billing, after \d+\.\d+ s: delivered, status 204\nA job would be done\.\n", result.out)
     [arrival] = receiver.arrivals
@@ -56,7 +56,7 @@ async def test_a_ping_names_the_chosen_database(shards: Shards, dsns: dict[str, 
     shards.configure(dsns)
     shards.file.write_text(shards.file.read_text().replace("http://127.0.0.1:9/hook", receiver.url()))
     assert "\nRelay-Database: north\n" in (await shards("ping", "billing", "--database", "north", "--dry-run")).out
-    assert (await shards("ping", "billing", "--database", "south")).code == 0
+    assert (await shards("ping", "billing", "--database", "south", "--once")).code == 0
     assert [each.headers["Relay-Database"] for each in receiver.arrivals] == ["south"]
 
 
@@ -65,7 +65,7 @@ async def test_each_ping_has_its_own_key(relay: Relay, configured: Path) -> None
         point_at(configured, receiver.url())
         for _ in range(2):
             await relay("ping", "billing")
-    assert len({arrival.key for arrival in receiver.arrivals}) == 2
+    assert len({arrival.key for arrival in receiver.arrivals}) == 4
 
 
 @pytest.mark.parametrize("number", [301, 410, 500])
@@ -160,3 +160,68 @@ async def test_a_login_form_is_neither_advised_nor_taken_for_a_receiver(relay: R
         form = await relay("ping", "billing")
     assert (guarded.code, "keep `url`" in guarded.out) == (1, True)
     assert (form.code, "Warning: the response is a web page" in form.out) == (0, True)
+
+
+@pytest.mark.parametrize(
+    ("refusal", "said"),
+    [
+        (204, "Warning: a second request with a wrong signature was accepted too."),
+        (401, "A second request with a wrong signature was refused with status 401"),
+        (429, "A second request with a wrong signature failed (429 Too Many Requests), which does not tell"),
+    ],
+)
+async def test_a_second_request_shows_whether_the_signature_is_checked(
+    relay: Relay, configured: Path, refusal: int, said: str
+) -> None:
+    verified = []
+
+    async def verify(arrival: Arrival) -> web.Response:
+        try:
+            Webhook(SECRETS["SIGNING"]).verify(arrival.body, dict(arrival.headers))
+        except WebhookVerificationError:
+            return web.Response(status=refusal)
+        verified.append(arrival)
+        return web.Response(status=204)
+
+    async with Receiver(verify) as receiver:
+        point_at(configured, receiver.url())
+        result = await relay("ping", "billing")
+    first, second = receiver.arrivals
+    assert (result.code, verified, result.out.splitlines()[-1][: len(said)]) == (0, [first], said)
+    assert (list(second.headers), second.headers["Authorization"]) == (list(first.headers), SECRETS["BEARER"])
+
+
+async def test_other_signatures_are_wrong_in_the_second_request_too(
+    relay: Relay, configured: Path, receiver: Receiver
+) -> None:
+    signatures = "[{preset: github, secret: {env: SIGNING}}]"
+    configure(configured, more=f"  hub: {{url: '{receiver.url()}', signatures: {signatures}}}\n")
+    await relay("ping", "hub")
+    first, second = receiver.arrivals
+    assert first.body == second.body
+    assert first.headers["X-Hub-Signature-256"] != second.headers["X-Hub-Signature-256"]
+
+
+@pytest.mark.parametrize(
+    ("settings", "options", "code"),
+    [
+        ("secrets: [{env: SIGNING}]", ["--json"], 0),
+        ("signed: false", [], 0),
+        ("secrets: [{env: SIGNING}], requests: {relay.ping: {}}", [], 0),
+        ("secrets: [{env: SIGNING}], success_statuses: [200]", [], 1),
+        # The setting is about jobs, and not about OPTIONS.
+        ("secrets: [{env: SIGNING}], success_statuses: [200], requests: {'*': {method: PUT}}", [], 0),
+    ],
+)
+async def test_only_a_signed_post_that_is_delivered_gets_a_second_request(
+    relay: Relay, configured: Path, receiver: Receiver, settings: str, options: list[str], code: int
+) -> None:
+    configure(configured, more=f"  shop: {{url: '{receiver.url()}', {settings}}}\n")
+    assert ((await relay("ping", "shop", *options)).code, len(receiver.arrivals)) == (code, 1)
+
+
+async def test_a_firewalls_challenge_is_no_success(relay: Relay, configured: Path) -> None:
+    async with Receiver(status(202, x_amzn_waf_action="challenge")) as receiver:
+        point_at(configured, receiver.url())
+        result = await relay("ping", "billing")
+    assert (result.code, "AWS WAF" in result.out, "A firewall answered" in result.out) == (1, True, True)
