@@ -12,6 +12,8 @@ from collections.abc import Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from dataclasses import asdict, dataclass, replace
 from functools import partial
+from pathlib import Path
+from typing import Annotated
 
 from benchmarks.backlog import Sender, Turn, numbered, staged, summary, turn
 from benchmarks.catalog import Figures
@@ -83,6 +85,8 @@ def compared(name: str, peer: Side, *, quick: bool) -> tuple[dict[str, object], 
         return turn(partial(_started, side, case.round_trip_ms), jobs, answer_ms=ANSWER_MS, seconds=seconds)
 
     tuned = {label: replace(peer, environment={"BENCH_WORKER": json.dumps(each)}) for label, each in TUNINGS.items()}
+    if peer.file == RELAY.file:  # another checkout of the relay
+        tuned = {"default settings": peer}
     tried = {label: measured(side, _TRIAL_S) for label, side in tuned.items()}
     best = max(tried, key=lambda label: tried[label].per_s)
     theirs, ours = list[Turn](), list[Turn]()
@@ -107,11 +111,19 @@ def compared(name: str, peer: Side, *, quick: bool) -> tuple[dict[str, object], 
     return report, not found[RELAY.system].out_of_order
 
 
-def measure(*, length: Length, only: Sequence[str] = tuple(CASES)) -> Figures:
+def measure(
+    *,
+    length: Length,
+    only: Sequence[str] = tuple(CASES),
+    against: Annotated[Path | None, "compare with the relay of this checkout, and not with the peer"] = None,
+) -> Figures:
     """Measures each case."""
-    if LEFT_OUT:
+    if against:
+        peer = replace(RELAY, name="other relay", root=against.resolve())
+    elif LEFT_OUT:
         sys.exit(f"nothing can be compared {LEFT_OUT}")
-    [peer] = (each for each in PEERS if each.name == "graphile-worker")
+    else:
+        [peer] = (each for each in PEERS if each.name == "graphile-worker")
     print(f"commits take {COMMIT_MS} ms, and the receiver {ANSWER_MS} ms")
     report, faults = {}, []
     for name in only:

@@ -59,7 +59,7 @@ async def test_it_prints_a_ping_as_json_until_it_is_interrupted(run_relay: Relay
     configuration = tmp_path / "relay.yaml"
     configuration.write_text(f"destinations: {{billing: {{url: '{url}', secrets: [{{env: SIGNING}}]}}}}")
     pinged = await run_relay(
-        "ping", "billing", RELAY_CONFIG=str(configuration), RELAY_DATABASE_DSN="postgresql:///app", **SECRETS
+        "ping", "billing", "--once", RELAY_CONFIG=str(configuration), RELAY_DATABASE_DSN="postgresql:///app", **SECRETS
     )
     assert pinged.code == 0, pinged.err
     received = json.loads(await listening.stdout.readline())

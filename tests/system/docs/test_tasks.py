@@ -255,7 +255,7 @@ async def test_the_receiver_verifies_and_has_one_effect_for_two_requests(shop: S
 
 async def test_a_test_request_is_signed(shop: Shop) -> None:
     await shop.type(snippet(RECEIVE, "ping"))
-    [arrival] = await shop.receiver.wait_for(1)
+    arrival, _wrongly_signed = await shop.receiver.wait_for(2)
     assert arrival.headers["Relay-Topic"] == "relay.ping"
     Webhook(SECRET).verify(arrival.body, dict(arrival.headers))
 
