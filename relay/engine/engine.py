@@ -204,6 +204,7 @@ class Engine:
             remaining_s=self.leases.remaining_s,
             others=self.retries.others,
             scheduled=self.retries.scheduled,
+            tally=self._tally,
         )
         return deliverer.deliver
 
