@@ -56,6 +56,17 @@ CREATE TABLE outbox.last_delivery (
 
 COMMENT ON TABLE outbox.last_delivery IS 'When any replica last sent each destination a job that it took.';
 
+-- A finding compares the two rows of a destination, to say that its successes have turned into web pages.
+CREATE TABLE outbox.last_success (
+    destination text        NOT NULL,
+    is_web_page boolean     NOT NULL,
+    sent_at     timestamptz NOT NULL,
+    CONSTRAINT last_success_pkey PRIMARY KEY (destination, is_web_page)
+);
+
+COMMENT ON TABLE outbox.last_success IS
+    'When each destination was last sent a job that it took with a web page, and one that it took with a plain answer.';
+
 -- A claim calls this only for a retry. As a subquery it would cost every claim its set-up. Times are in seconds from
 -- now, and `Failing` in relay/model/delivery.py explains the values.
 CREATE FUNCTION outbox.failure_state(

@@ -74,6 +74,7 @@ GRANT EXECUTE ON FUNCTION
 GRANT SELECT,         UPDATE, DELETE ON outbox.job             TO outbox_relay;
 GRANT SELECT, INSERT, UPDATE         ON outbox.destination     TO outbox_relay;
 GRANT SELECT, INSERT, UPDATE         ON outbox.last_delivery   TO outbox_relay;
+GRANT SELECT, INSERT, UPDATE         ON outbox.last_success    TO outbox_relay;
 GRANT SELECT, INSERT,         DELETE ON outbox.routing_failure TO outbox_relay;
 GRANT SELECT, INSERT, UPDATE, DELETE ON outbox.expiry          TO outbox_relay;
 GRANT SELECT, INSERT, UPDATE, DELETE ON outbox.attempt         TO outbox_relay;

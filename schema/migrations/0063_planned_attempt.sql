@@ -1,6 +1,7 @@
 -- A failed job keeps its planned attempt apart from its next request. schema/job.sql explains the columns.
+-- The table last_success records which destinations answer with web pages; see schema/destinations.sql.
 --
--- why:          an early try can then be an ordinary due retry
+-- why:          an early try can then be an ordinary due retry; a firewall's page can pass for a success
 -- locks:        ACCESS EXCLUSIVE on outbox.job and outbox.replica, for a moment; no row is read or rewritten
 -- old replicas: may run
 -- transaction:  one
@@ -19,6 +20,19 @@ COMMENT ON COLUMN outbox.job.not_before IS
     'No early try comes sooner. Null once the job was made due because one had arrived that had failed like it.';
 
 GRANT INSERT (planned_at, failure_since, failure_kind, not_before) ON outbox.job TO outbox_producer;
+
+CREATE TABLE outbox.last_success (
+    destination text        NOT NULL,
+    is_web_page boolean     NOT NULL,
+    sent_at     timestamptz NOT NULL,
+    CONSTRAINT last_success_pkey PRIMARY KEY (destination, is_web_page)
+);
+
+COMMENT ON TABLE outbox.last_success IS
+    'When each destination was last sent a job that it took with a web page, and one that it took with a plain answer.';
+
+GRANT SELECT, INSERT, UPDATE ON outbox.last_success TO outbox_relay;
+GRANT SELECT ON outbox.last_success TO outbox_reader;
 
 ALTER TABLE outbox.replica ADD COLUMN knows_planned boolean NOT NULL DEFAULT false;
 

@@ -8,6 +8,7 @@ WITH needed AS (
       FROM (VALUES ('job', 'SELECT UPDATE DELETE'),
                    ('destination', 'SELECT INSERT UPDATE'),
                    ('last_delivery', 'SELECT INSERT UPDATE'),
+                   ('last_success', 'SELECT INSERT UPDATE'),
                    ('attempt', 'SELECT INSERT UPDATE DELETE'),
                    ('delivery', 'SELECT INSERT DELETE'),
                    ('operation', 'SELECT INSERT'),

@@ -14,7 +14,7 @@ WITH relay_table AS (
        AND c.relname IN ('job', 'destination', 'attempt', 'operation', 'sample', 'replica', 'replay', 'replay_job',
                          'backfill', 'backfill_job', 'traffic', 'routing_failure', 'expiry', 'migration', 'endpoint',
                          'endpoint_setting', 'endpoint_chore', 'topic', 'tenant_allowance', 'portal_session', 'mutex',
-                         'erasure', 'delivery', 'visit', 'timer', 'last_delivery')
+                         'erasure', 'delivery', 'visit', 'timer', 'last_delivery', 'last_success')
 ),
 policy AS (
     SELECT p.polrelid, p.polpermissive, p.polcmd, pg_get_expr(p.polqual, p.polrelid) AS qual,
@@ -42,7 +42,7 @@ SELECT f.kind, f.on_table, f.name, f.stops
           FROM (VALUES ('job', 'table'), ('destination', 'table'), ('attempt', 'table'), ('operation', 'table'),
                        ('sample', 'table'), ('replica', 'table'), ('replay', 'table'), ('replay_job', 'table'),
                        ('backfill', 'table'), ('backfill_job', 'table'), ('traffic', 'table'),
-                       ('visit', 'table'), ('timer', 'table'), ('last_delivery', 'table'),
+                       ('visit', 'table'), ('timer', 'table'), ('last_delivery', 'table'), ('last_success', 'table'),
                        ('routing_failure', 'table'), ('expiry', 'table'), ('delivery', 'table'), ('endpoint', 'table'),
                        ('endpoint_setting', 'table'), ('endpoint_chore', 'table'), ('topic', 'table'),
                        ('tenant_allowance', 'table'), ('portal_session', 'table'), ('mutex', 'table'),

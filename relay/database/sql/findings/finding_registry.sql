@@ -3,7 +3,7 @@
 -- `plain_at` and `page_at` are the times of successes_write.sql.
 --
 -- locks   none.
--- index   last_delivery_pkey. The other tables have one row for each destination and each replica.
+-- index   last_delivery_pkey; last_success_pkey. The other tables have one row for each destination and each replica.
 -- order   none.
 WITH wanted AS MATERIALIZED (
     SELECT u.key AS name, array_agg(DISTINCT t.topic) AS topics
@@ -16,8 +16,8 @@ WITH wanted AS MATERIALIZED (
 SELECT d.name, d.topics, d.generation, greatest(d.registered_at, d.retired_at) AS synced_at,
        d.paused_at, d.paused_until, d.failing, d.failing_why, coalesce(w.topics, '{}') AS wanted,
        (SELECT l.sent_at FROM outbox.last_delivery l WHERE l.destination = d.name) AS delivered_at,
-       (SELECT l.sent_at FROM outbox.last_delivery l WHERE l.destination = d.name || ' (plain)') AS plain_at,
-       (SELECT l.sent_at FROM outbox.last_delivery l WHERE l.destination = d.name || ' (page)') AS page_at
+       (SELECT l.sent_at FROM outbox.last_success l WHERE l.destination = d.name AND NOT l.is_web_page) AS plain_at,
+       (SELECT l.sent_at FROM outbox.last_success l WHERE l.destination = d.name AND l.is_web_page) AS page_at
   FROM outbox.destination d
   LEFT JOIN wanted w ON w.name = d.name
  UNION ALL

@@ -3,7 +3,7 @@
 --
 -- locks   none.
 -- index   job_due, job_running, job_dead, job_unrouted, timer_due and timer_failed from one end; traffic_pkey. The
---         registry, outbox.last_delivery and outbox.endpoint are scanned.
+--         registry, outbox.last_success and outbox.endpoint are scanned.
 SELECT row_security_active('outbox.job')
     OR EXISTS (SELECT FROM outbox.job j WHERE j.status = 'pending')
     OR EXISTS (SELECT FROM outbox.job j WHERE j.status = 'running')
@@ -18,9 +18,9 @@ SELECT row_security_active('outbox.job')
                    OR (d.name IS NOT NULL AND d.retired_at IS NULL) <> (c.name IS NOT NULL)
                    OR NOT to_jsonb(d.topics) @> c.topics)
     OR EXISTS (SELECT
-                 FROM outbox.last_delivery page
-                 JOIN outbox.last_delivery plain ON plain.destination = replace(page.destination, ' (page)', ' (plain)')
-                WHERE page.sent_at > plain.sent_at)
+                 FROM outbox.last_success page
+                 JOIN outbox.last_success plain ON plain.destination = page.destination AND NOT plain.is_web_page
+                WHERE page.is_web_page AND page.sent_at > plain.sent_at)
     OR EXISTS (SELECT FROM outbox.endpoint e WHERE e.failing_since IS NOT NULL)
     OR EXISTS (SELECT FROM outbox.traffic t WHERE t.step = 'minute' AND t.at > now() - interval '1 h' AND t.expired > 0)
     OR EXISTS (SELECT FROM outbox.visit v WHERE v.findings <> '{}')
