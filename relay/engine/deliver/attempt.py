@@ -144,14 +144,19 @@ class Deliverer:
             form=form,
             others=NO_OTHERS if success else self._others(job),
         )
-        if outcome.settlement.retry is not None:
-            outcome = replace(outcome, settlement=self._scheduled(outcome.settlement, destination))
-        if waited_s > _LINGERS_AFTER_S:
-            linger_s = min(_LINGER_SHARE * waited_s, _LONGEST_LINGER_S)
-            outcome = replace(outcome, settlement=replace(outcome.settlement, linger_s=linger_s))
+        if outcome.settlement.retry is not None or waited_s > _LINGERS_AFTER_S:
+            outcome = replace(outcome, settlement=self._timed(outcome.settlement, destination, waited_s))
         if success and self._tally and outcome.settlement.status == "done":
             note_success(self._tally, job, success, started_s)
         return outcome if attempt is None else replace(outcome, settlement=_traced(attempt, result, outcome.settlement))
+
+    def _timed(self, settlement: Settlement, destination: Destination, waited_s: float) -> Settlement:
+        """Adds when a failed job gets an early try, and how long the outcome may wait for its settle."""
+        if settlement.retry is not None:
+            settlement = self._scheduled(settlement, destination)
+        if waited_s > _LINGERS_AFTER_S:
+            settlement = replace(settlement, linger_s=min(_LINGER_SHARE * waited_s, _LONGEST_LINGER_S))
+        return settlement
 
     async def _shaped(self, job: Job, destination: Destination, form: RequestForm) -> tuple[Job, Wait]:
         """Returns the job with the body that `form` prescribes, and how long its request may wait from now on.
