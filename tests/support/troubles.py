@@ -55,7 +55,8 @@ class Trouble:
     """Every job gets `down` during the `outages`, and a bad one otherwise gets `bad` until `bad_until_s`.
 
     The receiver fails the share `flaky` of the other requests with 500. It takes `quota` jobs in each `period_s`, and
-    answers the rest with 429, and with the time until the next period if it `tells_wait`.
+    answers the rest with 429, and with the time until the next period if it `tells_wait`. `down_later` replaces
+    `down` after the first outage.
     """
 
     inserts: list[Insert]
@@ -68,6 +69,7 @@ class Trouble:
     period_s: float = 60.0
     tells_wait: bool = False
     max_attempts: int = 12
+    down_later: Reply | None = None
 
     @property
     def repaired_s(self) -> float:
@@ -94,7 +96,7 @@ class Troubled:
     def _reply(self, job: Insert, now_s: float) -> Reply:
         trouble = self.trouble
         if any(from_s <= now_s < until_s for from_s, until_s in trouble.outages):
-            return trouble.down
+            return trouble.down_later if trouble.down_later and now_s >= trouble.outages[0][1] else trouble.down
         if job.is_bad and now_s < trouble.bad_until_s:
             return trouble.bad
         if self._rng.random() < trouble.flaky:

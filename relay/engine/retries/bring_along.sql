@@ -1,12 +1,14 @@
--- Reads the next `width` waiting retries of a destination, and makes those due that are within `reach_s`: seconds of
--- failing, by the kind of the last failure or `*`. They keep their planned attempt, so their next request is an early
--- try. No job becomes due before its `not_before`, and with `only_now` such a job is left alone.
+-- Reads the next `width` retries of a destination that wait for more than `soon_s`, and makes those due that are within
+-- `reach_s`: seconds of failing, by the kind of the last failure or `*`. They keep their planned attempt, so their next
+-- request is an early try.
+--
+-- No job becomes due before its `not_before`, and with `only_now` such a job is left alone.
 --
 -- A retry that an earlier release has planned is within every reach, since its row does not say how it has failed. It
 -- waits `unknown_s` after its last failure, or is left alone if it may have been cut off, which leaves no failure.
 --
--- Returns the position of the next page, if there is one. The page ends early and `is_full` if `most` retries are due
--- within `soon_s`. Nothing changes while a replica `is_older`, since it would charge the tries.
+-- Returns the position of the next page, if there is one. The page ends early and `is_full` if `most` retries are due.
+-- Nothing changes while a replica `is_older`, since it would charge the tries.
 --
 -- locks   the rows that change, SKIP LOCKED; their state is checked again.
 -- index   job_due, two ranges for each priority; attempt_pkey; job_pkey.
@@ -19,7 +21,7 @@ WITH room AS MATERIALIZED (
            SELECT
              FROM outbox.job k
             WHERE k.status = 'pending' AND k.destination = %(destination)s::text AND k.priority = p.priority
-              AND (k.attempts > 0) = true AND k.run_at <= now() + %(soon_s)s::float8 * interval '1 s'
+              AND (k.attempts > 0) = true AND k.run_at <= now()
             ORDER BY k.run_at, k.id
             LIMIT %(most)s::integer
            ) due

@@ -36,7 +36,7 @@ class Memory:
     #: The outcomes and the retry budget of each destination at which a job has failed lately.
     recent: defaultdict[str, Recent] = field(default_factory=lambda: defaultdict(Recent))
     endpoints_budget: TokenBucket = field(default_factory=lambda: new_budget(of_all_endpoints=True))
-    #: For each source that sleeps, since when each of its configured destinations has been failing.
+    #: For each source, since when its configured destinations have only failed, if rule 1 could not serve their jobs.
     failing_s: defaultdict[str, dict[str, float]] = field(default_factory=lambda: defaultdict(dict))
     forgotten_s: float = field(default_factory=time.monotonic)
 
@@ -118,7 +118,7 @@ class Retries:
                     self._on_outage_ended(name, now_s - failing_s.pop(name))
             elif each.failure is not None:
                 memory.recent[name].record(each, now_s)
-                if self._sleeps and not job.early and job.endpoint_version is None:
+                if job.endpoint_version is None and (self._sleeps or memory.recent[name].budget.whole(now_s) < 1):
                     failing_s.setdefault(name, now_s)
         for name, lasted_s in recovered_s.items():
             self._on_outage_ended(name, lasted_s)
@@ -135,7 +135,7 @@ class Retries:
             self._on_arrival(name, failing.kind, now_s - failing.since_s)
 
     def _on_outage_ended(self, name: str, lasted_s: float) -> None:
-        """Starts rule 2 where rule 1 may have planned no try, even if the job that has arrived is a new one."""
+        """Starts rule 2 for every kind of failure, since the jobs without early tries may not have met the last one."""
         if lasted_s >= AFTER_FAILURE_S:
             self._on_arrival(name, ANY_KIND, lasted_s)
 

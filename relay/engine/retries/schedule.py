@@ -57,12 +57,16 @@ def with_early_try(
         # An endpoint may be abandoned for good, and thousands of those would use up the budget of the others.
         wait_s = min(wait_s, _LONGEST_IN_OUTAGE_S)
     wait_s = max(wait_s, retry.not_before_s)
-    stops_others = bool(failure.retry_after_s) and silent_s < failing_s
-    # After a hold, each failure is that of a probe. Without deliveries in between, the breaker's wait would grow.
-    if wait_s >= settlement.next_request_in_s(now_s) or (stops_others and silent_s > wait_s):
+    asked_s = failure.retry_after_s or 0.0
+    # If the try gets the same Retry-After, that must not postpone the planned attempt.
+    if wait_s + asked_s >= settlement.next_request_in_s(now_s):
+        return settlement
+    stops_others = asked_s > 0 and silent_s < failing_s
+    if stops_others and silent_s > wait_s:
+        # After a hold, each failure is that of a probe. Without deliveries in between, the breaker's wait would grow.
         return settlement
 
-    cost = math.ceil(_COST_OF_HOLD * (failure.retry_after_s or 0.0)) if stops_others else 1
+    cost = math.ceil(_COST_OF_HOLD * asked_s) if stops_others else 1
     # The jobs that a receiver has judged one by one leave half of the budget to those of an outage.
     reserved = _TRIES_A_MINUTE // 2 if judges_job else 0
     if any(budget.whole(now_s) < cost + reserved for budget in budgets):

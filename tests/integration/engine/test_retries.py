@@ -31,9 +31,10 @@ class Relay:
 
     def __init__(self, store, connection, *, destination=SHOP, sleeps=False):
         self.store, self.connection, self.destination = store, connection, destination
+        self.memory = Memory()
         self.retries = Retries(
             store.database,
-            Memory(),
+            self.memory,
             source="",
             sleeps=sleeps,
             destination=lambda _name: self.destination,
@@ -244,6 +245,13 @@ async def test_a_receiver_that_fails_again_gets_one_page_and_the_next_arrival_br
     assert await relay.recover() == waiting[MOST_DUE - 1 : 2 * MOST_DUE - 1]
 
 
+async def test_retries_that_are_due_in_a_few_seconds_leave_room_for_others(relay, connection):
+    [arrives, waiting] = await insert_planned(connection, jobs=2)
+    await relay.send(arrives, 204)
+    await insert_planned(connection, jobs=MOST_DUE, planned_in_s=9)
+    assert waiting in await relay.recover()
+
+
 async def test_a_pass_goes_on_behind_pages_of_other_failures(relay, connection):
     await insert_planned(connection, jobs=2_100, kind="rejected", planned_in_s=600)
     [arrives, behind] = await insert_planned(connection, jobs=2)
@@ -278,6 +286,22 @@ async def test_a_page_costs_no_more_among_many_waiting_jobs(connection):
         pages.append(buffers(explained["Plan"]))
 
     assert 50 < pages[1] <= 2 * pages[0]
+
+
+@pytest.mark.parametrize(("failures", "is_brought"), [(3, False), (40, True)])
+async def test_the_end_of_an_outage_that_has_used_up_the_budget_brings_every_kind(
+    relay, connection, failures, is_brought
+):
+    *failing, arrives = await insert_planned(connection, jobs=failures + 1, failing_s=0)
+    for each in failing:
+        await relay.send(each, 404)
+    await connection.execute("UPDATE outbox.job SET run_at = planned_at")
+    [other] = await insert_planned(connection, kind="unauthenticated", failing_s=200)
+    relay.memory.failing_s[""] = {name: at_s - 100 for name, at_s in relay.memory.failing_s[""].items()}
+
+    await relay.send(arrives, 204)
+
+    assert (other in await relay.recover()) is is_brought
 
 
 # A database that sleeps

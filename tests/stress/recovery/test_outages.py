@@ -47,9 +47,9 @@ async def test_delivery_resumes_within_90_s_after_ten_minutes(replicas, report):
     assert missing(receivers) == []
 
 
-async def test_delivery_resumes_within_a_quarter_of_three_hours_and_six_minutes(report):
-    receivers = await Fleet().lived(outages(10_800, 900), 14_000)
-    assert late(receivers, lambda trouble: 360 + 2_700 * (trouble.down.status not in {401, 503}), report) == []
+async def test_delivery_resumes_within_six_minutes_after_three_hours(report):
+    receivers = await Fleet().lived(outages(10_800, 900), 11_400)
+    assert late(receivers, lambda _trouble: 360, report) == []
     assert missing(receivers) == []
 
 
@@ -58,6 +58,20 @@ async def test_delivery_resumes_within_90_s_beside_500_bad_jobs(bad, report):
     inserts = burst(0, 500, is_bad=True) + steady(5, 380) + burst(410, 10)
     troubles = {f"down-{down}": Trouble(inserts, Reply(down), ((400, 1_000),), Reply(bad)) for down in (500, 503)}
     assert late(await Fleet(speed=20).lived(troubles, 1_400), lambda _trouble: 90, report) == []
+
+
+async def test_jobs_that_fail_beside_delivered_ones_arrive_within_90_s(report):
+    healthy = steady(5, 800)
+    troubles = {
+        f"{jobs}-jobs-{status}-{length_s}": Trouble(
+            burst(1, jobs, is_bad=True) + healthy, bad=Reply(status), bad_until_s=length_s
+        )
+        for jobs, length_s in ((1, 150), (3, 600))
+        for status in (422, 429, 500, 503)
+    }
+    receivers = await Fleet(speed=20).lived(troubles, 800)
+    assert late(receivers, lambda _trouble: 90, report) == []
+    assert missing(receivers) == []
 
 
 async def test_bad_jobs_stay_cheap_and_arrive_after_their_repair(report):
@@ -74,7 +88,6 @@ async def test_bad_jobs_stay_cheap_and_arrive_after_their_repair(report):
     assert found["holds"].accepted_s.count(math.inf) == 1
     assert found["holds"].most_requests_of_bad_job() <= 6  # five attempts are planned in that time
     assert found["three-attempts"].most_requests_of_bad_job() <= 6
-    # The jobs rest for a quarter of their age, and the next pass takes up to 30 s.
     assert late({"flaky": found["flaky"]}, lambda _trouble: 900 / 4 + 30, report) == []
 
 

@@ -14,7 +14,7 @@ from functools import partial
 from relay.engine.deliver.outcome import decide
 from relay.engine.flow.flow_control import FlowControl
 from relay.engine.retries.recent import Recent
-from relay.engine.retries.recovery import MOST_DUE, RECOVERY_FROM_S, Position, Recovery
+from relay.engine.retries.recovery import ANY_KIND, MOST_DUE, RECOVERY_FROM_S, Position, Recovery
 from relay.engine.retries.schedule import with_early_try
 from relay.model.delivery import Failing
 from relay.model.destination import Destination, RetryPolicy
@@ -44,6 +44,7 @@ class _Replica:
     def __init__(self):
         self.flow, self.recent, self.recovery = FlowControl(64), Recent(), Recovery()
         self.timer_s, self.turn, self.delivered_s = 0.0, 0, -math.inf
+        self.failing_s = math.inf
 
 
 def lived(trouble, until_s, *, replicas=1, early=True, seed=1):
@@ -114,18 +115,21 @@ class _Fleet:
     def _bring_along(self, recovery):
         """Does what bring_along.sql does, in a page that has all retries."""
         now_s, after = self._now_s, recovery.begin_page(self._now_s)
+        reach_s = recovery.reach_s if self._shop.retry.early else {}
         start = max((now_s + AFTER_FAILURE_S, math.inf), (after.run_at or 0.0, after.id))
-        room = MOST_DUE - sum(row.run_at_s <= now_s + AFTER_FAILURE_S for row in self._retries.values())
+        room = MOST_DUE - len(self._due[True])
         reached = [
             row
             for row in self._retries.values()
-            if now_s - row.since_s <= recovery.reach_s.get(row.kind, -1) and self._shop.retry.early
+            if now_s - row.since_s <= max(reach_s.get(row.kind, -1), reach_s.get(ANY_KIND, -1))
             if (row.run_at_s, row.id) > start and row.not_before_s is not None and row.not_before_s < row.run_at_s
         ]
         for row in sorted(reached, key=lambda row: (row.run_at_s, row.id)):
             if (room := room - 1) < 0:
                 return recovery.end_page(Position(1, row.run_at_s, row.id - 1), is_full=True)
-            row.run_at_s, row.not_before_s = max(now_s, row.not_before_s), None
+            row.run_at_s = max(now_s, row.not_before_s)
+            if now_s - row.since_s <= reach_s.get(row.kind, -1):
+                row.not_before_s = None
             self._at(row.run_at_s, self._become_due, row, row.claims)
         return recovery.end_page(None, is_full=False)
 
@@ -165,6 +169,11 @@ class _Fleet:
             self._at(now_s + rng * HEARTBEAT_S, self._store_delivery, now_s)
             if sent.failing and (sent.failing.is_brought_along or now_s - row.since_s >= RECOVERY_FROM_S):
                 replica.recovery.on_arrival(row.kind, now_s - row.since_s)
+            if now_s - replica.failing_s >= AFTER_FAILURE_S:
+                replica.recovery.on_arrival(ANY_KIND, now_s - replica.failing_s)
+            replica.failing_s = math.inf
+        elif recent.budget.whole(now_s) < 1:
+            replica.failing_s = min(replica.failing_s, now_s)
         self._settle(row, settlement)
 
     def _store_delivery(self, at_s):

@@ -51,6 +51,12 @@ def test_every_job_arrives_in_time_whether_all_have_failed_or_three(reply, lengt
             assert after_s[-1] <= bound_s, (replicas, trouble is down)
 
 
+@pytest.mark.parametrize("later", [404, 502])
+def test_every_job_arrives_in_time_although_the_failure_has_changed_its_kind(later):
+    trouble = Trouble(burst(0, 300) + steady(5, 400), Reply(401), ((0, 150), (150, 220)), down_later=Reply(later))
+    assert lived(trouble, 500, replicas=2).after_repair_s()[-1] <= 90
+
+
 @pytest.mark.parametrize("down", DOWN, ids=str)
 def test_delivery_resumes_within_90_s_after_up_to_ten_minutes(down):
     rng = random.Random(str(down))

@@ -59,6 +59,11 @@ def test_a_broken_topic_gets_thirty_tries_a_minute(status, at_first):
     assert sum(each is not None for each in tries) == at_first + 30 * 10
 
 
+def test_no_try_is_planned_whose_retry_after_would_postpone_the_planned_attempt():
+    tries = [early_in_s(early_try(90, planned_in_s=each), 503, retry_after_s=100) for each in (200, 201)]
+    assert tries == [None, 100]
+
+
 def test_all_endpoints_share_a_further_budget():
     shared = new_budget(of_all_endpoints=True)
     assert sum(early_in_s(early_try(90), 500, budgets=[new_budget(), shared]) is not None for _ in range(400)) == 300
