@@ -24,6 +24,10 @@ CHOSEN = {
     "discard_reason": "filtered",
     "superseded_by": "1",
     "revived": "true",
+    "planned_at": "2222-02-02",
+    "failure_since": "2002-02-02",
+    "failure_kind": "rejected",
+    "not_before": "2222-02-02",
 }
 WITH_ID = "INSERT INTO outbox.job (id, topic, payload) OVERRIDING SYSTEM VALUE VALUES (%s, 'x', '{}')"
 
