@@ -257,8 +257,8 @@ class Destinations:
         """Ends a pause. Returns false if the destination was not paused.
 
         With `now`, every replica also ends the wait of its circuit breaker, or of a Retry-After, within 5 s, and
-        one waiting retry becomes due. Raises RelayError during a backfill, whose end then resumes the destination in
-        spite of an earlier pause.
+        a waiting retry becomes due if no job is. Raises RelayError during a backfill, whose end then resumes the
+        destination in spite of an earlier pause.
         """
         resume = {"name": destination, "actor": self._actor, "why": why}
         await self._database.transact(("backfill_unpause", resume))

@@ -66,7 +66,7 @@ async def test_resume_now_ends_a_stored_wait(held, installation, connection):
     await held.stop()
     await installation.succeed("resume", "--now", "shop")
     await installation.start("two")
-    await until(connection, "SELECT count(*) = 6 AND bool_and(status = 'done') FROM outbox.job")
+    await until(connection, LATER_JOBS_ARE_DONE)
 
 
 async def test_a_lower_cap_shortens_a_stored_wait(held, installation, connection, receiver):

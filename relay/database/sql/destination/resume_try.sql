@@ -1,9 +1,9 @@
--- Makes the next retry of a destination due, so that `resume --now` causes a request although all jobs wait. The job
+-- Makes the next retry of a destination due unless a job is, so that `resume --now` always causes a request. The job
 -- keeps its planned attempt, so that request is an early try. After a broken connection it waits for its `not_before`,
 -- since the receiver may still be at work. Nothing changes while a replica is alive that would charge the try.
 --
 -- locks   the job, SKIP LOCKED.
--- index   job_due, the first retry of each priority; job_pkey.
+-- index   job_due, the first row of each range; job_pkey.
 UPDATE outbox.job j
    SET run_at = least(j.run_at, greatest(now(), CASE WHEN j.failure_kind = 'unanswered' THEN j.not_before END)),
        planned_at = greatest(j.planned_at, j.run_at),
@@ -13,14 +13,16 @@ UPDATE outbox.job j
          FROM outbox.job l
         WHERE l.id = (SELECT first.id
                         FROM unnest('{0,1,2,3}'::smallint[]) AS p (priority)
+                       CROSS JOIN unnest('{f,t}'::boolean[]) AS r (retries)
                        CROSS JOIN LATERAL (
                              SELECT k.id, k.run_at
                                FROM outbox.job k
                               WHERE k.status = 'pending' AND k.destination = %(name)s::text AND k.priority = p.priority
-                                AND (k.attempts > 0) = true
+                                AND (k.attempts > 0) = r.retries
                               ORDER BY k.run_at, k.id
                               LIMIT 1
                              ) first
+                       WHERE r.retries OR first.run_at <= now()
                        ORDER BY first.run_at
                        LIMIT 1)
           AND (l.status = 'pending' AND l.run_at > now()) IS TRUE
