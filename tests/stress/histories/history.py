@@ -17,6 +17,7 @@ from tests.support.engine.jobs import reclaim
 from tests.support.engine.store import Store
 
 _INSERT = b"INSERT INTO outbox.job (destination, topic, entity_key, payload, priority) VALUES (%s, 't', %s, '{}', %s)"
+_RETRIES_DUE = "UPDATE outbox.job SET run_at = now() WHERE destination = %s AND status = 'pending' AND run_at > now()"
 _EXPIRE = b"""
 UPDATE outbox.job
    SET locked_until = now() - interval '1 s'
@@ -266,6 +267,7 @@ class History:
         await self._actors.control.execute(_EXPIRE, (self.name, 0, True))
         while await reclaim(self._sweep, self._policy):
             pass
+        await self._actors.control.execute(_RETRIES_DUE, (self.name,))
         while any([await replica.claim(64, 64, certain=True) for replica in self._replicas]):
             for replica in self._replicas:
                 await replica.finish()

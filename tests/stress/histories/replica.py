@@ -89,10 +89,12 @@ class Replica:
 
     def _outcome(self, job: Job) -> Settlement:
         chance, chain = self._rng.random(), self._rng.random() < 0.5
-        if chance < 0.14:
+        if chance < 0.06:
+            return Settlement(job, "pending", charged=not job.early)
+        if chance < 0.16:
             retry = Retry("server_error", begins=job.failing is None, not_before_s=0.0)
             return Settlement(job, "pending", delay_s=3_600.0, charged=not job.early, retry=retry)
-        if chance < 0.22:
+        if chance < 0.24:
             return Settlement(job, "pending", charged=False)
         if chance < 0.36:
             blocks = self._policy.on_dead == "block"
