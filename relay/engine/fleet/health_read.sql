@@ -4,7 +4,7 @@
 -- first failed in that way since its first attempt or its redrive. It is null if no such failure is stored. After the
 -- clock was set back, a delivery may lie in the future. It is then unknown, since it would excuse every failure.
 --
--- `blocking` has those of the failed jobs whose lane ends with a job that has come since the last delivery.
+-- `blocking` has those of the failed jobs whose lane ends with two jobs that have come since the last delivery.
 --
 -- locks   none.
 -- index   last_delivery_pkey; destination_pkey; attempt_pkey, which has at most 50 rows of a job; job_pkey;
@@ -34,7 +34,7 @@ WITH failed AS MATERIALIZED (
                     FROM outbox.job k
                    WHERE k.holds_lane AND k.destination = f.name AND k.entity_key BETWEEN j.entity_key AND j.entity_key
                    ORDER BY k.destination DESC, k.entity_key DESC, k.id DESC
-                   LIMIT 1
+                   LIMIT 1 OFFSET 1
                   ) n
            ) newest ON true
      GROUP BY f.name

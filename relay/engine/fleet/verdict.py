@@ -13,7 +13,8 @@ Events, the automatic pause, findings, metrics and the log all follow this verdi
 
 A job is bad while it fails in the same way before and after another job of its database was delivered. An outage that
 returns makes all its jobs look bad. A new job would show the outage by its own failure, but not one that waits behind a
-bad job in its lane, and at a quiet destination there may be none.
+bad job in its lane, and at a quiet destination there may be none. It takes two new jobs in that lane, since one is what
+the entities of a quiet destination get by turns.
 """
 
 import math
@@ -37,7 +38,7 @@ class Stored(NamedTuple):
     bad_jobs: Sequence[int] = ()
     #: Since when it is failing.
     failing_s: float = math.inf
-    #: The failed jobs whose lanes have got a new job since the last delivery.
+    #: The failed jobs whose lanes have got two or more new jobs since the last delivery.
     blocking: Sequence[int] = ()
 
 

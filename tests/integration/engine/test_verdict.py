@@ -131,16 +131,17 @@ async def test_a_receiver_that_is_not_reached_is_failing_although_it_took_a_job_
 
 
 @pytest.mark.parametrize("status", [422, 503])
-@pytest.mark.parametrize(("follower", "state"), [("before", "ok"), ("scheduled", "ok"), ("new", "event")])
-async def test_new_jobs_behind_a_bad_one_show_an_outage_after_failing_after_s(it, status, follower, state):
+@pytest.mark.parametrize(
+    ("new", "run_at", "state"), [(0, None, "ok"), (1, None, "ok"), (2, "2999-01-01", "ok"), (2, None, "event")]
+)
+async def test_two_new_jobs_behind_a_bad_one_show_an_outage_after_failing_after_s(it, status, new, run_at, state):
     bad = await it.fail(status, await it.jobs.add("order-1"))
-    later = await it.jobs.add("order-1", run_at="2999-01-01" if follower == "scheduled" else None)
-    await it.jobs.change(later, "status = 'blocked'")
+    followers = await it.jobs.add_many(2, "order-1", run_at=run_at)
     await it.wait(30)
     await it.two.delivers()
     await it.wait(60)
-    if follower != "before":
-        await it.jobs.change(later, "created_at = now()")
+    for number, each in enumerate(reversed(followers)):
+        await it.jobs.change(each, "status = 'blocked'" + ", created_at = now()" * (number < new))
     await it.fail(status, bad)
     assert await it.state() == "ok"
     await it.wait(300)
