@@ -1,7 +1,7 @@
 """Which replica claims a new job at once, and when the others look whether it has. No I/O.
 
 If all replicas claimed for each new job, all but one would find nothing. So one replica is *first*, and the others
-*stand by*: they look four times a second while jobs arrive, and *help* for a while if the first one seems to need it.
+*stand by*: they look almost four times a second while jobs arrive, and *help* if the first one seems to need it.
 This only decides when a replica claims. If replicas disagree on who is first, a job waits for one look at worst.
 
 A replica is first for one *term* of 250 ms, and then the next one is. So one that is slow or has a stale secret gets
@@ -24,7 +24,8 @@ from relay.model.fleet import Peer
 TERM_S = 0.25
 # A replica that waits for a term wakes this long after its start, since a timer may fire a millisecond early.
 _INTO_TERM_S = 0.002
-_LOOK_S = 0.25
+# The replica that is next looks at the start of its term anyway, so the others may look a little less often.
+_LOOK_S = 0.28
 # A full first replica looks after the others, since a job that it claims would wait for one of its slots.
 _LAST_LOOK_S = 0.4
 _HELP_S = 1.0

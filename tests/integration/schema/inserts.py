@@ -98,7 +98,8 @@ _MEND = "ALTER TABLE outbox.destination RENAME subjects TO topics"
 # Times near the transaction's own are relative to it, so that two runs can be compared.
 _STORED = b"""
 SELECT to_jsonb(jsonb_populate_record(j, '{"payload": null, "body": null}'))
-       - '{expires_at,discard_reason,superseded_by,revived,tenant,planned_at,failure_since,failure_kind,not_before}'::text[]
+       - '{expires_at,discard_reason,superseded_by,revived,tenant}'::text[]
+       - '{planned_at,failure_since,failure_kind,not_before}'::text[]
        || jsonb_build_object('payload', md5(j.payload::text), 'body', md5(j.body))
        || (SELECT coalesce(jsonb_object_agg(t.name, (t.at - now())::text), '{}')
              FROM (VALUES ('created_at', j.created_at), ('run_at', j.run_at), ('scheduled_at', j.scheduled_at))
