@@ -17,6 +17,7 @@ from typing import Annotated
 
 from benchmarks.catalog import Figures
 from benchmarks.kit.backlog import Sender, Turn, numbered, staged, summary, turn
+from benchmarks.kit.release import ReleaseOption, compare_cpu, release_side
 from benchmarks.kit.sides import LEFT_OUT, PEERS, RELAY, SLOTS, Side
 from benchmarks.kit.stage import OPTIONS, watched
 from tests.support.distance import distant
@@ -53,6 +54,11 @@ class Case:
     entities: int
     round_trip_ms: int = 2
 
+    @property
+    def limit_per_s(self) -> float:
+        """The theoretical maximum throughput: concurrency divided by response time."""
+        return min(SLOTS, self.entities or SLOTS) * 1000 / ANSWER_MS
+
 
 # graphile-worker's documentation warns of many named queues, and a claim locks all idle ones. So entities recur.
 CASES = {
@@ -75,7 +81,7 @@ def _started(side: Side, round_trip_ms: int, url: str) -> Iterator[Sender]:
         yield sender
 
 
-def compared(name: str, peer: Side, *, quick: bool) -> tuple[dict[str, object], bool]:
+def compared(name: str, peer: Side, release: Side | None, *, quick: bool) -> tuple[dict[str, object], bool]:
     """Prints the case as a table and a row of Markdown. Returns its figures, and whether the relay kept the order."""
     case = CASES[name]
     jobs_per_s = case.jobs_per_s / _QUICK_SHARE if quick else case.jobs_per_s
@@ -89,17 +95,23 @@ def compared(name: str, peer: Side, *, quick: bool) -> tuple[dict[str, object], 
         tuned = {"default settings": peer}
     tried = {label: measured(side, _TRIAL_S) for label, side in tuned.items()}
     best = max(tried, key=lambda label: tried[label].per_s)
-    theirs, ours = list[Turn](), list[Turn]()
+    theirs, ours, earlier = list[Turn](), list[Turn](), list[Turn]()
     for _ in range(1 if quick else _TURNS):
         theirs.append(measured(tuned[best], _SECONDS))
         ours.append(measured(RELAY, _SECONDS))
+        if release:
+            earlier.append(measured(release, _SECONDS))
     ratios = sorted(round(our.per_s / their.per_s, 2) for our, their in zip(ours, theirs, strict=True))
     found = {RELAY.system: summary(ours), peer.system: summary(theirs)}
+    if release:
+        found[release.system] = summary(earlier)
     title = f"{name}, {case.round_trip_ms} ms away"
     print(f"\n{title:24}{'jobs/s':>8}{'client ms':>11}{'PG ms':>8}{'out of order':>14}")
     for system, each in found.items():
         print(f"{system:24}{each.per_s:8.0f}{each.client_ms:11.3f}{each.postgres_ms:8.3f}{each.out_of_order:14}")
     print(f"{'ratio':24}{statistics.median(ratios):8.2f}, the median of {', '.join(map(str, ratios))}")
+    share_of_limit = round(found[RELAY.system].per_s / case.limit_per_s, 2)
+    print(f"{'share of the limit':24}{share_of_limit:8.2f} of {case.limit_per_s:,.0f} jobs per second")
     rates = " | ".join(f"{each.per_s:,.0f}" for each in found.values())
     print(f"| {case.title} | {rates} | {statistics.median(ratios):.2f} | {ratios[0]:.2f} to {ratios[-1]:.2f} |")
     print(f"{peer.system} with", "; ".join(f"{label}: {each.per_s:.0f}" for label, each in tried.items()), flush=True)
@@ -108,6 +120,11 @@ def compared(name: str, peer: Side, *, quick: bool) -> tuple[dict[str, object], 
     for counts in figures.values():
         del counts["missing"]
     report = {**figures, "ratio": statistics.median(ratios), "ratios": ratios, "tuning": best}
+    report["share_of_limit"] = share_of_limit
+    if release:
+        cpu = compare_cpu(ours, earlier)
+        print(cpu, flush=True)
+        report["release_cpu"] = asdict(cpu)
     return report, not found[RELAY.system].out_of_order
 
 
@@ -116,6 +133,7 @@ def measure(
     length: Length,
     only: Sequence[str] = tuple(CASES),
     against: Annotated[Path | None, "compare with the relay of this checkout, and not with the peer"] = None,
+    release: ReleaseOption = None,
 ) -> Figures:
     """Measures each case."""
     if against:
@@ -127,7 +145,7 @@ def measure(
     print(f"commits take {COMMIT_MS} ms, and the receiver {ANSWER_MS} ms")
     report, faults = {}, []
     for name in only:
-        report[name], in_order = compared(name, peer, quick=length.is_short)
+        report[name], in_order = compared(name, peer, release_side(release), quick=length.is_short)
         if not in_order:
             faults.append(f"{name}: the relay sent jobs out of order")
     return {**report, "faults": faults}

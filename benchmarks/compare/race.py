@@ -6,8 +6,10 @@ from dataclasses import asdict, dataclass
 
 from benchmarks.catalog import Figures
 from benchmarks.compare.deliveries import paired
+from benchmarks.kit.comparison import Comparison
 from benchmarks.kit.counter import receiver
 from benchmarks.kit.drains import Drains
+from benchmarks.kit.release import compare_cpu
 from benchmarks.kit.sides import PEERS, RELAY, Side, named, systems
 from benchmarks.kit.stage import Major, watched
 from relay.local.sandbox import Sandbox
@@ -28,6 +30,7 @@ class Race:
     client_ms: tuple[float, float]
     ratios: Sequence[float]
     key_shares: tuple[Sequence[str], Sequence[str]]
+    release_cpu: Comparison | None = None
 
     @property
     def ratio(self) -> float:
@@ -35,21 +38,26 @@ class Race:
         return statistics.median(self.ratios)
 
 
-def race(drains: Drains, peer: Side, jobs: int = JOBS, turns: int = TURNS) -> Race:
+def race(drains: Drains, peer: Side, jobs: int = JOBS, turns: int = TURNS, release: Side | None = None) -> Race:
     """Prints and returns how many times faster the relay is than the peer just before and after it."""
-    theirs, ours = [drains.deliveries(peer, jobs, 500)], []
+    theirs, ours, earlier = [drains.deliveries(peer, jobs, 500)], [], []
     for _ in range(turns):
         ours.append(drains.deliveries(RELAY, jobs, 500))
+        if release:
+            earlier.append(drains.deliveries(release, jobs, 500))
         theirs.append(drains.deliveries(peer, jobs, 500))
     our_s, their_s = (statistics.median(each.wall_s for each in side) for side in (ours, theirs))
     our_ms, their_ms = (statistics.median(each.client_ms for each in side) for side in (ours, theirs))
     ratios = sorted(paired([each.wall_s for each in theirs], [each.wall_s for each in ours]))
     key_shares = ours[-1].key_shares, theirs[-1].key_shares
-    found = Race((jobs / our_s, jobs / their_s), (our_ms, their_ms), ratios, key_shares)
+    release_cpu = compare_cpu(ours, earlier) if release else None
+    found = Race((jobs / our_s, jobs / their_s), (our_ms, their_ms), ratios, key_shares, release_cpu)
     print(f"\n{f'{jobs:,} jobs by turns':24}{'jobs/s':>8}{'client ms':>11}")
     for side, per_s, client_ms, keys in zip((RELAY, peer), found.per_s, found.client_ms, key_shares, strict=True):
         print(f"{side.system:24}{per_s:8.0f}{client_ms:11.3f}  {' and '.join(keys)}".rstrip())
     print(f"{'ratio':24}{found.ratio:8.2f}, the median of {', '.join(f'{each:.2f}' for each in ratios)}", flush=True)
+    if release_cpu:
+        print(release_cpu, flush=True)
     return found
 
 

@@ -25,6 +25,7 @@ from typing import Annotated
 from benchmarks.catalog import Figures
 from benchmarks.compare.idle import Latency
 from benchmarks.kit.jobs import row as first_row
+from benchmarks.kit.release import ReleaseOption, compare_cpu, release_side
 from benchmarks.kit.running import Running, in_thread, running
 from benchmarks.kit.sides import LEFT_OUT, PEERS, RELAY, Side
 from benchmarks.kit.stage import OPTIONS, watched, without_autovacuum
@@ -53,6 +54,10 @@ _READY = {
 _HEAD = (
     "| commit (ms) | processes | jobs per second | side | reached | CPU: senders (ms) | their backends (ms)"
     " | the INSERT (ms) | in INSERTs | statements | latency: p50 (ms) | p99 (ms) |"
+)
+_CPU_RATIO = (
+    "{commit_ms} ms commits, {processes} processes, {rate_per_s} jobs per second:"
+    " {release_cpu[ratio]:.2f} times the CPU time of {side}"
 )
 
 
@@ -165,6 +170,8 @@ async def compared(
                 print(row(commit_ms, processes, rate_per_s, side, found), flush=True)
                 case = {"commit_ms": commit_ms, "processes": processes, "rate_per_s": rate_per_s, "side": side.system}
                 report.append({**case, **found})
+                if side.is_relay and side is not RELAY:
+                    report[-1]["release_cpu"] = asdict(compare_cpu([each[0] for each in rounds], turns))
     return report
 
 
@@ -176,6 +183,7 @@ def measure(
     processes: Annotated[int | None, "only so many processes on each side"] = None,
     against: Annotated[Path | None, "compare with the relay of this checkout, and not with the peer"] = None,
     unordered: Annotated[bool, "give the relay's jobs no entity key"] = False,
+    release: ReleaseOption = None,
 ) -> Figures:
     """Prints a table in Markdown."""
     if against:
@@ -184,11 +192,13 @@ def measure(
         sys.exit(f"nothing can be compared {LEFT_OUT}")
     else:
         [other] = (each for each in PEERS if each.name == "graphile-worker")
+    sides = [side for side in (RELAY, other, release_side(release)) if side]
     print(_HEAD, "|---" * (_HEAD.count("|") - 1) + "|", sep="\n")
     rates_per_s, report = list(map(int, only)), []
     commits_ms = COMMITS_MS if commit_ms is None else [commit_ms]
     for each_ms, number in product(commits_ms, [processes] if processes else PROCESSES):
-        report += asyncio.run(
-            compared([RELAY, other], each_ms, number, rates_per_s, quick=length.is_short, unordered=unordered)
-        )
+        report += asyncio.run(compared(sides, each_ms, number, rates_per_s, quick=length.is_short, unordered=unordered))
+    for each in report:
+        if "release_cpu" in each:
+            print(_CPU_RATIO.format_map(each))
     return {"rows": report}

@@ -28,16 +28,18 @@ _FULL = _Sizes(race.JOBS, race.TURNS, new_jobs=1_000, new_turns=3, probes=500)
 _QUICK = _Sizes(500, 1, new_jobs=100, new_turns=1, probes=20)
 
 
-def headline(sandbox: Sandbox, postgres: Postgres, chain: Chain, *, quick: bool) -> dict[str, object]:
+def headline(
+    sandbox: Sandbox, postgres: Postgres, chain: Chain, *, quick: bool, release: Side | None = None
+) -> dict[str, object]:
     """Races the fastest peer on warm connections and on new ones, and compares the latency of the first when idle."""
     sizes = _QUICK if quick else _FULL
     with WARM.bench(sandbox, postgres, chain) as bench:
         peer, _ = _fastest_first(bench, sizes.warm_jobs, "warm")[0]
-        warm = race.race(bench, peer, sizes.warm_jobs, sizes.warm_turns)
+        warm = race.race(bench, peer, sizes.warm_jobs, sizes.warm_turns, release)
     with NEW.bench(sandbox, postgres, chain) as bench:
         ranked = _fastest_first(bench, sizes.new_jobs, "new")
         new_peer, _ = ranked[0]
-        new = race.race(bench, new_peer, sizes.new_jobs, sizes.new_turns)
+        new = race.race(bench, new_peer, sizes.new_jobs, sizes.new_turns, release)
         # The groups decide most of a handshake's cost. Those of Python come from the machine's configuration of
         # OpenSSL, and Node.js has an OpenSSL of its own.
         ours, _ = new.key_shares

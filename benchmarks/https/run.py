@@ -17,6 +17,7 @@ from benchmarks.catalog import Figures
 from benchmarks.https import costs
 from benchmarks.https.headline import headline
 from benchmarks.https.storms import HOSTS, IN_FLIGHT, Weather, storms, typical
+from benchmarks.kit.release import ReleaseOption, release_side
 from benchmarks.kit.stage import watched
 from benchmarks.kit.tls import Chain
 from benchmarks.peers import runtimes
@@ -89,7 +90,7 @@ def costs_and_storms(sandbox: Sandbox, postgres: Postgres, chain: Chain, plan: P
     }
 
 
-def measure(*, length: Length, only: Sequence[str] = PARTS) -> Figures:
+def measure(*, length: Length, only: Sequence[str] = PARTS, release: ReleaseOption = None) -> Figures:
     """Prints the figures, and returns them."""
     if only is PARTS and length.is_short:  # no part was chosen
         only = ["limits"]
@@ -100,7 +101,7 @@ def measure(*, length: Length, only: Sequence[str] = PARTS) -> Figures:
         if "limits" in only:
             figures |= costs_and_storms(sandbox, postgres, chain, length(SHORT, LONG))
         if "peers" in only:
-            figures["peers"] = headline(sandbox, postgres, chain, quick=length.is_short)
+            figures["peers"] = headline(sandbox, postgres, chain, quick=length.is_short, release=release_side(release))
             if not figures["peers"]["equal_groups"]:
                 figures["faults"].append("no peer offers the groups that the relay does")
     return figures

@@ -3,6 +3,9 @@
 import pytest
 
 from benchmarks.compare.deliveries import paired
+from benchmarks.compare.ordinary import CASES
+from benchmarks.kit.drains import Drained
+from benchmarks.kit.release import compare_cpu
 from benchmarks.produce.insert import Cost, by_turns
 
 
@@ -26,3 +29,14 @@ def test_the_two_sides_of_an_insert_go_first_in_turn() -> None:
     calls = []
     by_turns({"topic": (lambda: calls.append("ours") or 1.0, lambda: calls.append("other") or 1.0)}, turns=2)
     assert calls[2:] == ["ours", "other", "other", "ours"]
+
+
+def test_a_regression_in_postgresql_alone_raises_the_cpu_ratio():
+    current = Drained("current", jobs=1_000, wall_s=1, client_s=0.3, postgres_s=0.2)
+    earlier = Drained("earlier", jobs=1_000, wall_s=1, client_s=0.3, postgres_s=0.1)
+    assert compare_cpu([current], [earlier]).ratio == pytest.approx(1.25)
+
+
+@pytest.mark.parametrize(("case", "limit"), [("ordered", 6_400), ("unordered", 6_400), ("busy", 100)])
+def test_the_theoretical_limit_allows_one_request_per_entity(case, limit):
+    assert CASES[case].limit_per_s == limit
