@@ -42,7 +42,11 @@ SELECT a.job_id, a.attempt
 # tenant_oracle.py judges the jobs that were discarded for these reasons.
 _OF_TENANTS = ("endpoint deleted", "no subscriber")
 _UNFINISHED = ("pending", "blocked", "running", "unrouted")
-_EVENTS = b"SELECT count(*) FROM outbox.job WHERE destination = 'events'"
+# Counts only the events that events.sql checks.
+_EVENTS = b"""
+SELECT count(*) FROM outbox.job
+ WHERE destination = 'events' AND topic NOT IN ('relay.job.delayed', 'relay.job.recovered')
+"""
 
 
 class Blow(NamedTuple):
