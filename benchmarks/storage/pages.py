@@ -18,6 +18,7 @@ from tests.support.web.dashboard import TOKENS, log_in, site
 REQUESTS = 8
 PATHS = {
     "overview": "/admin/",
+    "destinations": "/admin/destinations",
     "destination": "/admin/destinations/lanes",
     "destination, 7 days": "/admin/destinations/lanes?period=7d",
     "jobs": "/admin/jobs",

@@ -68,7 +68,7 @@ _asked = st.dictionaries(
 )  # fmt: skip
 _PAGES = ["/", "/login", "/dead", "/jobs", "/operations", "/dead/redrive", "/dead/discard", "/static/app.css"]
 _PAGES += ["/jobs/{id}", "/jobs/{id}/cancel", "/destinations/{name}", "/static/{name}", "/{name}"]
-_PAGES += ["/endpoints", "/endpoints/{name}"]
+_PAGES += ["/destinations", "/endpoints", "/endpoints/{name}"]
 _FORMS = ["/dead/redrive", "/dead/discard", "/jobs/{id}/cancel", "/destinations/{name}/pause", "/logout"]
 _ROUTES = [
     *((method.upper(), f"/admin/api{path}") for path, methods in _DOCUMENT["paths"].items() for method in methods),
