@@ -46,12 +46,15 @@ SELECT j.id, j.destination, j.topic, j.entity_key, j.idempotency_key, j.status, 
        ) h ON true
  CROSS JOIN LATERAL (
        SELECT count(*) AS jobs
-         FROM (SELECT
+         FROM (SELECT k.run_at, k.id
                  FROM outbox.job k
                 WHERE j.status = 'pending' AND k.status = 'pending' AND k.destination = j.destination
                   AND k.priority = j.priority AND (k.attempts > 0) = (j.attempts > 0)
-                  AND k.run_at <= now() AND (k.run_at, k.id) < (j.run_at, j.id)
-                LIMIT %(cap)s) c) ahead
+                  AND k.run_at <= least(now(), j.run_at)
+                ORDER BY k.run_at, k.id
+                LIMIT %(cap)s) c
+        -- Filtered after the LIMIT, because older PostgreSQL versions would scan every job with the same `run_at`.
+        WHERE (c.run_at, c.id) < (j.run_at, j.id)) ahead
   LEFT JOIN LATERAL (
        SELECT p.at, p.actor, p.verb, p.detail
          FROM outbox.operation p

@@ -8,14 +8,15 @@
 -- locks   none.
 -- index   job_lane; job_entity, or else job_finished and job_pkey, both backwards.
 -- order   none.
-(SELECT j.id
-   FROM outbox.job j
-  WHERE j.holds_lane AND j.entity_key IS NOT NULL
-    AND (j.destination, j.entity_key, j.id) > (%(destination)s::text, %(entity_key)s::text, 0)
-    AND (j.destination, j.entity_key, j.id) < (%(destination)s::text, %(entity_key)s::text, %(id)s::bigint)
-    AND j.destination = %(destination)s::text AND j.entity_key BETWEEN %(entity_key)s::text AND %(entity_key)s::text
-  ORDER BY j.destination, j.entity_key, j.id
-  LIMIT %(most)s)
+(SELECT l.id
+   FROM (SELECT j.id
+           FROM outbox.job j
+          WHERE j.holds_lane AND j.entity_key IS NOT NULL AND j.destination = %(destination)s::text
+            AND (j.entity_key, j.id) > (%(entity_key)s::text, 0) AND j.entity_key <= %(entity_key)s::text
+          ORDER BY j.entity_key, j.id
+          LIMIT %(most)s) l
+  -- Filtered after the LIMIT, because older PostgreSQL versions scan past a row comparison that is an upper bound.
+  WHERE l.id < %(id)s::bigint)
  UNION
 (SELECT DISTINCT e.id
    FROM ((SELECT j.id, j.destination, j.entity_key, j.finished_at
