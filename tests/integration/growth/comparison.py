@@ -5,6 +5,7 @@ from typing import NamedTuple
 
 from tests.integration.growth.cases import Case, Whole
 from tests.integration.growth.meter import Cost, Execution
+from tests.support.surroundings import MAJOR
 
 #: Stands for all statements of a case together.
 IN_ALL = "in all"
@@ -13,6 +14,9 @@ IN_ALL = "in all"
 _SLACK = Cost(buffers=30, rows=200)
 # The batches of a replica depend on the clock.
 _SLACK_OF_LOOPS = Cost(buffers=300, rows=300)
+# Before PostgreSQL 17, `id = ANY (...)` descends the index once per id. The larger incident's index has three levels
+# instead of two, so ten times as many rows take 15 times as many buffers.
+_BATCHED_BUFFERS = 15 if MAJOR in {"14", "15", "16"} else Whole.STEPS.value
 
 Run = Sequence[Sequence[Execution]]
 
@@ -28,8 +32,9 @@ class Growth(NamedTuple):
         small, large = self.small, self.large
         return f"{self.what}: {small.buffers} -> {large.buffers} buffers, {small.rows} -> {large.rows} rows"
 
-    def exceeds(self, factor: int, slack: Cost) -> bool:
-        return any(b > factor * a + more for a, b, more in zip(self.small, self.large, slack, strict=True))
+    def exceeds(self, factors: Cost, slack: Cost) -> bool:
+        limits = zip(self.small, self.large, factors, slack, strict=True)
+        return any(large > factor * small + more for small, large, factor, more in limits)
 
 
 def _most(costs: Sequence[Cost | Execution]) -> Cost:
@@ -60,6 +65,7 @@ def grown(case: Case, small: Run, large: Run) -> list[Growth]:
         Growth(name, dearest(small, name if name in before else None), dearest(large, name))
         for name in sorted(statements_in(large))
     ]
-    found = [growth for growth in each if growth.exceeds(2, slack)]
+    found = [growth for growth in each if growth.exceeds(Cost(2, 2), slack)]
     whole = Growth(IN_ALL, in_all(small), in_all(large))
-    return [*found, whole] if case.whole.value and whole.exceeds(case.whole.value, slack) else found
+    factors = Cost(buffers=_BATCHED_BUFFERS if case.whole is Whole.STEPS else case.whole.value, rows=case.whole.value)
+    return [*found, whole] if case.whole.value and whole.exceeds(factors, slack) else found

@@ -4,7 +4,7 @@ incident.sql has the jobs, and comparison.py the limits. The cases are in comman
 rare.py. A new cap on a statement's rows belongs in caps.py, or the statement seems to grow.
 
 `-k 'command and cancel'` runs some cases. `--length full` tries more values, beside incidents of ten times the size.
-The limits suit the embedded PostgreSQL. On version 14, some capped statements exceed them by the pages for each row.
+The nightly stage `growth-14` repeats the cases on PostgreSQL 14.
 """
 
 import re
