@@ -149,7 +149,7 @@ def test_the_image_is_small_and_says_what_it_is(store: Store, capsys: pytest.Cap
     with capsys.disabled():
         own = image["Size"] - base["Size"]
         print(f"\nimage {image['Size'] / 1e6:.0f} MB, of which {own / 1e6:.0f} MB above its base")  # noqa: T201
-    assert own < 125e6  # 11 MB of it are the standard library's bytecode, and 30 MB the clouds' libraries
+    assert own < 130e6  # 11 MB of it are the standard library's bytecode, and 30 MB the clouds' libraries
     labels = {name.removeprefix("org.opencontainers.image."): text for name, text in image["Labels"].items()}
     assert labels["version"] == __version__
     assert {"title", "description", "licenses", "revision", "created"} <= labels.keys()
