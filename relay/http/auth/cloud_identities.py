@@ -83,7 +83,7 @@ class IdentityProvider:
         """Return a new credential, or why there is none. Raises ShortageError."""
         self._abandoned = [each for each in self._abandoned if not each.done()]
         if (hanging := len(self._abandoned)) >= token_renewal.MOST_ABANDONED:
-            return f"{hanging} requests for them have not ended: repair their source, and restart the replica"
+            return f"{hanging} credential requests are hanging; fix the identity provider, and restart the replica"
         outcome = await self._vendors.start(self._identity)
         await asyncio.wait([outcome], timeout=token_renewal.ABANDONED_S)
         if outcome.done():
