@@ -56,6 +56,12 @@ def _never_late() -> None:
 
 
 @pytest.fixture
+def _unlimited_wait(monkeypatch: pytest.MonkeyPatch) -> None:
+    """On a busy machine, the last of 100 requests can be queued for longer than `MOST_S`."""
+    monkeypatch.setattr(Wait, "left_s", NEVER_S)
+
+
+@pytest.fixture
 async def site(tmp_path: Path) -> AsyncIterator[TlsReceiver]:
     authority = Authority(tmp_path)
     site = TlsReceiver(authority)
@@ -113,6 +119,7 @@ def occupy(sender: Sender, owner: str, seconds: float) -> None:
 
 
 @pytest.mark.rest
+@pytest.mark.usefixtures("_unlimited_wait")
 async def test_a_turn_of_the_loop_completes_few_of_many_handshakes(sender: Sender, site: TlsReceiver) -> None:
     requests, counts = asyncio.gather(*(post(sender, site.destination()) for _ in range(100))), [0]
     while not requests.done():
@@ -124,6 +131,7 @@ async def test_a_turn_of_the_loop_completes_few_of_many_handshakes(sender: Sende
 
 
 @pytest.mark.rest
+@pytest.mark.usefixtures("_unlimited_wait")
 async def test_a_tenant_with_one_request_passes_the_many_of_another(sender: Sender, site: TlsReceiver) -> None:
     busy = [post(sender, site.destination(f"ep.{n}", tenancy=Tenancy("busy", 1))) for n in range(100)]
     await in_line(sender, 90)
@@ -281,6 +289,7 @@ async def test_a_job_that_expires_during_the_handshake_is_not_sent(sender: Sende
     assert (sender.pool.busy, len(sender.pool.idle)) == (0, 0)
 
 
+@pytest.mark.usefixtures("_unlimited_wait")
 async def test_requests_in_line_take_the_connections_that_become_idle(monkeypatch, site: TlsReceiver) -> None:
     monkeypatch.setattr(handshake_pace, "_FIRST_COST_S", NEVER_S)
     monkeypatch.setattr(handshake_pace, "_WEIGHT", 0.0)
