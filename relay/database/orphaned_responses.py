@@ -28,6 +28,14 @@ async def clear(database: Database, job_ids: Sequence[int]) -> None:
         await database.transact(("clear_responses", {"ids": list(job_ids[start : start + _JOBS_PER_UPDATE])}))
 
 
+async def clear_if_needed(database: Database, job_ids: Sequence[int]) -> None:
+    """Like `clear`, but reads first, so that it needs no write privilege when there is nothing to clear."""
+    for start in range(0, len(job_ids), _JOBS_PER_UPDATE):
+        batch = list(job_ids[start : start + _JOBS_PER_UPDATE])
+        [rows] = await database.transact(("orphaned_responses_by_id", {"ids": batch}))
+        await clear(database, [row.id for row in rows])
+
+
 async def clear_next(database: Database, after: Cursor) -> Cursor | None:
     """Scans one batch of attempts and clears the orphaned responses. Returns None at the end of the table."""
     [rows] = await database.transact(("orphaned_responses", {**after._asdict(), "limit": SCANNED}))

@@ -52,7 +52,7 @@ class Erasure(Bulk):
     async def clear_orphaned_responses(self, selection: Selection) -> None:
         """Clears the responses of deleted jobs that may have matched, in case retention has not reached them yet."""
         if selection.ids:
-            await orphaned_responses.clear(self._database, selection.ids)
+            await orphaned_responses.clear_if_needed(self._database, selection.ids)
         else:
             await orphaned_responses.clear_all(self._database, self._raise_if_stopped)
 

@@ -123,3 +123,27 @@ async def test_responses_of_a_deleted_job_are_erased_when_there_is_nothing_to_co
     command = ("job", "erase", "--entity", "ada@example.com", "--why", "request 17")
     await run_and_answer("", *command, database=database, configured=configured)
     assert await mentions(connection) == 0
+
+
+@pytest.fixture
+async def reader_dsn(connection: Connection, database: str) -> str:
+    await connection.execute("DROP ROLE IF EXISTS viewer")
+    await connection.execute("CREATE ROLE viewer LOGIN IN ROLE outbox_reader")
+    return database.replace("postgres@", "viewer@")
+
+
+@pytest.mark.parametrize("selection", [("--entity", "ada@example.com"), ("1",), ("404",)])
+async def test_an_erasure_that_changes_nothing_needs_no_write_privilege(
+    relay: Relay, insert: Insert, connection: Connection, reader_dsn: str, selection: tuple[str, ...]
+) -> None:
+    await fail(connection, await insert(**ADA, **DEAD), "422", response=b"ada@example.com is unknown")
+    result = await relay("job", "erase", *selection, *WHY, "--json", RELAY_DATABASE_DSN=reader_dsn)
+    assert (result.code, result.json["changed"]) == (5, 0)
+
+
+async def test_an_erasure_fails_if_the_role_cannot_clear_the_responses_of_a_deleted_job(
+    relay: Relay, insert: Insert, connection: Connection, reader_dsn: str
+) -> None:
+    await fail(connection, await insert(**ADA, **DONE), "422", response=b"ada@example.com is unknown")
+    await connection.execute("DELETE FROM outbox.job")
+    assert (await relay("job", "erase", "1", *WHY, RELAY_DATABASE_DSN=reader_dsn)).code == 3

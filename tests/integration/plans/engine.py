@@ -257,6 +257,7 @@ CASES = {
         {"age_s": 0.0, "limit": 10, "scanned": 2_000, "after": None, "configured": ["dead"], "endpoints": True},
     ),
     "orphaned_responses": given("orphaned_responses", {"job_id": 0, "claim": 0, "limit": 10}),
+    "orphaned_responses_by_id": Case("orphaned_responses_by_id", dead_letters),
     "clear_responses": Case("clear_responses", dead_letters, WRITES),
     "retain_dead": Case("retain_dead", dead_letters, WRITES),
     # For a person, and planned by the random sample of ANALYZE: 300 to 1,100 pages were measured.
