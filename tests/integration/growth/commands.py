@@ -80,6 +80,14 @@ def _vacuum(outbox) -> None:
     outbox.connection.execute("VACUUM (INDEX_CLEANUP ON) outbox.job")
 
 
+def _orphan_a_response(outbox) -> None:
+    """Stores a response for job 999999999, which does not exist."""
+    outbox.connection.execute(
+        "INSERT INTO outbox.attempt (job_id, claim, attempt, replica, error_class, detail, duration_s, response) "
+        "VALUES (999999999, 1, 1, 'earlier', 'status', '422', 0, 'no')"
+    )
+
+
 def _subscribe_to_all(outbox) -> None:
     outbox.connection.execute("UPDATE outbox.destination SET topics = '{*}' WHERE name = 'search'")
 
@@ -162,6 +170,7 @@ CHANGES = [
         "advance-ids --past 1000000000",
         story="one job",
     ),
+    Case("command", "job erase --why asked 999999999 --yes", story="one job", code=5, script=_orphan_a_response),
     *_lines(
         STEPS,
         "job retry --destination billing --limit 150 --yes",
