@@ -12,6 +12,8 @@ from typing import Literal, TypeVar
 import pytest
 
 TIERS = ("tests/stress/", "tests/release/")
+#: These test the scenarios' helpers. They run with the unit tests, so they are not scenarios.
+HELPER_TESTS = "tests/stress/checks/"
 #: These end a hang, unless a scenario has a limit of its own.
 TIMEOUTS_S = {"short": 1800, "full": 4 * 3600}
 
@@ -52,9 +54,9 @@ def pytest_addoption(parser: pytest.Parser) -> None:
 def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item]) -> None:
     """Applies the length to the scenarios."""
     length = config.getoption("length")
-    scenarios = [item for item in items if item.nodeid.startswith(TIERS)]
+    scenarios = [item for item in items if item.nodeid.startswith(TIERS) and not item.nodeid.startswith(HELPER_TESTS)]
     for item in scenarios:
-        if item.get_closest_marker("stress") and not item.get_closest_marker("core"):
+        if item.get_closest_marker("stress"):
             item.add_marker(pytest.mark.timeout(TIMEOUTS_S[length]))  # an earlier marker wins
     if left_out := {item for item in scenarios if length == "short" and item.get_closest_marker("long")}:
         config.hook.pytest_deselected(items=list(left_out))

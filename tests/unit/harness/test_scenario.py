@@ -54,3 +54,9 @@ def test_a_full_run_with_a_seed_has_that_seed_the_large_sizes_and_the_long_scena
     assert "--seed 0 --length full\n" in printed
     assert "\ndrew 0 for 500 jobs\n" in printed
     assert "test_long PASSED" in printed
+
+
+def test_a_short_run_includes_the_long_tests_of_the_scenario_helpers(output, tmp_path):
+    (tmp_path / "tests/stress/checks").mkdir()
+    (tmp_path / "tests/stress/checks/test_b.py").write_text(SCENARIOS)
+    assert "checks/test_b.py::test_long PASSED" in output("-m", "long")
