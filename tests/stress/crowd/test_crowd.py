@@ -40,7 +40,7 @@ def durable():
         yield postgres
 
 
-async def test_forty_hanging_destinations_delay_no_healthy_one_with_few_files(sandbox, durable, report):
+async def test_healthy_jobs_wait_at_most_half_a_deadline_with_forty_hanging_and_few_files(sandbox, durable, report):
     # Each healthy one is new to the replica when it gets its jobs. A pause of the machine cannot delay most of them.
     names = Destinations([f"healthy-{n}" for n in range(5)], hanging=[f"hangs-{n}" for n in range(40)])
     async with running(sandbox, durable, names, backlog=100, hard_limit=FEW_FILES) as traffic:

@@ -32,7 +32,7 @@ _NOT_SENT = "SELECT DISTINCT detail FROM outbox.attempt WHERE error_class NOT IN
 _BLOCKS = f"import signal, time; signal.signal(signal.SIGUSR1, lambda *_: time.sleep({BLOCKED_S}))"
 
 
-async def test_with_few_descriptors_no_attempt_fails(installation: Installation, jobs: Jobs, report) -> None:
+async def test_no_attempt_fails_for_lack_of_descriptors(installation: Installation, jobs: Jobs, report) -> None:
     jobs.receiver.answer = slow
     await jobs.insert(200)
     replica = await installation.spawn(shell="ulimit -n 48; exec")  # noqa: S604 - our own command
@@ -55,7 +55,7 @@ def few_ports() -> Iterator[None]:
         ports.write_text(usual)
 
 
-async def test_with_few_local_ports_no_attempt_fails(installation: Installation, jobs: Jobs, report) -> None:
+async def test_no_attempt_fails_for_lack_of_local_ports(installation: Installation, jobs: Jobs, report) -> None:
     jobs.receiver.answer = slow
     replica = await installation.spawn()
     await jobs.recovers(within_s=60)

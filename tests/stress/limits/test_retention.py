@@ -22,7 +22,7 @@ def test_a_claim_reads_at_most_1_5_times_its_pages_while_rows_are_deleted(figure
     assert figures["cleaning_claim_pages_ratio"] <= 1.5
 
 
-def test_the_table_and_its_indexes_stop_growing(figures: Figures) -> None:
+def test_the_table_and_its_indexes_grow_at_most_1_5_times_under_turnover(figures: Figures) -> None:
     # A few pages more are a large share of a small index.
     large = [name for name, pages in figures["turnover_settled_pages"].items() if pages > 10]
     assert "job" in large

@@ -89,7 +89,7 @@ def test_a_sample_reads_fewer_than_20_000_pages(full: Planner, mode: Mode, stati
 
 
 @pytest.mark.parametrize("mode", get_args(Mode))
-def test_a_sample_reads_100_pages_for_each_destination(wide: Planner, mode: Mode) -> None:
+def test_a_sample_reads_under_100_pages_per_destination_plus_20_000(wide: Planner, mode: Mode) -> None:
     found = statements([f"d{number}" for number in range(1, MANY + 1)])
     pages = {name: buffers(wide.explain(name, parameters, mode, analyze=True)) for name, parameters in found.items()}
     assert sum(pages.values()) < 100 * MANY + 20_000, pages

@@ -31,7 +31,7 @@ async def installed(sandbox, folder, dsn, destinations):
         yield installation, connection
 
 
-async def test_idle_replicas_read_as_little_beside_100_000_scheduled_jobs_as_beside_1_000(
+async def test_idle_reads_at_most_double_from_1_000_to_100_000_scheduled_jobs(
     sandbox, tmp_path, several, receiver, length, report
 ):
     seconds = length(90, 600)

@@ -58,7 +58,9 @@ async def test_delivery_resumes_within_six_minutes_plus_slack_after_three_hours(
 async def test_delivery_resumes_within_90_s_plus_slack_beside_500_bad_jobs(bad, report):
     inserts = burst(0, 500, is_bad=True) + steady(5, 380) + burst(410, 10)
     troubles = {f"down-{down}": Trouble(inserts, Reply(down), ((400, 1_000),), Reply(bad)) for down in (500, 503)}
-    assert late(await Fleet(speed=20).lived(troubles, 1_400), lambda _trouble: 90, report) == []
+    receivers = await Fleet(speed=20).lived(troubles, 1_400)
+    assert late(receivers, lambda _trouble: 90, report) == []
+    assert missing(receivers) == []
 
 
 async def test_jobs_that_fail_beside_delivered_ones_arrive_within_90_s(report):
@@ -77,7 +79,7 @@ async def test_jobs_that_fail_beside_delivered_ones_arrive_within_90_s(report):
     assert {name: after_s for name, after_s in last_s.items() if after_s > 90} == {}
 
 
-async def test_bad_jobs_stay_cheap_and_arrive_after_their_repair(report):
+async def test_bad_jobs_get_few_requests_and_delivery_resumes_after_the_fix(report):
     one_bad = burst(3, is_bad=True) + steady(2, 1_200)
     troubles = {
         "holds": Trouble(one_bad, bad=Reply(429, 30)),
