@@ -130,7 +130,7 @@ READS = [
     *_filtered("timer cancel --dry-run", of_entity=STEPS),
     *_lines(STEPS, "timer list --set-aside", "timer cancel --set-aside --dry-run"),
     *_lines(STEPS, "status", "status billing", "status --details", "check", "migrate --check"),
-    # It reports that the test has turned autovacuum off.
+    # It reports the fillfactor that incident.py sets on the indexes.
     *_lines(STEPS, "check --schema", code=1),
     *_lines(BOUNDED, "capture", "capture list", "operations", "replay list", "ping billing --dry-run"),
     *_filtered("operations"),

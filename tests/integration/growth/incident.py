@@ -35,7 +35,8 @@ def configure(installation: Installation, receiver: Receiver, destinations: Mapp
     names = ("billing", "search", *destinations)
     usual = {name: {"url": receiver.url(f"/{name}"), "topics": ["order.*"]} for name in names}
     installation.environment["ENDPOINT_KEY"] = KEY
-    installation.groups = {"endpoints": SECTION}
+    # At full length, one case resends more jobs than the default hourly limit allows.
+    installation.groups = {"endpoints": {**SECTION, "resends_per_hour": 100_000_000}}
     installation.configure(merged(usual, destinations), **groups)
 
 
@@ -56,9 +57,10 @@ def fill(dsn: str, n: int, endpoints: Mapping[str, str], *, sparse: bool) -> Non
             connection.execute(f"ALTER TABLE outbox.{table} SET (autovacuum_enabled = off)")
         connection.execute("SET session_replication_role = replica")
         connection.execute(Path(__file__).with_suffix(".sql").read_bytes(), {"n": n, **endpoints})
+        # 90 is the default. Setting it explicitly makes `relay check --schema` report differences at every size.
+        for (index,) in connection.execute(_INDEXES).fetchall():
+            connection.execute(f"ALTER INDEX {index} SET (fillfactor = {10 if sparse else 90})")
         if sparse:
-            for (index,) in connection.execute(_INDEXES).fetchall():
-                connection.execute(f"ALTER INDEX {index} SET (fillfactor = 10)")
             # An INSERT also fills the gaps in earlier pages, and the larger table has more of them.
             connection.execute("CLUSTER outbox.job USING job_pkey")
         connection.execute("VACUUM (ANALYZE) outbox.job, outbox.attempt, outbox.timer, outbox.endpoint")

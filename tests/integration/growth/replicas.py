@@ -10,11 +10,12 @@ import psycopg
 
 from tests.integration.growth import forked
 from tests.integration.growth.cases import Case, Whole
+from tests.integration.growth.incident import SMALLEST
 from tests.integration.growth.meter import Execution
 from tests.integration.growth.outbox import Outbox, run_command
 from tests.integration.growth.statements import MEASURED
 from tests.support.receiver import accept, status
-from tests.support.waiting import eventually_sync
+from tests.support.waiting import PATIENCE_S, eventually_sync
 from tests.support.warm import AROUND
 
 LOOPS_NOT_AWAITED = {
@@ -83,8 +84,10 @@ class _Watched:
             counts = self.counts()
             return [name for name in names.split() if counts[name] < times]
 
+        # Some statements run only after a scan of the whole backlog, which is larger at full length.
+        within_s = PATIENCE_S * self._outbox.smaller / SMALLEST
         try:
-            eventually_sync(lambda: not missing(), every_s=0.1)
+            eventually_sync(lambda: not missing(), within_s=within_s, every_s=0.1)
         except TimeoutError:
             raise AssertionError(f"{missing()} did not run; {self._outbox.installation.last_words()}") from None
 
