@@ -126,6 +126,11 @@ def is_in_body(path: KeyPath) -> bool:
     return within_request(path)[:1] == ("body",)
 
 
+def is_in_query(path: KeyPath) -> bool:
+    """Whether a key is the `query` of an entry of `requests`, or one of its parameters."""
+    return within_request(path)[:1] == ("query",)
+
+
 def is_in_filter(path: KeyPath) -> bool:
     """Whether a key is a setting in the filter syntax, or a part of one."""
     of_destination = path[:3:2] in {("destinations", "filter"), ("destinations", "success_when")}

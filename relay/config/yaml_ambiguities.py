@@ -4,11 +4,12 @@ They are valid, so each gets only a warning. No warning quotes a value, since it
 """
 
 import re
+from enum import Enum, auto
 
 from yaml import ScalarNode
 
-from relay.config.errors import KeyPath, is_in_body, is_in_filter
-from relay.config.yaml_scalars import Value
+from relay.config.errors import KeyPath, is_in_body, is_in_filter, is_in_query
+from relay.config.yaml_scalars import Value, lost_digits
 
 # Finds a comment that is probably the rest of a value. A real comment begins with a space, and has no body field.
 _CUT_OFF = re.compile(r" #(?:[^\s#]|[^\r\n]*\{\$)")
@@ -21,16 +22,37 @@ _LOST_ZERO = re.compile(r"[0-9]+\.[0-9]+0")
 _VERSION_KEY = re.compile(r"version|release|(?<![a-z])(v|ver|rev)$", re.IGNORECASE)
 _SWITCHES = frozenset({"yes", "no", "on", "off"})
 # The settings that take any text, beside those that take any JSON.
-_FREE_TEXT = frozenset({"headers", "parameters", "description", "name", "prefix", "content", "username", "query"})
+_FREE_TEXT = frozenset({"headers", "parameters", "description", "name", "prefix", "content", "username"})
+_NUMBER_CHANGED = "is read as a number, which changes its formatting; put it in quotes if it is text"
 
 
-def ambiguity(node: ScalarNode, value: Value, path: KeyPath, text: str, *, is_filter: bool) -> str | None:
+class ValueKind(Enum):
+    """The values that a setting accepts, which determine the mistakes that its validation cannot catch."""
+
+    RESTRICTED = auto()
+    TEXT = auto()
+    #: Text, or an integer or boolean that is converted to text.
+    QUERY = auto()
+    JSON = auto()
+
+
+def value_kind(path: KeyPath) -> ValueKind:
+    """Return the kind of value that the setting at `path` accepts."""
+    is_example = path[:2] == ("endpoints", "topics") and path[3:4] == ("example",)
+    is_argument = path[:1] == ("destinations",) and path[2:4] == ("httpx", "arguments")
+    if is_in_filter(path) or is_in_body(path) or is_example or is_argument:
+        return ValueKind.JSON
+    if is_in_query(path):
+        return ValueKind.QUERY
+    return ValueKind.RESTRICTED if _FREE_TEXT.isdisjoint(path[1:]) else ValueKind.TEXT
+
+
+def ambiguity(node: ScalarNode, value: Value, path: KeyPath, text: str, kind: ValueKind) -> str | None:
     """Return a sentence about the scalar at `path` of the document `text`, or None if it is probably meant so."""
     if node.style or node.tag:
         return None
     start, end = node.start_mark.index, node.end_mark.index
-    is_json = is_filter or _takes_json(path)
-    is_free = is_json or not _FREE_TEXT.isdisjoint(path[1:])
+    is_free = kind is not ValueKind.RESTRICTED
     if _CUT_OFF.match(text, end) and (not node.value or (is_free and isinstance(value, str))):
         what = "ends at the #" if node.value else "is empty"
         return (
@@ -41,11 +63,18 @@ def ambiguity(node: ScalarNode, value: Value, path: KeyPath, text: str, *, is_fi
         return "loses its first word, since YAML reads & as the start of an anchor; put the value in quotes"
     if _BARE_TAG.match(text, start, end):
         return "loses its !, which YAML reads as a tag; put the value in quotes"
-    return _of_type(str(node.value), value, path) if is_json else None
+    if kind is ValueKind.JSON:
+        return lost_digits(node, value) or _of_type(str(node.value), value, path)
+    return _query_warning(str(node.value), value) if kind is ValueKind.QUERY else None
 
 
-def _takes_json(path: KeyPath) -> bool:
-    return is_in_filter(path) or is_in_body(path) or (path[:2], path[3:4]) == (("endpoints", "topics"), ("example",))
+def _query_warning(written: str, value: Value) -> str | None:
+    """Return a warning if the text that is sent differs from the text in the file."""
+    if not isinstance(value, int) or str(value).lower() == written:
+        return None
+    if isinstance(value, bool):
+        return "is read as a boolean, which is sent in lowercase; put it in quotes to keep the capital letters"
+    return _NUMBER_CHANGED
 
 
 def _of_type(written: str, value: Value, path: KeyPath) -> str | None:
@@ -58,5 +87,5 @@ def _of_type(written: str, value: Value, path: KeyPath) -> str | None:
         )
     is_version = _VERSION_KEY.search(str(path[-1])) and _LOST_ZERO.fullmatch(written)
     if is_version or _NO_QUANTITY.fullmatch(written):
-        return "is read as a number, which changes its formatting; put it in quotes if it is text"
+        return _NUMBER_CHANGED
     return None

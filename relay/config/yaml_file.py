@@ -8,10 +8,10 @@ from typing import Any, cast
 
 from yaml import MappingNode, Node, ScalarNode, SequenceNode
 
-from relay.config.errors import KeyPath, KeyProblem, Origin, is_in_body, is_in_filter
-from relay.config.yaml_ambiguities import ambiguity
+from relay.config.errors import KeyPath, KeyProblem, Origin, is_in_body, is_in_filter, is_in_query
+from relay.config.yaml_ambiguities import ValueKind, ambiguity, value_kind
 from relay.config.yaml_parser import NotYamlError, line_at, parse
-from relay.config.yaml_scalars import TAG_PREFIX, require_as_written, scalar_value
+from relay.config.yaml_scalars import TAG_PREFIX, Value, lost_digits, scalar_value
 from relay.errors import ConfigError
 from relay.text.encoding import BOM, encoding_of
 
@@ -92,6 +92,7 @@ class _Reader:
         # The nodes read so far, and those around the current one.
         self._read: set[int] = set()
         self._around: list[int] = []
+        self._checked: set[tuple[int, ValueKind]] = set()
 
     def mapping(self, node: MappingNode, path: KeyPath, depth: int = 0) -> dict[str, Any]:
         """Return the mapping's values. Merged mappings come first, since the mapping's own keys override theirs."""
@@ -125,7 +126,6 @@ class _Reader:
         if isinstance(node, MappingNode):
             self._check_tag(node, _MAP_TAGS, path)
             return self.mapping(node, path, depth)
-        is_repeated = id(node) in self._read
         self._count(node, depth)
         if isinstance(node, SequenceNode):
             self._check_tag(node, _SEQ_TAGS, path)
@@ -133,19 +133,31 @@ class _Reader:
                 self.lines[*path, index] = _line(item)
             return [self._plain(item, (*path, index), depth + 1) for index, item in enumerate(node.value)]
         self._count_text(node)
+        return self._scalar(cast("ScalarNode", node), path)
+
+    def _scalar(self, node: ScalarNode, path: KeyPath) -> Value:
         try:
-            value = scalar_value(cast("ScalarNode", node), is_yaml_1_1=self._is_yaml_1_1)
-            # A filter with another number than its author wrote would discard the jobs that it is meant to pass,
-            # and a body would send that number.
-            if self._is_filter or is_in_filter(path) or is_in_body(path):
-                require_as_written(cast("ScalarNode", node), value)
+            value = scalar_value(node, is_yaml_1_1=self._is_yaml_1_1)
         except ValueError as error:
             self.problems.append(KeyProblem(path, str(error)))
             return None
-        if not is_repeated and len(self.ambiguities) < _MOST_AMBIGUITIES:
-            found = ambiguity(cast("ScalarNode", node), value, path, self._text, is_filter=self._is_filter)
-            self.ambiguities += [KeyProblem(path, found)] if found else []
+        # A filter with another number than its author wrote would discard the jobs that it is meant to pass,
+        # and a body would send that number. Other settings only get a warning, so that existing files still load.
+        if (self._is_filter or is_in_filter(path) or is_in_body(path)) and (problem := lost_digits(node, value)):
+            self.problems.append(KeyProblem(path, problem))
+            return None
+        self._warn_if_ambiguous(node, value, path)
         return value
+
+    def _warn_if_ambiguous(self, node: ScalarNode, value: Value, path: KeyPath) -> None:
+        """Warn at most once per scalar. Aliases can put one scalar in several kinds of setting, so check each kind."""
+        kind = ValueKind.JSON if self._is_filter else value_kind(path)
+        if (id(node), kind) in self._checked or len(self.ambiguities) >= _MOST_AMBIGUITIES:
+            return
+        self._checked.add((id(node), kind))
+        if warning := ambiguity(node, value, path, self._text, kind):
+            self.ambiguities.append(KeyProblem(path, warning))
+            self._checked.update((id(node), each) for each in ValueKind)
 
     def _name(self, key: Node, path: KeyPath) -> str:
         """Return the key as text, or "?" for a key that is a list or a mapping."""
@@ -173,7 +185,7 @@ class _Reader:
         is_empty = value.start_mark.index == value.end_mark.index
         is_known = isinstance(key, ScalarNode) and key.value in self._known_keys and not is_in_body(path)
         if is_empty and not is_known and not _COLON.match(self._text, key.end_mark.index):
-            what = "a field or a comma" if is_in_body(path) else "a comma"
+            what = "a field or a comma" if is_in_body(path) or is_in_query(path) else "a comma"
             raise NotYamlError(_line(key), f"key without a colon; put text that contains {what} in quotes")
 
     def _count(self, node: Node, depth: int) -> None:

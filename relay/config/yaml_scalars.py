@@ -55,16 +55,17 @@ def scalar_value(node: ScalarNode, *, is_yaml_1_1: bool) -> Value:
     raise ValueError(_MISMATCH)
 
 
-def require_as_written(node: ScalarNode, value: Value) -> None:
-    """Raise ValueError if `value` is a number that has lost leading zeros or digits of its scalar."""
+def lost_digits(node: ScalarNode, value: Value) -> str | None:
+    """Return a message if `value` is a number that has lost leading zeros or digits of its scalar."""
     text = str(node.value)
     if type(value) is int and _LEADING_ZERO.match(text):
-        raise ValueError("number with a leading zero; quote it if it is text, or remove the zero")
+        return "number with a leading zero; quote it if it is text, or remove the zero"
     if type(value) is float and math.isfinite(value) and _DECIMAL.fullmatch(text):
         # A number that has become 0 may have an exponent that is too large for a Decimal.
         written = Decimal(text if value else text.lower().partition("e")[0])
         if written != Decimal(repr(value)):
-            raise ValueError("number that would be rounded; write at most 15 digits, or quote it if it is text")
+            return "number that would be rounded; write at most 15 digits, or quote it if it is text"
+    return None
 
 
 def spelled_number(text: str) -> int | float | None:
