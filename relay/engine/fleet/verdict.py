@@ -7,7 +7,7 @@ Events, the automatic pause, findings, metrics and the log all follow this verdi
 | before any replica's last delivery                                                | no                             |
 | and the receiver was not reached, or its job is not *bad*                         | yes                            |
 | with a job-specific error, such as 422                                            | no                             |
-| and nothing was delivered for `failing_after_s`, although its lane has new jobs   | yes                            |
+| and nothing was delivered for `failing_after_s`, although its lane has new jobs   | yes, unless a body rejects it  |
 | like that of another bad job, and nothing was delivered for `failing_after_s`     | yes                            |
 | otherwise                                                                         | no                             |
 
@@ -15,6 +15,9 @@ A job is bad while it fails in the same way before and after another job of its 
 returns makes all its jobs look bad. A new job would show the outage by its own failure, but not one that waits behind a
 bad job in its lane, and at a quiet destination there may be none. It takes two new jobs in that lane, since one is what
 the entities of a quiet destination get by turns.
+
+A response body that fails `success_when` can reject one job or report an outage. New jobs in the lane do not tell the
+two apart, because an entity keeps producing jobs after one is rejected. A second failing job is needed as evidence.
 """
 
 import math
@@ -22,7 +25,10 @@ from collections.abc import Sequence
 from typing import NamedTuple
 
 from relay.engine.dispatch.failure_detector import FailedAttempt
+from relay.model.delivery import BodyFault, Failure, FailureMode
+from relay.rules.outcomes.classify import body_fault_in
 from relay.rules.outcomes.meaning import REJECTED, UNSENDABLE, has_outlived, meaning
+from relay.rules.outcomes.web_page import match_web_page
 
 _SEVERAL = 2
 # Failures between deliveries that are this close are no outage.
@@ -61,9 +67,13 @@ def judge(failures: Sequence[tuple[FailedAttempt, float]], stored: Stored, faili
             continue
         if not (each.may_be_bad and has_outlived(first_s, stored.delivered_s)):
             counted.append(each)
-        elif meaning(each.failure.mode) in {REJECTED, UNSENDABLE}:
+        elif _is_job_specific(each.failure):
             continue
-        elif each.job_id in stored.blocking and each.at_s >= stored.delivered_s + failing_after_s:
+        elif (
+            each.job_id in stored.blocking
+            and each.at_s >= stored.delivered_s + failing_after_s
+            and not _is_rejected_by_body(each.failure)
+        ):
             counted.append(each)
             has_lasted = True
         else:
@@ -79,3 +89,15 @@ def judge(failures: Sequence[tuple[FailedAttempt, float]], stored: Stored, faili
     # The first failure of a new installation is probably a mistake in its configuration.
     is_confirmed = stored.delivered_s == -math.inf or (is_repeated and latest.at_s >= stored.delivered_s + _QUIET_S)
     return Verdict(latest, bad_jobs, is_confirmed, has_lasted)
+
+
+def _is_job_specific(failure: Failure) -> bool:
+    # Retries treat every failed body check as a server error, but a 409 in `also_delivered` is still about one job.
+    mode = FailureMode(failure.status) if failure.status and body_fault_in(failure.detail) else failure.mode
+    return meaning(mode) in {REJECTED, UNSENDABLE}
+
+
+def _is_rejected_by_body(failure: Failure) -> bool:
+    """Whether a complete response failed `success_when`. A web page is more likely a maintenance page."""
+    is_complete = body_fault_in(failure.detail) not in {None, BodyFault.INCOMPLETE, BodyFault.TIMED_OUT}
+    return is_complete and not match_web_page(failure.response)

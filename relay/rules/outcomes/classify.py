@@ -138,6 +138,11 @@ def classify_body_fault(status: int, fault: BodyFault) -> Failed | Refused:
     return Refused(ErrorClass.STATUS, detail) if fault is BodyFault.TOO_LARGE else Failed(ErrorClass.STATUS, detail)
 
 
+def body_fault_in(detail: str) -> BodyFault | None:
+    """Return the fault in a detail from `classify_body_fault`, or None for any other detail."""
+    return next((fault for fault in BodyFault if detail.endswith(FAILED_CHECK + fault.value)), None)
+
+
 def meaning_of(result: Result, statuses: Statuses = USUAL_STATUSES) -> Meaning:
     """Return the meaning of a result that does not deliver the job."""
     if isinstance(result, Fault):

@@ -8,7 +8,8 @@ import pytest
 
 from relay.engine.fleet.state import state_of
 from relay.engine.flow.breaker import FAILURES_TO_OPEN
-from relay.model.delivery import ErrorClass, Failure
+from relay.model.delivery import BodyFault, ErrorClass, Failure
+from relay.rules.outcomes.classify import classify_body_fault
 from tests.support.engine.jobs import FAILURE, claim, done, retry
 from tests.support.engine.reporter import Reporter
 from tests.support.engine.stage import job
@@ -23,6 +24,16 @@ TIMES = (
 )
 
 
+def failed_check(fault=BodyFault.MISMATCH, body=b'{"errors": [{"message": "email is invalid"}]}', status=200):
+    return Failure(ErrorClass.STATUS, classify_body_fault(status, fault).detail, 0.1, status, body, counts_as=200)
+
+
+def failure_of(cause):
+    if isinstance(cause, Failure):
+        return cause
+    return replace(FAILURE, status=cause) if isinstance(cause, int) else Failure(cause, "it failed", 0.1)
+
+
 class Story:
     def __init__(self, store, jobs, caplog):
         self.store, self.jobs, self.caplog = store, jobs, caplog
@@ -33,8 +44,7 @@ class Story:
         for id_ in ids or [await self.jobs.add()]:
             await self.jobs.change(id_, "run_at = now()")
             [claimed] = await claim(self.store)
-            failure = replace(FAILURE, status=status) if isinstance(status, int) else Failure(status, "it failed", 0.1)
-            failed = replace(retry(claimed, 86_400), failure=failure)
+            failed = replace(retry(claimed, 86_400), failure=failure_of(status))
             self.one.end(failed)
             await self.store.settle([failed])
         await self.one.report()
@@ -79,7 +89,7 @@ async def it(store, jobs, caplog):
     return story
 
 
-@pytest.mark.parametrize(("status", "count"), [(422, 1), (422, 6), (500, 1)])
+@pytest.mark.parametrize(("status", "count"), [(422, 1), (422, 6), (500, 1), (failed_check(status=409), 2)])
 async def test_bad_jobs_alone_are_no_outage_however_long_no_other_job_comes(it, status, count):
     bad = await it.bad_jobs(status, count)
     for _ in range(3):
@@ -111,16 +121,27 @@ async def test_an_outage_that_returns_shows_with_the_first_new_job(it):
     assert await it.state() == "failing"
 
 
-async def test_an_outage_that_returns_and_blocks_every_entity_shows_after_failing_after_s(it):
-    first, second = await it.bad_jobs(503, 2)
+@pytest.mark.parametrize("status", [503, failed_check()])
+async def test_an_outage_that_returns_and_blocks_every_entity_shows_after_failing_after_s(it, status):
+    first, second = await it.bad_jobs(status, 2)
     await it.wait(30)
-    await it.fail(503, first)
-    await it.fail(503, second)
+    await it.fail(status, first)
+    await it.fail(status, second)
     assert await it.state() == "ok"
     await it.wait(300)
     it.one = Reporter(it.store.database)  # a run remembers nothing
-    await it.fail(503, first)
+    await it.fail(status, first)
     assert (await it.state(), it.log()) == ("event", ["failing"])
+
+
+@pytest.mark.parametrize("rejected_earlier", [0, 1])
+async def test_an_outage_in_200_responses_pauses_a_destination_with_only_one_new_job(it, rejected_earlier):
+    await it.bad_jobs(failed_check(), rejected_earlier)
+    await it.wait(60)
+    new = await it.fail(failed_check())
+    await it.wait(3_000)
+    await it.fail(failed_check(), new)
+    assert await it.state() == "paused"
 
 
 @pytest.mark.parametrize("fault", [ErrorClass.DNS, ErrorClass.CONNECT, ErrorClass.TLS, ErrorClass.EGRESS])
@@ -139,6 +160,16 @@ async def test_a_receiver_that_is_not_reached_is_failing_although_it_took_a_job_
         (503, 2, "2999-01-01", "ok"),
         (503, 2, None, "event"),
         (422, 2, None, "ok"),
+        (failed_check(), 2, None, "ok"),
+        (failed_check(status=404), 2, None, "ok"),
+        (failed_check(BodyFault.NOT_JSON, b"invalid email"), 2, None, "ok"),
+        (failed_check(BodyFault.NOT_TEXT, b"\x08\x96\x01"), 2, None, "ok"),
+        (failed_check(BodyFault.ENCODING, b"\x1b\x03"), 2, None, "ok"),
+        (failed_check(BodyFault.EMPTY, b""), 2, None, "ok"),
+        (failed_check(BodyFault.INCOMPLETE, b"{"), 2, None, "event"),
+        (failed_check(BodyFault.TIMED_OUT, b"{"), 2, None, "event"),
+        (failed_check(BodyFault.NOT_JSON, b"<html>Maintenance</html>"), 2, None, "event"),
+        (failed_check(BodyFault.MISMATCH, b"<html>Maintenance</html>"), 2, None, "event"),
     ],
 )
 async def test_two_new_jobs_behind_a_bad_one_show_an_outage_after_failing_after_s(it, status, new, run_at, state):
