@@ -12,6 +12,10 @@ from relay.model.delivery import Answer, BodyFault
 #: The maximum size of a checked body, both as received and decompressed.
 FULL_BYTES = 65_536
 
+_UNSUPPORTED = frozenset({"br", "zstd", "compress", "x-compress", "dcb", "dcz", "aes128gcm"})
+# A proxy may compress a compressed body again. The limit bounds the work for one response.
+_MAX_CODINGS = 2
+
 
 class FullReader(Reader):
     """A reader that also sets `Answer.full_body`. `Answer.body` is still limited to `body_bytes`."""
@@ -56,14 +60,24 @@ class FullReader(Reader):
             return BodyFault.TOO_LARGE
         if self._unfinished:
             return self._unfinished
-        encoding = self._headers.get("content-encoding", "").lower()
-        if encoding not in COMPRESSIONS:
-            # Misconfigured servers put other values here, such as a charset, for a body that is not compressed.
-            is_compressed = self._body and encoding in {"br", "zstd", "compress"}
-            return BodyFault.ENCODING if is_compressed else self._body
-        body = _inflated(self._body, 32 + zlib.MAX_WBITS)
-        # Some servers omit the zlib wrapper of `deflate` (RFC 9110, section 8.4.1.2).
-        return _inflated(self._body, -zlib.MAX_WBITS) if body is BodyFault.ENCODING and encoding == "deflate" else body
+        return _decompressed(self._body, self._headers.get("content-encoding", ""))
+
+
+def _decompressed(body: bytes, content_encoding: str) -> bytes | BodyFault:
+    listed = [each.strip() for each in content_encoding.lower().split(",")]
+    # Misconfigured servers list other values, such as a charset, for a body that is not compressed.
+    codings = [each for each in listed if each in COMPRESSIONS or each in _UNSUPPORTED]
+    if body and (len(codings) > _MAX_CODINGS or _UNSUPPORTED.intersection(codings)):
+        return BodyFault.ENCODING
+    for coding in reversed(codings):
+        result = _inflated(body, 32 + zlib.MAX_WBITS)
+        if result is BodyFault.ENCODING and coding == "deflate":
+            # Some servers omit the zlib wrapper (RFC 9110, section 8.4.1.2).
+            result = _inflated(body, -zlib.MAX_WBITS)
+        if isinstance(result, BodyFault):
+            return result
+        body = result
+    return body
 
 
 def _inflated(data: bytes, wbits: int) -> bytes | BodyFault:
@@ -80,4 +94,7 @@ def _inflated(data: bytes, wbits: int) -> bytes | BodyFault:
         if not member.eof:
             return BodyFault.ENCODING
         data = member.unused_data
+        # Scripts often print a newline after the compressed data, and gzip allows padding.
+        if not data.lstrip(b"\0\t\r\n "):
+            break
     return body

@@ -1,11 +1,26 @@
 """Applies `success_when` to a response whose status counts as delivered."""
 
+import re
+from dataclasses import replace
+
 from relay.model.delivery import Answer, BodyFault
 from relay.model.destination import Destination, RequestForm
-from relay.model.filter import ResponseCheck
+from relay.model.filter import (
+    Comparison,
+    Condition,
+    Contains,
+    Exists,
+    Junction,
+    OneOf,
+    Predicate,
+    Prefix,
+    ResponseCheck,
+)
 from relay.rules.matching.filter_syntax import BODILESS_STATUSES
 from relay.rules.matching.filters import evaluate_text
-from relay.rules.outcomes.response_body import body_text
+from relay.rules.outcomes.body_decoding import DecodedBody, decode_body
+
+_ASCII_RUN = re.compile(r"[\x00-\x7f]+")
 
 
 def check_body(answer: Answer, destination: Destination, form: RequestForm) -> BodyFault | None:
@@ -24,11 +39,63 @@ def check_body(answer: Answer, destination: Destination, form: RequestForm) -> B
 def _fault(check: ResponseCheck, answer: Answer) -> BodyFault | None:
     if isinstance(answer.full_body, BodyFault):
         return answer.full_body
-    text = body_text(answer.full_body, answer.headers.get("content-type", ""))
-    if text is None:
+    body = decode_body(answer.full_body, answer.headers.get("content-type", ""))
+    if not body.texts:
         return BodyFault.NOT_TEXT
-    if passes := evaluate_text(check.predicate, text):
+    if body.is_exact and len(body.texts) == 1:
+        passes = evaluate_text(check.predicate, body.texts[0])
+    else:
+        passes = _evaluate_ambiguous(check.predicate, body)
+    if passes:
         return None
-    if not text:
+    if not body.texts[0]:
         return BodyFault.EMPTY
-    return BodyFault.NOT_JSON if passes is None else BodyFault.MISMATCH
+    if passes is None:
+        return BodyFault.NOT_JSON if body.is_exact else BodyFault.NOT_TEXT
+    return BodyFault.MISMATCH
+
+
+def _evaluate_ambiguous(predicate: Predicate, body: DecodedBody) -> bool | None:
+    """Evaluates a body whose decoding is uncertain. Returns None if the result depends on text that may be wrong."""
+    if isinstance(predicate, Exists) and not predicate.wanted:
+        return _evaluate_ambiguous(Junction("not", (replace(predicate, wanted=True),)), body)
+    if not isinstance(predicate, Junction):
+        return _matches(predicate, body)
+    results = {_evaluate_ambiguous(part, body) for part in predicate.parts}
+    decisive = predicate.kind != "all"
+    if None in results and decisive not in results:
+        return None
+    return all(results) if predicate.kind == "all" else any(results) == (predicate.kind == "any")
+
+
+def _matches(condition: Condition, body: DecodedBody) -> bool | None:
+    """A match is evidence that the decoding is right, but the lack of a match can be a decoding error."""
+    first = evaluate_text(condition, body.texts[0])
+    if all(each.isascii() for each in _strings(condition)):
+        return first if first or body.preserves_ascii else None
+    if isinstance(condition, Comparison):  # wrongly decoded text can sort on either side of the bound
+        return first if body.is_exact else None
+    if first or any(evaluate_text(condition, text) for text in body.texts[1:]):
+        return True
+    if body.is_exact:
+        return first
+    if isinstance(condition, Contains) and body.preserves_ascii:
+        # A body without "chec" does not contain "échec" in any charset.
+        ascii_parts = _ASCII_RUN.findall(condition.substring)
+        return None if all(part in body.texts[0] for part in ascii_parts) else False
+    return None
+
+
+def _strings(condition: Condition) -> list[str]:
+    """Returns the keys and values that a condition compares with the body."""
+    operands: tuple[object, ...]
+    match condition:
+        case Contains(substring):
+            operands = (substring,)
+        case Exists(path):
+            operands = path
+        case OneOf(path, _, others):
+            operands = (*path, *others)
+        case Prefix(path, operand) | Comparison(path, _, operand):
+            operands = (*path, operand)
+    return [each for each in operands if isinstance(each, str)]

@@ -17,6 +17,7 @@
 | the destination's `signatures`             | for receivers that do not verify Standard Webhooks            |
 | the destination's headers, then the row's  | never one of RESERVED_HEADERS: those above, except Accept     |
 | the headers that a preset adds             | those that neither the destination nor the row has            |
+| Accept-Encoding                            | `gzip, deflate` if the body is checked and it is not set yet  |
 
 If the destination and the row have the same header, only the destination's is sent, so that no producer can replace an
 operator's credentials. With `auth.aws`, the row's headers that begin with `X-Amz-` are not sent.
@@ -35,6 +36,7 @@ from relay import __version__
 from relay.model.delivery import Job
 from relay.model.destination import DATABASE_FIELD, AwsIdentity, Destination, Revealed, Signature
 from relay.rules.requests.aws_signing import without_aws_headers
+from relay.rules.requests.method_and_path import form_of
 from relay.rules.requests.signing import hmac_headers, signature
 
 # In lower case. The table's constraint job_headers_leave_reserved_names_alone refuses them too.
@@ -74,6 +76,8 @@ RESERVED_PREFIXES = ("relay-", "webhook-", "proxy-")
 #: It means the same as no header, but some firewalls refuse a request without one.
 ACCEPT = ("Accept", "*/*")
 
+# Without this header, a receiver may use any content coding (RFC 9110, section 12.5.3), and the body check would fail.
+_ACCEPT_ENCODING = ("Accept-Encoding", "gzip, deflate")
 _EVERYTHING = frozenset(get_args(Revealed))
 _USER_AGENT = f"outbox-relay/{__version__}"
 _TOKEN = re.compile(r"[!#$%&'*+\-.^_`|~0-9A-Za-z]+")
@@ -131,6 +135,9 @@ def headers(
         sent += custom if any(name.lower() == "accept" for name, _ in custom) else [ACCEPT, *custom]
     else:
         sent.append(ACCEPT)
+    is_checked = destination.success_when or (destination.requests and _entry_checks_body(destination, job.topic))
+    if is_checked and not any(name.lower() == "accept-encoding" for name, _ in sent):
+        sent.append(_ACCEPT_ENCODING)
     _refuse_unsafe(sent)
     return sent
 
@@ -177,6 +184,12 @@ def valid_tracestate(text: str) -> bool:
 def suffixed_key(job: Job, suffix: str) -> str:
     """Return the idempotency key that a destination with this `key_suffix` gets."""
     return f"{job.idempotency_key}-{suffix.replace(DATABASE_FIELD, job.source)}"
+
+
+def _entry_checks_body(destination: Destination, topic: str) -> bool:
+    """Whether the topic's `requests` entry, or its `otherwise` request, sets `success_when`."""
+    entry = form_of(destination.requests, topic)
+    return bool(entry.success_when or (entry.otherwise and entry.otherwise.success_when))
 
 
 def _trace_context(job: Job, traceparent: str | None, tracestate: str | None) -> list[tuple[str, str]]:

@@ -2,6 +2,7 @@
 
 import gzip
 import random
+import re
 import zlib
 from dataclasses import replace
 
@@ -67,6 +68,16 @@ BODIES = {
     "gzip truncated": (response(gzip.compress(OK)[:-4], GZIP), BodyFault.ENCODING),
     "deflate": (response(zlib.compress(OK), DEFLATE), None),
     "raw deflate": (response(zlib.compress(OK, wbits=-15), DEFLATE), None),
+    "x-gzip": (response(gzip.compress(OK), "Content-Encoding: X-Gzip"), None),
+    "gzip and a newline": (response(gzip.compress(OK) + b"\r\n", GZIP), None),
+    "gzip and more text": (response(gzip.compress(OK) + b"\nerror", GZIP), BodyFault.ENCODING),
+    "gzip members too large": (response(gzip.compress(LARGEST) + gzip.compress(b" "), GZIP), BodyFault.TOO_LARGE),
+    "gzip and identity": (response(gzip.compress(OK), GZIP, "Content-Encoding: identity"), None),
+    "two codings": (response(gzip.compress(zlib.compress(OK)), DEFLATE, GZIP), None),
+    "two codings too large": (response(gzip.compress(zlib.compress(LARGEST * 2)), DEFLATE, GZIP), BodyFault.TOO_LARGE),
+    "three codings": (response(gzip.compress(gzip.compress(gzip.compress(OK))), *[GZIP] * 3), BodyFault.ENCODING),
+    "charset as a coding": (response(OK, "Content-Encoding: UTF-8"), None),
+    "brotli in a list": (response(OK, "Content-Encoding: identity, br"), BodyFault.ENCODING),
     "brotli": (response(OK, "Content-Encoding: br"), BodyFault.ENCODING),
 }
 
@@ -154,6 +165,36 @@ async def test_an_oversized_error_page_is_still_retried():
 @pytest.mark.parametrize("auth", [Httpx(), Httpx("httpx:BasicAuth", '{"username": "a", "password": "b"}')])
 async def test_the_whole_body_is_checked_with_httpx(auth):
     assert await fault(response(LARGEST), auth=auth) is None
+
+
+@pytest.mark.parametrize(
+    ("settings", "expected"),
+    [
+        ({}, []),
+        ({"store_responses": True}, []),
+        ({"success_when": IS_OK}, ["gzip, deflate"]),
+        ({"success_when": IS_OK, "headers": (("accept-encoding", "identity"),)}, ["identity"]),
+        ({"requests": (RequestForm("order.*", success_when=IS_OK),)}, ["gzip, deflate"]),
+        ({"requests": (RequestForm("order.*", otherwise=RequestForm("", success_when=IS_OK)),)}, ["gzip, deflate"]),
+        ({"requests": (RequestForm("user.*", success_when=IS_OK),)}, []),
+        (
+            {"success_when": IS_OK, "auth": Httpx("httpx:BasicAuth", '{"username": "a", "password": "b"}')},
+            ["gzip, deflate"],
+        ),
+    ],
+)
+async def test_only_a_checked_request_lists_the_accepted_encodings(settings, expected):
+    received = []
+
+    async def respond(connection):
+        head, _ = await connection.request()
+        received.append(head)
+        await connection.write(response(gzip.compress(OK), GZIP))
+
+    async with receiving(respond) as receiver, Sender() as sender:
+        result = await Deliverer(sender.send, random.Random(1)).deliver(JOB, receiver.destination(**settings))
+    assert result.settlement.status == "done"
+    assert re.findall(r"(?i)accept-encoding: (.*)\r", received[0].decode()) == expected
 
 
 async def test_a_checked_destination_can_share_a_host_with_an_unchecked_one():

@@ -1,0 +1,119 @@
+"""`success_when` accepts a successful response in any charset, and never a failure that it cannot read."""
+
+import codecs
+import gzip
+import zlib
+
+import pytest
+
+from relay.model.delivery import Answer, BodyFault
+from relay.model.destination import Destination
+from relay.rules.matching.filter_syntax import parse_response_check
+from relay.rules.outcomes.success_when import check_body
+from relay.rules.requests.method_and_path import PLAIN
+
+PROLOG = '<?xml version="1.0" encoding="%s"?>'
+WIDE = ("utf-16-le", "utf-16-be", "utf-32-le", "utf-32-be")
+
+
+def fault(check, body, charset=""):
+    answer = Answer(200, {"content-type": f"text/plain; charset={charset}"}, body[:4096], full_body=body)
+    return check_body(answer, Destination("shop", "", success_when=parse_response_check(check)), PLAIN)
+
+
+@pytest.mark.parametrize(
+    ("start", "word", "codec", "charset"),
+    [
+        (PROLOG % "ISO-8859-1", "reçu", "latin-1", ""),
+        (PROLOG % "windows-1251", "принято", "cp1251", ""),
+        (PROLOG % "windows-1251", "принято", "cp1251", "ISO-8859-1"),
+        (PROLOG % "windows-1251", "принято", "cp1251", "utf-8"),
+        ("<?xml version='1.0' encoding='Shift_JIS'?>", "受付", "cp932", ""),
+        (PROLOG % "ISO-2022-JP", "受付", "iso2022_jp", ""),
+        (PROLOG % "utf-16", "reçu", "utf-8", ""),
+        (PROLOG % "utf-16", "reçu", "latin-1", ""),
+        ("<html><META charset=koi8-r>", "принято", "koi8_r", ""),
+        ('<meta http-equiv="Content-Type" content="text/html; charset=gb2312">', "成功", "gbk", ""),
+        *(("", "принято", "cp1251", charset) for charset in ('"windows-1251"', "'windows-1251'")),
+        *(("", "reçu", "latin-1", charset) for charset in ("", "utf-8", "unknown", "utf-16", "rot13")),
+        *(("", "reçu", codec, charset) for codec in WIDE for charset in ("", "utf-8", "utf-16", "utf-16le")),
+        *(("\ufeff", "受付", codec, "ISO-8859-1") for codec in ("utf-8", *WIDE)),
+    ],
+)
+def test_text_is_found_in_any_charset(start, word, codec, charset):
+    body = f"{start}<status>accepted: {word}</status>".encode(codec)
+    for text in ("accepted", word):
+        assert fault({"contains": text}, body, charset) is None
+        assert fault({"not": {"contains": text}}, body, charset) is BodyFault.MISMATCH
+    for text in ("error", "échec"):
+        assert fault({"not": {"contains": text}}, body, charset) is None
+        assert fault({"contains": text}, body, charset) is BodyFault.MISMATCH
+
+
+JSON = '{"ok": true, "état": "reçu", "note": "?"}'
+
+
+@pytest.mark.parametrize(
+    ("body", "charset"),
+    [
+        (JSON.encode().replace(b"?", b"\xff\x81"), ""),
+        (JSON.encode().replace(b"?", b"\xe2\x82"), "ISO-8859-1"),
+        (codecs.BOM_UTF8 + JSON.encode().replace(b"?", b"\xff"), ""),
+        (JSON.encode("latin-1").replace(b"?", b"\x81"), "ISO-8859-1"),
+        (JSON.replace("?", "\ud83d").encode("utf-16", "surrogatepass"), ""),
+    ],
+)
+def test_a_few_invalid_bytes_do_not_fail_json(body, charset):
+    parts = [{"path": "$.ok", "eq": True}, {"path": "$['état']", "eq": "reçu"}, {"path": "$.error", "exists": False}]
+    assert fault({"all": parts}, body, charset) is None
+    assert fault({"path": "$.ok", "eq": False}, body, charset) is BodyFault.MISMATCH
+
+
+@pytest.mark.parametrize(
+    ("check", "expected"),
+    [
+        ({"not": {"contains": "ошибка"}}, BodyFault.NOT_TEXT),
+        ({"not": {"path": "$.status", "eq": "ошибка"}}, BodyFault.NOT_TEXT),
+        ({"not": {"path": "$.status", "prefix": "ош"}}, BodyFault.NOT_TEXT),
+        ({"path": "$.status", "lt": "о"}, BodyFault.NOT_TEXT),
+        ({"path": "$['код']", "exists": False}, BodyFault.NOT_TEXT),
+        ({"all": [{"contains": "status"}, {"not": {"contains": "ошибка"}}]}, BodyFault.NOT_TEXT),
+        ({"all": [{"contains": "done"}, {"not": {"contains": "ошибка"}}]}, BodyFault.MISMATCH),
+        ({"any": [{"contains": "status"}, {"contains": "ошибка"}]}, None),
+    ],
+)
+def test_a_check_cannot_rely_on_characters_in_an_unknown_charset(check, expected):
+    assert fault(check, '{"status": "ошибка", "код": 1}'.encode("cp1251")) is expected
+
+
+@pytest.mark.parametrize(
+    ("body", "charset"),
+    [
+        (gzip.compress(b"error", mtime=0), ""),
+        (zlib.compress(b"error"), ""),
+        (zlib.compress(b"an error occurred", level=9), "ISO-8859-1"),
+        (b"\x78\x9c\x4b\x2d\x2a\xca", "ISO-8859-1"),
+        (zlib.compress("error: ошибка".encode()).ljust(64, b" "), "utf-16"),
+        (zlib.compress(b"error", wbits=-15), ""),
+        ("error 42".encode("cp037"), ""),
+        (b"error\0", ""),
+        (b"error\0\0\0", ""),
+        (codecs.BOM_UTF16_LE + b"error", ""),
+        ("error é!".encode("latin-1"), "utf-16"),
+        ("error".encode("utf-16-be"), "utf-16"),
+        ("error".encode("utf-16-be"), "utf-16le"),
+    ],
+)
+def test_an_unreadable_or_mislabeled_error_does_not_pass_a_negated_check(body, charset):
+    assert fault({"not": {"contains": "error"}}, body, charset) is not None
+
+
+@pytest.mark.parametrize("text", ["ошибка", "错误", "错误 一"])
+@pytest.mark.parametrize("charset", ["utf-16le", "utf-16be"])
+def test_declared_utf16_needs_no_ascii_characters(text, charset):
+    assert fault({"contains": text}, text.encode(charset), charset) is None
+    assert fault({"not": {"contains": "成功"}}, text.encode(charset), charset) is None
+
+
+def test_a_short_substring_is_not_found_in_binary_data():
+    assert fault({"contains": "OK"}, b"\x9b\x02OK\xf3") is BodyFault.NOT_TEXT
