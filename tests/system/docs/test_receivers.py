@@ -13,6 +13,7 @@ import pytest
 
 from relay.model.delivery import Job
 from relay.model.destination import Destination, PrivateKey
+from relay.rules.matching.filter_syntax import parse_response_check
 from relay.rules.requests.headers import headers
 from relay.rules.requests.signing import public_key, secret_bytes, signing_key
 from tests.support.manual.wire import JOB, deliver
@@ -125,7 +126,8 @@ async def test_the_table_of_headers_has_those_that_arrive_in_order() -> None:
         traceparent="00-0af7651916cd43dd8448eb211c80319c-b7ad6b7169203331-01",
         tracestate="vendor=1",
     )
-    arrived = await deliver(everything, replace(DESTINATION, headers=(("X-Destination", "1"),)))
+    check = parse_response_check({"contains": "ok"})
+    arrived = await deliver(everything, replace(DESTINATION, headers=(("X-Destination", "1"),), success_when=check))
     listed = [
         inline_code(row[0]) or ["X-Destination", "X-Row"] for row in table("docs/reference/requests.md", "header")
     ]
