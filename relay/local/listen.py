@@ -29,8 +29,19 @@ FORWARD_TIMEOUT_S = 60.0
 RESPONSE_CHARACTERS = 500
 
 # These headers belong to one connection, or are written anew for the forwarded request.
+# Without Accept-Encoding, http.client requests an uncompressed response, which the listener can print.
 _NOT_FORWARDED = frozenset(
-    {"connection", "keep-alive", "transfer-encoding", "te", "trailer", "upgrade", "host", "content-length"}
+    {
+        "connection",
+        "keep-alive",
+        "transfer-encoding",
+        "te",
+        "trailer",
+        "upgrade",
+        "host",
+        "content-length",
+        "accept-encoding",
+    }
 )
 
 

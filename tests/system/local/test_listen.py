@@ -143,6 +143,18 @@ async def test_the_forwarded_request_and_its_answer_are_the_same(listen: Listen,
     assert arrival.headers["webhook-signature"] == listening.requests[0].headers["webhook-signature"]
 
 
+async def test_a_forwarded_response_is_printed_uncompressed(listen, receiver):
+    async def compress_if_accepted(_):
+        response = web.Response(status=422, text="email is invalid")
+        response.enable_compression()
+        return response
+
+    receiver.answer = compress_if_accepted
+    listening = listen(forward=urlsplit(receiver.url("")))
+    await listening.send(replace(JOB, headers={"Accept-Encoding": "gzip, deflate"}))
+    assert "email is invalid" in listening.requests[0].as_text()
+
+
 async def test_a_duplicate_reaches_the_program_twice(listen: Listen, receiver: Receiver) -> None:
     receiver.answer = status(200)
     listening = listen(forward=urlsplit(receiver.url("/own")), duplicate=1.0)
