@@ -9,6 +9,7 @@ from relay.errors import ConfigError
 from relay.model.destination import Destination
 from relay.model.finding import Code, Finding
 from relay.operator.captures.check import check_captures
+from relay.operator.captures.leftovers import check_leftover_triggers
 from relay.operator.check.findings import verdict_of, with_the_rest
 from relay.operator.destinations.registry import Destinations, RegisteredDestination
 from relay.operator.destinations.shared_retention import retention_warning
@@ -40,6 +41,7 @@ async def check_deployment(
         *([Verdict("tenants", "ok", endpoint_counts.line(tenants.counts))] if tenants else []),
         *(verdict_of(each) for each in status.findings if each.code == "capture_broken"),
         *await check_captures(database, destinations),
+        *await check_leftover_triggers(database),
         *await _two_phase(database, settings),
         *_shared_retention(registered, settings),
     ]
