@@ -1,0 +1,102 @@
+"""The triggers of docs/produce/own-triggers.md do not block the application's migrations."""
+
+import pytest
+from psycopg import errors
+
+from tests.support.pages import snippet
+from tests.support.schema.captured import PARTITIONED, Shop
+
+PAGE = "docs/produce/own-triggers.md"
+#: PostgreSQL converts the rows of this partition to the parent's row type before it evaluates a WHEN clause.
+REORDERED = f"""{PARTITIONED}
+DROP TABLE low;
+CREATE TABLE low (account text, total int, status text, id int NOT NULL);
+ALTER TABLE orders ATTACH PARTITION low DEFAULT;
+"""
+TABLES = pytest.mark.parametrize("table", ["", REORDERED], ids=["plain", "partitioned"])
+WRITES = (
+    "INSERT INTO orders (id) VALUES (2)",
+    "UPDATE orders SET total = 1",
+    "DELETE FROM orders",
+)
+
+
+def install(shop: Shop, table: str = "") -> None:
+    """Also fires each trigger, so that the owner's session has cached plans, like a pooled connection."""
+    shop.owner.execute(table + snippet(PAGE, "recipe"))
+    shop.owner.execute("INSERT INTO orders VALUES (1, 'new'), (2, 'new'); UPDATE orders SET status = 'paid'")
+    shop.owner.execute("DELETE FROM orders WHERE id = 2")
+    shop.events()
+
+
+def assert_sends_events(shop: Shop, status: str = "status") -> None:
+    shop.owner.execute(f"""
+        INSERT INTO orders (id, {status}) VALUES (3, 'new');
+        UPDATE orders SET {status} = 'paid';
+        DELETE FROM orders WHERE id = 3""")  # noqa: S608
+    assert [(each.topic, each.entity_key, each.payload) for each in shop.events()] == [
+        (f"order.{event}", "order-3", {"order_id": 3, "status": value})
+        for event, value in (("created", "new"), ("paid", "paid"), ("deleted", "paid"))
+    ]
+
+
+@TABLES
+@pytest.mark.parametrize(
+    "migration",
+    [
+        "ALTER TABLE orders ALTER status TYPE varchar(255)",
+        "CREATE TYPE state AS ENUM ('new', 'paid'); ALTER TABLE orders ALTER status TYPE state USING status::state",
+        "ALTER TABLE orders ALTER total TYPE numeric, DROP account",
+        "ALTER TABLE orders RENAME account TO customer",
+        "ALTER TABLE orders DROP status, ADD status varchar(9) DEFAULT 'paid'",
+        'ALTER TABLE orders ADD "new" int, ADD "old" int, ADD o int',
+        r"""ALTER TABLE orders ADD document json DEFAULT '"\u0000"'""",
+        "UPDATE orders SET total = 0; ALTER TABLE orders ALTER total TYPE bigint",
+    ],
+)
+def test_an_open_session_sends_the_same_events_after_a_migration(shop: Shop, table: str, migration: str) -> None:
+    install(shop, table)
+    shop.connect("capture_owner").execute(migration)
+    assert_sends_events(shop)
+
+
+def test_the_type_of_the_key_can_change(shop: Shop) -> None:
+    install(shop)
+    shop.connect("capture_owner").execute("ALTER TABLE orders ALTER id TYPE bigint")
+    assert_sends_events(shop)
+
+
+@TABLES
+@pytest.mark.parametrize("change", ["RENAME status TO state", "DROP status"])
+def test_writes_fail_rather_than_lose_events_while_a_column_is_missing(shop: Shop, table: str, change: str) -> None:
+    install(shop, table)
+    shop.connect("capture_owner").execute(f"ALTER TABLE orders {change}")
+    for write in WRITES:
+        with pytest.raises(errors.UndefinedColumn, match="status"):
+            shop.owner.execute(write)
+
+
+@TABLES
+def test_the_documented_rename_keeps_the_events_unchanged(shop: Shop, table: str) -> None:
+    install(shop, table)
+    shop.connect("capture_owner").execute(snippet(PAGE, "rename"))
+    assert_sends_events(shop, "state")
+
+
+def test_the_table_can_be_renamed(shop: Shop) -> None:
+    install(shop)
+    shop.owner.execute("ALTER TABLE orders RENAME TO sales; DELETE FROM sales")
+    assert shop.lanes() == [("order.deleted", "order-1")]
+
+
+def test_the_table_can_be_dropped_without_cascade(shop: Shop) -> None:
+    install(shop)
+    shop.owner.execute("DROP TABLE orders")
+
+
+def test_a_writer_needs_no_outbox_privileges_with_security_definer(shop: Shop) -> None:
+    recipe = snippet(PAGE, "recipe").replace("'last_id'", "'app.last_id'")
+    recipe = recipe.replace("SET search_path FROM CURRENT", "SECURITY DEFINER SET search_path = pg_catalog, pg_temp")
+    shop.owner.execute(recipe)
+    shop.writer.execute("INSERT INTO orders VALUES (1, 'new'); UPDATE orders SET status = 'paid'")
+    assert shop.lanes() == [("order.created", "order-1"), ("order.paid", "order-1")]
