@@ -162,7 +162,15 @@ async def test_a_reader_sees_tables_in_a_schema_that_it_cannot_use(run: Relay, s
 
 async def test_the_statements_quote_any_table_name(run: Relay, shop: Shop) -> None:
     shop.owner.execute(PARTITIONED)
-    names = ["select", "Low 2025", 'a"; DROP TABLE orders; --', "it's 100% {x}", "`relay sync`", "a\nb\x1b[2J\\", "注文"]
+    names = [
+        "select",
+        "Low 2025",
+        'a"; DROP TABLE orders; --',
+        "it's 100% {x}",
+        "`relay sync`",
+        "a\nb\x1b[2J\\",
+        "注文",
+    ]
     tables = [sql.Identifier(name) for name in names]
     for start, table in enumerate(tables, 200):
         create = sql.SQL("CREATE TABLE {} PARTITION OF orders FOR VALUES FROM ({}) TO ({})")

@@ -2,6 +2,7 @@
 # ruff: noqa: S608
 
 import pytest
+from psycopg import errors
 
 from tests.support.schema.captured import PARTITIONED, Shop, one
 
@@ -76,6 +77,16 @@ def test_a_captured_table_can_be_dropped_and_frees_its_topic(shop: Shop) -> None
     shop.owner.execute("SELECT outbox.capture('orders'); DROP TABLE orders")
     shop.owner.execute("CREATE TABLE sales (id int PRIMARY KEY); SELECT outbox.capture('sales', 'orders')")
     assert one(shop.owner, "SELECT tbl::text FROM outbox.captures()") == "sales"
+
+
+def test_a_captured_table_can_join_a_captured_parent_only_after_its_capture_is_removed(shop: Shop) -> None:
+    attach = "ALTER TABLE orders ATTACH PARTITION low DEFAULT"
+    shop.owner.execute(f"{PARTITIONED} ALTER TABLE orders DETACH PARTITION low")
+    shop.owner.execute("SELECT outbox.capture('orders'), outbox.capture('low')")
+    with pytest.raises(errors.DuplicateObject, match="outbox_capture_delete"):
+        shop.owner.execute(attach)
+    shop.owner.execute(f"SELECT outbox.stop_capture('low'); {attach}; INSERT INTO low (id) VALUES (1)")
+    assert shop.lanes() == [("orders.created", "orders:1")]
 
 
 def test_columns_may_have_the_names_of_the_triggers_variables(shop: Shop) -> None:
