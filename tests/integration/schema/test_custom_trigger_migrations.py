@@ -13,7 +13,9 @@ DROP TABLE low;
 CREATE TABLE low (account text, total int, status text, id int NOT NULL);
 ALTER TABLE orders ATTACH PARTITION low DEFAULT;
 """
-TABLES = pytest.mark.parametrize("table", ["", REORDERED], ids=["plain", "partitioned"])
+TABLES = pytest.mark.parametrize(
+    "table", [pytest.param("", id="plain"), pytest.param(REORDERED, id="partitioned", marks=pytest.mark.long)]
+)
 WRITES = (
     "INSERT INTO orders (id) VALUES (2)",
     "UPDATE orders SET total = 1",
