@@ -61,7 +61,7 @@ async def run(connection: Connection, block: str) -> None:
 
 async def export(connection: Connection, sender: str, changes: Sequence[Answer]) -> None:
     """Fills `exported` with a plain endpoint for each change. Their tenants are t00, t01 and so on."""
-    await connection.execute("DROP TABLE IF EXISTS answers, exported")
+    await connection.execute("DROP SCHEMA IF EXISTS endpoint_import CASCADE")
     await run(connection, "tables")
     for number, change in enumerate(changes):
         answer = {"uid" if sender == "convoy" else "id": f"old-{number}", **PLAIN[sender], **change}

@@ -143,3 +143,17 @@ async def test_a_second_import_adds_what_was_resolved_and_changes_no_other(conne
     await export(connection, "svix", [{"disabled": True}, {}])
     await run(connection, "import")
     assert [await routed(connection, number) for number in range(2)] == [["order.paid"], ["order.paid"]]
+
+
+async def test_the_import_works_next_to_a_table_named_answers_and_a_publication(connection: Connection) -> None:
+    await connection.execute("CREATE TABLE public.answers (id int); CREATE PUBLICATION everything FOR ALL TABLES")
+    await export(connection, "svix", [{}])
+    await run(connection, "import")
+    assert await report(connection) == [("unchecked", "")]
+
+
+async def test_default_privileges_do_not_expose_the_exported_secrets(connection: Connection) -> None:
+    await connection.execute("ALTER DEFAULT PRIVILEGES IN SCHEMA public GRANT SELECT ON TABLES TO outbox_producer")
+    await export(connection, "svix", [{}])
+    readable = await connection.execute("SELECT has_table_privilege('outbox_producer', 'exported', 'SELECT')")
+    assert await readable.fetchone() == (False,)
