@@ -103,6 +103,7 @@ async def _reaches_writable(section: DatabaseSection) -> bool:
 def _log_read_only(database: str) -> None:
     advice = (
         "default_transaction_read_only is on; the relay keeps using this server until the connection string leads to "
-        "a writable one; unless a switchover is in progress, run `relay check`"
+        "a writable one; a promoted standby inherits ALTER DATABASE settings, so reset the setting there (see "
+        "docs/operate/failover.md#planned-switchover); unless a switchover is in progress, run `relay check`"
     )
     event(logging.WARNING, "database_read_only", database=database, advice=advice)

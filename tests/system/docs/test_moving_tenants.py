@@ -252,6 +252,17 @@ async def test_timers_move_and_fire_once_in_the_new_database(shards, receiver):
     assert (await rows(north, left), await rows(south, left)) == ([("other", "later")], [("acme", "later")])
 
 
+async def test_a_tenant_moves_into_a_database_that_publishes_all_tables(shards):
+    north, south = shards.connections.values()
+    await insert(north, "acme", 1, "order")
+    await south.execute("CREATE PUBLICATION everything FOR ALL TABLES")
+    try:
+        await shards.move("north", "south")
+    finally:
+        await south.execute("DROP PUBLICATION everything")
+    assert await rows(south, "SELECT tenant FROM outbox.job") == [("acme",)]
+
+
 async def test_nothing_is_taken_during_a_replay(connection):
     await insert(connection, "acme")
     async with connection.transaction(force_rollback=True):
