@@ -8,7 +8,7 @@ from concurrent.futures import ThreadPoolExecutor
 import psycopg
 import pytest
 import sqlalchemy
-from psycopg import Connection
+from psycopg import Connection, sql
 from psycopg.rows import TupleRow
 from sqlalchemy import orm
 
@@ -183,7 +183,7 @@ def payloads(database: str) -> list[str]:
 
 def free_first_rows(old: Connection[TupleRow], table: str) -> None:
     """Deletes the rows with payload 0, so that later rows are stored before earlier ones."""
-    old.execute(f"DELETE FROM {table} WHERE payload = '0'".encode())
+    old.execute(sql.SQL("DELETE FROM {} WHERE payload = '0'").format(sql.Identifier(table)))
     old.execute(f"VACUUM (INDEX_CLEANUP ON) {table}".encode())
 
 
@@ -369,8 +369,9 @@ class Forwarded:
 
     def insert(self, connection: Connection[TupleRow], *values: str | None) -> int:
         """Returns the row count."""
-        statement = f"INSERT INTO old.{self.name} ({', '.join(self.columns)}) VALUES (%s, %s, %s)"
-        return connection.execute(statement.encode(), values).rowcount
+        names = map(sql.Identifier, (self.name, *self.columns))
+        statement = sql.SQL("INSERT INTO old.{} ({}, {}, {}) VALUES (%s, %s, %s)").format(*names)
+        return connection.execute(statement, values).rowcount
 
 
 @pytest.mark.parametrize("recipe", RECIPES)

@@ -19,6 +19,8 @@ from tests.support.standby import Pair, pair
 from tests.support.table import until
 from tests.support.waiting import eventually
 
+pytestmark = pytest.mark.long
+
 PAGE = "docs/operate/failover.md"
 INSERT = "INSERT INTO outbox.job (destination, topic, payload) VALUES ('shop', 'order.paid', '{}')"
 
@@ -83,7 +85,6 @@ async def cluster(
             yield cluster
 
 
-@pytest.mark.long
 @pytest.mark.parametrize("cluster", [False, True], ids=["asynchronous", "synchronous"], indirect=True)
 async def test_the_replica_follows_and_the_old_primary_stays_fenced(cluster: Cluster) -> None:
     old, new = cluster.servers.primary, cluster.servers.standby
@@ -93,7 +94,6 @@ async def test_the_replica_follows_and_the_old_primary_stays_fenced(cluster: Clu
         await run(as_shop(old.dsn("app")), INSERT)
 
 
-@pytest.mark.long
 async def test_switching_back_removes_the_earlier_fence(cluster: Cluster) -> None:
     first, second = cluster.servers.primary, cluster.servers.standby
     await run_block(first, "fence")
@@ -110,7 +110,6 @@ async def test_switching_back_removes_the_earlier_fence(cluster: Cluster) -> Non
     await cluster.deliver_job(first, 3)
 
 
-@pytest.mark.rest
 async def test_a_replicated_fence_is_reset_on_the_new_primary(cluster: Cluster) -> None:
     old, new = cluster.servers.primary, cluster.servers.standby
     async with connected(as_shop(old.dsn("app"))) as session:
