@@ -71,7 +71,8 @@ _SENTENCES = {
     "read-only": (
         "new sessions are read-only, so applications cannot insert jobs: if this is the old primary of a switchover, "
         "connect to the new one instead; if a managed service did this because the disk is almost full, add disk "
-        "space first; to allow writes, run {name}"
+        "space first; to allow writes, run {name} (in a read-only session, first run SET "
+        "default_transaction_read_only = off), then reconnect the applications"
     ),
     "role": "the role {name} does not exist: run `relay migrate`, which creates it with its grants",
 }

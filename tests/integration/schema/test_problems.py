@@ -52,7 +52,10 @@ HINDERS = [
     ("ALTER TABLE outbox.job DISABLE TRIGGER USER", "trigger job_route of outbox.job does not fire"),
     (
         "ALTER DATABASE obstacles SET default_transaction_read_only = on",
-        "to allow writes, run ALTER DATABASE obstacles RESET default_transaction_read_only",
+        (
+            "to allow writes, run ALTER DATABASE obstacles RESET default_transaction_read_only (in a read-only "
+            "session, first run SET default_transaction_read_only = off)"
+        ),
     ),
     (
         "ALTER ROLE schema_producer SET default_transaction_read_only = on",
