@@ -6,6 +6,7 @@ The first row that fits applies. An attempt is *charged* if it counts towards `m
 |---------------------------------------------------|-------------------------------------------|---------|
 | gets a success that passes any `success_when`     | done                                      |         |
 | gets a body too large for `success_when`          | dead: it has probably succeeded           | yes     |
+| cannot build the request of a relay event         | dead: a retry would delay later events    | yes     |
 | is a probe that an endpoint fails, and not early  | due at the next probe                     | no      |
 | is a retry that a full receiver refuses           | due after the first delay, or after 70 s  | no      |
 | is an early try                                   | due at its planned attempt                | no      |
@@ -18,8 +19,9 @@ The first row that fits applies. An attempt is *charged* if it counts towards `m
 A Retry-After prevails over each delay. No retry can help after one of `permanent_statuses`, or if the job has no usable
 path or body. `relay.engine.retries` may then add an early try, which makes the job due sooner.
 
-A dead job blocks its lane if the destination's `on_dead` is `block`. The exception is a job marked as a *redrive*: an
-operator has queued it again after later jobs of its lane were delivered.
+A dead job blocks its lane if the destination's `on_dead` is `block`. The exceptions are a relay event whose request
+cannot be built, and a job marked as a *redrive*: an operator has queued it again after later jobs of its lane were
+delivered.
 """
 
 from relay.model.delivery import (
@@ -51,6 +53,7 @@ from relay.rules.outcomes.redact import credentials
 from relay.rules.outcomes.response_body import kept_body
 from relay.rules.outcomes.success_when import check_body
 from relay.rules.requests.method_and_path import PLAIN, with_path
+from relay.rules.requests.unbuildable import is_unbuildable_event
 
 # After a 410 a short hold is enough: the settle pauses the destination, and claims then find none of its jobs.
 _GONE_HOLD_S = 1.0
@@ -109,9 +112,11 @@ def decide(
     signal = _signal(job, outcome, failure, destination, is_full=is_full)
     health = _health(outcome, failure, signal, destination)
     due_in_s, charged = _next_attempt(job, outcome, failure, destination, health, rng, observed)
-    if body_fault is BodyFault.TOO_LARGE:
+    is_skipped = is_unbuildable_event(job.topic, failure.error_class)
+    if body_fault is BodyFault.TOO_LARGE or is_skipped:
         due_in_s, charged = None, True
     is_dead, is_gone = due_in_s is None, isinstance(outcome, Gone)
+    may_block = destination.on_dead == "block" and job.entity_key is not None and not (job.redrive or is_skipped)
     retry = None
     if due_in_s is not None and (charged or job.is_retry):
         retry = _retry(job, failure, destination, early_in_s=due_in_s if is_full and job.early else None)
@@ -120,7 +125,7 @@ def decide(
         "dead" if is_dead else "pending",
         delay_s=due_in_s or 0.0,
         charged=charged,
-        holds_lane=is_dead and destination.on_dead == "block" and job.entity_key is not None and not job.redrive,
+        holds_lane=is_dead and may_block,
         pauses=is_gone and tenancy is None,
         failure=failure,
         duration_s=duration_s,

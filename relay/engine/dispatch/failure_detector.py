@@ -12,6 +12,7 @@ from typing import NamedTuple
 
 from relay.model.delivery import Failure, FailureMode, Settlement
 from relay.rules.outcomes.meaning import NOT_REACHED
+from relay.rules.requests.unbuildable import is_unbuildable_event
 
 # So many jobs are judged for each way to fail. They are the newest, which are the least likely to be bad.
 _SAMPLE = 4
@@ -84,7 +85,7 @@ class FailureDetector:
         if settlement.status == "done":
             # When an outage begins, the requests that are open may still succeed. So a delivery counts from its start.
             outcomes.delivered_s = self._delivered_s = now_s - (settlement.duration_s or 0.0)
-        elif failure is not None:
+        elif failure is not None and not is_unbuildable_event(job.topic, failure.error_class):
             is_repeated = job.is_retry or (job.claims > 1 and not settlement.charged)
             outcomes.last_failure = failed = FailedAttempt(
                 job.id,

@@ -21,6 +21,7 @@ class StoredRequest(NamedTuple):
     error: str | None
     began_at: datetime
     ended_at: datetime
+    error_class: str | None = None
 
 
 class JobOperation(NamedTuple):

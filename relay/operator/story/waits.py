@@ -19,6 +19,7 @@ from typing import Literal, NamedTuple
 
 from relay.model.story import Reason, SentRequest, Wait
 from relay.operator.story.record import JobOperation, JobRecord, Pause
+from relay.rules.requests.unbuildable import is_unbuildable_event
 from relay.text.counts import counted
 from relay.text.times import LATEST, instant
 
@@ -106,7 +107,9 @@ def _lets_pass(job: JobRecord, span: Span) -> bool:
     if span.until == LATEST:
         return not job.holds_lane
     # A redrive marks the job if later ones could pass it. Nothing records that for a dead letter that was discarded.
-    return bool(next(each.detail.get("marked", job.skips_dead) for each in job.operations if each.at == span.until))
+    error_class = next((each.error_class for each in job.stored if each.ended_at == span.since), None)
+    skips = job.skips_dead or (error_class is not None and is_unbuildable_event(job.topic, error_class))
+    return bool(next(each.detail.get("marked", skips) for each in job.operations if each.at == span.until))
 
 
 def _own_spans(job: JobRecord, requests: Sequence[SentRequest]) -> Iterator[Span]:

@@ -9,10 +9,11 @@ import pytest
 from relay.database.connection.faults import CONFLICTS
 from relay.database.connection.pool import Database
 from relay.engine.lanes.repair import report_blocked
-from relay.model.delivery import Settlement
+from relay.model.delivery import ErrorClass, Settlement
 from relay.operator.destinations.registry import Destinations
 from tests.support.engine.jobs import FAILURE, Jobs, claim, dead, done, reclaim, settled_ids, webhook
 from tests.support.engine.reporter import Reporter
+from tests.support.engine.stage import job as staged_job
 from tests.support.engine.store import Store
 
 REFUSE = {
@@ -171,6 +172,20 @@ async def test_a_destination_that_fails_for_too_long_is_paused(
     assert await registry.resume("a")
     await replica.fails()
     assert [each.name for each in await registry.registered() if each.paused] == []
+
+
+@pytest.mark.parametrize(("topic", "is_failing"), [("relay.job.delayed", False), ("order.paid", True)])
+async def test_unbuildable_relay_events_neither_fail_nor_pause_their_destination(
+    open_database: Callable[..., Awaitable[Database]], watched: Jobs, topic: str, *, is_failing: bool
+) -> None:
+    replica = Reporter(await open_database(), pause_after_s=300.0)
+    unbuildable = replace(FAILURE, error_class=ErrorClass.BODY, status=None)
+    for id_ in (1, 2):
+        replica.end(Settlement(replace(staged_job(id_, destination="a"), topic=topic), "dead", failure=unbuildable))
+        await replica.report()
+        await watched.connection.execute(SINCE)
+    assert bool(await events(watched, "relay.destination.failing")) is is_failing
+    assert bool(await events(watched, "relay.destination.paused")) is is_failing
 
 
 async def test_a_dead_job_that_holds_back_others_is_reported_once(store: Store, watched: Jobs) -> None:

@@ -5,12 +5,13 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from relay.engine.deliver.outcome import decide
-from relay.model.delivery import Answer, ErrorClass, Fault, Job, Settlement
+from relay.model.delivery import Answer, ErrorClass, Failing, Fault, Job, Settlement
 from relay.model.destination import Destination, RetryPolicy
 from tests.support.samples import JOB
 
 SHOP = Destination("shop", "https://shop.test/")
 REFUSED = Fault(ErrorClass.CONNECT, "connection refused")
+EARLY_TRY = replace(JOB, attempts=2, failing=Failing(planned_s=3_600.0, is_early=True))
 
 
 def answer(status: int, **headers: str) -> Answer:
@@ -74,6 +75,31 @@ def test_a_dead_job_blocks_its_lane_only_with_on_dead_block(
     destination = replace(SHOP, on_dead=on_dead)  # type: ignore[arg-type]
     job = replace(JOB, entity_key=entity_key, attempts=12)
     assert settle(job, REFUSED, destination).holds_lane is blocks
+
+
+@pytest.mark.parametrize(
+    ("topic", "error_class", "blocks"),
+    [
+        ("relay.job.delayed", ErrorClass.BODY, False),
+        ("relay.operation", ErrorClass.PATH, False),
+        ("relay.job.delayed", ErrorClass.CONNECT, True),
+        ("order.paid", ErrorClass.BODY, True),
+        ("relay.switched", ErrorClass.BODY, True),
+        ("relay.ping", ErrorClass.PATH, True),
+    ],
+)
+def test_only_an_unbuildable_relay_event_ignores_on_dead_block(
+    topic: str, error_class: ErrorClass, *, blocks: bool
+) -> None:
+    settled = settle(replace(JOB, topic=topic, entity_key="shop", attempts=12), Fault(error_class, "why"))
+    assert (settled.status, settled.holds_lane) == ("dead", blocks)
+
+
+@pytest.mark.parametrize("job", [replace(JOB, extra=True), EARLY_TRY], ids=["extra attempt", "early try"])
+def test_an_unbuildable_relay_event_does_not_block_its_lane_by_waiting_for_a_retry(job: Job) -> None:
+    unbuildable = Fault(ErrorClass.BODY, "why")
+    assert settle(job, unbuildable).status == "pending"
+    assert settle(replace(job, topic="relay.job.delayed"), unbuildable).status == "dead"
 
 
 def test_a_410_is_not_charged_and_pauses_the_destination() -> None:

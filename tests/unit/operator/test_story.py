@@ -106,6 +106,14 @@ def test_a_dead_letter_that_was_discarded_held_its_lane_unless_the_destination_s
     assert reasons(DONE, replace(earlier, operations=[discard], skips_dead=skips)) == expected
 
 
+@pytest.mark.parametrize(("error_class", "held_s"), [("body", 1), ("status", 90)])
+def test_a_discarded_relay_event_did_not_hold_its_lane_if_it_could_not_be_built(error_class, held_s):
+    discard = JobOperation(at(90), "ada", "discard", {"was": "dead"})
+    stored = [each._replace(error_class=error_class) for each in failed(1)]
+    event = replace(DONE, id=1, topic="relay.job.delayed", status="discarded", stored=stored, finished_at=at(90))
+    assert reasons(DONE, replace(event, operations=[discard]))[0] == ("earlier_job", held_s)
+
+
 def test_a_replayed_job_did_not_hold_its_lane_while_it_was_delivered():
     first = StoredRequest(None, 1, 204, None, at(0), at(0.1))
     earlier = replace(DONE, id=1, stored=[first], scheduled_at=at(80), run_at=at(80), finished_at=at(81), revived=True)
