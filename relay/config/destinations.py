@@ -127,7 +127,7 @@ class Defaults(Section):
     not redacted. See docs/receive/responses.md."""
     on_dead: Literal["block", "skip"] = "block"
     """What happens to an entity's later jobs when a job becomes a dead letter. `block` holds them to preserve ordering,
-    and `skip` continues to deliver them."""
+    and `skip` continues to deliver them. A relay event whose request cannot be built never blocks later jobs."""
     max_age_s: Seconds | None = None
     """Time to live (TTL). An undelivered job is discarded as expired this long after it was inserted, or after the
     `run_at` that its producer set. Default: jobs never expire. See docs/operate/rules.md."""

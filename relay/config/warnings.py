@@ -11,6 +11,7 @@ from relay.config.cross_checks import LEASE_MARGIN_S
 from relay.config.destinations import DestinationSettings
 from relay.config.dsn import dsn_warnings
 from relay.config.errors import KeyPath, dotted
+from relay.config.event_warnings import missing_event_fields
 from relay.config.library_files import tls_file_faults
 from relay.config.secrets import REFERENCE, UNEXPANDED, Secret, secrets_in, text_of
 from relay.config.settings import Settings
@@ -48,6 +49,7 @@ def warnings(settings: Settings) -> list[str]:
         *_skipped(settings),
         *_impossible_topics(settings),
         *_suspicious_requests(settings),
+        *(text for name, each in settings.destinations.items() for text in missing_event_fields(name, each)),
         *_mislabelled_bodies(settings),
         *_unstored_responses(settings),
         *_short_lease(settings),

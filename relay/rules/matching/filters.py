@@ -64,7 +64,7 @@ def evaluate_text(predicate: Predicate, text: str) -> bool | None:
             return {holds(test, text)}
         return {True, False} if document is _MISSING else {holds(test, document)}
 
-    results = _possible(predicate, results_of)
+    results = possible_results(predicate, results_of)
     return results.pop() if len(results) == 1 else None
 
 
@@ -80,14 +80,14 @@ def may_pass(payload_filter: Filter, known: Mapping[str, object], unknown: Conta
         is_unknown = isinstance(test, Contains) or not test.path or test.path[0] in unknown
         return {True, False} if is_unknown else {holds(test, dict(known))}
 
-    return True in _possible(payload_filter.predicate, results_of)
+    return True in possible_results(payload_filter.predicate, results_of)
 
 
-def _possible(predicate: Predicate, results_of: Callable[[Condition], set[bool]]) -> set[bool]:
+def possible_results(predicate: Predicate, results_of: Callable[[Condition], set[bool]]) -> set[bool]:
     """Returns the possible results of a predicate, given the possible results of each of its conditions."""
     if not isinstance(predicate, Junction):
         return results_of(predicate)
-    parts = [_possible(each, results_of) for each in predicate.parts]
+    parts = [possible_results(each, results_of) for each in predicate.parts]
     combine = all if predicate.kind == "all" else any
     results = {combine(map(min, parts)), combine(map(max, parts))}
     return {not each for each in results} if predicate.kind == "not" else results

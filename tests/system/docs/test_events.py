@@ -3,21 +3,28 @@
 import json
 import re
 from dataclasses import replace
+from typing import Any
 
+import pytest
 from jsonschema import Draft202012Validator  # type: ignore[import-untyped]
 
+from relay.config.event_examples import ExampleEvent, examples_of
 from relay.database.connection.pool import Database
 from relay.engine.lanes.repair import report_blocked
 from relay.operator.destinations.registry import Destinations
+from relay.rules.matching.topics import EVENT_TOPICS
+from relay.rules.requests.method_and_path import path_values
 from tests.support.engine.jobs import Jobs, claim, dead, webhook
 from tests.support.engine.reporter import Reporter
 from tests.support.engine.store import Store
 from tests.support.incidents import check_twice
 from tests.support.pages import blocks, text
-from tests.support.table import Connection
+from tests.support.table import Connection, rows
 
 PAGE = "docs/operate/events.md"
 ENDPOINT = "ep." + "0" * 20
+SERVE_OPS = """INSERT INTO outbox.visit (seen_by, version, every_s, destinations, endpoints)
+               VALUES ('r', '1', 600, '{ops}', false)"""
 
 
 def schemas() -> dict[str, dict[str, object]]:
@@ -26,6 +33,12 @@ def schemas() -> dict[str, dict[str, object]]:
         r"^### (relay\.[a-z.]+)\n(?:(?!^#).)*?^```json\n(.*?)^```$", text(PAGE), re.DOTALL | re.MULTILINE
     )
     return {topic: json.loads(schema) for topic, schema in found}
+
+
+def outline(event: ExampleEvent) -> tuple[object, ...]:
+    """Returns what decides whether a template can render an event: its keys, and which of the job's fields exist."""
+    absent = {name for name, value in path_values(event, "").items() if value is None}
+    return set(event.payload), set(event.payload["data"]), absent
 
 
 async def test_every_event_is_as_its_schema_says(database: str, connection: Connection) -> None:
@@ -54,10 +67,7 @@ async def test_every_event_is_as_its_schema_says(database: str, connection: Conn
         await registry.pause("a", "closed", for_s=3600)
         await registry.resume("a")
         # No replica serves `a`, so its job is delayed.
-        await connection.execute(
-            "INSERT INTO outbox.visit (seen_by, version, every_s, destinations, endpoints)"
-            " VALUES ('r', '1', 600, '{ops}', false)"
-        )
+        await connection.execute(SERVE_OPS)
         await connection.execute("DELETE FROM outbox.replica; DELETE FROM outbox.job WHERE destination = 'a'")
         await jobs.add(created_at="2020-01-01Z", run_at="2020-01-01Z")
         await check_twice(connections)
@@ -70,16 +80,48 @@ async def test_every_event_is_as_its_schema_says(database: str, connection: Conn
     )
     await connection.execute("UPDATE outbox.endpoint SET failing = true, failing_since = now(), failing_why = '503'")
     await connection.execute("UPDATE outbox.endpoint SET failing = false, state = 'disabled'")
-    sent = await (
-        await connection.execute("SELECT topic, payload FROM outbox.job WHERE destination = 'ops'")
-    ).fetchall()
+    sent = await rows(connection, "SELECT topic, payload, entity_key, tenant FROM outbox.job WHERE destination = 'ops'")
     described = schemas()
-    assert {topic for topic, _ in sent} == described.keys()
+    assert {topic for topic, *_ in sent} == described.keys()
     example = json.loads(blocks(PAGE, "json")[0])
-    for topic, payload in sent:
+    for topic, payload, entity_key, tenant in sent:
         assert list(payload) == list(example)
         about = ENDPOINT if topic.startswith("relay.endpoint.") else "a"
         assert (payload["type"], payload["version"], payload["destination"]) == (topic, 1, about)
         schema = described[topic]
         Draft202012Validator(schema).validate(payload["data"])
         assert payload["data"].keys() == set(schema.get("properties", {}))  # type: ignore[call-overload]
+        assert outline(ExampleEvent(payload, entity_key, tenant)) in map(outline, examples_of(topic))
+
+
+async def test_the_examples_cover_the_events_without_a_destination(database: str, connection: Connection) -> None:
+    await connection.execute("INSERT INTO outbox.destination (name, topics) VALUES ('ops', '{relay.*}')")
+    await connection.execute(SERVE_OPS)
+    await connection.execute("INSERT INTO outbox.job (topic, payload) VALUES ('typo', '{}')")
+    async with Database(database, name="events") as connections:
+        await check_twice(connections)
+        await connection.execute("DELETE FROM outbox.job WHERE topic = 'typo'")
+        await check_twice(connections)
+    await connection.execute("INSERT INTO outbox.operation (actor, verb) VALUES ('ada', 'advance-ids')")
+    sent = await rows(connection, "SELECT topic, payload, entity_key, tenant FROM outbox.job")
+    assert {topic: outline(ExampleEvent(*event)) for topic, *event in sent} == {
+        topic: outline(each)
+        for topic in EVENT_TOPICS
+        for each in examples_of(topic)
+        if each.payload["destination"] is None
+    }
+
+
+@pytest.mark.parametrize("topic", EVENT_TOPICS)
+def test_the_examples_have_the_nulls_and_list_lengths_that_the_schema_allows(topic: str) -> None:
+    schema: Any = schemas()[topic]
+    examples = [each.payload["data"] for each in examples_of(topic)]
+    for data in examples:
+        Draft202012Validator(schema).validate(data)
+        assert data.keys() == schema.get("properties", {}).keys()
+    for name, described in schema.get("properties", {}).items():
+        values = [data[name] for data in examples]
+        assert (None in values) == ("null" in described.get("type", ()))
+        if described.get("type") == "array":
+            lengths = sorted(map(len, values))
+            assert (lengths[0], lengths[-1]) == (described.get("minItems", 0), described["maxItems"])

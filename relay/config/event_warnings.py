@@ -1,0 +1,148 @@
+"""Warnings about `requests` entries that require a field which a subscribed relay event lacks.
+
+A destination's `filter` and an entry's `when` can keep an event away from a template, so both are evaluated on the
+examples in `relay.config.event_examples`:
+
+- If no event of a topic has the field, the warning appears unless the conditions exclude the whole topic.
+- If only some events lack the field, the warning appears if an example without the field satisfies the conditions.
+"""
+
+from collections import defaultdict
+from collections.abc import Iterator, Mapping
+from typing import Literal, NamedTuple
+
+from relay.config.destinations import DestinationSettings
+from relay.config.event_examples import ExampleEvent, examples_of
+from relay.config.resolve import resolve_requests
+from relay.model.body import BodyField
+from relay.model.destination import RequestForm
+from relay.model.endpoints import is_endpoint
+from relay.model.filter import Condition, Contains, Exists, Junction, OneOf, Path, Predicate, Prefix
+from relay.rules.matching.filters import holds, missing_paths, possible_results
+from relay.rules.matching.json_path import path_text
+from relay.rules.matching.topics import EVENT_TOPICS, matches
+from relay.rules.requests.method_and_path import PING_TOPIC, fields_of, form_of, path_values
+from relay.text.counts import some_of
+from relay.text.escaping import escaped
+
+_Setting = Literal["path", "query", "body", "when"]
+_FIXES: Mapping[_Setting, str] = {
+    "path": "remove the field",
+    "query": "remove the field",
+    "body": "correct the field or give it a default",
+    "when": "correct the path or test it only with `exists`",
+}
+_FIXED_VALUES = (("type",), ("version",))
+
+
+class _RequiredField(NamedTuple):
+    """A field without a default, in a `setting` of the request at `key`. `path` is set for a field of the payload."""
+
+    key: str
+    setting: _Setting
+    name: str
+    path: Path | None = None
+
+    def is_missing_from(self, event: ExampleEvent) -> bool:
+        if self.path is not None:
+            return holds(Exists(self.path, wanted=False), event.payload)
+        # Other checks cover {database}, and every job has the fields that are not in `path_values`.
+        return path_values(event, "any").get(self.name.removesuffix("_sha256"), "") is None
+
+    @property
+    def text(self) -> str:
+        return self.name if self.setting == "when" else f"{{{self.name}}}"
+
+
+def missing_event_fields(name: str, settings: DestinationSettings) -> Iterator[str]:
+    """Yield one warning for each required field that a relay event of this destination can lack."""
+    forms = resolve_requests(settings)
+    if not forms:
+        return
+    conditions = (settings.filter.predicate,) if settings.filter else ()
+    affected = defaultdict[tuple[str, _RequiredField], list[str]](list)
+    for topic in EVENT_TOPICS:
+        if matches(settings.topics, topic):
+            entry = form_of(forms, topic)
+            for field, is_always in _missing_fields(entry, list(examples_of(topic)), conditions).items():
+                affected[entry.topic, field].append(topic if is_always else f"some {topic}")
+    for (pattern, field), topics in affected.items():
+        alternative = ", or add a separate entry for each of these topics" if pattern.endswith("*") else ""
+        yield escaped(
+            f"destinations.{name}.requests.{field.key}.{field.setting} requires {field.text}, which is missing from "
+            f"{some_of(topics, most=len(EVENT_TOPICS))} events, so they become dead letters: "
+            f"{_FIXES[field.setting]}{alternative} (docs/operate/events.md)"
+        )
+    yield from _missing_ping_fields(name, form_of(forms, PING_TOPIC))
+
+
+def _missing_ping_fields(name: str, entry: RequestForm) -> Iterator[str]:
+    """Loading the configuration already rejects a ping that requires an entity key or a tenant."""
+    ping = ExampleEvent({"type": PING_TOPIC, "destination": name})
+    for field in dict.fromkeys(_required_fields(PING_TOPIC, entry)):
+        if field.is_missing_from(ping):
+            yield escaped(
+                f"destinations.{name}.requests.{PING_TOPIC}.body requires {field.text}, but a test delivery has only "
+                f"{{$.type}} and {{$.destination}}, so `relay ping` fails: {_FIXES['body']}"
+            )
+
+
+def _missing_fields(
+    entry: RequestForm, examples: list[ExampleEvent], conditions: tuple[Predicate, ...]
+) -> dict[_RequiredField, bool]:
+    """Return the required fields that one topic's events can lack, each with whether all its events do."""
+    found = {}
+    for field, needed_if in _fields_with_conditions(entry, examples, conditions):
+        lacking = [each for each in examples if field.is_missing_from(each)]
+        if len(lacking) == len(examples):
+            if any(_may_hold(needed_if, each) for each in examples):
+                found[field] = True
+        elif any(holds(needed_if, each.payload) for each in lacking):
+            found[field] = False
+    return found
+
+
+def _fields_with_conditions(
+    entry: RequestForm, examples: list[ExampleEvent], conditions: tuple[Predicate, ...]
+) -> Iterator[tuple[_RequiredField, Predicate]]:
+    """Yield each required field of an entry, with the condition under which an event needs the field."""
+    branches = [conditions]
+    if entry.when:
+        when = entry.when.predicate
+        for path in (path for each in examples for path in missing_paths(when, each.payload)):
+            yield _RequiredField(entry.topic, "when", path_text(path), path), Junction("all", conditions)
+        branches = [(*conditions, when), (*conditions, Junction("not", (when,)))]
+    for (key, form), branch in zip(entry.branches.items(), branches, strict=True):
+        yield from ((field, Junction("all", branch)) for field in _required_fields(key, form))
+
+
+def _required_fields(key: str, form: RequestForm) -> Iterator[_RequiredField]:
+    path, _, query = form.path.partition("?")
+    yield from (_RequiredField(key, "path", name) for name in fields_of(path))
+    yield from (_RequiredField(key, "query", name) for name in fields_of(query))
+    for part in form.body.parts if form.body else ():
+        if isinstance(part, BodyField) and part.default is None:
+            yield _RequiredField(key, "body", part.name, part.path)
+
+
+def _may_hold(predicate: Predicate, event: ExampleEvent) -> bool:
+    """Whether the predicate can hold for an event that has the example's fields, but other values."""
+
+    def results_of(test: Condition) -> set[bool]:
+        return {True, False} if _depends_on_values(test, event) else {holds(test, event.payload)}
+
+    return True in possible_results(predicate, results_of)
+
+
+def _depends_on_values(test: Condition, event: ExampleEvent) -> bool:
+    match test:
+        case Exists() | Contains():
+            return False
+        case Prefix(("destination",), start) if is_endpoint(start):
+            # Only the relay.endpoint.* events are about endpoints.
+            return is_endpoint(event.payload["destination"] or "") and start != "ep."
+        case OneOf(_, numbers, others) if not numbers and others == {None}:
+            return False  # the examples cover every field that can be null
+    is_null = holds(OneOf(test.path, frozenset(), frozenset({None})), event.payload)
+    is_present = holds(Exists(test.path, wanted=True), event.payload)
+    return is_present and not is_null and test.path not in _FIXED_VALUES
