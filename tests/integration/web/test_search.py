@@ -104,3 +104,35 @@ async def test_a_full_page_of_waiting_jobs_with_a_key_has_a_cursor(
     await connection.execute("UPDATE outbox.job SET idempotency_key = 'k' WHERE entity_key = 'order-42'")
     pages = await pages_of(viewer, "key=k&status=waiting&limit=2")
     assert [[job["id"] for job in page["jobs"]] for page in pages] == [[3, 4], [55]]
+
+
+@pytest.mark.parametrize(
+    ("query", "expected"),
+    [
+        ("", range(1, 56)),
+        ("&limit=2", range(1, 56)),
+        ("&status=pending", [4, 55]),
+        ("&due=now", [4, 55]),
+        ("&entity=order-154", [54]),
+        ("&since=1h&payload=$.found", [54]),
+    ],
+)
+async def test_a_search_by_key_returns_more_jobs_than_one_request_keeps(
+    viewer: httpx.AsyncClient, connection: Connection, monkeypatch: pytest.MonkeyPatch, query: str, expected: list[int]
+) -> None:
+    monkeypatch.setattr(keys, "_MAX_LIKELY", 3)
+    await connection.execute("UPDATE outbox.job SET idempotency_key = 'k'")
+    await connection.execute("""UPDATE outbox.job SET payload = '{"found": true}' WHERE id = 54""")
+    pages = await pages_of(viewer, f"key=k{query}")
+    assert sorted(job["id"] for page in pages for job in page["jobs"]) == list(expected)
+
+
+@pytest.mark.parametrize("last_deleted", [48, 54], ids=["some", "all but one batch"])
+async def test_a_search_by_key_loses_no_job_when_recent_jobs_are_deleted_between_pages(
+    viewer: httpx.AsyncClient, connection: Connection, last_deleted: int
+) -> None:
+    await connection.execute("UPDATE outbox.job SET idempotency_key = 'k' WHERE id IN (45, 46, 55)")
+    [first, *_] = await pages_of(viewer, "key=k&limit=1")
+    await connection.execute("DELETE FROM outbox.job WHERE id BETWEEN 5 AND %s AND id NOT IN (45, 46)", [last_deleted])
+    rest = await pages_of(viewer, f"key=k&limit=1&cursor={first['cursor']}")
+    assert {job["id"] for page in (first, *rest) for job in page["jobs"]} == {45, 46, 55}

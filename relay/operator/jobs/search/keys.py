@@ -10,19 +10,20 @@ from functools import partial
 
 from relay.database.connection.pool import Database
 from relay.model.delivery import LARGEST_ID
-from relay.operator.jobs.search.cursor import Cursor, Order
+from relay.operator.jobs.search.cursor import Cursor, Order, Position, parse_cursor
 from relay.operator.jobs.search.executor import Budget, Search
 from relay.operator.jobs.search.facts import load_facts
 from relay.operator.jobs.search.listing import JobPage, list_jobs
 from relay.operator.jobs.search.plan import Facts, IndexScan, Scan, has_tenant_index, plan, status_scans
 from relay.operator.jobs.search.query import JobQuery
-from relay.operator.jobs.selection import Selection
+from relay.operator.jobs.selection import Selection, resolve_range
 from relay.operator.progress import Progress, estimated_jobs
 
 #: The number of recent jobs that `look_up` scans for its first page.
 RECENT = 2_000
-# Keeps the list of ids in one statement small, even if a producer reuses one key for every job.
-_MAX_LIKELY = 1_000
+# The number of ids that one page passes to a statement, even if a producer reuses one key for every job. The cursor
+# continues with the remaining ids.
+_MAX_LIKELY = RECENT + 1_000
 
 
 async def look_up(
@@ -37,12 +38,11 @@ async def look_up(
     """Lists the jobs with the query's idempotency key, starting with the likely ones: recent and open jobs, by id.
 
     With `to_end`, it checks every open job, and the cursor then leads through the older finished jobs, newest first.
-    If there are more than RECENT jobs, only the lowest _MAX_LIKELY likely ids are kept, before other filters apply.
     """
     read_page = partial(list_jobs, database, limit=limit, cursor=cursor, max_batches=max_batches)
     if has_tenant_index(query, await load_facts(database, query)):
         return await read_page(query)
-    [history] = _plan_history(query, Facts())
+    [likely], [history] = _plan_likely(query, Facts()), _plan_history(query, Facts())
     # 1.13.0 marked a position in the history with this boundary.
     if cursor and (cursor.scan == history.name or cursor.boundary_id == LARGEST_ID):
         return await read_page(query, planner=_plan_history)
@@ -50,13 +50,26 @@ async def look_up(
     by_key = JobQuery(Selection(idempotency_key=query.selection.idempotency_key))
     recent = Search(database, plan(by_key, Facts()), Budget(RECENT, max_batches=1))
     ids = set(await recent.take(RECENT))
-    if recent.cursor is None:
-        return await read_page(query.with_ids(ids), planner=_plan_likely)
-    ids |= await _open_jobs(database, by_key, max_batches=None if to_end else 1)
-    page = await read_page(query.with_ids(sorted(ids)[:_MAX_LIKELY]), planner=_plan_likely)
-    if page.cursor is None and to_end and not (query.is_of_open_jobs or query.due):
-        page = replace(page, cursor=Cursor(recent.cursor.position, history.name).encode())
-    return replace(page, complete=False)
+    # The history is everything below this id. Deleting recent jobs lowers it, which would hide finished jobs that the
+    # cursor has already passed, so the cursor carries the highest value so far.
+    history_id = max(recent.cursor.position.id if recent.cursor else 0, (cursor and cursor.boundary_id) or 0)
+    if recent.cursor is not None:
+        selection, _ = await resolve_range(database, query.selection)
+        filtered = replace(query, selection=selection, payload=None)
+        ids |= await _open_jobs(database, filtered, max_batches=None if to_end else 1)
+    remaining = sorted(job_id for job_id in ids if cursor is None or job_id > cursor.position.id)
+    candidates = remaining[:_MAX_LIKELY]
+    page = await read_page(query.with_ids(candidates), planner=_plan_likely)
+
+    following = None
+    if page.cursor is not None:
+        following = parse_cursor(page.cursor)._replace(boundary_id=history_id or None)
+    elif len(remaining) > len(candidates):
+        following = Cursor(Position(candidates[-1]), likely.name, history_id or None)
+    elif history_id and to_end and not (query.is_of_open_jobs or query.due):
+        following = Cursor(Position(history_id), history.name)
+    complete = page.complete and not history_id and (following is None or len(page.jobs) == limit)
+    return replace(page, cursor=following.encode() if following else None, complete=complete)
 
 
 def _plan_likely(query: JobQuery, _facts: Facts) -> list[Scan]:
