@@ -28,6 +28,7 @@ class Backfill:
     since: datetime | None
     pause_why: str | None
     lacking: int
+    topic: str | None
 
     @property
     def remedy(self) -> str:

@@ -20,6 +20,7 @@ A destination that is registered already has jobs of its own, and takes the step
 
 import asyncio
 from collections.abc import Callable
+from datetime import timedelta
 
 from relay.database.connection.pool import Database
 from relay.database.statements import Parameters
@@ -97,6 +98,7 @@ class Backfiller:
             else:
                 await self._database.transact(("registry_lock", {}), ("backfill_start", asked))
         state = await self._to_continue(name, source)
+        _refuse_other_filters(state, selection)
         if state.since is not None:
             self._tell(f"range: inserted {TimeRange(state.since, None).text}")
         if state.phase is not None:
@@ -195,3 +197,15 @@ class Backfiller:
             scanned = step.scanned
             advance(scanned)
         await self._steps.end(name)
+
+
+def _refuse_other_filters(state: Backfill, selection: Selection) -> None:
+    """Raises RelayError for a filter that a resumed backfill would ignore, because it keeps its original filters."""
+    # An age resolves to a different time in each run, so it only has to match a backfill that has a start time.
+    same_since = state.since is not None if isinstance(selection.since, timedelta) else selection.since == state.since
+    if selection.topic in {None, state.topic} and (selection.since is None or same_since):
+        return
+    raise RelayError(
+        f"the backfill of {state.destination} was started with a different --topic or --since; omit them to resume it, "
+        f"or run `relay backfill {state.destination} --abort` and start again"
+    )

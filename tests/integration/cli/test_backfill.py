@@ -52,6 +52,16 @@ async def test_a_backfill_keeps_the_tenant(
     assert await rows(connection, "SELECT tenant FROM outbox.job WHERE destination = 'search'") == [("acme",)]
 
 
+async def test_a_resumed_backfill_rejects_filters_that_it_would_ignore(relay: Relay, connection: Connection) -> None:
+    await connection.execute("INSERT INTO outbox.destination (name) VALUES ('billing')")
+    begun = {"destination": "search", "source": "billing", "topic": "order.*", "since": None}
+    await connection.execute(SQL["backfill_start"], begun)
+    for other in (("--topic", "order.paid"), ("--since", "1h"), ("--since", "2020-01-02")):
+        result = await relay("backfill", "search", "--from", "billing", *other)
+        assert (result.code, "started with a different --topic or --since" in result.err) == (5, True)
+    assert (await relay("backfill", "search", "--from", "billing", "--topic", "order.*")).code == 0
+
+
 @pytest.mark.parametrize("verb", ["--from", "--abort"])
 async def test_the_remedy_for_the_pause_of_an_interrupted_backfill_ends_it(
     relay: Relay, insert: Insert, connection: Connection, verb: str
