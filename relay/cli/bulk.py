@@ -2,6 +2,7 @@
 
 import functools
 from collections.abc import Awaitable, Callable
+from dataclasses import fields
 from typing import Any
 
 import click
@@ -23,11 +24,13 @@ from relay.operator.operations.report import Report
 from relay.text.counts import counted
 from relay.text.times import TimeRange
 
+# Every other field of Selection is a filter.
+_NOT_FILTERS = {"ids", "limit", "unrouted"}
+
 
 def has_filter(options: dict[str, Any]) -> bool:
     """Whether any filter was given."""
-    names = ("destination", "tenant", "topic", "entity_key", "since", "until", "error", "exact_error", "discard_reason")
-    return any(options.get(name) is not None for name in names)
+    return any(options.get(each.name) is not None for each in fields(Selection) if each.name not in _NOT_FILTERS)
 
 
 async def announce_range(database: Database, selection: Selection, event: str) -> tuple[Selection, TimeRange | None]:
@@ -97,6 +100,9 @@ async def change_jobs(
         if kind is DeadLetters:
             remark_on_endpoints(selection, settings)
         pinned = await jobs.pin(selection)
+        # An erasure must be complete, so it also covers the jobs that appear while the prompt is open.
+        if not (yes or dry_run or kind is Erasure):
+            jobs.restrict_to_next_count()
 
         async def change(*, dry_run: bool) -> Report:
             with ProgressDisplay() as jobs.progress:

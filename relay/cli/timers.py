@@ -2,6 +2,7 @@
 
 import asyncio
 from collections.abc import Sequence
+from datetime import datetime
 from typing import Any
 
 import click
@@ -93,8 +94,8 @@ async def cancel(
     """Permanently delete matching timers so that they never fire.
 
     Without --tenant, the filters match every tenant's timers. Exits with code 5 if a timer could not be cancelled,
-    either because another transaction had locked it or because it had just fired. Once a timer has fired, it becomes a
-    job, which you can cancel with `relay job cancel`.
+    because it was locked, had just fired, or was scheduled after the count that you confirmed. Once a timer has fired,
+    it becomes a job, which you can cancel with `relay job cancel`.
 
     \b
     Example: relay timer cancel --topic order.reminder --name order-42 --why "paid by phone"
@@ -106,11 +107,14 @@ async def cancel(
     text, stop = output.as_json if as_json else _cancelled_text, asyncio.Event()
     async with open_database(await one_database(context)) as database:
 
-        async def delete(report: DeletedTimers) -> None:
+        async def delete(report: DeletedTimers, until: datetime | None = None) -> None:
             with ProgressDisplay() as progress:
-                await Timers(database, selection, progress).delete(report, "cancel", actor=actor(), why=why, stop=stop)
+                timers = Timers(database, selection, progress)
+                await timers.delete(report, "cancel", actor=actor(), why=why, stop=stop, scheduled_until=until)
 
+        counted_at = None
         if not (dry_run or yes):
+            [(counted_at,)] = await database.fetch("now", {})
             await delete(foreseen := DeletedTimers(dry_run=True))
             if not foreseen.matched:
                 click.echo(text(foreseen))
@@ -118,7 +122,7 @@ async def cancel(
             click.confirm(f"Cancel {counted(foreseen.matched, 'timer')}?", abort=True, err=True)
         report = DeletedTimers(dry_run)
         with stop_on_signal(stop), report_on_error(lambda: text(report)):
-            await delete(report)
+            await delete(report, counted_at)
     click.echo(text(report))
     for reason in report.reasons:
         remark(reason)

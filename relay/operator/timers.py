@@ -59,7 +59,7 @@ class DeletedTimers:
     @property
     def reasons(self) -> list[str]:
         """The sentence that explains `left`, if there are any."""
-        why = "locked, rescheduled or already fired; try again"
+        why = "locked, just scheduled or already fired; try again"
         return [f"{counted(self.left, 'timer')} skipped: {why}"] if self.left else []
 
 
@@ -90,15 +90,18 @@ class Timers:
         actor: str,
         why: str | None,
         stop: asyncio.Event,
+        scheduled_until: datetime | None = None,
     ) -> None:
         """Deletes the timers in small transactions, and counts them in `report`, whose dry run changes nothing.
 
-        Raises StoppedError once `stop` is set.
+        Timers that were scheduled after `scheduled_until` are skipped. Raises StoppedError once `stop` is set.
         """
-        async for matched, timers in self._pages(0 if report.dry_run else WIDTH):
+        async for matched, found in self._pages(0 if report.dry_run else WIDTH):
             _raise_if_set(stop)
             report.matched += matched
             report.changed += matched if report.dry_run else 0
+            timers = [each for each in found if scheduled_until is None or each.created_at <= scheduled_until]
+            report.left += len(found) - len(timers)
             for batch in (timers[start : start + _BATCH] for start in range(0, len(timers), _BATCH)):
                 _raise_if_set(stop)
                 record = {"verb": verb, "actor": actor, "why": why}

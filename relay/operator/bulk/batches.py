@@ -7,7 +7,6 @@ import asyncio
 import contextlib
 import time
 from collections.abc import AsyncIterator, Mapping, Sequence
-from dataclasses import replace
 from functools import partial
 from typing import NamedTuple, TypedDict
 
@@ -18,9 +17,10 @@ from relay.database.wake import wake
 from relay.engine.lanes import locking as lanes
 from relay.errors import StoppedError
 from relay.operator.bulk.counting import Alike, Rule, count_batch, foreseen
+from relay.operator.bulk.id_set import IdSet
 from relay.operator.jobs.search.executor import Budget, Search
 from relay.operator.jobs.search.plan import Scan
-from relay.operator.jobs.selection import Selection
+from relay.operator.jobs.selection import Selection, pin_range
 from relay.operator.operations.report import Report, explain
 from relay.operator.operations.summary import JobSummary
 from relay.operator.progress import Progress, estimated_jobs, unobserved
@@ -62,15 +62,26 @@ class Bulk:
         self._max_ages_s = as_jsonb(dict(max_ages_s or {}))
         # What the dry runs have counted, so that the change that follows one need not count again for its progress.
         self._counts: dict[Selection, list[Alike]] = {}
+        self._counted_ids: IdSet | None = None
         self.report: Report | None = None
         self.stop = asyncio.Event()
         self.progress: Progress = unobserved
 
     async def pin(self, selection: Selection) -> Selection:
         """Returns the selection with absolute times, none after now, so that it excludes jobs that match later."""
-        [[(now,)]] = await self._database.transact(("now", {}))
-        since, until = selection.bounds(now)
-        return replace(selection, since=since, until=min(until or now, now))
+        return await pin_range(self._database, selection)
+
+    async def select(self, selection: Selection) -> list[int]:
+        """Returns the ids of the selected jobs, so that a preview and its confirmation can use the same jobs."""
+        selection.refuse_all_endpoints()
+        return [job.id async for jobs in self._pages(await self.pin(selection)) for job in jobs]
+
+    def restrict_to_next_count(self) -> None:
+        """Makes later changes skip any job that the next dry run does not count, and report it as `left`.
+
+        A pinned time range is not enough: an old job can start to match, for example by failing for the first time.
+        """
+        self._counted_ids = IdSet()
 
     async def exists(self, destination: str) -> bool:
         """Whether there is such a job for this destination, registered or not."""
@@ -110,14 +121,16 @@ class Bulk:
         """Whether no index has the selected jobs, so that the search takes longer than the change."""
         return not pinned.ids and pinned.discard_reason is not None and pinned.tenant is None
 
-    async def _counted(self, pinned: Selection) -> list[Alike]:
-        """Counts the jobs that the filters select, with the same plan as the change."""
+    async def _counted(self, pinned: Selection, record: IdSet | None = None) -> list[Alike]:
+        """Counts the jobs that the filters select, with the same plan as the change. Adds their ids to `record`."""
         total = await estimated_jobs(self._database) if self._reads_all_jobs(pinned) else None
         found, left = list[Alike](), pinned.limit
         search = Search(self._database, await self._plan(pinned), Budget(), self.progress, total)
         is_eligible = partial(self._is_eligible, pinned)
         async for ids in search.batches():
-            some = await count_batch(self._database, ids, is_eligible, limit=left, max_ages_s=self._max_ages_s)
+            some = await count_batch(
+                self._database, ids, is_eligible, limit=left, max_ages_s=self._max_ages_s, record=record
+            )
             found += some
             if left is not None and (left := left - sum(each.jobs for each in some)) == 0:
                 break
@@ -163,7 +176,7 @@ class Bulk:
         redrives = report.verb == "redrive"
         pinned = await self.pin(selection)
         if report.dry_run and not pinned.ids:
-            self._counts[pinned] = await self._counted(pinned)
+            self._counts[pinned] = await self._counted(pinned, self._counted_ids)
             return foreseen(report, self._counts[pinned], allowed)
         total = await self._total(pinned, report)
         # For a scan of the whole table, `_pages` reports the progress.
@@ -173,7 +186,7 @@ class Bulk:
             tell(what, report.changed + report.refused + report.left, total)
             report.matched += len(jobs)
             _refuse_missing(report, selection.ids, jobs)
-            some = allowed(report, jobs)
+            some = allowed(report, jobs if pinned.ids else self._skip_uncounted(report, jobs))
             for batch in (some[start : start + size] for start in range(0, len(some), size)):
                 if report.dry_run:
                     changed = [Changed(each.id, each.destination, None, redrives and each.marked) for each in batch]
@@ -192,6 +205,13 @@ class Bulk:
                         report.destinations[each.destination] = report.destinations.get(each.destination, 0) + 1
         explain(report)
         return report
+
+    def _skip_uncounted(self, report: Report, jobs: list[JobSummary]) -> list[JobSummary]:
+        if self._counted_ids is None:
+            return jobs
+        counted = [job for job in jobs if job.id in self._counted_ids]
+        report.left += len(jobs) - len(counted)
+        return counted
 
     async def _wait(self, until_s: float) -> None:
         """Sleeps until `until_s` on the monotonic clock. Raises StoppedError once `stop` is set."""

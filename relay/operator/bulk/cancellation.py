@@ -5,8 +5,9 @@ from functools import partial
 from typing import Unpack
 
 from relay.operator.bulk.batches import Bulk, How, discard_jobs
+from relay.operator.jobs.search.executor import Budget, Search
 from relay.operator.jobs.search.facts import load_facts
-from relay.operator.jobs.search.plan import Scan, has_tenant_index, plan, status_scans
+from relay.operator.jobs.search.plan import Facts, Scan, has_tenant_index, plan, status_scans
 from relay.operator.jobs.search.query import JobQuery
 from relay.operator.jobs.selection import Selection
 from relay.operator.operations.cancel import CANCELLABLE, cancellable
@@ -34,6 +35,14 @@ class WaitingJobs(Bulk):
         parameters = {"verb": "cancel", "statuses": CANCELLABLE, "actor": self._actor, "why": how.get("why")}
         act = partial(discard_jobs, self._database, parameters)
         return await self._change(pinned, report, partial(cancellable, backfilled=backfilled), act, how)
+
+    async def select(self, selection: Selection) -> list[int]:
+        """Returns the selected jobs, followed by the running ones, so that a preview reports those as refused."""
+        ids = await super().select(selection)
+        room = _RUNNING_CAP if selection.limit is None else selection.limit - len(ids)
+        query = JobQuery(await self.pin(selection), "running")
+        running = await Search(self._database, status_scans(query, Facts()), Budget()).take(room)
+        return list(dict.fromkeys(ids + running))
 
     async def _refuse_running(self, report: Report, pinned: Selection) -> None:
         if pinned.unrouted or pinned.ids:

@@ -5,6 +5,7 @@ from itertools import islice
 from typing import Any, NamedTuple
 
 from relay.database.connection.pool import Database
+from relay.operator.bulk.id_set import IdSet
 from relay.operator.operations.report import Report, explain
 from relay.operator.operations.summary import JobSummary
 
@@ -27,8 +28,9 @@ async def count_batch(
     *,
     limit: int | None,
     max_ages_s: object,
+    record: IdSet | None = None,
 ) -> list[Alike]:
-    """Counts the first `limit` eligible jobs in a batch of ids."""
+    """Counts the first `limit` eligible jobs in a batch of ids, and adds their ids to `record`."""
     rows = await database.fetch("count_selected", {"ids": batch, "max_ages_s": max_ages_s}) if batch else []
     jobs = [row.into(JobSummary, id=row.ids[0], entity_key="" if row.is_ordered else None, **_UNREAD) for row in rows]
     groups = [(job, row.ids) for job, row in zip(jobs, rows, strict=True) if is_eligible(job)]
@@ -36,6 +38,8 @@ async def count_batch(
         fitting = {each for _, ids in groups for each in ids}
         first = set(islice((each for each in batch if each in fitting), min(limit, len(fitting))))
         groups = [(job, first.intersection(ids)) for job, ids in groups]
+    if record is not None:
+        record.update(each for _, ids in groups for each in ids)
     return [Alike(job, len(ids)) for job, ids in groups if ids]
 
 

@@ -81,3 +81,10 @@ async def resolve_range(database: Database, selection: Selection) -> tuple[Selec
     [[(now,)]] = await database.transact(("now", {}))
     since, until = selection.bounds(now)
     return replace(selection, since=since, until=until), selection.time_range(now)
+
+
+async def pin_range(database: Database, selection: Selection) -> Selection:
+    """Returns the selection with absolute times, none after now, so that it excludes jobs that match later."""
+    [[(now,)]] = await database.transact(("now", {}))
+    since, until = selection.bounds(now)
+    return replace(selection, since=since, until=min(until or now, now))

@@ -29,8 +29,9 @@ _WIDTH = 10_000
 #: How many such statements one request of a page runs.
 PART_STEPS = 20
 _INSTANT = timedelta(microseconds=1)
-# How many replays are listed, and refused entities named.
-_LISTED = 100
+#: How many replays are listed.
+LISTED = 100
+# How many refused entities are named.
 _NAMED = 5
 
 State = Literal["collecting", "sending", "stopping", "stopped", "done"]
@@ -216,7 +217,7 @@ class Replays:
 
     async def list(self) -> list[Replay]:
         """Returns the newest 100 replays, newest first."""
-        [found] = await self._database.transact(("replays", {"id": None, "limit": _LISTED}))
+        [found] = await self._database.transact(("replays", {"id": None, "limit": LISTED}))
         return [_replay(row) for row in found]
 
     async def _refuse(self, name: str) -> None:

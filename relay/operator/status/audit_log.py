@@ -5,6 +5,8 @@ from dataclasses import dataclass
 from datetime import datetime
 
 from relay.database.connection.pool import Database
+from relay.errors import InvalidFieldError
+from relay.model.endpoints import ALL_ENDPOINTS
 
 
 @dataclass(frozen=True, slots=True)
@@ -25,6 +27,10 @@ class Operation:
 
 async def audit_log(database: Database, *, destination: str | None, job_id: int | None, limit: int) -> list[Operation]:
     """Returns at most `limit` entries, newest first. None matches everything."""
+    if destination == ALL_ENDPOINTS:  # it would be compared as a name, and match nothing
+        raise InvalidFieldError(
+            "destination", f"the audit log cannot be filtered by {ALL_ENDPOINTS}; name one endpoint"
+        )
     filters = {"destination": destination, "job_id": job_id, "limit": limit}
     [rows] = await database.transact(("operations", filters))
     return [row.into(Operation) for row in rows]

@@ -19,7 +19,7 @@ from relay.web.admin.current import InDatabase
 from relay.web.admin.inputs import ById, Reason, documented
 from relay.web.admin.operation import Caller, Unnamed, get, post
 from relay.web.admin.params import JOB_FILTERS, filters_in, format_position, parse_position, selection
-from relay.web.admin.service import CHANGES, MOST_AT_ONCE, JobView, Overview, Verb
+from relay.web.admin.service import CHANGES, MOST_AT_ONCE, OPERATIONS, JobView, Overview, Verb
 
 _DEAD = {"status": "dead"}
 _SELECTION = (
@@ -45,6 +45,7 @@ class _Letters(Unnamed):
 @dataclass(frozen=True)
 class _AuditLog(Unnamed):
     operations: list[Operation]
+    more: Annotated[bool, documented("The list has stopped at 100 entries, so there may be older ones.")]
 
 
 @dataclass(frozen=True)
@@ -93,7 +94,8 @@ class Api(InDatabase):
     async def dead_groups(self, parameters: inputs.Groups) -> DeadGroups:
         """Dead letters by destination, topic and last error, the largest group first.
 
-        To change a group, list it with its `destination`, `topic` and `exact_error`, and pass the ids.
+        To change a group, list it with the same filters and its `destination`, `topic` and `exact_error`, and pass the
+        ids.
         """
         return await self._service.dead_groups(selection(filters_in(vars(parameters))), most=parameters.limit)
 
@@ -173,7 +175,8 @@ class Api(InDatabase):
     @get("/v1/operations", "operations")
     async def operations(self, parameters: inputs.OfDestination) -> _AuditLog:
         """The newest 100 entries of the audit log, newest first."""
-        return _AuditLog(await self._service.operations(params.text(vars(parameters), "destination")))
+        entries = await self._service.operations(params.text(vars(parameters), "destination"))
+        return _AuditLog(entries, more=len(entries) == OPERATIONS)
 
     @get("/v1/captures", "captures")
     async def captures(self, caller: Caller) -> CaptureList:

@@ -11,6 +11,7 @@ from starlette.routing import Route
 from relay.operator.bulk.dead_letters import DeadLetters
 from relay.operator.operations.summary import JobSummary
 from relay.web.admin.access import Session
+from relay.web.admin.bulk_links import bulk_command
 from relay.web.admin.guard import Guard
 from relay.web.admin.params import FILTERS, JOB_FILTERS, filters_in, number, text
 from relay.web.admin.query import refuse_unknown
@@ -42,16 +43,19 @@ class ChangePages(Pages):
         rest: dict[str, str] = {}
         if query.get("all") == "1":
             refuse_unknown(query, _parameters(verb))
+            if "id" in query:
+                raise HTTPException(400, "id and all cannot be combined")
             ids, rest = await self._service.matching(verb, filters, session.role, start=query)
             without_endpoints = self._service.has_endpoints and change_leaves_out_endpoints(verb, filters)
-        elif not (ids := _ids(query.getlist("id"))):
+        elif not (ids := parse_ids(query.getlist("id"))):
             refuse_unknown(query, _parameters(verb))
-            destination = filters.pop("destination", None)
-            if filters or not destination:
+            destination = filters.get("destination")
+            if len(filters) > 1 or not destination or verb == "erase":
                 raise HTTPException(400, "no job is selected; go back and select at least one")
-        which = destination or ids
+            # The form submits these ids, so it cannot change jobs that start to match after the preview.
+            ids = await self._service.destination_jobs(verb, destination)
         options = {name: True for name in CHANGES[verb].options if query.get(name) == "1"}
-        report = await self._service.change(verb, which, actor=session.actor, dry_run=True, why=None, **options)
+        report = await self._service.change(verb, ids, actor=session.actor, dry_run=True, why=None, **options)
         return self._templating.page(
             session,
             "change.html",
@@ -59,7 +63,8 @@ class ChangePages(Pages):
             path=CHANGES[verb].path,
             destination=destination,
             ids=ids,
-            job=await self._only_job(which),
+            job=await self._only_job(destination or ids),
+            command=None if "id" in query else bulk_command(_command(verb), filters),
             options=options,
             more=bool(rest) or report.matched >= MOST_AT_ONCE,
             following=urlencode({**query, **rest}) if rest else None,
@@ -71,7 +76,7 @@ class ChangePages(Pages):
     async def change(self, verb: Verb, request: Request, session: Session) -> Response:
         """Changes the jobs of the preview, and reports the result."""
         given = await self._guard.form(request, session)
-        which = given.get("destination") or _ids(given.get("ids", "").split(","))
+        which = given.get("destination") or parse_ids(given.get("ids", "").split(","))
         options = {name: given.get(name) == "1" for name in CHANGES[verb].options}
         why = given.get("why") or None
         report = await self._service.change(verb, which, actor=session.actor, why=why, **options)
@@ -106,6 +111,10 @@ class ChangePages(Pages):
         )
 
 
+def _command(verb: Verb) -> str:
+    return f"{'dead' if CHANGES[verb].kind is DeadLetters else 'job'} {verb}"
+
+
 def _parameters(verb: Verb) -> tuple[str, ...]:
     """Returns the query parameters of a preview."""
     change = CHANGES[verb]
@@ -113,7 +122,7 @@ def _parameters(verb: Verb) -> tuple[str, ...]:
     return (*own, *change.options, "id", "all")
 
 
-def _ids(given: list[str]) -> list[int]:
+def parse_ids(given: list[str]) -> list[int]:
     """Returns the ids of the selected jobs. Raises HTTPException 400 if there are too many, or one is invalid."""
     if len(given) > MOST_AT_ONCE:
         raise HTTPException(400, f"at most {MOST_AT_ONCE} jobs at once")

@@ -19,14 +19,15 @@ class Meaning(NamedTuple):
 
 async def meanings(service: AdminService, sought: str) -> list[Meaning]:
     """Returns each meaning for which a bounded search finds a job. A number is often an id and a tenant at once."""
-    by_id = await _by_id(service, sought)
     paths = {
-        "job id": by_id,
-        "idempotency key": None if by_id else await _by_key(service, sought),
+        "job id": await _by_id(service, sought),
+        "idempotency key": await _by_key(service, sought),
         "tenant": await _by_filter(service, tenant=sought),
         "entity key": await _by_entity(service, sought),
         "endpoint": await _by_endpoint(service, sought),
     }
+    if (paths["idempotency key"] or "").removesuffix("?partial=1") == paths["job id"]:
+        paths["idempotency key"] = None
     return [Meaning(kind, path) for kind, path in paths.items() if path]
 
 
@@ -42,10 +43,11 @@ async def _by_id(service: AdminService, sought: str) -> str | None:
 
 
 async def _by_key(service: AdminService, key: str) -> str | None:
-    found = (await service.jobs({"key": key}, None, limit=2, key_lookup=True)).jobs
-    if len(found) == 1:
-        return f"/jobs/{found[0].id}"
-    return jobs_path(key=key) if found else None
+    page = await service.jobs({"key": key}, None, limit=2, key_lookup=True)
+    if len(page.jobs) == 1:
+        # With `partial`, the job's page says that older jobs can have the same key.
+        return f"/jobs/{page.jobs[0].id}" + ("" if page.complete else "?partial=1")
+    return jobs_path(key=key) if page.jobs else None
 
 
 async def _by_entity(service: AdminService, key: str) -> str | None:

@@ -17,10 +17,11 @@ from typing import Any, get_args, get_origin, get_type_hints
 
 from relay.model.destination import Role
 from relay.web.admin.inputs import Input
+from relay.web.admin.params import JOB_FILTERS
 
 Handler = Callable[..., Awaitable[object]]
 # What clients know of a job from other routes, and may try on any list of jobs.
-_OF_JOBS = ("id", "job_id", "destination", "status", "state", "key", "idempotency_key", "payload", "discard_reason")
+_OF_JOBS = ("id", "job_id", "state", "idempotency_key", *(name for name in JOB_FILTERS if name != "sort"))
 
 
 @dataclass(frozen=True, slots=True)

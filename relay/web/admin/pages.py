@@ -15,6 +15,7 @@ from relay.model.endpoints import ALL_ENDPOINTS, is_endpoint
 from relay.model.finding import STOP_ALL
 from relay.operator.bulk.dead_letters import leaves_out_endpoints
 from relay.operator.jobs.search.query import WAITING
+from relay.operator.jobs.selection import resolve_range
 from relay.operator.jobs.tail import WIDTH
 from relay.operator.jobs.timeline import folded, responses, trace_of
 from relay.operator.progress import LastProgress
@@ -23,6 +24,7 @@ from relay.operator.status.table import rows, split
 from relay.operator.status.traffic import PERIODS
 from relay.operator.story.reading import numbered
 from relay.web.admin.access import Session
+from relay.web.admin.bulk_links import with_absolute_times
 from relay.web.admin.find import meanings, unsearched_history
 from relay.web.admin.findings import example_jobs
 from relay.web.admin.guard import Guard
@@ -39,6 +41,7 @@ from relay.web.admin.params import (
     selection,
     text,
 )
+from relay.web.admin.query import refuse_fields
 from relay.web.admin.templating import Pages, Templating
 
 _SHOWN = 50
@@ -73,6 +76,13 @@ def routes(guard: Guard, templating: Templating) -> list[Route]:
 
 def _period(request: Request) -> str:
     return chosen(request.query_params, "period", PERIODS) or "1h"
+
+
+def _dead_filters(request: Request) -> dict[str, str]:
+    """Rejects the filters that only the job list has: the page would ignore them, and offer to change all jobs."""
+    job_filters = [name for name in JOB_FILTERS if name != "sort"]
+    refuse_fields(request.query_params, (*FILTERS, "after"), job_filters, {"status": "dead"})
+    return filters_in(request.query_params)
 
 
 class OutboxPages(Pages):
@@ -142,7 +152,7 @@ class OutboxPages(Pages):
 
     async def dead(self, request: Request, session: Session) -> Response:
         """Shows a page of dead letters that match the filters."""
-        filters = filters_in(request.query_params)
+        filters = _dead_filters(request)
         selected = selection(filters)
         page = await self._service.dead_letters(selected, after=parse_position(request.query_params), most=_SHOWN)
         after = format_position(page.after)
@@ -159,18 +169,20 @@ class OutboxPages(Pages):
             time_range=page.range,
             following=following,
             query=urlencode(filters),
+            pinned=with_absolute_times(filters, page.range),
         )
 
     async def dead_groups(self, request: Request, session: Session) -> Response:
         """Shows the matching dead letters by destination, topic and error."""
-        filters = filters_in(request.query_params)
-        selected = selection(filters)
+        filters = _dead_filters(request)
+        selected, time_range = await resolve_range(self._service.database, selection(filters))
         after = parse_position(request.query_params)
         found, rest = await self._service.some_dead_groups(selected, after=after, most=_SHOWN)
         return self._templating.page(
             session,
             "dead_groups.html",
             filters=filters,
+            pinned=with_absolute_times(filters, time_range),
             found=found,
             without_endpoints=leaves_out_endpoints(selected),
             after=after,
@@ -207,7 +219,7 @@ class OutboxPages(Pages):
             names=await self._service.destination_names(),
             discard_reasons=ALL_REASONS,
             revocable=REVOCABLE_REASONS,
-            query=urlencode(filters),
+            query=urlencode(with_absolute_times(filters, page.range)),
         )
 
     async def _find(self, sought: str, session: Session) -> Response:
@@ -234,6 +246,7 @@ class OutboxPages(Pages):
             max_attempts=job.max_attempts or self._service.max_attempts(job.destination or ""),
             trace_id=trace_of(job),
             shown_bytes=_SHOWN_BYTES,
+            is_partial_search=request.query_params.get("partial") == "1",
         )
 
     async def attempts(self, request: Request, session: Session) -> Response:

@@ -13,11 +13,13 @@ from starlette.responses import Response
 from starlette.routing import Route
 
 from relay.model.delivery import LARGEST_ID
-from relay.operator.jobs.selection import Selection
-from relay.operator.replay.replays import RATE_PER_S, Part, Plan, Replay
+from relay.operator.jobs.selection import Selection, pin_range
+from relay.operator.replay.replays import LISTED, RATE_PER_S, Part, Plan, Replay
 from relay.operator.status.snapshot import Forecast
+from relay.text.times import TimeRange
 from relay.web.admin import inputs
 from relay.web.admin.access import Session
+from relay.web.admin.bulk_links import with_absolute_times
 from relay.web.admin.current import InDatabase
 from relay.web.admin.guard import Guard
 from relay.web.admin.inputs import DIGITS, TOPIC, By, DryRun, Input, Omissible, Positive, Text, Why, documented
@@ -99,6 +101,7 @@ class _NewReplay(Input):
 @dataclass(frozen=True)
 class _Replays(Unnamed):
     replays: list[Replay]
+    more: Annotated[bool, documented("The list has stopped at 100 replays, so there may be older ones.")]
 
 
 @dataclass(frozen=True)
@@ -113,7 +116,8 @@ class ReplayApi(InDatabase):
     @get("/v1/replays", "replays")
     async def newest(self) -> _Replays:
         """The newest 100 replays and their progress, newest first."""
-        return _Replays(await self._service.replays().list())
+        found = await self._service.replays().list()
+        return _Replays(found, more=len(found) == LISTED)
 
     @post("/v1/replays", "replay")
     async def start(self, body: _NewReplay, caller: Caller) -> _Started:
@@ -147,17 +151,21 @@ class ReplayPages(Pages):
         """Shows the newest replays, and a form for a new one."""
         found = await self._service.replays().list()
         names = await self._service.destination_names()
-        return self._templating.page(session, "replays.html", replays=found, names=names, rate=RATE_PER_S)
+        return self._templating.page(
+            session, "replays.html", replays=found, names=names, rate=RATE_PER_S, listed=LISTED
+        )
 
     async def preview(self, request: Request, session: Session) -> Response:
         """Shows what a replay would send, with the form that starts it. A long range is counted in parts."""
         query, replays = request.query_params, self._service.replays()
         refuse_unknown(query, (*_PARAMETERS, "after"))
         (chosen, rate), before = _asked(query), _part(query)
-        part, has_ended = await replays.count_part(chosen, before)
+        # The remaining parts and the form use the same range, which excludes later deliveries.
+        pinned = await pin_range(self._service.database, chosen)
+        part, has_ended = await replays.count_part(pinned, before)
         if has_ended and before is None:
             return self._planned(session, await replays.plan(chosen), query)
-        given = filters_in(query, (*_FILTERS, "limit"))
+        given = with_absolute_times(filters_in(query, (*_FILTERS, "limit")), pinned.time_range(part.up_to))
         more = {**given, "rate": rate, "after": f"{part.jobs}:{part.up_to.isoformat()}"}
         following = None if has_ended else urlencode(more)
         return self._templating.page(
@@ -165,7 +173,8 @@ class ReplayPages(Pages):
         )
 
     def _planned(self, session: Session, plan: Plan, asked: Mapping[str, str]) -> Response:
-        given = filters_in(asked, (*_FILTERS, "limit"))
+        # The form submits the range of the counted jobs, so it cannot replay jobs that are delivered after the preview.
+        given = with_absolute_times(filters_in(asked, (*_FILTERS, "limit")), TimeRange(plan.first_at, plan.last_at))
         return self._templating.page(session, "replay.html", plan=plan, rate=_asked(asked)[1], given=given)
 
     async def start(self, request: Request, session: Session) -> Response:

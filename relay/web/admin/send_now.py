@@ -7,9 +7,9 @@ from starlette.requests import Request
 from starlette.responses import Response
 from starlette.routing import Route
 
-from relay.operator.operations.report import Report
 from relay.operator.status.snapshot import DestinationStatus
 from relay.web.admin.access import Session
+from relay.web.admin.changes import parse_ids
 from relay.web.admin.guard import Guard
 from relay.web.admin.params import text
 from relay.web.admin.query import refuse_unknown
@@ -33,20 +33,24 @@ class SendNowPages(Pages):
         refuse_unknown(request.query_params, ("topic",))
         name, topic = request.path_params["name"], text(request.query_params, "topic")
         status = await self._status(name)
-        report, more = await self._retry(name, topic, session, why=None, dry_run=True)
-        return self._templating.page(session, "send.html", it=status, topic=topic, report=report, more=more)
+        ids, more = await self._service.waiting_for_retry(name, topic)
+        report = await self._service.change("retry", ids, actor=session.actor, dry_run=True)
+        return self._templating.page(session, "send.html", it=status, topic=topic, report=report, ids=ids, more=more)
 
     async def send(self, request: Request, session: Session) -> Response:
-        """Makes the waiting retries due, and ends the waits of the replicas. A pause stays."""
+        """Makes the previewed retries due, and ends the waits of the replicas. A pause stays."""
         given = await self._guard.form(request, session)
         name, topic, why = request.path_params["name"], text(given, "topic"), given.get("why") or None
         status = await self._status(name)
         if status.paused_why is not None:
             raise HTTPException(409, f"{name} is paused ({status.paused_why}); resume it first")
         registry = await self._service.registry(name, actor=session.actor)
-        report, more = await self._retry(
-            name, topic, session, why=why, reset_attempts=given.get("reset_attempts") == "1"
-        )
+        if "ids" in given:
+            ids, more = parse_ids([each for each in given["ids"].split(",") if each]), given.get("more") == "1"
+        else:  # a replica of an earlier release rendered the form
+            ids, more = await self._service.waiting_for_retry(name, topic)
+        reset_attempts = given.get("reset_attempts") == "1"
+        report = await self._service.change("retry", ids, actor=session.actor, why=why, reset_attempts=reset_attempts)
         await registry.resume(name, now=True, why=why, sends_retry=False)
         if more or report.refused:
             return self._templating.page(session, "send.html", it=status, topic=topic, report=report, more=more)
@@ -57,11 +61,3 @@ class SendNowPages(Pages):
             if each.status.name == name:
                 return each.status
         raise HTTPException(404, f"there is no destination {name}, and no unfinished job for it")
-
-    async def _retry(
-        self, name: str, topic: str | None, session: Session, *, why: str | None, **options: bool
-    ) -> tuple[Report, bool]:
-        """Retries the first jobs that wait for that. Returns the report, and whether there may be more."""
-        ids, more = await self._service.waiting_for_retry(name, topic)
-        report = await self._service.change("retry", ids, actor=session.actor, why=why, **options)
-        return report, more

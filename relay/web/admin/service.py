@@ -355,6 +355,11 @@ class AdminService:
             details = without_responses(details)
         return JobView(replace(details, why=on_database(details.why, self.name)), found[0].behind)
 
+    async def destination_jobs(self, verb: Verb, destination: str) -> list[int]:
+        """Returns the ids of the first MOST_AT_ONCE jobs of a destination that the change would select."""
+        jobs = CHANGES[verb].kind(self._database, actor="", max_ages_s=self._max_ages_s())
+        return await jobs.select(Selection(destination=destination, limit=MOST_AT_ONCE))
+
     async def change(
         self,
         verb: Verb,

@@ -98,6 +98,6 @@ class Serving:
             raise HTTPException(400, f"unknown field: {', '.join(unknown)}")
         if found := resembling(request.query_params, (), _LIMITING):
             raise HTTPException(400, f"unknown parameter: {found[0]}; {found[1]} belongs in the JSON body")
-        if not request.path_params.keys() - {PARAMETER} and "ids" not in fields:
+        if not request.path_params.keys() - {PARAMETER} and not ("ids" in known and "ids" in fields):
             refuse_unknown(request.query_params, ())
         return fields

@@ -15,13 +15,13 @@ from relay.operator.jobs.traces import span_search, trace_link
 from relay.operator.story import wording
 from relay.rules.state_labels import state_label
 from relay.text.counts import by_name, counted
-from relay.web.admin import chart, current, formatting
+from relay.web.admin import bulk_links, chart, current, formatting
 from relay.web.admin.access import Access, Session, may
 from relay.web.admin.findings import finding_detail, finding_path, shown_and_folded
 from relay.web.admin.guard import FORM_TOKEN, Guard, session_cookie
 from relay.web.admin.links import CENSUS_PATHS, dead_path, entity_path, jobs_path
 from relay.web.admin.remedies import actions, advice_parts
-from relay.web.admin.service import MOST_AT_ONCE
+from relay.web.admin.service import MOST_AT_ONCE, OPERATIONS
 from relay.web.databases.paths import in_database
 from relay.web.ui.environment import environment
 
@@ -71,12 +71,17 @@ class Templating:
             form_token_name=FORM_TOKEN,
             behind_cap=BEHIND_CAP,
             most_at_once=MOST_AT_ONCE,
+            most_operations=OPERATIONS,
             chart=chart,
             jobs_path=jobs_path,
             entity_path=entity_path,
             wording=wording,
             state_label=state_label,
             dead_path=dead_path,
+            bulk_command=bulk_links.bulk_command,
+            dead_letters_link=bulk_links.dead_letters_link,
+            group_filters=bulk_links.group_filters,
+            route_link=bulk_links.route_link,
             finding_detail=finding_detail,
             finding_path=finding_path,
             shown_and_folded=shown_and_folded,

@@ -136,3 +136,20 @@ async def test_a_search_by_key_loses_no_job_when_recent_jobs_are_deleted_between
     await connection.execute("DELETE FROM outbox.job WHERE id BETWEEN 5 AND %s AND id NOT IN (45, 46)", [last_deleted])
     rest = await pages_of(viewer, f"key=k&limit=1&cursor={first['cursor']}")
     assert {job["id"] for page in (first, *rest) for job in page["jobs"]} == {45, 46, 55}
+
+
+async def test_find_says_that_older_jobs_can_have_the_same_key(
+    viewer: httpx.AsyncClient, connection: Connection
+) -> None:
+    await connection.execute("UPDATE outbox.job SET idempotency_key = 'k' WHERE id IN (2, 30)")
+    page = await viewer.get("/admin/jobs?q=k", follow_redirects=True)
+    [link] = re.findall(r'href="([^"]+)">Search all jobs', page.text)
+    assert (page.url.path, await listed(viewer, link)) == ("/admin/jobs/2", [30, 2])
+
+
+async def test_find_offers_both_the_job_with_an_id_and_the_job_with_that_key(
+    viewer: httpx.AsyncClient, connection: Connection
+) -> None:
+    await connection.execute("UPDATE outbox.job SET idempotency_key = '7' WHERE id = 55")
+    page = await viewer.get("/admin/jobs?q=7")
+    assert re.findall(r'<li><a href="/admin/jobs/(\d+)', page.text) == ["7", "55"]
