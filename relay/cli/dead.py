@@ -11,7 +11,7 @@ from relay.cli.bulk import announce_range, change_selected, check_destination, r
 from relay.cli.databases.choice import one_database
 from relay.cli.groups import Verbs
 from relay.cli.job_output import dead_groups_text, dead_letter_text, dead_letters_text
-from relay.cli.lists import Found, print_list
+from relay.cli.lists import Found, limit_remarks, print_list
 from relay.cli.options import (
     BULK_OPTIONS,
     JOB_ID,
@@ -84,7 +84,9 @@ async def list_(context: click.Context, /, *, as_json: bool, **filters: Any) -> 
             with ProgressDisplay() as dead_letters.progress:
                 jobs = await dead_letters.find(selection)
         counts.append(len(jobs))
-        return Found(jobs, time_range)
+        # The table has this remark in its last line.
+        limit = filters["limit"]
+        return Found(jobs, time_range, limit_remarks(limit, has_more=as_json and len(jobs) == limit))
 
     def text(jobs: Sequence[JobSummary]) -> str:
         return dead_letters_text(jobs, reached=filters["limit"] if filters["limit"] in counts else None)
@@ -102,8 +104,9 @@ async def list_(context: click.Context, /, *, as_json: bool, **filters: Any) -> 
 async def groups(context: click.Context, /, *, as_json: bool, limit: int, **filters: Any) -> int:
     """Group dead letters by destination, topic and last error, largest group first.
 
-    To act on a group, pass its --destination, --topic and --exact-error to `relay dead redrive` or `relay dead
-    discard`. The BLOCKING column shows how many of the dead letters block later jobs for the same entity.
+    To act on a group, repeat your filters with `relay dead redrive` or `relay dead discard`, and add the group's
+    --destination, --topic and --exact-error. The BLOCKING column shows how many of the dead letters block later jobs
+    for the same entity.
 
     \b
     Example: relay dead groups --since 7d
@@ -161,7 +164,8 @@ async def redrive(context: click.Context, /, *, force: bool, **options: Any) -> 
     header.
 
     To redrive jobs that were discarded as expired, superseded, filtered or forbidden, pass IDs or --discard-reason.
-    Expiry, coalescing and payload filters do not apply to a redriven job, so it is sent even if it has expired.
+    Unlike other filters, --discard-reason includes customer endpoints. Expiry, coalescing and payload filters do not
+    apply to a redriven job, so it is sent even if it has expired.
 
     \b
     Example: relay dead redrive --destination billing --error "503" --rate 50 --dry-run

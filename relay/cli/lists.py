@@ -23,6 +23,11 @@ class Found(Generic[T]):
     remarks: Sequence[str] = ()
 
 
+def limit_remarks(limit: int, *, has_more: bool) -> list[str]:
+    """Returns the remark for a list that --limit has cut off."""
+    return [f"there may be more: try --limit {10 * limit}"] if has_more else []
+
+
 class EarlyRows(Generic[T]):
     """The first `rows` of a list of one database, which are printed while its search goes on.
 

@@ -10,7 +10,7 @@ from relay.cli import output
 from relay.cli.databases.choice import cover, covers_all, one_database, read_all
 from relay.cli.databases.overview import overview_text, seen, seen_json
 from relay.cli.job_output import attempt_text
-from relay.cli.lists import Found, print_list
+from relay.cli.lists import Found, limit_remarks, print_list
 from relay.cli.options import (
     JOB_ID,
     LIMIT,
@@ -21,12 +21,13 @@ from relay.cli.options import (
 from relay.cli.progress import ProgressDisplay
 from relay.cli.runner import async_command, load_settings, open_database, stop_on_signal
 from relay.cli.status_output import destination_text, status_text
-from relay.cli.voice import SUBJECT
+from relay.cli.voice import SUBJECT, remark
 from relay.config import Settings
 from relay.config.resolve import resolve_destination
 from relay.database.connection.pool import Database
 from relay.databases.findings import copies
 from relay.errors import UnknownDestinationError
+from relay.model.delivery import LARGEST_ID
 from relay.model.endpoints import ALL_ENDPOINTS
 from relay.model.finding import STOP_ALL, Finding
 from relay.operator.destinations.configured import DestinationView, configured
@@ -149,8 +150,8 @@ async def tail(context: click.Context, *, destination: str | None, entity_key: s
     because extra retries ahead of the backoff schedule (early tries) use the number of the next planned attempt.
 
     The command polls the database once per second, reading up to 1,000 failed attempts and 1,000 finished jobs per
-    poll. Finished jobs are not shown if retention.done_s is 0. You can follow up to 32 databases, using one connection
-    per database.
+    poll, and warns if it skips any. Finished jobs are not shown if retention.done_s is 0. You can follow up to 32
+    databases, using one connection per database.
 
     \b
     Example: relay tail --destination billing
@@ -162,7 +163,7 @@ async def tail(context: click.Context, *, destination: str | None, entity_key: s
             if destination is not None and destination != ALL_ENDPOINTS:
                 await Destinations(database).refuse_unknown_filter(destination, own.destinations)
             with contextlib.nullcontext() if several else stop_on_signal(stop):
-                async for each in follow(database, stop, destination=destination, entity_key=entity_key):
+                async for each in follow(database, stop, destination=destination, entity_key=entity_key, warn=remark):
                     output.print_result(each, attempt_text(each), json=as_json)
 
     several = covers_all(context, settings)
@@ -191,11 +192,20 @@ async def operations(
     if job_id is not None:
         await one_database(context, settings)
 
+    counts = list[int]()
+
     async def read(own: Settings) -> Found[Operation]:
         async with open_database(own) as database:
-            return Found(await audit_log(database, destination=destination, job_id=job_id, limit=limit))
+            entries = await audit_log(
+                database, destination=destination, job_id=job_id, limit=min(limit + 1, LARGEST_ID)
+            )
+        counts.append(len(entries))
+        return Found(entries[:limit])
 
     def newest(rows: list[tuple[str, Operation]]) -> list[tuple[str, Operation]]:
         return sorted(rows, key=lambda row: row[1].at, reverse=True)[:limit]
 
-    return await print_list(context, settings, read, output.operations_text, as_json=as_json, merged=newest)
+    code = await print_list(context, settings, read, output.operations_text, as_json=as_json, merged=newest)
+    for sentence in limit_remarks(limit, has_more=sum(counts) > limit):
+        remark(sentence)
+    return code

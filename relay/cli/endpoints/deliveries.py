@@ -7,8 +7,10 @@ import click
 from relay.cli import output
 from relay.cli.endpoints import text
 from relay.cli.endpoints.session import change_options, name_argument, of_endpoint
+from relay.cli.lists import limit_remarks
 from relay.cli.options import LIMIT, all_of, ids_argument, json_option, since_option, topic_option
 from relay.cli.runner import async_command, report_on_error
+from relay.cli.voice import remark
 from relay.endpoints.scope import Scope
 from relay.errors import NotFoundError
 from relay.operator.endpoints import history, resending, retrying
@@ -75,6 +77,8 @@ async def jobs(
                 break
     for line in map(output.as_json, found) if as_json else [text.jobs_text(found)]:
         click.echo(line)
+    for sentence in limit_remarks(limit, has_more=cursor is not None):
+        remark(sentence)
 
 
 @click.command()
@@ -160,7 +164,8 @@ async def _resend_each(scope: Scope, name: str, ids: tuple[int, ...], counts: li
 
 
 async def _resend_all(scope: Scope, name: str, since: datetime | timedelta, counts: list[int]) -> None:
-    cursor = None
+    # An age would move forward between batches, and skip jobs near the start of the range.
+    cursor, since = None, await history.as_time(scope, since) or since
     while not counts or cursor is not None:
         step = await resending.resend_dead(scope, name, since=since, cursor=cursor)
         counts.append(step.resent)

@@ -16,7 +16,7 @@ from relay.cli.endpoints.session import (
     secret_option,
     text_or_reference,
 )
-from relay.cli.lists import Found, print_list
+from relay.cli.lists import Found, limit_remarks, print_list
 from relay.cli.options import all_of, dry_run_option, json_option, yes_option
 from relay.cli.progress import ProgressDisplay
 from relay.cli.runner import async_command, load_settings, open_database, require_confirmation
@@ -155,7 +155,7 @@ async def list_(
                 found, cursor = found + page.endpoints, page.cursor
                 if cursor is None or len(found) == limit:
                     break
-        return Found(found, remarks=[] if cursor is None else [f"there may be more: try --limit {10 * limit}"])
+        return Found(found, remarks=limit_remarks(limit, has_more=cursor is not None))
 
     return await print_list(context, settings, read, text.found_text, as_json=as_json)
 

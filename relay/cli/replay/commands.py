@@ -26,7 +26,7 @@ from relay.cli.voice import remark
 from relay.config import Settings
 from relay.model.delivery import LARGEST_ID
 from relay.operator.jobs.selection import Selection
-from relay.operator.replay.replays import RATE_PER_S, Replay, Replays
+from relay.operator.replay.replays import LISTED, RATE_PER_S, Replay, Replays
 from relay.text.counts import counted
 
 _ID = click.argument("replay_id", metavar="ID", type=click.IntRange(1, LARGEST_ID))
@@ -119,7 +119,10 @@ async def list_(context: click.Context, *, as_json: bool) -> int:
 
     async def read(settings: Settings) -> Found[Replay]:
         async with open_database(settings) as database:
-            return Found(await Replays(database).list())
+            found = await Replays(database).list()
+        return Found(
+            found, remarks=[f"only the {LISTED} most recent replays are listed"] if len(found) == LISTED else []
+        )
 
     return await print_list(context, load_settings(context), read, replays_text, as_json=as_json)
 

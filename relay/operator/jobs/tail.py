@@ -2,7 +2,7 @@
 
 import asyncio
 import contextlib
-from collections.abc import AsyncIterator
+from collections.abc import AsyncIterator, Callable
 from dataclasses import dataclass
 from datetime import datetime, timedelta
 
@@ -56,14 +56,28 @@ async def newest(
 
 
 async def tail(
-    database: Database, stop: asyncio.Event, *, destination: str | None, entity_key: str | None
+    database: Database,
+    stop: asyncio.Event,
+    *,
+    destination: str | None,
+    entity_key: str | None,
+    warn: Callable[[str], None],
 ) -> AsyncIterator[EndedAttempt]:
-    """Yields the attempts that match and end from now on, until `stop` is set."""
+    """Yields the attempts that match and end from now on, until `stop` is set. Calls `warn` if it skips some."""
     [[(began,)]] = await database.transact(("now", {}))
     since, known = began, set[str]()
+    polled_at, was_skipping = began, False
     while not stop.is_set():
         filters = {"since": since, "destination": destination, "entity_key": entity_key, "width": WIDTH}
-        [[(now,)], rows] = await database.transact(("now", {}), ("tail", filters))
+        [[(now,)], rows, [(is_skipping,)]] = await database.transact(
+            ("now", {}), ("tail", filters), ("tail_overflow", {"since": polled_at, "width": WIDTH})
+        )
+        if is_skipping and not was_skipping:
+            warn(
+                f"some attempts are not shown: more than {WIDTH:,} ended between two polls, across all destinations; "
+                "use `relay job list` for a complete list"
+            )
+        polled_at, was_skipping = now, is_skipping
         ended = [_ended(row) for row in rows]
         for each in await labelled(database, [each for each in ended if each.key not in known]):
             yield each

@@ -217,7 +217,7 @@ def test_each_list_reads_only_its_index_and_few_pages(
     assert not scanned(plan) & {"job", "attempt"}
     read = {node["Index Name"] for node in nodes(plan) if node["Actual Loops"] and "Index Name" in node}
     assert {index for index in read if index.startswith("job_")} == {
-        {**INDEX, "tail": "job_finished"}.get(name, "job_pkey")
+        {**INDEX, "tail": "job_finished", "tail overflow": "job_finished"}.get(name, "job_pkey")
     }
     assert {used for used in indexes(plan) if used.startswith("job_")} <= named_indexes(statement)
     assert buffers(plan) <= 1_000

@@ -6,6 +6,10 @@ import signal
 import sys
 from pathlib import Path
 
+import pytest
+
+from relay.database.connection.pool import Database
+from relay.operator.jobs import tail
 from tests.integration.cli.jobs import DONE, Insert, fail
 from tests.integration.cli.running import SECRETS
 from tests.support.table import Connection
@@ -40,3 +44,17 @@ async def test_each_attempt_is_printed_once_until_ctrl_c(
         "job 5 order.sent, attempt 2: delivered\n",
     ]
     assert (rest, process.returncode) == (b"", 0)
+
+
+@pytest.mark.parametrize(("finished", "warnings"), [(2, 0), (3, 1)])
+async def test_it_warns_if_more_jobs_finish_than_a_poll_reads(
+    database: str, insert: Insert, monkeypatch: pytest.MonkeyPatch, finished: int, warnings: int
+) -> None:
+    monkeypatch.setattr(tail, "WIDTH", 2)
+    for _ in range(finished):
+        await insert(**{**DONE, "finished_at": SOON})
+    stop, warned = asyncio.Event(), list[str]()
+    async with Database(database, name="test", pool_size=1) as pool:
+        async for _ in tail.tail(pool, stop, destination=None, entity_key=None, warn=warned.append):
+            stop.set()
+    assert len(warned) == warnings

@@ -41,6 +41,16 @@ async def test_dead_jobs_are_listed_and_resent(installation: Installation, acme:
     assert await said(installation, f"endpoint resend {name} --since 1h") == "1 job will be sent again\n"
 
 
+async def test_the_job_list_says_when_the_limit_cuts_it_off(
+    installation: Installation, acme: Scope, connection: Connection
+) -> None:
+    name = await added(acme)
+    for _ in range(2):
+        await job(connection, "acme", DEAD)
+    errors = [(await installation.command("endpoint", "jobs", name, "--limit", limit)).error for limit in "12"]
+    assert ["there may be more" in error for error in errors] == [True, False]
+
+
 async def test_rekey_says_what_it_cannot_decrypt(installation: Installation, acme: Scope) -> None:
     await added(acme)
     installation.configure({}, endpoints={**SECTION, "keys": [{"env": "OTHER_KEY"}]})

@@ -41,4 +41,5 @@ PLANS: Mapping[str, tuple[str, Parameters]] = {name: statement for name, (_, sta
     "count": ("copy_facts", {"cap": 100}),
     "time": ("id_at", {"at": "2026-01-01"}),
     "tail": ("tail", {"since": "2026-01-01", "destination": None, "entity_key": None, "width": 100}),
+    "tail overflow": ("tail_overflow", {"since": "2026-01-01", "width": 100}),
 }
