@@ -263,3 +263,9 @@ def test_a_payload_is_indented_without_changing_a_value():
 async def test_the_secret_page_leads_to_the_libraries(acme, customer):
     page = await customer.get(f"/endpoints/{await added(acme)}/secret")
     assert 'href="https://github.com/standard-webhooks/standard-webhooks/tree/main/libraries"' in page.text
+
+
+async def test_the_search_form_shows_filters_that_are_not_among_its_choices(customer):
+    deleted = f"ep.{'0' * 20}"
+    page = (await customer.get(f"/events?topic=order.*&endpoint={deleted}")).text
+    assert re.findall(r"<option[^>]* selected>([^<]*)", page) == ["Deleted endpoint", "order.*"]

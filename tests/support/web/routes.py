@@ -59,7 +59,7 @@ FORMS = [
     Asked("POST", "/admin/route", "/admin/route", changes=True),
     Asked("POST", "/admin/jobs/{id}/cancel", "/admin/jobs/117/cancel", changes=True),
     Asked("POST", "/admin/destinations/{name}/ping", "/admin/destinations/billing/ping", changes=True),
-    Asked("POST", "/admin/destinations/{name}/send", "/admin/destinations/billing/send", changes=True),
+    Asked("POST", "/admin/destinations/{name}/send", "/admin/destinations/billing/send", changes=True, ids="131"),
     Asked("POST", "/admin/destinations/{name}/pause", "/admin/destinations/billing/pause", changes=True),
     Asked("POST", "/admin/destinations/{name}/resume", "/admin/destinations/shipping/resume", changes=True),
 ]
