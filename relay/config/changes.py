@@ -96,6 +96,8 @@ def _written(path: KeyPath, *settings: Settings) -> KeyPath:
 
 def _keys(configuration: Configuration) -> Iterator[tuple[KeyPath, object]]:
     yield from _flat(configuration.settings.model_dump(exclude={"destinations"}), ())
+    # Replaces the dumped value. Setting the default explicitly is a change, because it is then no longer lowered.
+    yield ("replica", "payload_budget_bytes"), configuration.settings.replica.explicit_payload_budget
     for destination in configuration.destinations:
         keys = {**asdict(destination), "headers": dict(destination.headers), "filter": destination.filter}
         keys["success_when"] = destination.success_when

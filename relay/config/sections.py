@@ -27,6 +27,7 @@ from relay.config.value_types import (
 )
 from relay.errors import ConfigError
 from relay.model.login import DatabaseIdentity, IdentityDsn, Provider
+from relay.rules.payload_budget import DEFAULT_BYTES
 
 #: How many databases of one server a replica visits at a time, and how many more whose last visit failed.
 VISITS_AT_ONCE, RETRIES_AT_ONCE = 4, 2
@@ -194,9 +195,10 @@ class ReplicaSection(Section):
     skip_broken_destinations: bool = False
     """If `true`, a replica skips destinations whose configuration is invalid, and their jobs wait. If `false`, an
     invalid destination prevents the replica from starting."""
-    payload_budget_bytes: Annotated[int, Field(ge=1_048_576, le=1 << 40), Number] = 256 * 1_048_576
+    payload_budget_bytes: Annotated[int, Field(ge=1_048_576, le=1 << 40), Number] = DEFAULT_BYTES
     """Maximum total size of a replica's in-flight payloads, in bytes. The minimum is 1 MiB, which is the maximum size
-    of one payload."""
+    of one payload. If you do not set it, the default is lowered to fit the replica's memory limit. Run `relay check` to
+    see the effective value."""
     connection_budget: Annotated[int, Field(ge=8, le=1_000_000), Number] | None = None
     """Maximum number of HTTP connections per replica, active or idle, across all receivers. If endpoints are
     configured, half of the connections are reserved for them. Default: one connection per 256 KiB of memory, up to
@@ -207,6 +209,11 @@ class ReplicaSection(Section):
     def sets_drain(self) -> bool:
         """Whether `drain_s` is set. The drain that a replica uses is in `Settings.stop_times`."""
         return "drain_s" in self.model_fields_set
+
+    @property
+    def explicit_payload_budget(self) -> int | None:
+        """`payload_budget_bytes` if it is set. The budget that a replica uses comes from `relay.config.memory`."""
+        return self.payload_budget_bytes if "payload_budget_bytes" in self.model_fields_set else None
 
 
 class RetentionSection(Section):

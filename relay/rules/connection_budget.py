@@ -10,7 +10,7 @@ LEAST = 8
 # Enough for the largest `max_in_flight`, and below the 28,232 local ports that Linux has by default.
 MOST = 16_384
 # Connections may take a quarter of the memory. Each counts with its buffers for TLS, or the thread of its look-up.
-_BYTES_EACH = 65_536
+BYTES_PER_CONNECTION = 65_536
 _MEMORY_PARTS = 4
 # The log, the event loop, the clients of the web server, files that are read, and the database beyond its pool.
 _OTHER_FILES = 64
@@ -77,12 +77,17 @@ def extra_sockets(size: int) -> int:
     return size // _FOR_EACH_EXTRA_SOCKET
 
 
+def default_connections(memory_bytes: int) -> int:
+    """Returns the default budget for this much memory, provided that the open file limit allows it."""
+    return min(MOST, max(LEAST, memory_bytes // _MEMORY_PARTS // BYTES_PER_CONNECTION))
+
+
 def connection_budget(
     setting: int | None, *, files: int | None, memory_bytes: int, pool_size: int, endpoints: bool = False
 ) -> ConnectionBudget:
     """Returns the budget of a process that may open so many `files`; None if any number."""
-    by_memory = max(LEAST, memory_bytes // _MEMORY_PARTS // _BYTES_EACH)
-    wanted = setting or min(MOST, by_memory)
+    by_memory = default_connections(memory_bytes)
+    wanted = setting or by_memory
     others = _OTHER_FILES + pool_size
     files_wanted = wanted + extra_sockets(wanted) + others
     if files is not None and files < files_wanted:

@@ -4,9 +4,11 @@ import asyncio
 import logging
 import random
 import secrets
+import sys
 from collections.abc import Sequence
 
 from relay.config import Settings
+from relay.config.memory import payload_plan
 from relay.config.sections import RetentionSection
 from relay.databases.directory import Directory
 from relay.databases.scheduler import DatabaseScheduler
@@ -31,7 +33,13 @@ class Process:
     """The process's half of a replica. Raises ConfigError if the traces or the section `endpoints` cannot be used."""
 
     def __init__(
-        self, settings: Settings, destinations: Sequence[Destination], senders: Senders, *, until_idle: bool = False
+        self,
+        settings: Settings,
+        destinations: Sequence[Destination],
+        senders: Senders,
+        *,
+        until_idle: bool = False,
+        memory_bytes: int = sys.maxsize,
     ) -> None:
         #: Whether the process runs with `--until-idle`, and so ends when all its databases sleep.
         self.until_idle = until_idle
@@ -78,13 +86,14 @@ class Process:
             on_outcome=self.failure_log.ended,
             until_idle=until_idle,
         )
-        # With endpoints, they and the configured destinations each get half of the bytes.
-        payload_bytes = settings.replica.payload_budget_bytes // (1 if senders.endpoints is None else 2)
+        self._memory_bytes = memory_bytes
+        #: The payload budget, which depends on the memory limit and on the destinations.
+        self.payload_plan = payload_plan(settings, destinations, memory_bytes)
         self.scheduler = DatabaseScheduler(
             self.destinations,
             group=self.group,
             slots=SharedSlots(FairSlots(senders.configured.pool.size)),
-            payloads=PayloadBudget(payload_bytes),
+            payloads=PayloadBudget(self._payload_share()),
             rng=self.rng,
         )
         self.endpoint_budgets: EndpointBudgets | None = None
@@ -92,8 +101,27 @@ class Process:
             self.endpoint_budgets = EndpointBudgets(
                 connections=senders.endpoints.pool.size,
                 per_tenant=self.endpoint_policy.max_in_flight_per_tenant,
-                payload_bytes=payload_bytes,
+                payload_bytes=self._payload_share(),
             )
+
+    def _payload_share(self) -> int:
+        """With endpoints, they and the configured destinations each get half of the payload budget."""
+        return self.payload_plan.size // (1 if self.senders.endpoints is None else 2)
+
+    def resize_payload_budget(self) -> None:
+        """Applies a reload to the payload budget, because added destinations and body templates need memory too."""
+        previous = self.payload_plan
+        self.payload_plan = payload_plan(self.settings, self.destinations.values(), self._memory_bytes)
+        self.scheduler.dispatcher.payloads.size = self._payload_share()
+        if self.endpoint_budgets is not None:
+            self.endpoint_budgets.payloads.size = self._payload_share()
+        if self.payload_plan.warning != previous.warning:
+            self.warn_if_memory_low()
+
+    def warn_if_memory_low(self) -> None:
+        """Logs a warning if the payload budget may not fit in the memory limit."""
+        if why := self.payload_plan.warning:
+            event(logging.WARNING, "memory_limit_low", why=why)
 
     @property
     def skipped(self) -> frozenset[str]:

@@ -13,7 +13,7 @@ from relay.config import Settings
 from relay.config.changes import Configuration
 from relay.database.connection.faults import ERRORS, explained
 from relay.errors import RelayError
-from relay.http.resources.limits import obtain_budget
+from relay.http.resources.limits import memory_bytes, obtain_budget
 from relay.runtime.process import Process
 from relay.runtime.reload import reload_on_change
 from relay.runtime.replica import Replica
@@ -56,7 +56,7 @@ async def _run(settings: Settings, watchdog: Watchdog, time_limit_s: float | Non
     senders = Senders.within(budget, settings.resolved_endpoints())
     settings = settings.with_code(senders.configured.authenticators.load)
     destinations, skipped = settings.resolved_destinations(), settings.broken_destinations()
-    process = Process(settings, destinations, senders, until_idle=time_limit_s is not None)
+    process = Process(settings, destinations, senders, until_idle=time_limit_s is not None, memory_bytes=memory_bytes())
     replica = Replica(process)
     until_idle = None if time_limit_s is None else UntilIdle(replica, time_limit_s)
     summary = None
@@ -73,6 +73,7 @@ async def _run(settings: Settings, watchdog: Watchdog, time_limit_s: float | Non
             version=__version__,
             destinations=len(destinations),
             connection_budget=budget.size,
+            payload_budget_bytes=process.payload_plan.size,
             schema=schema,
             traces=process.traces is not None,
         )
@@ -87,6 +88,7 @@ async def _run(settings: Settings, watchdog: Watchdog, time_limit_s: float | Non
                 event(logging.ERROR, "destination_skipped", destination=name, why=why)
             for why in budget.warnings(setting, destinations, endpoint_in_flight=endpoints.max_in_flight):
                 event(logging.WARNING, "connection_budget_low", why=why)
+            process.warn_if_memory_low()
             watchdog.forward_to(_on_signal(replica))
             if until_idle is None:
                 reload_on_change(replica, Configuration(settings, destinations))

@@ -1,4 +1,4 @@
-"""Reads this process's limits of files and memory, from which its connection budget follows."""
+"""Reads this process's limits of files and memory, which determine its connection and payload budgets."""
 
 import contextlib
 import os
@@ -38,8 +38,15 @@ def memory_bytes(root: Path = Path("/")) -> int:
     limits = [os.sysconf("SC_PHYS_PAGES") * os.sysconf("SC_PAGE_SIZE")]
     for file in _limit_files(root):
         with contextlib.suppress(OSError, ValueError):  # there is no such file, or it says "max"
-            limits.append(int(file.read_text()))
+            limits.append(_read_limit(file))
     return min(limits)
+
+
+def _read_limit(file: Path) -> int:
+    text = file.read_text()
+    if file.name == "memory.stat":
+        text = text.partition("hierarchical_memory_limit ")[2].partition("\n")[0]
+    return int(text)
 
 
 def _limit_files(root: Path) -> Iterator[Path]:
@@ -47,11 +54,13 @@ def _limit_files(root: Path) -> Iterator[Path]:
     try:
         lines = (root / "proc/self/cgroup").read_text(errors="surrogateescape").splitlines()
     except OSError:
-        return
+        lines = ["0::/", "1:memory:/"]  # a sandbox can hide /proc and still mount its cgroup
     for line in lines:
         controllers, _, path = line.partition(":")[2].partition(":")
         if controllers and "memory" not in controllers.split(","):
             continue
-        group, name = PurePosixPath(path.lstrip("/")), "memory.limit_in_bytes" if controllers else "memory.max"
+        # In cgroup v1, memory.stat also reports the limit of a parent that is not mounted in the container.
+        names = ("memory.limit_in_bytes", "memory.stat") if controllers else ("memory.max",)
+        group = PurePosixPath(path.lstrip("/"))
         for folder in (group, *group.parents):
-            yield root / "sys/fs/cgroup" / controllers / folder / name
+            yield from (root / "sys/fs/cgroup" / controllers / folder / name for name in names)

@@ -5,8 +5,9 @@ from collections.abc import Iterator, Sequence
 
 from relay.config import Settings, warnings
 from relay.config.dsn import parameters
+from relay.config.memory import payload_plan
 from relay.errors import ConfigError
-from relay.http.resources.limits import obtain_budget
+from relay.http.resources.limits import memory_bytes, obtain_budget
 from relay.http.sender import Sender
 from relay.http.tls_context import why_slow
 from relay.identity.authorities import why_none
@@ -34,7 +35,8 @@ def check_configuration(settings: Settings) -> tuple[list[Verdict], tuple[Destin
     except ConfigError as error:
         found = faults_of(error)
     found += [Verdict("configuration", "warning", sentence) for sentence in warnings(settings)]
-    found += [*_connections(settings, destinations), *_authorities(settings, destinations)]
+    found += [*_connections(settings, destinations), _memory(settings, destinations)]
+    found += _authorities(settings, destinations)
     found += check_destination_certificates(destinations, time.time())
     found += check_database_certificates(settings, time.time())
     found += [*_tls(settings), *_sleep(settings)]
@@ -56,6 +58,12 @@ def _connections(settings: Settings, destinations: Sequence[Destination]) -> lis
     sentences = budget.warnings(setting, destinations, endpoint_in_flight=endpoints.max_in_flight)
     too_low = [Verdict("connections", "warning", sentence) for sentence in sentences]
     return too_low or [Verdict("connections", "ok", budget.sentence)]
+
+
+def _memory(settings: Settings, destinations: Sequence[Destination]) -> Verdict:
+    """The payload budget of a replica that is started with the same memory limit as this command."""
+    plan = payload_plan(settings, destinations, memory_bytes())
+    return Verdict("memory", "warning", plan.warning) if plan.warning else Verdict("memory", "ok", plan.sentence)
 
 
 def _authorities(settings: Settings, destinations: Sequence[Destination]) -> Iterator[Verdict]:

@@ -19,7 +19,7 @@ from relay.rules.diagnosis.destination_condition import LastError
 from relay.text.sentences import Advice
 
 _LIMITS = ("rate_per_s", "rate_per_s_total", "max_in_flight", "max_in_flight_total", "max_age_s", "deadline_s")
-_SHARED_LIMITS = ("replica.payload_budget_bytes", "replica.connection_budget", "database.max_awake")
+_SHARED_LIMITS = ("replica.connection_budget", "database.max_awake")
 
 
 @dataclass(frozen=True, slots=True)
@@ -45,6 +45,9 @@ class Expected:
         """Returns the values of these destinations, which may be resolved or as the file has them."""
         topics = {name: each.topics for name, each in destinations.items()}
         shared = {key: value for key in _SHARED_LIMITS if settings and (value := attrgetter(key)(settings))}
+        # The default depends on each replica's memory limit, which the reader of the findings does not know.
+        if settings and (payload_bytes := settings.replica.explicit_payload_budget):
+            shared["replica.payload_budget_bytes"] = payload_bytes
         limits = {
             name: shared | {key: value for key in _LIMITS if (value := getattr(each, key)) is not None}
             for name, each in destinations.items()

@@ -352,6 +352,11 @@ class _Rule:
             limit = "rate"
         if limit == "resources":
             return "follow the advice in the `resources_exhausted` event in the replica logs"
+        if limit == "payload":
+            return (
+                f"if the receiver can handle more load, raise {self._setting(*_SETTINGS[limit])} together with the "
+                "replicas' memory limit, or wait"
+            )
         return limit and (
             f"raise the limit {self._setting(*_SETTINGS[limit])} if the receiver can handle more load, or wait"
         )
