@@ -109,7 +109,7 @@ web:
   # -- Container port.
   port: 8080
 
-# -- Resource requests and limits. The memory limit must cover `config.replica.payload_budget_bytes` (default: 256 MiB) plus about 100 MiB.
+# -- Resource requests and limits. A replica needs about 100 MiB plus `config.replica.payload_budget_bytes`, whose default of 256 MiB is lowered to fit the memory limit.
 resources:
   requests:
     cpu: 100m

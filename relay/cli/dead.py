@@ -34,6 +34,7 @@ from relay.operator.jobs.dead_groups import DeadGroup, dead_groups
 from relay.operator.jobs.selection import Selection
 from relay.operator.jobs.single import with_request
 from relay.operator.operations.summary import JobSummary
+from relay.rules.diagnosis.expired_leases import LEASE_ADVICE, advice_for_error
 
 _exact_error_option = click.option(
     "--exact-error",
@@ -120,6 +121,8 @@ async def groups(context: click.Context, /, *, as_json: bool, limit: int, **filt
             with ProgressDisplay() as progress:
                 found, _ = await dead_groups(database, selection, most=limit, progress=progress)
         remarks = [f"showing the {limit:,} largest of {found.total:,} groups"] if found.total > limit else []
+        if any(advice_for_error(each.error) for each in found.groups):
+            remarks.append(f"for lease_expired, {LEASE_ADVICE}")
         return Found(found.groups, time_range, remarks)
 
     return await print_list(context, load_settings(context), read, dead_groups_text, as_json=as_json)

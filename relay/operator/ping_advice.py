@@ -8,6 +8,7 @@ from relay.model.delivery import Answer, Delivered, ErrorClass, Gone, Outcome, R
 from relay.model.destination import Auth, AwsIdentity, AzureIdentity, GoogleIdentity
 from relay.operator.verdict import Verdict
 from relay.rules.diagnosis.destination_condition import LastError
+from relay.rules.diagnosis.expired_leases import LEASE_ADVICE
 from relay.rules.outcomes.classify import AS_RATE_LIMIT, CHALLENGED, FAILED_CHECK, NO_SUCCESS, meaning_of
 from relay.rules.outcomes.meaning import DENIED, FORBIDDEN, RATE_LIMITED, UNAUTHENTICATED, UNAVAILABLE
 from relay.rules.outcomes.redact import redacted
@@ -38,7 +39,15 @@ _FAULTS = {
         "background."
     ),
 }
-_BY_CLASS = {each.value: sentence for each, sentence in _FAULTS.items()}
+# These attempts failed in the relay, so the default advice to fix the receiver would be wrong.
+_RELAY_FAULTS = {
+    ErrorClass.LEASE_EXPIRED: LEASE_ADVICE,
+    ErrorClass.INTERNAL: "The replica hit an internal error: find `attempt_crashed` in its log, and report the bug.",
+    ErrorClass.PATH: (
+        "The request could not be built: fix `path` or `query` in `requests`, and test it with `relay try-request`."
+    ),
+}
+_BY_CLASS = {each.value: sentence for each, sentence in (_RELAY_FAULTS | _FAULTS).items()}
 # The detail of a response begins with its status.
 _STATUS = re.compile(r"[1-5][0-9]{2}\b")
 _SIGNATURE = (

@@ -121,7 +121,6 @@ class Reloader:
 
     def _apply(self, wanted: Configuration, usable: Settings) -> None:
         self._replica.configure(usable, wanted.destinations)
-        self._replica.process.resize_payload_budget()
         skipped = usable.broken_destinations()
         for name, why in skipped.items():
             if self._skipped.get(name) != why:

@@ -94,6 +94,7 @@ class Replica:
         before = self._what_decides_work()
         self.process.settings = settings
         self.process.destinations.replace(destinations)
+        self.process.resize_payload_budget()
         # Other changes, such as a renewed secret, make no job due, and must not start a serverless database.
         may_make_due = before != self._what_decides_work()
         for each in self._databases.by_name.values():

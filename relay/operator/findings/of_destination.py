@@ -7,12 +7,14 @@ from datetime import datetime
 
 from relay.engine.flow.fleet_rate_limit import first_request_s
 from relay.model.captures import FAULT_DESTINATION
+from relay.model.delivery import ErrorClass
 from relay.model.finding import MOST_TOPICS, Code, Finding, finding
 from relay.operator.findings import sizes
 from relay.operator.findings.facts import Facts, FailingTopics, NamedJobs
 from relay.operator.ping_advice import remedy_for
 from relay.operator.status.snapshot import DestinationStatus, Status
 from relay.rules.diagnosis.destination_condition import LastError, obstacle
+from relay.rules.diagnosis.expired_leases import LEASE_ADVICE
 from relay.rules.diagnosis.fingerprints import ROLLOUT_S
 from relay.rules.matching.topics import uncovered
 from relay.rules.outcomes.meaning import has_outlived
@@ -65,6 +67,10 @@ def last_error(destination: DestinationStatus, facts: Facts) -> LastError | None
     jobs, condition = facts.jobs.get(destination.name, NamedJobs()), destination.condition
     known = filter(None, (jobs.failure, jobs.death, condition.error if condition else None))
     return max(known, key=lambda error: error.at, default=None)
+
+
+def _is_expired_lease(error: LastError | None) -> bool:
+    return error is not None and error.error_class == ErrorClass.LEASE_EXPIRED.value
 
 
 class _Rule:
@@ -181,7 +187,8 @@ class _Rule:
             topics = tuple(self._topics.topics[:MOST_TOPICS])
             cause += f", so far for {named_topics(self._topics.topics)}"
         advice = self._against(it.last_error or error)
-        remedy = f"{advice}; test it with `relay ping {self._name}`"
+        subject = "the receiver" if _is_expired_lease(it.last_error) else "it"
+        remedy = f"{advice}; test {subject} with `relay ping {self._name}`"
         if waits:
             remedy += f"; once fixed, the jobs are retried automatically, or immediately with {self._retry_now()}"
             advice += _BY_THEMSELVES
@@ -278,8 +285,9 @@ class _Rule:
         if behind and not (topics or is_frequent):
             cause += f", with {counted(behind, 'job', cap=self._status.cap)} behind it"
         advice = self._against(jobs.failure)
+        shows = "names the replica" if _is_expired_lease(jobs.failure) else "prints the responses"
         remedy = (
-            f"{advice}; `relay job show {jobs.failing_id}` prints the responses; once fixed, the jobs are retried "
+            f"{advice}; `relay job show {jobs.failing_id}` {shows}; once fixed, the jobs are retried "
             f"automatically, or immediately with {self._retry_now(topics)}"
         )
         found = self._found("jobs_failing", cause, remedy, jobs.failing_since, advice + _BY_THEMSELVES)
@@ -294,7 +302,10 @@ class _Rule:
             return None
         if facts.age_s(self._jobs.lease_end) >= self._late_s:
             cause = "a job's lease has expired, but no replica has reclaimed the job"
-            remedy = "end the transaction that holds a row lock on this job or on its entity's next job"
+            remedy = (
+                "check whether the replicas keep restarting (for example, at their memory limit); otherwise end the "
+                "transaction that holds a row lock on this job or on its entity's next job"
+            )
             return self._found("jobs_overdue", cause, remedy, self._jobs.lease_end)
         if self._is_late():
             cause = f"jobs are delayed ({why})" if (why := obstacle(it.condition)) else "jobs are delayed"
@@ -421,12 +432,13 @@ class _Rule:
         if it.standing_lanes:
             cause += f", blocking {counted(it.standing_lanes, 'entity', 'entities', cap=it.cap_of('standing_lanes'))}"
         cause += f" (job {jobs.dead_id}: {jobs.death.detail})" if jobs.death else ""
+        fix = f"{LEASE_ADVICE}; fix the cause" if _is_expired_lease(jobs.death) else "fix the cause"
         remedy = (
-            f"fix the cause and run `relay dead redrive --destination {self._name}`, or discard them with "
+            f"{fix} and run `relay dead redrive --destination {self._name}`, or discard them with "
             f"`relay dead discard --destination {self._name}`"
         )
         pronoun = "it" if it.dead == 1 else "them"
-        advice = f"fix the cause and redrive {pronoun}, or discard {pronoun}"
+        advice = f"{fix} and redrive {pronoun}, or discard {pronoun}"
         found = self._found("dead_letters", cause, remedy, jobs.dead_since, advice)
         return replace(
             found, headline=f"{it.name} has {sizes.at_least(it.dead, 'dead letter', more='dead' in it.capped)}"

@@ -7,10 +7,11 @@ from relay.endpoints.explanation import EndpointCondition
 from relay.model.captures import FAULT_DESTINATION
 from relay.model.discard import DiscardReason
 from relay.model.endpoints import is_endpoint
-from relay.model.job_state import DisabledEndpoint, FailedAttempt, Holder, JobState
+from relay.model.job_state import DisabledEndpoint, Holder, JobState
 from relay.model.story import Story
 from relay.operator.story.wording import elapsed
 from relay.rules.diagnosis.destination_condition import FOR_VISIT, Condition, obstacle
+from relay.rules.diagnosis.expired_leases import LEASE_ADVICE
 from relay.rules.matching.discard import described
 from relay.text.counts import counted
 from relay.text.sentences import Sentence, worded
@@ -27,7 +28,7 @@ def why(job: JobState, *, budget: int | None, condition: Condition | None, repli
     is what the live replicas know of the destination, None if no replica is connected or visits the database.
     `replicas` is the number of live replicas, whether or not they have the destination.
     """
-    return Sentence(_situation(job, budget, condition, replicas), _expired_leases(job.failures), _missed(job))
+    return Sentence(_situation(job, budget, condition, replicas), _expired_leases(job), _missed(job))
 
 
 def why_of_endpoint(
@@ -48,7 +49,7 @@ def why_of_endpoint(
         position += f"; {_ASLEEP}"
     elif sendable:
         position += f"; {_for_slot(job) if replicas else obstacle(None)}"
-    return Sentence(position, _expired_leases(job.failures), _missed(job))
+    return Sentence(position, _expired_leases(job), _missed(job))
 
 
 def _situation(job: JobState, budget: int | None, condition: Condition | None, replicas: int) -> str:
@@ -83,13 +84,17 @@ def _longest_wait(story: Story) -> str:
     return f"; delivery took {elapsed(story.took_s)}; {cause}: {longest.text}"
 
 
-def _expired_leases(failures: Sequence[FailedAttempt]) -> str:
+def _expired_leases(job: JobState) -> str:
     """Returns a clause such as "; 2 leases expired without a recorded outcome", or "" if no lease expired.
 
-    Those attempts may or may not have reached the receiver.
+    Those attempts may or may not have reached the receiver. Advice follows if the last attempt of an undelivered job
+    was one of them.
     """
-    number = sum(each.error_class == "lease_expired" for each in failures)
-    return f"; {counted(number, 'lease')} expired without a recorded outcome" if number else ""
+    expired = [each.error_class == "lease_expired" for each in job.failures]
+    if not any(expired):
+        return ""
+    advice = f": {LEASE_ADVICE}" if expired[-1] and job.status not in {"done", "discarded"} else ""
+    return f"; {counted(sum(expired), 'lease')} expired without a recorded outcome{advice}"
 
 
 def _missed(job: JobState) -> str:

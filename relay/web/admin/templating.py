@@ -13,6 +13,7 @@ from relay.model.endpoints import ALL_ENDPOINTS, is_endpoint
 from relay.operator.bulk.dead_letters import BEHIND_CAP
 from relay.operator.jobs.traces import span_search, trace_link
 from relay.operator.story import wording
+from relay.rules.diagnosis.expired_leases import advice_for_error
 from relay.rules.state_labels import state_label
 from relay.text.counts import by_name, counted
 from relay.web.admin import bulk_links, chart, current, formatting
@@ -89,6 +90,7 @@ class Templating:
             span_search=span_search,
             actions=actions,
             advice_parts=advice_parts,
+            advice_for_error=advice_for_error,
             census_paths=CENSUS_PATHS,
             census_parts=endpoint_counts.parts,
         )

@@ -35,9 +35,9 @@ async def test_check_passes_after_a_first_deployment(relay: Relay) -> None:
     result = await relay("check", "--json")
     assert (result.code, result.err) == (0, "")
     assert levels(result) == dict.fromkeys(
-        ["configuration", "connections", "database", "schema", "privileges", "clock", "tables", "registry", "listen"],
+        ["configuration", "connections", "memory", "database", "schema", "privileges", "clock", "tables", "registry"],
         "ok",
-    ) | {"served": "warning", "two-phase": "warning"}
+    ) | {"listen": "ok", "served": "warning", "two-phase": "warning"}
     assert "longest deadline 15 s < drain 25 s < grace 40 s, lease 60 s" in verdicts(result)["configuration"][1]
     text = await relay("check")
     starts = [[each["level"], f"{each['subject']}:"] for each in result.lines]

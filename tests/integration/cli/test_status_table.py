@@ -111,15 +111,19 @@ async def test_the_remedy_names_the_rate_limit(
     assert "remedy: raise the limit `rate_per_s: 0.02` if the receiver" in (await relay("status")).out
 
 
-async def test_the_remedy_names_a_limit_of_the_replica(
-    relay: Relay, insert: Insert, connection: Connection, configured: Path
+@pytest.mark.parametrize(
+    ("replica_section", "value"), [("", ""), ("replica: {payload_budget_bytes: 268435456}\n", ": 268435456")]
+)
+async def test_the_remedy_quotes_the_payload_budget_only_if_it_is_set(
+    relay: Relay, insert: Insert, connection: Connection, configured: Path, *, replica_section: str, value: str
 ) -> None:
-    configure(configured, more="  slow: {url: 'http://127.0.0.1:9/', topics: [a], signed: false}\n")
+    configure(configured, more="  slow: {url: 'http://127.0.0.1:9/', topics: [a], signed: false}\n" + replica_section)
     await relay("sync")
     await insert("slow", **LATE)
     state = '{"slow": {"limit": "payload"}}'
     await connection.execute("UPDATE outbox.replica SET destinations = destinations || '{slow}', state = %s", (state,))
-    assert "`replica.payload_budget_bytes: 268435456`" in (await relay("status")).out
+    remedy = f"raise `replica.payload_budget_bytes{value}` together with the replicas' memory limit"
+    assert remedy in " ".join((await relay("status")).out.split())
 
 
 async def test_colour_marks_findings_and_states_and_moves_no_column(

@@ -6,6 +6,7 @@ import re
 import httpx
 
 from relay.operator.jobs.search.listing import COUNTED
+from relay.rules.diagnosis.expired_leases import LEASE_ADVICE
 from relay.text.counts import counted
 from relay.web.admin.service import OFFERED
 from tests.integration.web.pages import _ROW, _TAB, listed, tabs
@@ -50,6 +51,16 @@ async def test_each_group_of_dead_letters_leads_to_its_jobs(admin: httpx.AsyncCl
     for (link, count), preview in zip(links, previews, strict=True):
         assert len(await listed(admin, link)) == int(count)
         assert f"{counted(int(count), 'job')} would be discarded" in (await admin.get(html.unescape(preview))).text
+
+
+async def test_a_group_of_expired_leases_points_to_the_replica(
+    admin: httpx.AsyncClient,
+    seeded: Seeded,  # noqa: ARG001
+    connection: Connection,
+) -> None:
+    assert LEASE_ADVICE not in (await admin.get("/admin/dead/groups")).text
+    await connection.execute("UPDATE outbox.attempt SET error_class = 'lease_expired'")
+    assert LEASE_ADVICE in (await admin.get("/admin/dead/groups")).text
 
 
 async def test_retrying_and_scheduled_lead_to_different_jobs(

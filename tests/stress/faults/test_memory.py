@@ -73,6 +73,21 @@ async def test_1_mib_payloads_of_20_destinations_take_at_most_100_mib_beside_the
     assert replica.peak_mib() <= 256 + 100
 
 
+async def test_the_default_budget_fits_a_container_of_128_mib(installation: Installation, jobs: Jobs, report) -> None:
+    jobs.receiver.answer = slow
+    await jobs.insert(JOBS, payload_bytes=MIB - 2)
+    # A private mount shows the limit to the replica only, and changes no cgroup.
+    limit = f"mount -t tmpfs none /sys/fs/cgroup && cd /sys/fs/cgroup && mkdir memory && echo {128 * MIB}"
+    files = "tee memory.max > memory/memory.limit_in_bytes && cd - > /dev/null"
+    shell = f"exec unshare --mount sh -c '{limit} | {files} && exec \"$@\"' sh"
+    replica = await installation.spawn(shell=shell)
+    await jobs.all_done(replica)
+    report(f"the peak was {replica.peak_mib():.0f} MiB")
+    assert replica.peak_mib() < 128
+    assert replica.logged("replica_started", payload_budget_bytes=28 * MIB)
+    assert not replica.logged("memory_limit_low")
+
+
 async def test_a_claim_whose_result_does_not_fit_into_memory_costs_no_attempt(
     installation: Installation, jobs: Jobs
 ) -> None:

@@ -77,3 +77,17 @@ async def test_a_replica_without_descriptors_stops_with_code_0(installation, rec
     replica = await installation.start()
     resource.prlimit(replica.process.pid, resource.RLIMIT_NOFILE, (3, 3))
     assert await replica.stop() == 0
+
+
+async def test_the_replica_and_check_warn_of_a_payload_budget_that_does_not_fit_in_memory(
+    installation: Installation, receiver: Receiver
+) -> None:
+    installation.configure({"shop": {"url": receiver.url()}}, replica={"payload_budget_bytes": 1 << 40})
+    warning = f"replica.payload_budget_bytes is {1 << 40} (1,048,576 MiB), which does not fit"
+    verdicts = map(json.loads, (await installation.command("check", "--json")).output.splitlines())
+    [verdict] = [each for each in verdicts if each["subject"] == "memory"]
+    assert verdict["level"] == "warning"
+    assert verdict["sentence"].startswith(warning)
+    replica = await installation.start()
+    assert [each["why"] for each in replica.logged("memory_limit_low")] == [verdict["sentence"]]
+    assert replica.logged("replica_started", payload_budget_bytes=1 << 40)

@@ -187,6 +187,14 @@ def test_an_unavailable_address_means_no_port_only_if_the_receiver_can_be_reache
         ("0::/a/b", {"a/b/memory.max": "max", "a/memory.max": "1000", "memory.max": "2000"}),
         ("0::/", {"memory.max": "1000"}),
         ("5:cpu:/c\n4:memory:/a", {"memory/memory.limit_in_bytes": "1000", "cpu/c/memory.limit_in_bytes": "1"}),
+        ("0::/system.slice/relay.service", {"system.slice/relay.service/memory.max": "1000", "memory.max/x": ""}),
+        (
+            "4:memory:/ecs/task/container",
+            {
+                "memory/memory.limit_in_bytes": "9223372036854771712",
+                "memory/memory.stat": "rss 1\nhierarchical_memory_limit 1000\nhierarchical_memsw_limit 2",
+            },
+        ),
     ],
 )
 def test_the_memory_is_the_lowest_limit_of_the_control_groups(
@@ -197,3 +205,19 @@ def test_the_memory_is_the_lowest_limit_of_the_control_groups(
         (tmp_path / name).parent.mkdir(parents=True, exist_ok=True)
         (tmp_path / name).write_text(f"{text}\n")
     assert memory_bytes(tmp_path) == 1000
+
+
+@pytest.mark.parametrize("name", ["memory.max", "memory/memory.limit_in_bytes"])
+def test_the_memory_limit_is_found_without_proc(tmp_path: Path, name: str) -> None:
+    file = tmp_path / "sys/fs/cgroup" / name
+    file.parent.mkdir(parents=True)
+    file.write_text("1000\n")
+    assert memory_bytes(tmp_path) == 1000
+
+
+@pytest.mark.parametrize("text", ["max", "9223372036854771712", ""])
+def test_without_a_memory_limit_the_memory_is_that_of_the_machine(tmp_path: Path, text: str) -> None:
+    machine = memory_bytes(tmp_path)
+    (tmp_path / "sys/fs/cgroup").mkdir(parents=True)
+    (tmp_path / "sys/fs/cgroup/memory.max").write_text(text)
+    assert memory_bytes(tmp_path) == machine

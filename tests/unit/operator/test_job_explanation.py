@@ -10,6 +10,7 @@ from relay.model.job_state import FailedAttempt, Holder, JobState, LastOperation
 from relay.model.story import SentRequest, Story
 from relay.operator.jobs.explanation import why, why_of_endpoint
 from relay.rules.diagnosis.destination_condition import Condition
+from relay.rules.diagnosis.expired_leases import LEASE_ADVICE
 
 AT = datetime(2026, 1, 2, 3, 4, 5, tzinfo=UTC)
 HOLDER = Holder(
@@ -136,7 +137,7 @@ def test_running_beyond_the_budget_after_an_expired_lease() -> None:
     text = explain(status="running", attempts=13, locked_by="r1", lease_left_s=45.0, failures=(EXPIRED,))
     assert text == (
         "running on replica r1, attempt 13, beyond its limit of 12; its lease expires in 45 s; 1 lease expired "
-        "without a recorded outcome"
+        f"without a recorded outcome: {LEASE_ADVICE}"
     )
 
 
@@ -144,7 +145,8 @@ def test_running_beyond_the_budget_after_an_expired_lease() -> None:
 def test_expired_leases_are_counted_in_every_state(status: str) -> None:
     failures = (EXPIRED, FAILURE, EXPIRED)
     text = explain(status=status, finished_at=AT, attempts=3, failures=failures)
-    assert text.endswith("; 2 leases expired without a recorded outcome")
+    advice = "" if status in {"done", "discarded"} else f": {LEASE_ADVICE}"
+    assert text.endswith(f"; 2 leases expired without a recorded outcome{advice}")
     assert "expired without" not in explain(status=status, finished_at=AT, attempts=1, failures=(FAILURE,))
 
 

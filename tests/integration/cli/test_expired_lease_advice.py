@@ -1,0 +1,46 @@
+"""The advice for a failure in the relay does not blame the receiver."""
+
+import pytest
+
+from relay.rules.diagnosis.expired_leases import LEASE_ADVICE
+from tests.integration.cli.jobs import DEAD, Insert, fail
+from tests.integration.cli.running import Relay
+from tests.support.table import Connection
+
+pytestmark = pytest.mark.usefixtures("replica")
+
+RETRY = {"attempts": "3", "claims": "3", "run_at": "now() + interval '1 h'"}
+
+
+async def record(connection: Connection, job: int, error_class: str) -> None:
+    await fail(connection, job, "no outcome")
+    await connection.execute(
+        "UPDATE outbox.attempt SET error_class = %s, status = NULL, failed_at = now() - interval '10 min'",
+        [error_class],
+    )
+
+
+@pytest.mark.parametrize(
+    ("error_class", "advice"),
+    [("lease_expired", LEASE_ADVICE), ("internal", "`attempt_crashed`"), ("path", "fix `path` or `query`")],
+)
+async def test_the_finding_for_failing_jobs_points_to_the_relay(
+    relay: Relay, insert: Insert, connection: Connection, error_class: str, advice: str
+) -> None:
+    await relay("sync")
+    await record(connection, await insert(**RETRY), error_class)
+    findings = (await relay("status", "--json")).json["findings"]
+    [remedy] = [each["remedy"] for each in findings if each["code"] == "jobs_failing"]
+    assert advice in remedy
+    assert "receiver" not in remedy
+
+
+async def test_every_report_of_a_dead_letter_points_to_the_replica(
+    relay: Relay, insert: Insert, connection: Connection
+) -> None:
+    await relay("sync")
+    job = await insert(entity_key="order", **DEAD)
+    await record(connection, job, "lease_expired")
+    for command in (["status"], ["job", "show", str(job)], ["dead", "groups"]):
+        result = await relay(*command)
+        assert LEASE_ADVICE in " ".join((result.out + result.err).split()), command
