@@ -304,6 +304,8 @@ async def erase(context: click.Context, /, *, discard: bool, **options: Any) -> 
         raise click.UsageError("pass IDs, --entity or --idempotency-key")
     if not (options["why"] or "").strip():
         raise click.UsageError("--why is required: it is the only record of the reason")
+    if options["limit"] and options["limit"] < len(set(options["ids"])):
+        raise click.UsageError("--limit is lower than the number of IDs: omit it, or pass fewer IDs")
     return await change_jobs(context, Erasure, functools.partial(Erasure.erase, discard=discard), **options)
 
 

@@ -1,10 +1,15 @@
-"""Clears the stored response bodies of deleted jobs.
+"""Clears the error responses of deleted jobs that the trigger job_clear_error_responses has not cleared.
 
 An error response can repeat the payload. Once the job is deleted, nothing links its attempts to an entity or tenant, so
-an erasure could not select them.
+an erasure is only complete when no such orphaned response remains. There are two kinds:
+
+- The trigger could not clear the response, and added the job to outbox.orphan_queue.
+- The trigger did not fire, for example before it existed or for a TRUNCATE. Only a scan of all attempts finds these
+  responses. outbox.orphan_scan records the scan, so that later erasures need not repeat it.
 """
 
-from collections.abc import Callable, Sequence
+import asyncio
+from collections.abc import AsyncIterator, Callable, Sequence
 from typing import NamedTuple
 
 from relay.database.connection.pool import Database
@@ -13,6 +18,8 @@ from relay.database.connection.pool import Database
 SCANNED = 5_000
 # Each job can have 50 responses of 4 KiB.
 _JOBS_PER_UPDATE = 100
+# Long enough for a batch of retention or of another erasure to release its locks.
+_LOCK_RETRY_S = 0.5
 
 
 class Cursor(NamedTuple):
@@ -22,32 +29,103 @@ class Cursor(NamedTuple):
     claim: int = 0
 
 
-async def clear(database: Database, job_ids: Sequence[int]) -> None:
-    """Clears the responses of these jobs, except for jobs that still exist."""
-    for start in range(0, len(job_ids), _JOBS_PER_UPDATE):
-        await database.transact(("clear_responses", {"ids": list(job_ids[start : start + _JOBS_PER_UPDATE])}))
+class Cleanup(NamedTuple):
+    """The result of `clear_all`. If it has `finished`, only the responses of `locked_jobs` deleted jobs remain."""
+
+    finished: bool
+    locked_jobs: int = 0
 
 
-async def clear_if_needed(database: Database, job_ids: Sequence[int]) -> None:
-    """Like `clear`, but reads first, so that it needs no write privilege when there is nothing to clear."""
-    for start in range(0, len(job_ids), _JOBS_PER_UPDATE):
-        batch = list(job_ids[start : start + _JOBS_PER_UPDATE])
-        [rows] = await database.transact(("orphaned_responses_by_id", {"ids": batch}))
-        await clear(database, [row.id for row in rows])
+async def clear_jobs(database: Database, job_ids: Sequence[int]) -> int:
+    """Clears the responses of those jobs that no longer exist. Returns the number of jobs with a locked response."""
+    return await _retry_locked(database, await _clear(database, job_ids))
+
+
+async def clear_all(
+    database: Database, *, max_batches: int | None = None, between_batches: Callable[[], None] = lambda: None
+) -> Cleanup:
+    """Clears all orphaned responses that are not locked. `between_batches` can raise to stop.
+
+    After `max_batches`, it returns unfinished and the next call continues. Batches that the next call would have to
+    repeat do not count, so repeated calls always finish.
+    """
+    locked, batches = list[int](), 0
+    # The scan comes first because it queues the locked responses that it finds.
+    for stage in (_scan_once(database), _drain_queue(database, locked)):
+        async for progress_is_saved in stage:
+            between_batches()
+            batches += progress_is_saved
+            if batches == max_batches:
+                return Cleanup(finished=False)
+    return Cleanup(finished=True, locked_jobs=await _retry_locked(database, locked))
+
+
+async def clear_queued(database: Database, limit: int) -> bool:
+    """Clears the responses of about `limit` queued jobs, skipping locked ones. Returns whether more may follow."""
+    batches = 0
+    async for has_shrunk in _drain_queue(database, []):
+        batches += has_shrunk
+        if batches * _JOBS_PER_UPDATE >= limit:
+            return True
+    return False
 
 
 async def clear_next(database: Database, after: Cursor) -> Cursor | None:
-    """Scans one batch of attempts and clears the orphaned responses. Returns None at the end of the table."""
+    """Scans one batch of attempts, and clears or queues orphaned responses. Returns None at the end of the table."""
     [rows] = await database.transact(("orphaned_responses", {**after._asdict(), "limit": SCANNED}))
     if not rows:
         return None
-    await clear(database, rows[0].ids)
+    if locked := await _clear(database, rows[0].ids):
+        await database.transact(("orphan_queue_add", {"ids": locked}))
     return rows[0].into(Cursor) if rows[0].scanned == SCANNED else None
 
 
-async def clear_all(database: Database, between_batches: Callable[[], None] = lambda: None) -> None:
-    """Scans all attempts and clears the orphaned responses. `between_batches` can raise to stop the scan."""
-    cursor = Cursor()
-    while (following := await clear_next(database, cursor)) is not None:
-        between_batches()
-        cursor = following
+async def _scan_once(database: Database) -> AsyncIterator[bool]:
+    """Completes the one-time scan if necessary. Between batches, yields whether its progress is saved."""
+    [scan] = await database.fetch("orphan_scan_read", {})
+    cursor, finished = scan.into(Cursor), scan.finished
+    while not finished:
+        following = await clear_next(database, cursor)
+        cursor, finished = following or cursor, following is None
+        if scan.can_save:
+            progress = {**cursor._asdict(), "fingerprint": scan.fingerprint, "finished": finished}
+            await database.transact(("orphan_scan_save", progress))
+        if not finished:
+            yield scan.can_save
+
+
+async def _drain_queue(database: Database, locked: list[int]) -> AsyncIterator[bool]:
+    """Clears the queued jobs and adds the rest to `locked`. Between batches, yields whether the queue shrank."""
+    after = 0
+    while rows := await database.fetch("orphan_queue_read", {"after": after, "limit": _JOBS_PER_UPDATE}):
+        job_ids = sorted({row.job_id for row in rows})
+        remaining = await _clear(database, job_ids)
+        locked += remaining
+        removable = sorted(set(job_ids) - set(remaining)) if rows[0].can_remove else []
+        if removable:
+            await database.transact(("orphan_queue_remove", {"ids": removable}))
+        if len(rows) < _JOBS_PER_UPDATE:
+            return
+        after = job_ids[-1]
+        yield bool(removable)
+
+
+async def _clear(database: Database, job_ids: Sequence[int]) -> list[int]:
+    """Clears the responses of those jobs that no longer exist. Returns the jobs with a locked response.
+
+    It reads first, so that it needs no write privilege when there is nothing to clear.
+    """
+    locked = list[int]()
+    for start in range(0, len(job_ids), _JOBS_PER_UPDATE):
+        batch = {"ids": list(job_ids[start : start + _JOBS_PER_UPDATE])}
+        if await database.fetch("orphaned_responses_by_id", batch):
+            _, remaining = await database.transact(("clear_responses", batch), ("orphaned_responses_by_id", batch))
+            locked += [row.id for row in remaining]
+    return locked
+
+
+async def _retry_locked(database: Database, job_ids: Sequence[int]) -> int:
+    """Tries once more after a pause, so that a brief lock does not fail an erasure. Returns how many jobs remain."""
+    if job_ids:
+        await asyncio.sleep(_LOCK_RETRY_S)
+    return len(await _clear(database, job_ids))

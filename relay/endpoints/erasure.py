@@ -15,15 +15,19 @@ from dataclasses import dataclass
 from datetime import datetime
 from functools import partial
 
+from relay.database import orphaned_responses
 from relay.database.bisect import bisect
 from relay.database.row import Row
 from relay.endpoints.scope import Scope, position
 from relay.engine.lanes import locking as lanes
+from relay.model.delivery import LARGEST_ID
 from relay.model.endpoints import is_endpoint
 
 #: How many jobs one call scans, and how many of them one transaction changes.
 WIDTH = 2_000
 _BATCH = 100
+# How many batches of orphaned responses one call handles.
+_CLEANUP_BATCHES = 10
 _FINISHED = {"done", "discarded"}
 
 
@@ -32,7 +36,8 @@ class ErasedTenant:
     """What one step of an erasure did. Unless `cursor` is null, a further call with it continues.
 
     `kept` jobs are not delivered to a configured destination yet. `left` jobs or timers were running or locked. An
-    erasure that starts again later, without a cursor, finds both. `timers` were deleted.
+    erasure that starts again later, without a cursor, finds both. `timers` were deleted. `locked_responses` of the
+    `left` jobs were deleted earlier, but their error responses are locked and may contain the tenant's data.
     """
 
     endpoints: int = 0
@@ -42,6 +47,7 @@ class ErasedTenant:
     left: int = 0
     cursor: str | None = None
     timers: int = 0
+    locked_responses: int = 0
 
     def then(self, step: "ErasedTenant") -> "ErasedTenant":
         """Returns the sums with the following step."""
@@ -53,6 +59,7 @@ class ErasedTenant:
             self.left + step.left,
             step.cursor,
             self.timers + step.timers,
+            self.locked_responses + step.locked_responses,
         )
 
 
@@ -70,6 +77,7 @@ async def erase_tenant(scope: Scope, *, cursor: str | None = None, dry_run: bool
     step = await _step(scope, after, dry_run=dry_run)
     if step.cursor is None and not dry_run:
         await _note(scope)
+        step = step.then(await _clear_orphaned_responses(scope))
     return ErasedTenant(endpoints).then(step)
 
 
@@ -99,6 +107,13 @@ async def _note(scope: Scope) -> None:
     async with scope.database.transaction() as transaction:
         awaited = [row.id for row in await transaction.fetch("transactions", {})]
         await transaction.fetch("erasure_note", {"tenant": scope.tenant, "awaited": awaited})
+
+
+async def _clear_orphaned_responses(scope: Scope) -> ErasedTenant:
+    """Deleted jobs have no tenant, so this covers all of them. If it is unfinished, the cursor is past every job."""
+    cleanup = await orphaned_responses.clear_all(scope.database, max_batches=_CLEANUP_BATCHES)
+    cursor = None if cleanup.finished else str(LARGEST_ID)
+    return ErasedTenant(left=cleanup.locked_jobs, cursor=cursor, locked_responses=cleanup.locked_jobs)
 
 
 async def _erase_jobs(scope: Scope, after: int, erased_at: datetime | None, *, dry_run: bool) -> ErasedTenant:

@@ -5,7 +5,6 @@ from collections.abc import Iterable, Sequence
 from datetime import datetime
 from typing import NamedTuple
 
-from relay.database import orphaned_responses
 from relay.database.bisect import bisect
 from relay.database.connection.pool import Database
 from relay.database.row import Row
@@ -35,11 +34,7 @@ async def retain_jobs(
     that belong to the given ones. The result then counts the jobs that were read.
     """
     name = "retain_own" if destinations else "retain_jobs"
-    row = await _retain(database, name, age_s, limit, after, destinations)
-    # One transaction for both could be 50 times larger than a batch. After an interruption, the scan for orphaned
-    # responses clears the rest.
-    await orphaned_responses.clear(database, row.failed_ids)
-    return row.into(Deleted)
+    return (await _retain(database, name, age_s, limit, after, destinations)).into(Deleted)
 
 
 async def retain_attempts(database: Database, age_s: float, *, limit: int, after: datetime | None = None) -> Deleted:
@@ -84,8 +79,6 @@ async def delete_dead(database: Database, jobs: Sequence[DeadJob], age_s: float)
         holding = {job.id: (job.destination, job.entity_key) for job in some if job.entity_key is not None}
         ids = {"ids": [job.id for job in some], "holding_ids": list(holding)}
         async with lanes.locked(database, set(holding.values()), patient=patient) as transaction:
-            deleted = await transaction.fetch("retain_dead", {**ids, "age_s": float(age_s)})
-            await transaction.fetch("clear_responses", ids)
-            return deleted
+            return await transaction.fetch("retain_dead", {**ids, "age_s": float(age_s)})
 
     return Counter(destination for (destination,) in await bisect(jobs, delete))

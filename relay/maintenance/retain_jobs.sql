@@ -2,8 +2,6 @@
 -- finished before `after`: the rows that earlier batches deleted stay in the index until vacuum removes them, which any
 -- open transaction can delay. It keeps the jobs that a replay or a backfill needs; see outbox.needed_since.
 --
--- `failed_ids` lists the deleted jobs with a claim that did not end in a delivery, for clear_responses.sql.
---
 -- locks   SKIP LOCKED, so that it never waits and two replicas can delete at once. Claims and settles do not touch a
 --         finished row. A redrive of one waits for this transaction, which is one batch.
 -- index   job_finished, then job_pkey.
@@ -18,8 +16,7 @@ WITH deleted AS (
             ORDER BY k.finished_at
             LIMIT %(limit)s
               FOR UPDATE SKIP LOCKED))
-    RETURNING j.id, j.finished_at, j.claims > (j.status = 'done')::integer AS may_have_failed
+    RETURNING j.finished_at
 )
-SELECT count(*)::integer AS rows, max(d.finished_at) AS up_to,
-       coalesce(array_agg(d.id) FILTER (WHERE d.may_have_failed), '{}') AS failed_ids
+SELECT count(*)::integer AS rows, max(d.finished_at) AS up_to
   FROM deleted d

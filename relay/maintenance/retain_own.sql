@@ -1,7 +1,6 @@
 -- Deletes finished jobs of some destinations, which keep them for a shorter time than the others. Scans `limit` finished
 -- jobs of any destination after the time `after`, and those that finished at the same time as the last one. Returns the
--- number scanned, at most `limit`, and where the next batch starts. It keeps what retain_jobs.sql keeps, and returns
--- `failed_ids` in the same way.
+-- number scanned, at most `limit`, and where the next batch starts. It keeps what retain_jobs.sql keeps.
 --
 -- locks   SKIP LOCKED, as in retain_jobs.sql.
 -- index   job_finished, then job_pkey.
@@ -26,8 +25,6 @@ deleted AS (
                      FOR UPDATE SKIP LOCKED
                   ) l
             WHERE s.destination = ANY (%(destinations)s::text[])))
-    RETURNING j.id, j.claims > (j.status = 'done')::integer AS may_have_failed
 )
-SELECT least(count(*), %(limit)s::bigint)::integer AS rows, max(s.finished_at) AS up_to,
-       ARRAY(SELECT d.id FROM deleted d WHERE d.may_have_failed) AS failed_ids
+SELECT least(count(*), %(limit)s::bigint)::integer AS rows, max(s.finished_at) AS up_to
   FROM scanned s

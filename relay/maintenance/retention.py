@@ -64,7 +64,7 @@ class _Deletion:
 
 
 class _OrphanScan:
-    """Clears the responses left behind by an earlier release, a manual DELETE or an interrupted batch.
+    """Clears the responses of deleted jobs that did not fire the trigger on outbox.job, for example after a TRUNCATE.
 
     If the database `sleeps`, a scan ends after one batch. The position is not stored, so every wake-up and every cron
     run would otherwise read all attempts.
@@ -145,8 +145,9 @@ class Retainer:
             self._plan(retention)
         deleted = [await deletion.step() for deletion in self._deletions]
         more_dead = retention.dead_s is not None and await self._delete_dead(retention.dead_s)
+        more_queued = await orphaned_responses.clear_queued(self._database, retention.batch)
         more_orphans = await self._orphans.step()
-        if more_dead or more_orphans or retention.batch in deleted:
+        if more_dead or more_queued or more_orphans or retention.batch in deleted:
             pause_s = deletion_pause_s(
                 time.monotonic() - began_s, min(deletion.covered_s for deletion in self._deletions)
             )

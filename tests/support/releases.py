@@ -30,6 +30,7 @@ RELEASES = {
     "7211e256": 62,
     "5cd8b9bd": 63,
     "5c52a90e": 64,
+    "c568c6e9": 67,
 }
 #: The releases whose database needs a migration.
 OLDER = {commit: schema for commit, schema in RELEASES.items() if schema < len(migrations())}

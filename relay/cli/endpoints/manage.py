@@ -22,7 +22,6 @@ from relay.cli.progress import ProgressDisplay
 from relay.cli.runner import async_command, load_settings, open_database, require_confirmation
 from relay.cli.voice import remark
 from relay.config import Settings
-from relay.database import orphaned_responses
 from relay.endpoints import erasure
 from relay.endpoints.scope import Scope
 from relay.model.endpoints import EndpointWarning
@@ -30,6 +29,7 @@ from relay.operator.endpoints import changes, oversight, viewing
 from relay.operator.endpoints.changes import Fields
 from relay.operator.endpoints.saving import Saving
 from relay.operator.endpoints.viewing import Endpoint
+from relay.operator.operations.erase import locked_responses_reason
 from relay.text.counts import counted
 from relay.text.escaping import escaped
 
@@ -258,9 +258,11 @@ async def erase_tenant(
     click.echo(output.as_json(erased) if as_json else text.erased_text(erased, dry_run=dry_run))
     if erased.kept:
         remark(f"{counted(erased.kept, 'job')} kept: unrouted, or not yet delivered to a configured destination")
-    if erased.left:
-        left = counted(erased.left, "job or timer", "jobs or timers")
+    if skipped := erased.left - erased.locked_responses:
+        left = counted(skipped, "job or timer", "jobs or timers")
         remark(f"{left} skipped: running, or locked by another session; try again")
+    if erased.locked_responses:
+        remark(locked_responses_reason(erased.locked_responses))
     return 5 if erased.kept or erased.left else 0
 
 
@@ -270,8 +272,6 @@ async def _erase_all(scope: Scope, *, dry_run: bool) -> erasure.ErasedTenant:
         while erased.cursor is not None:
             progress("jobs examined", erased.deleted + erased.erased + erased.kept + erased.left, None)
             erased = erased.then(await erasure.erase_tenant(scope, cursor=erased.cursor, dry_run=dry_run))
-    if not dry_run:
-        await orphaned_responses.clear_all(scope.database)
     return erased
 
 

@@ -210,7 +210,7 @@ async def _repair(worker: Migrator, tell: Callable[[str], None], *, add_roles: b
     if add_roles:
         await grant_to_roles(worker, tell)
     await restore_grants(worker, tell)
-    await retried("the trigger job_route_loaded", lambda: restore_trigger_mode(worker, tell))
+    await retried("the triggers of outbox.job", lambda: restore_trigger_mode(worker, tell))
 
 
 async def _prepare_roles(

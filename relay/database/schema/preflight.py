@@ -36,7 +36,7 @@ class Preflight:
     has_functions: bool
     one_login: bool
     has_roles: bool
-    lost_trigger_mode: bool
+    lost_trigger_modes: list[str]
 
     @property
     def has_migrations(self) -> bool:

@@ -68,6 +68,10 @@ _SENTENCES = {
         "trigger {name} has lost its firing mode (for example, after `pg_restore --disable-triggers`), so jobs "
         "loaded with session_replication_role = replica are not checked: run `relay migrate`"
     ),
+    "erasure trigger": (
+        "trigger {name} does not fire in every session, so each erasure has to scan all failed attempts: "
+        "ALTER TABLE outbox.{table} ENABLE ALWAYS TRIGGER {name}"
+    ),
     "read-only": (
         "new sessions are read-only, so applications cannot insert jobs: if this is the old primary of a switchover, "
         "connect to the new one instead; if a managed service did this because the disk is almost full, add disk "

@@ -15,6 +15,8 @@ from relay.database.schema.upgrade import record, table_locks
 from relay.database.statements import SQL
 from relay.errors import SchemaError
 
+_TRIGGER_MODE_REPAIRS = {"job_route_loaded": "replica_trigger", "job_clear_error_responses": "erasure_trigger"}
+
 
 async def unrecorded(worker: Migrator, wanted: Sequence[Migration], recorded: Collection[int]) -> Sequence[Migration]:
     """Returns the migrations that built schema outbox but have no row in outbox.migration.
@@ -84,11 +86,13 @@ async def restore_trigger_mode(worker: Migrator, tell: Callable[[str], None]) ->
     """Repairs what `pg_restore --disable-triggers` leaves behind."""
     async with worker.transaction() as connection:
         found = await preflight(connection)
-        if not found.lost_trigger_mode:
+        if not found.lost_trigger_modes:
             return
         refuse_user(found)
-        await connection.execute(b";\n".join([*table_locks({"job"}, set()), SQL["replica_trigger"]]))
-    tell("restored the mode of the trigger job_route_loaded")
+        repairs = [SQL[_TRIGGER_MODE_REPAIRS[name]] for name in found.lost_trigger_modes]
+        await connection.execute(b";\n".join([*table_locks({"job"}, set()), *repairs]))
+    for name in found.lost_trigger_modes:
+        tell(f"restored the mode of the trigger {name}")
 
 
 async def _differences(worker: Migrator) -> list[Difference]:

@@ -13,7 +13,7 @@ from relay.operator.jobs.search.facts import load_facts
 from relay.operator.jobs.search.plan import Scan, plan
 from relay.operator.jobs.search.query import JobQuery
 from relay.operator.jobs.selection import Selection
-from relay.operator.operations.erase import erasable
+from relay.operator.operations.erase import erasable, locked_responses_reason
 from relay.operator.operations.report import Report
 from relay.operator.operations.summary import JobSummary
 from relay.operator.timers import DeletedTimers, Timers, TimerSelection
@@ -42,6 +42,8 @@ class Erasure(Bulk):
             selection = replace(selection, until=None)
         report.timers = timers.changed if discard else 0
         await self._change(selection, report, partial(erasable, discard=discard), act, how)
+        if not selection.ids and report.matched == selection.limit:
+            report.reasons.append("stopped at --limit, so more jobs may match; run the command again")
         _add_timers(report, timers, discard=discard)
         if report.changed:
             report.reasons.append(_REMAINS)
@@ -50,11 +52,18 @@ class Erasure(Bulk):
         return report
 
     async def clear_orphaned_responses(self, selection: Selection) -> None:
-        """Clears the responses of deleted jobs that may have matched, in case retention has not reached them yet."""
+        """Clears the responses of deleted jobs that may have matched, and adds the locked ones to the latest report.
+
+        It must run after the search, so that it also covers jobs that were deleted before the search reached them.
+        """
         if selection.ids:
-            await orphaned_responses.clear_if_needed(self._database, selection.ids)
+            locked = await orphaned_responses.clear_jobs(self._database, selection.ids)
         else:
-            await orphaned_responses.clear_all(self._database, self._raise_if_stopped)
+            cleanup = await orphaned_responses.clear_all(self._database, between_batches=self._raise_if_stopped)
+            locked = cleanup.locked_jobs
+        if locked and self.report is not None:
+            self.report.left += locked
+            self.report.reasons.append(locked_responses_reason(locked))
 
     async def _delete_timers(self, selection: Selection, deleted: DeletedTimers, why: str | None) -> None:
         chosen = TimerSelection(entity_key=selection.entity_key, idempotency_key=selection.idempotency_key)

@@ -11,6 +11,8 @@ WITH needed AS (
                    ('last_success', 'SELECT INSERT UPDATE'),
                    ('incident_state', 'SELECT INSERT UPDATE'),
                    ('attempt', 'SELECT INSERT UPDATE DELETE'),
+                   ('orphan_queue', 'SELECT INSERT DELETE'),
+                   ('orphan_scan', 'SELECT INSERT UPDATE'),
                    ('delivery', 'SELECT INSERT DELETE'),
                    ('response', 'SELECT INSERT UPDATE'),
                    ('operation', 'SELECT INSERT'),

@@ -1,9 +1,10 @@
-"""Which jobs may have their content erased."""
+"""Which jobs may have their content erased, and why an erasure is incomplete."""
 
 from collections.abc import Sequence
 
 from relay.operator.operations.report import Report
 from relay.operator.operations.summary import JobSummary
+from relay.text.counts import counted
 
 
 def erasable(report: Report, jobs: Sequence[JobSummary], *, discard: bool) -> list[JobSummary]:
@@ -20,3 +21,11 @@ def erasable(report: Report, jobs: Sequence[JobSummary], *, discard: bool) -> li
     if undelivered:
         report.reasons.append(f"{undelivered} not delivered: pass --discard to discard and erase them too")
     return allowed
+
+
+def locked_responses_reason(deleted_jobs: int) -> str:
+    """Explains that the error responses of this number of deleted jobs remain."""
+    return (
+        f"the error responses of {counted(deleted_jobs, 'deleted job')} were not cleared and may contain the erased "
+        "data: another session has locked them in outbox.attempt; try again after its transaction ends"
+    )

@@ -23,7 +23,8 @@ class Report:
     `changed` counts these jobs; `marked` of them are sent with `Relay-Redrive: true`. `refused` jobs may not be
     changed; `force` would allow `overtaken` of them. `left` jobs were locked or changed by another session. `reasons`
     explains `refused` and `left`, and what an erasure leaves. `past_expiry` of the redriven jobs are sent although they
-    have expired. An erasure also deletes `timers`, and counts timers in `matched`, `refused` and `left`.
+    have expired. An erasure also deletes `timers`, and counts timers in `matched`, `refused` and `left`. Its `left`
+    includes deleted jobs whose error responses are locked.
     """
 
     verb: Literal["redrive", "discard", "cancel", "retry", "erase"]

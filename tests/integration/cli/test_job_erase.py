@@ -2,18 +2,30 @@
 
 from pathlib import Path
 
+import psycopg
 import pytest
 
+from relay.database import orphaned_responses
 from relay.database.connection.pool import Database
+from relay.database.statements import SQL
 from relay.operator.bulk.erasure import Erasure
 from relay.operator.jobs.selection import Selection
-from tests.integration.cli.jobs import DEAD, DONE, RUNNING, Insert, fail, status_of
+from tests.integration.cli.jobs import DEAD, DEAD_ENTITY_INDEX, DONE, ENTITY_INDEX, RUNNING, Insert, fail, status_of
 from tests.integration.cli.running import Relay, run_and_answer
+from tests.integration.growth.meter import Execution, metered, relations
 from tests.integration.paging import SmallPages
 from tests.support.table import Connection, rows
 
 ADA = {"entity_key": "ada@example.com", "payload": '"ada@example.com"'}
 WHY = ("--yes", "--by", "ben", "--why", "request 17")
+ECHO = b"ada@example.com is unknown"
+OTHER_PEOPLE = """
+INSERT INTO outbox.job (destination, topic, entity_key, payload)
+SELECT 'billing', 'order.paid', 'customer-' || n, '1' FROM generate_series(1, 3000) n;
+UPDATE outbox.job SET status = 'done', holds_lane = false, attempts = 4, claims = 4, finished_at = now();
+INSERT INTO outbox.attempt (job_id, claim, attempt, replica, error_class, detail, duration_s, response)
+SELECT id, n, n, 'r', 'status', '502', 0, 'Bad Gateway' FROM generate_series(1, 3) n, outbox.job
+"""
 
 
 async def mentions(connection: Connection, word: str = "ada@") -> int:
@@ -31,7 +43,7 @@ async def test_nothing_about_a_person_remains(relay: Relay, insert: Insert, conn
     done, cancelled = await insert(**ADA, **DONE, **headers), await insert(**ADA)
     await relay("job", "cancel", str(cancelled))
     dead, waiting, unrouted = await insert(**ADA, **DEAD), await insert(**ADA), await insert(None, **ADA, topic="x")
-    await fail(connection, done, "503", response=b"ada@example.com is unknown")
+    await fail(connection, done, "503", response=ECHO)
     other = await insert(entity_key="eve", payload='"eve"', **DONE)
     await fail(connection, other, "503", response=b"eve")
 
@@ -86,6 +98,7 @@ async def test_an_erasure_needs_one_selection_and_a_reason(relay: Relay) -> None
         (("--why", "x"), "pass IDs, --entity or --idempotency-key"),
         (("7", "--entity", "a", "--why", "x"), "pass IDs, --entity or --idempotency-key"),
         (("--entity", "a"), "--why is required"),
+        (("7", "8", "--limit", "1", "--why", "x"), "--limit is lower than the number of IDs"),
     ):
         result = await relay("job", "erase", *arguments, "--yes")
         assert (result.code, reason in result.err) == (2, True)
@@ -107,8 +120,8 @@ async def test_a_timer_that_fires_during_the_confirmation_is_erased_as_a_job(
 async def test_responses_of_a_deleted_job_are_erased(
     relay: Relay, insert: Insert, connection: Connection, selection: tuple[str, ...]
 ) -> None:
-    await fail(connection, await insert(**ADA, **DONE), "422", response=b"ada@example.com is unknown")
-    await connection.execute("DELETE FROM outbox.job")
+    await fail(connection, await insert(**ADA, **DONE), "422", response=ECHO)
+    await connection.execute("TRUNCATE outbox.job")
     await relay("job", "erase", *selection, "--dry-run", *WHY)
     assert await mentions(connection) == 1
     await relay("job", "erase", *selection, *WHY)
@@ -118,8 +131,8 @@ async def test_responses_of_a_deleted_job_are_erased(
 async def test_responses_of_a_deleted_job_are_erased_when_there_is_nothing_to_confirm(
     insert: Insert, connection: Connection, database: str, configured: Path
 ) -> None:
-    await fail(connection, await insert(**ADA, **DONE), "422", response=b"ada@example.com is unknown")
-    await connection.execute("DELETE FROM outbox.job")
+    await fail(connection, await insert(**ADA, **DONE), "422", response=ECHO)
+    await connection.execute("TRUNCATE outbox.job")
     command = ("job", "erase", "--entity", "ada@example.com", "--why", "request 17")
     await run_and_answer("", *command, database=database, configured=configured)
     assert await mentions(connection) == 0
@@ -136,7 +149,7 @@ async def reader_dsn(connection: Connection, database: str) -> str:
 async def test_an_erasure_that_changes_nothing_needs_no_write_privilege(
     relay: Relay, insert: Insert, connection: Connection, reader_dsn: str, selection: tuple[str, ...]
 ) -> None:
-    await fail(connection, await insert(**ADA, **DEAD), "422", response=b"ada@example.com is unknown")
+    await fail(connection, await insert(**ADA, **DEAD), "422", response=ECHO)
     result = await relay("job", "erase", *selection, *WHY, "--json", RELAY_DATABASE_DSN=reader_dsn)
     assert (result.code, result.json["changed"]) == (5, 0)
 
@@ -144,6 +157,130 @@ async def test_an_erasure_that_changes_nothing_needs_no_write_privilege(
 async def test_an_erasure_fails_if_the_role_cannot_clear_the_responses_of_a_deleted_job(
     relay: Relay, insert: Insert, connection: Connection, reader_dsn: str
 ) -> None:
-    await fail(connection, await insert(**ADA, **DONE), "422", response=b"ada@example.com is unknown")
-    await connection.execute("DELETE FROM outbox.job")
+    await fail(connection, await insert(**ADA, **DONE), "422", response=ECHO)
+    await connection.execute("TRUNCATE outbox.job")
     assert (await relay("job", "erase", "1", *WHY, RELAY_DATABASE_DSN=reader_dsn)).code == 3
+
+
+async def test_only_the_first_erasure_reads_other_peoples_attempts(connection: Connection, database: str) -> None:
+    for statement in (OTHER_PEOPLE, ENTITY_INDEX, DEAD_ENTITY_INDEX, "VACUUM ANALYZE outbox.job, outbox.attempt"):
+        await connection.execute(statement.encode())
+    with psycopg.connect(database) as catalog:
+        oids = relations(catalog)
+
+    async def buffers_to_erase(entity_key: str) -> int:
+        executions = list[Execution]()
+        async with Database(database, name="test") as pool:
+            with metered(SQL.keys() - {"settings"}, oids, executions.append):
+                report = await Erasure(pool, actor="ben").erase(Selection(entity_key=entity_key))
+        assert report.changed == 1
+        return sum(each.buffers for each in executions)
+
+    assert await buffers_to_erase("customer-1") > 5_000
+    await connection.execute("DELETE FROM outbox.job WHERE id BETWEEN 1000 AND 1500")
+    assert await buffers_to_erase("customer-2") < 200
+
+
+@pytest.mark.parametrize(
+    "deletion",
+    [
+        "DELETE FROM outbox.job",
+        "TRUNCATE outbox.job",
+        (
+            "ALTER TABLE outbox.job DISABLE TRIGGER ALL; DELETE FROM outbox.job; "
+            "ALTER TABLE outbox.job ENABLE TRIGGER ALL, ENABLE REPLICA TRIGGER job_route_loaded, "
+            "ENABLE ALWAYS TRIGGER job_clear_error_responses"
+        ),
+    ],
+    ids=["delete", "truncate", "triggers disabled"],
+)
+async def test_a_later_erasure_covers_jobs_that_were_deleted_after_the_scan(
+    insert: Insert, connection: Connection, database: str, deletion: str
+) -> None:
+    await fail(connection, await insert(**ADA, **DONE), "422", response=ECHO)
+    async with Database(database, name="test") as pool:
+        await Erasure(pool, actor="ben").erase(Selection(entity_key="eve"))
+        await connection.execute(deletion.encode())
+        await Erasure(pool, actor="ben").erase(Selection(entity_key="ada@example.com"))
+    assert await mentions(connection) == 0
+
+
+async def test_every_erasure_scans_while_the_trigger_is_disabled(
+    relay: Relay, insert: Insert, connection: Connection, database: str
+) -> None:
+    await fail(connection, await insert(**ADA, **DONE), "422", response=ECHO)
+    await connection.execute("ALTER TABLE outbox.job DISABLE TRIGGER job_clear_error_responses")
+    try:
+        assert "ENABLE ALWAYS TRIGGER job_clear_error_responses" in (await relay("check")).out
+        async with Database(database, name="test") as pool:
+            await Erasure(pool, actor="ben").erase(Selection(entity_key="eve"))
+            await connection.execute("DELETE FROM outbox.job")
+            await Erasure(pool, actor="ben").erase(Selection(entity_key="ada@example.com"))
+    finally:
+        await connection.execute("ALTER TABLE outbox.job ENABLE ALWAYS TRIGGER job_clear_error_responses")
+    assert await mentions(connection) == 0
+
+
+async def test_an_interrupted_scan_continues_where_it_stopped(
+    connection: Connection, database: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(orphaned_responses, "SCANNED", 2)
+    for job_id in range(100, 105):
+        await fail(connection, job_id, "422", response=ECHO)
+    async with Database(database, name="test") as pool:
+        for finished, remaining in ((False, 3), (False, 1), (True, 0)):
+            cleanup = await orphaned_responses.clear_all(pool, max_batches=1)
+            assert (cleanup.finished, await mentions(connection)) == (finished, remaining)
+
+
+@pytest.mark.parametrize(
+    ("deletion", "selection"),
+    [
+        ("DELETE FROM outbox.job", ("--entity", "ada@example.com")),
+        ("TRUNCATE outbox.job", ("--entity", "ada@example.com")),
+        ("DELETE FROM outbox.job", ("1",)),
+    ],
+)
+async def test_a_locked_response_of_a_deleted_job_is_reported(
+    relay: Relay, insert: Insert, connection: Connection, database: str, deletion: str, selection: tuple[str, ...]
+) -> None:
+    await fail(connection, await insert(**ADA, **DONE), "422", response=ECHO)
+    async with await psycopg.AsyncConnection.connect(database) as blocker:
+        await blocker.execute("SELECT FROM outbox.attempt FOR SHARE")
+        await connection.execute(deletion.encode())
+        result = await relay("job", "erase", *selection, *WHY, "--json")
+    assert (result.code, result.json["left"]) == (5, 1)
+    assert "the error responses of 1 deleted job were not cleared" in result.err
+    assert (await relay("job", "erase", *selection, *WHY, "--json")).json["left"] == 0
+    assert await mentions(connection) == 0
+
+
+async def test_a_locked_response_is_reported_when_there_is_nothing_to_confirm(
+    connection: Connection, database: str, configured: Path
+) -> None:
+    await fail(connection, 100, "422", response=ECHO)
+    command = ("job", "erase", "--entity", "ada@example.com", "--why", "request 17")
+    async with await psycopg.AsyncConnection.connect(database) as blocker:
+        await blocker.execute("SELECT FROM outbox.attempt FOR SHARE")
+        code, _, err = await run_and_answer("", *command, database=database, configured=configured)
+    assert (code, "1 deleted job were not cleared" in err) == (5, True)
+
+
+@pytest.mark.parametrize("table", ["job", "attempt", "response"])
+async def test_a_job_with_a_locked_row_is_reported(
+    relay: Relay, insert: Insert, connection: Connection, database: str, table: str
+) -> None:
+    await fail(connection, await insert(**ADA, **DONE), "422", response=ECHO)
+    await connection.execute("INSERT INTO outbox.response VALUES (1, now(), 'ada@example.com')")
+    async with await psycopg.AsyncConnection.connect(database) as blocker:
+        await blocker.execute(f"SELECT FROM outbox.{table} FOR SHARE".encode())
+        result = await relay("job", "erase", "--entity", "ada@example.com", *WHY)
+    assert (result.code, "1 job skipped: locked" in result.err) == (5, True)
+
+
+async def test_an_erasure_says_that_it_stopped_at_the_limit(relay: Relay, insert: Insert) -> None:
+    for _ in range(3):
+        await insert(**ADA, **DONE)
+    for stopped in (True, False):
+        result = await relay("job", "erase", "--entity", "ada@example.com", "--limit", "2", *WHY)
+        assert ("stopped at --limit" in result.err) == stopped

@@ -1,11 +1,13 @@
 """`relay endpoint`, as an operator runs it."""
 
 from relay.endpoints.scope import Scope
+from tests.integration.cli.jobs import fail
 from tests.integration.endpoints.commands import result, said
 from tests.support.endpoints.installation import SECTION
 from tests.support.endpoints.rows import DEAD, URL, added, job
 from tests.support.installation import Installation
 from tests.support.receiver import Receiver
+from tests.support.schema.rows import connected
 from tests.support.table import Connection, rows
 
 
@@ -65,6 +67,17 @@ async def test_an_erasure_reports_what_it_keeps(
     kept = await job(connection, "acme", destination="billing")
     assert "1 job kept" in await said(installation, "endpoint erase-tenant acme --yes", code=5)
     assert await rows(connection, "SELECT id FROM outbox.job") == [(kept,)]
+
+
+async def test_a_tenant_erasure_reports_a_locked_response(
+    installation: Installation, connection: Connection, database: str
+) -> None:
+    await fail(connection, 100, "422", response=b"echo")
+    async with connected(database) as blocker, blocker.transaction():
+        await blocker.execute("SELECT FROM outbox.attempt FOR SHARE")
+        printed = await said(installation, "endpoint erase-tenant acme --yes --json", code=5)
+    assert "1 deleted job were not cleared" in printed
+    assert "job or timer skipped" not in printed
 
 
 async def test_saving_prints_its_warnings_and_what_differs(installation: Installation, acme: Scope) -> None:

@@ -2,6 +2,7 @@
 
 import pytest
 
+from relay.database import orphaned_responses
 from relay.endpoints import erasure
 from relay.endpoints.maintenance import Eraser
 from relay.errors import NotFoundError
@@ -16,6 +17,10 @@ RUNNING = {"status": "'running'", "claims": "1", "attempts": "1", "locked_by": "
 IDS = "SELECT id FROM outbox.job ORDER BY id"
 IDLE_S = 60.0
 SCHEDULE = "SELECT outbox.schedule('order.paid', %s, now() + '1 d', '{}', tenant => %s)"
+ORPHANS = """
+INSERT INTO outbox.attempt (job_id, claim, attempt, replica, error_class, detail, duration_s, response)
+SELECT n, 1, 1, 'earlier', 'status', '422', 0, 'echo' FROM generate_series(1, %s) n
+"""
 TIMERS = "SELECT name FROM outbox.timer ORDER BY name"
 
 
@@ -120,3 +125,13 @@ async def test_a_replica_deletes_the_timer_of_an_open_transaction_and_spares_a_l
     await connection.execute(SCHEDULE, ("later", "acme"))
     await sweep(acme)
     assert await column(connection, TIMERS) == ["later"]
+
+
+async def test_the_responses_of_deleted_jobs_are_cleared_in_bounded_steps(acme, connection, monkeypatch):
+    monkeypatch.setattr(orphaned_responses, "SCANNED", 1)
+    await connection.execute(ORPHANS, [15])
+    remaining = "SELECT count(*) FROM outbox.attempt WHERE response <> ''"
+    first = await erasure.erase_tenant(acme)
+    assert await column(connection, remaining) == [5]
+    assert await erasure.erase_tenant(acme, cursor=first.cursor) == erasure.ErasedTenant()
+    assert await column(connection, remaining) == [0]

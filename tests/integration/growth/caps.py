@@ -16,7 +16,7 @@ CAPS = {
     "discards.expiry": {"_WIDTH": _OF_PART},
     "discards.supersede": {"_JOBS_AT_ONCE": _OF_PART},
     "endpoints.backlog": {"WIDTH": _OF_PART},
-    "endpoints.erasure": {"WIDTH": _OF_IDS},
+    "endpoints.erasure": {"WIDTH": _OF_IDS, "_CLEANUP_BATCHES": 1},
     "endpoints.maintenance": {"_BATCH": _OF_PART, "_LANES_AT_ONCE": _OF_PART},
     "endpoints.poller": {"_POLLED_JOBS": _OF_PART},
     "endpoints.summary": {"_COUNTED": _OF_PART},

@@ -16,6 +16,7 @@ from tests.support.engine.store import Store
 from tests.support.retention import retain_dead
 
 RESPONSES = "SELECT array_agg(response ORDER BY job_id, claim) FROM outbox.attempt"
+QUEUED = "SELECT count(*) FROM outbox.orphan_queue"
 ATTEMPTS = """
 INSERT INTO outbox.attempt (job_id, claim, attempt, replica, error_class, detail, duration_s, response)
 SELECT %s, n, n, 'r', 'status', '422', 0, 'echo' FROM generate_series(1, %s) n
@@ -67,13 +68,47 @@ async def test_deleting_a_job_on_delivery_clears_its_responses(deleting, jobs):
     assert await jobs.value(RESPONSES) == [b""]
 
 
-async def test_a_job_that_never_failed_needs_no_additional_statement(store, deleting, jobs, monkeypatch):
+async def test_a_job_that_never_failed_needs_no_additional_work(store, deleting, jobs, monkeypatch):
     monkeypatch.setitem(SQL, "clear_responses", b"SELECT 1 / 0")
+    # The trigger would clear these responses if it fired.
     for each in (store, deleting):
-        await jobs.add()
+        await jobs.connection.execute(ATTEMPTS, [await jobs.add(), 1])
         await each.settle([done(job) for job in await claim(each)])
     await retain_jobs(store.database, 0.0, limit=10)
-    assert await jobs.statuses() == []
+    assert (await jobs.statuses(), await jobs.value(RESPONSES)) == ([], [b"echo"] * 2)
+
+
+@pytest.mark.parametrize("replication_role", ["origin", "replica"])
+async def test_a_manual_delete_clears_the_responses(store, jobs, replication_role):
+    await fail_once(store, jobs)
+    async with jobs.connection.transaction():
+        await jobs.connection.execute("SELECT set_config('session_replication_role', %s, true)", [replication_role])
+        await jobs.connection.execute("DELETE FROM outbox.job")
+    assert (await jobs.value(RESPONSES), await jobs.value(QUEUED)) == ([b""], 0)
+
+
+async def test_a_delete_queues_a_locked_response_for_retention(store, jobs, database):
+    await fail_once(store, jobs)
+    retaining = retainer(store)
+    async with await psycopg.AsyncConnection.connect(database) as blocker:
+        await blocker.execute("SELECT FROM outbox.attempt FOR SHARE")
+        await jobs.connection.execute("DELETE FROM outbox.job")
+        await retaining.step()
+        assert (await jobs.value(RESPONSES), await jobs.value(QUEUED)) == ([b"echo"], 1)
+    await retaining.step()
+    assert (await jobs.value(RESPONSES), await jobs.value(QUEUED)) == ([b""], 0)
+
+
+async def test_a_slow_delete_only_queues_the_job(store, jobs):
+    await fail_once(store, jobs)
+    await jobs.connection.execute("DELETE FROM outbox.job WHERE (SELECT true FROM pg_sleep(1))")
+    assert (await jobs.value(RESPONSES), await jobs.value(QUEUED)) == ([b"echo"], 1)
+
+
+async def test_the_queue_is_cleared_in_bounded_steps(store, jobs):
+    await jobs.connection.execute("INSERT INTO outbox.orphan_queue SELECT generate_series(1, 150)")
+    assert (await orphaned_responses.clear_queued(store.database, 100), await jobs.value(QUEUED)) == (True, 50)
+    assert (await orphaned_responses.clear_queued(store.database, 100), await jobs.value(QUEUED)) == (False, 0)
 
 
 async def test_responses_that_are_already_orphaned_are_cleared_in_batches(store, jobs, monkeypatch):
@@ -87,15 +122,23 @@ async def test_responses_that_are_already_orphaned_are_cleared_in_batches(store,
 
 
 @pytest.mark.parametrize(("every_s", "response"), [(3_600.0, b"echo"), (0.0, b"")])
-async def test_a_locked_response_is_left_for_the_next_scan(store, jobs, database, monkeypatch, every_s, response):
+async def test_the_scan_is_repeated_after_its_interval(store, jobs, monkeypatch, every_s, response):
     monkeypatch.setattr(retention, "_ORPHAN_SCAN_S", every_s)
+    retaining = retainer(store)
+    await retaining.step()
+    await jobs.connection.execute(ATTEMPTS, [100, 1])
+    await retaining.step()
+    assert await jobs.value(RESPONSES) == [response]
+
+
+async def test_the_scan_queues_a_locked_response(store, jobs, database):
     await jobs.connection.execute(ATTEMPTS, [100, 1])
     retaining = retainer(store)
     async with await psycopg.AsyncConnection.connect(database) as blocker:
         await blocker.execute("SELECT FROM outbox.attempt FOR UPDATE")
         await retaining.step()
     await retaining.step()
-    assert await jobs.value(RESPONSES) == [response]
+    assert await jobs.value(RESPONSES) == [b""]
 
 
 async def test_the_scan_does_not_keep_a_sleeping_database_awake(store, jobs, monkeypatch):

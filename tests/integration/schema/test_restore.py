@@ -100,7 +100,10 @@ async def test_a_trigger_gets_back_the_mode_that_a_restore_has_taken(
     dump(postgres, source, tmp_path / "dump", *DATA)
     restore(postgres, tmp_path / "dump", target, "--disable-triggers", "--data-only")
     assert "trigger job_route_loaded has lost its firing mode" in relay(target, "check").stdout
-    assert relay(target, "migrate").stdout == "restored the mode of the trigger job_route_loaded\n"
+    assert relay(target, "migrate").stdout.splitlines() == [
+        "restored the mode of the trigger job_clear_error_responses",
+        "restored the mode of the trigger job_route_loaded",
+    ]
     async with connected(source) as before, connected(target) as after:
         assert await catalog(after) == await catalog(before)
 

@@ -88,6 +88,11 @@ SELECT f.kind, f.on_table, f.name, false AS stops
           JOIN pg_trigger t ON t.tgrelid = o.oid
          WHERE t.tgname = 'job_route_loaded' AND t.tgenabled = 'O'
          UNION ALL
+        SELECT 'erasure trigger', o.name, t.tgname::text
+          FROM relay_table o
+          JOIN pg_trigger t ON t.tgrelid = o.oid
+         WHERE t.tgname = 'job_clear_error_responses' AND t.tgenabled <> 'A'
+         UNION ALL
         SELECT 'trigger', o.name, t.tgname::text
           FROM relay_table o
           JOIN pg_trigger t ON t.tgrelid = o.oid

@@ -49,6 +49,9 @@ BEGIN
     GRANT SELECT ON outbox.backlog, outbox.last_delivery, outbox.last_success TO outbox_reader;
     GRANT SELECT, INSERT, UPDATE ON outbox.response TO outbox_relay;
     GRANT SELECT ON outbox.response TO outbox_reader;
+    GRANT SELECT, INSERT, DELETE ON outbox.orphan_queue TO outbox_relay;
+    GRANT SELECT, INSERT, UPDATE ON outbox.orphan_scan TO outbox_relay;
+    GRANT SELECT ON outbox.orphan_queue, outbox.orphan_scan TO outbox_reader;
     GRANT EXECUTE ON FUNCTION outbox.fire_timers, outbox.fire_due_timers TO outbox_relay;
     GRANT SELECT, UPDATE, DELETE ON outbox.timer TO outbox_relay;
     GRANT SELECT ON outbox.timer TO outbox_reader;

@@ -39,7 +39,9 @@ SELECT getdatabaseencoding() AS encoding, quote_ident(current_user) AS user,
        EXISTS (SELECT
                  FROM outbox p, aclexplode(p.nspacl) a, pg_roles r
                 WHERE r.oid = a.grantee AND r.rolname IN ('outbox_producer', 'outbox_reader', 'outbox_relay')) AS has_roles,
-       EXISTS (SELECT
-                 FROM relation r
-                 JOIN pg_trigger t ON t.tgrelid = r.oid
-                WHERE r.relname = 'job' AND t.tgname = 'job_route_loaded' AND t.tgenabled = 'O') AS lost_trigger_mode
+       ARRAY(SELECT t.tgname::text
+               FROM relation r
+               JOIN pg_trigger t ON t.tgrelid = r.oid
+              WHERE r.relname = 'job' AND t.tgname IN ('job_route_loaded', 'job_clear_error_responses')
+                AND t.tgenabled = 'O'
+              ORDER BY 1) AS lost_trigger_modes

@@ -1,0 +1,35 @@
+"""Release 1.13.0 deletes jobs without clearing their error responses, so the database has to clear them."""
+
+import asyncio
+
+import pytest
+from aiohttp import web
+
+from relay.database.schema.migrate import migrate
+from tests.support.receiver import accept
+from tests.support.releases import installation_of
+from tests.support.schema.rows import connected
+from tests.support.table import column, until
+
+RELEASE_1_13 = "5c52a90e"
+
+
+async def echo(_arrival):
+    return web.Response(status=500, text="ada@example.com")
+
+
+@pytest.mark.timeout(300)
+@pytest.mark.parametrize("done_s", [0, pytest.param(0.1, marks=pytest.mark.long)])
+async def test_an_older_replica_leaves_no_response_behind(sandbox, tmp_path, new_database, receiver, done_s):
+    await migrate(new_database)
+    old = await asyncio.to_thread(installation_of, RELEASE_1_13, sandbox, tmp_path, new_database, fresh=False)
+    old.configure({"crm": {"url": receiver.url(), "topics": ["*"]}}, retention={"done_s": done_s, "sweep_s": 0.1})
+    assert (await old.command("sync")).code == 0
+    receiver.answer = echo
+    async with connected(new_database) as connection:
+        await connection.execute("INSERT INTO outbox.job (topic, payload) VALUES ('t', '{}')")
+        await old.start()
+        await until(connection, "SELECT EXISTS (SELECT FROM outbox.attempt WHERE response <> '')")
+        receiver.answer = accept
+        await until(connection, "SELECT NOT EXISTS (SELECT FROM outbox.job)")
+        assert await column(connection, "SELECT DISTINCT response FROM outbox.attempt") == [b""]
