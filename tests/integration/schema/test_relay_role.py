@@ -26,7 +26,7 @@ from tests.support.table import Connection
 # EXPLAIN cannot take these: LOCK, and the DO blocks and index builds that only an owner runs.
 UNEXPLAINED = {"registry_lock", "grants", "lock_tables", "endpoint_role", "index_job_tenant", "index_job_endpoint_due"}
 UNEXPLAINED |= {"keep_function", "forwarder_grants", "one_login", "create_roles", "replica_trigger", "script_fits"}
-UNEXPLAINED |= {"script_follows", "timer_grants", "withhold_timers"}
+UNEXPLAINED |= {"script_follows", "timer_grants", "withhold_timers", "erasure_trigger"}
 # LISTEN, UNLISTEN and COMMIT need no privilege.
 UNEXPLAINED |= {"listen_probe", "unlisten_probe", "commit_and_chain"}
 # Only `relay migrate` runs it, without parameters, and so it does not escape its percent signs.

@@ -28,8 +28,9 @@ async def test_an_older_replica_leaves_no_response_behind(sandbox, tmp_path, new
     receiver.answer = echo
     async with connected(new_database) as connection:
         await connection.execute("INSERT INTO outbox.job (topic, payload) VALUES ('t', '{}')")
-        await old.start()
+        replica = await old.start()
         await until(connection, "SELECT EXISTS (SELECT FROM outbox.attempt WHERE response <> '')")
         receiver.answer = accept
         await until(connection, "SELECT NOT EXISTS (SELECT FROM outbox.job)")
+        assert await replica.stop() == 0
         assert await column(connection, "SELECT DISTINCT response FROM outbox.attempt") == [b""]
