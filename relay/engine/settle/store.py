@@ -72,14 +72,10 @@ class SettleStore:
         events = [("dead_events", {"ids": dead, "required": patient})] if dead or gone else []
         # Before the lanes advance, so that a job which starts there gets its destination's new version.
         health = self._health(settlements)
-        retried = [] if self.keep_done else [s.job.id for s in batch if s.status == "done" and s.job.claims > 1]
-        clear = [("clear_responses", {"ids": retried})] if retried else []
         answered = [s for s in batch if s.response is not None]
         store = [("store_responses", response_parameters(answered))] if answered else []
         sent_s = time.monotonic()
-        ours, *found = await self._database.transact(
-            ("settle", outcomes), *health, *advance, *events, *pauses, *clear, *store
-        )
+        ours, *found = await self._database.transact(("settle", outcomes), *health, *advance, *events, *pauses, *store)
         # Other replicas may be able to send released jobs sooner, and those of a destination that has recovered. Only
         # such jobs cost this second round trip.
         sendable = [s for s in batch if (s.health.reopens if s.health else not (s.charged or s.pauses or s.retry))]

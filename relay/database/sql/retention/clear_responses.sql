@@ -1,7 +1,7 @@
 -- Clears the stored response bodies of the jobs in `ids` that no longer exist. The attempt rows are kept. A job has at
 -- most 50 attempts, so the number of ids bounds the work.
 --
--- locks   the attempts, with SKIP LOCKED, so that neither a settle nor retention waits. orphaned_responses_by_id.sql
+-- locks   the attempts, with SKIP LOCKED, so that neither an erasure nor retention waits. orphaned_responses_by_id.sql
 --         finds the skipped rows.
 -- index   job_pkey; attempt_pkey.
 -- order   none.
