@@ -49,6 +49,7 @@ def decode_body(body: bytes, content_type: str) -> DecodedBody:
     for bom, codec in _BOMS.items():
         if body.startswith(bom):
             return _exact(_strict(body, codec)) or _guess_wide(body, codec)
+    body = _without_terminator(body, header_codec(content_type))
     if b"\0" in body:
         return _decode_wide(body, header_codec(content_type))
     declared = [] if body.startswith(codecs.BOM_UTF8) else _declared_codecs(body, content_type)
@@ -60,6 +61,13 @@ def decode_body(body: bytes, content_type: str) -> DecodedBody:
         others = [_strict(body, codec) for codec in declared if body.isascii()]
         return DecodedBody(tuple(dict.fromkeys([text, *filter(None, others)])), is_exact=True, preserves_ascii=True)
     return _decode_legacy(body, declared)
+
+
+def _without_terminator(body: bytes, declared: str | None) -> bytes:
+    """Removes the NUL that servers written in C can send after the text, unless the body may be UTF-16."""
+    if not body.endswith(b"\0") or (declared and declared.startswith("utf_16")):
+        return body
+    return body if _CONTROL.search(body[:-1].decode("latin_1")) else body[:-1]
 
 
 def _declared_codecs(body: bytes, content_type: str) -> list[str]:

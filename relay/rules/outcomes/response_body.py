@@ -15,6 +15,15 @@ _CODECS = re.compile(
 )
 # Servers send these names for text that has characters of the larger charset.
 _LARGER = {"latin_1": "cp1252", "ascii": "cp1252", "shift_jis": "cp932", "gb2312": "gb18030", "gbk": "gb18030"}
+# Names that servers and browsers use, but that Python lacks.
+_WEB_NAMES = {
+    "windows_31j": "cp932",
+    "x_sjis": "cp932",
+    "windows_874": "cp874",
+    "tis_620": "cp874",
+    "windows_949": "cp949",
+    "x_gbk": "gbk",
+}
 
 
 def kept_body(answer: Answer, withheld: Iterable[str]) -> bytes:
@@ -41,7 +50,7 @@ def header_codec(content_type: str) -> str | None:
 def charset_codec(charset: str) -> str | None:
     """Returns the codec for a charset name, or None if it is unsupported."""
     name = charset.lower().replace("-", "_")
-    name = aliases.get(name, name)
+    name = _WEB_NAMES.get(name) or aliases.get(name, name)
     name = _LARGER.get(name, name)
     return name if _CODECS.fullmatch(name) else None
 

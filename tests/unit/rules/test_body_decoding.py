@@ -35,6 +35,10 @@ def fault(check, body, charset=""):
         ("<html><META charset=koi8-r>", "принято", "koi8_r", ""),
         ('<meta http-equiv="Content-Type" content="text/html; charset=gb2312">', "成功", "gbk", ""),
         *(("", "принято", "cp1251", charset) for charset in ('"windows-1251"', "'windows-1251'")),
+        *(("", "受付", "cp932", charset) for charset in ("Windows-31J", "x-sjis")),
+        *(("", "สำเร็จ", "cp874", charset) for charset in ("windows-874", "TIS-620")),
+        ("", "완료", "cp949", "windows-949"),
+        ("", "成功", "gbk", "x-gbk"),
         *(("", "reçu", "latin-1", charset) for charset in ("", "utf-8", "unknown", "utf-16", "rot13")),
         *(("", "reçu", codec, charset) for codec in WIDE for charset in ("", "utf-8", "utf-16", "utf-16le")),
         *(("\ufeff", "受付", codec, "ISO-8859-1") for codec in ("utf-8", *WIDE)),
@@ -48,6 +52,15 @@ def test_text_is_found_in_any_charset(start, word, codec, charset):
     for text in ("error", "échec"):
         assert fault({"not": {"contains": text}}, body, charset) is None
         assert fault({"contains": text}, body, charset) is BodyFault.MISMATCH
+
+
+def test_a_nul_terminator_is_ignored():
+    assert fault({"path": "$.ok", "eq": True}, b'{"ok": true}\0') is None
+
+
+@pytest.mark.parametrize("charset", ["", "utf-16le"])
+def test_the_last_byte_of_utf_16_is_not_a_terminator(charset):
+    assert fault({"not": {"contains": "ошибка"}}, "ошибка!".encode("utf-16-le"), charset) is not None
 
 
 JSON = '{"ok": true, "état": "reçu", "note": "?"}'
