@@ -88,7 +88,7 @@ async def change_jobs(
     as_json: bool,
     **selected: Any,
 ) -> int:
-    """Calls `method` of `kind` for the selected jobs; returns 5 if some of them were refused or locked."""
+    """Calls `method` of `kind` for the selected jobs; returns 5 if the change is incomplete."""
     require_confirmation(dry_run=dry_run, yes=yes)
     settings = await one_database(context)
     async with open_database(settings, changes=not dry_run) as database:
@@ -124,4 +124,5 @@ async def change_jobs(
     click.echo(text(report))
     for reason in report.reasons:
         remark(reason)
-    return 5 if report.refused or report.left else 0
+    is_partial_erasure = isinstance(jobs, Erasure) and jobs.stopped_at_limit
+    return 5 if report.refused or report.left or is_partial_erasure else 0

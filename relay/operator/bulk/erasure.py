@@ -28,6 +28,9 @@ _REMAINS = (
 class Erasure(Bulk):
     """Erases body, headers, entity key and stored responses of jobs: by id, entity key or idempotency key."""
 
+    #: Whether the latest erasure reached its limit, and may therefore be incomplete.
+    stopped_at_limit = False
+
     async def erase(self, selection: Selection, *, discard: bool = False, **how: Unpack[How]) -> Report:
         """Erases the selected jobs, by id. Refuses undelivered ones, or with `discard` discards them too.
 
@@ -42,7 +45,8 @@ class Erasure(Bulk):
             selection = replace(selection, until=None)
         report.timers = timers.changed if discard else 0
         await self._change(selection, report, partial(erasable, discard=discard), act, how)
-        if not selection.ids and report.matched == selection.limit:
+        self.stopped_at_limit = not selection.ids and report.matched == selection.limit
+        if self.stopped_at_limit:
             report.reasons.append("stopped at --limit, so more jobs may match; run the command again")
         _add_timers(report, timers, discard=discard)
         if report.changed:

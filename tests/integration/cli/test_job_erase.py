@@ -283,4 +283,4 @@ async def test_an_erasure_says_that_it_stopped_at_the_limit(relay: Relay, insert
         await insert(**ADA, **DONE)
     for stopped in (True, False):
         result = await relay("job", "erase", "--entity", "ada@example.com", "--limit", "2", *WHY)
-        assert ("stopped at --limit" in result.err) == stopped
+        assert ("stopped at --limit" in result.err, result.code) == (stopped, 5 if stopped else 0)
