@@ -198,11 +198,8 @@ def test_uuid_rows_keep_their_order_across_and_within_transactions(old: Connecti
         old.execute(OWN, ("order", "6"))
         with psycopg.connect(old.info.dsn, autocommit=True) as other:
             free_first_rows(other, "outbox_events")
-        old.execute(OWN, ("order", "7"))
-        old.execute(
-            "INSERT INTO outbox_events (event_type, aggregate_id, payload)"
-            " SELECT 'order.paid', 'order', to_jsonb(n) FROM generate_series(8, 20) n"
-        )
+        for n in range(7, 21):
+            old.execute(OWN, ("order", str(n)))
     run(old, "own move")
     assert payloads(database) == [str(n) for n in range(1, 21)]
 
@@ -226,6 +223,24 @@ def test_uuid_rows_in_an_unknown_order_are_not_moved(old: Connection[TupleRow], 
         run(old, "own move")
     old.execute("ROLLBACK")
     assert jobs(database) == []
+
+
+@pytest.mark.parametrize(
+    "statement",
+    [
+        "UPDATE outbox_events SET payload = payload",
+        "INSERT INTO outbox_events (event_type, aggregate_id, payload) VALUES ('a', 'b', '1'), ('a', 'b', '2')",
+    ],
+)
+def test_uuid_rows_written_by_one_statement_are_not_moved(old: Connection[TupleRow], statement: str) -> None:
+    """Only their physical position distinguishes them, and that depends on the query plan and on free space."""
+    run(old, "own table")
+    old.execute(UUID_IDS)
+    with old.transaction():
+        write_own(old, 1, 3)
+    old.execute(statement.encode())
+    with pytest.raises(psycopg.errors.RaiseException, match="order of pending rows"):
+        run(old, "own move")
 
 
 @pytest.mark.parametrize(
@@ -327,6 +342,54 @@ def test_the_move_fails_if_a_policy_hides_rows(old: Connection[TupleRow]) -> Non
     old.execute("ALTER TABLE outbox_events ENABLE ROW LEVEL SECURITY, FORCE ROW LEVEL SECURITY")
     with pytest.raises(psycopg.errors.InsufficientPrivilege, match="row-level security"):
         run(old, "own move")
+
+
+def test_an_insert_fails_if_a_later_policy_hides_its_row(old: Connection[TupleRow]) -> None:
+    run(old, "own table", "own move")
+    old.execute("ALTER TABLE outbox_events ENABLE ROW LEVEL SECURITY, FORCE ROW LEVEL SECURITY")
+    old.execute("CREATE POLICY writers ON outbox_events FOR INSERT WITH CHECK (true)")
+    with pytest.raises(psycopg.errors.InsufficientPrivilege, match="would be affected by row-level security"):
+        write_own(old, 1)
+
+
+def create_partitioned_by_published_at(old: Connection[TupleRow]) -> None:
+    table = snippet(PAGE, "own table").replace("PRIMARY KEY", "")
+    old.execute(table.replace(");", ") PARTITION BY LIST (published_at);").encode())
+    old.execute("CREATE TABLE pending PARTITION OF outbox_events FOR VALUES IN (NULL)")
+    old.execute("CREATE TABLE published PARTITION OF outbox_events DEFAULT")
+
+
+def test_a_forwarded_row_can_move_to_another_partition(old: Connection[TupleRow], database: str) -> None:
+    create_partitioned_by_published_at(old)
+    write_own(old, 1, 2)
+    run(old, "own move")
+    write_own(old, 3, 4)
+    assert jobs(database) == moved_own(1, 2, 3, 4)
+
+
+@pytest.mark.parametrize("is_partitioned", [False, True])
+def test_the_move_fails_if_a_publication_prevents_updates(
+    old: Connection[TupleRow], database: str, is_partitioned: bool
+) -> None:
+    if is_partitioned:
+        create_partitioned_by_published_at(old)
+    else:
+        old.execute(snippet(PAGE, "own table").replace("PRIMARY KEY", "").encode())
+    with psycopg.connect(database, autocommit=True) as superuser:
+        superuser.execute("CREATE PUBLICATION events FOR TABLE old.outbox_events")
+        try:
+            with pytest.raises(psycopg.errors.ObjectNotInPrerequisiteState, match="replica identity"):
+                run(old, "own move")
+        finally:
+            old.execute("ROLLBACK")
+            superuser.execute("DROP PUBLICATION events")
+
+
+def test_the_table_name_can_be_schema_qualified(old: Connection[TupleRow], database: str) -> None:
+    run(old, "own table")
+    old.execute(snippet(PAGE, "own move").replace("outbox_events", "old.outbox_events").encode())
+    write_own(old, 1)
+    assert [job[3] for job in jobs(database)] == ["old_outbox_events-1"]
 
 
 def test_an_orm_gets_its_ids_and_row_counts(old: Connection[TupleRow], database: str) -> None:
@@ -474,9 +537,23 @@ def test_a_missing_grant_fails_the_move_of_an_empty_table(
 def test_the_trigger_does_not_block_migrations(old: Connection[TupleRow], database: str, recipe: str) -> None:
     table = Forwarded(old, recipe)
     table.forward()
-    old.execute(f"ALTER TABLE {table.name} ALTER payload TYPE jsonb USING payload::jsonb, ADD extra int".encode())
-    table.insert(old, "paid", "1", "1")
+    table.insert(old, "paid", "1", "1")  # Caches the trigger's plans, as on a pooled connection.
+    changes = [f"ALTER {column} TYPE varchar(99)" for column in ("id", *table.columns[:2])]
+    changes.append("ALTER published_at TYPE timestamp" if recipe == "own" else "ALTER aggregatetype TYPE text")
+    changes.append("ALTER payload TYPE jsonb USING payload::jsonb, ADD extra int")
+    old.execute(f"ALTER TABLE {table.name} {', '.join(changes)}".encode())
+    table.insert(old, "paid", "1", "2")
     old.execute(f"DROP TABLE {table.name}".encode())
+    assert payloads(database) == ["1", "2"]
+
+
+@pytest.mark.parametrize("recipe", RECIPES)
+def test_a_renamed_table_keeps_forwarding(old: Connection[TupleRow], database: str, recipe: str) -> None:
+    table = Forwarded(old, recipe)
+    table.forward()
+    old.execute(f'ALTER TABLE {table.name} RENAME TO "Legacy Events"'.encode())
+    table.name = "Legacy Events"
+    table.insert(old, "paid", "1", "1")
     assert payloads(database) == ["1"]
 
 
