@@ -1,10 +1,16 @@
 """The triggers of docs/produce/own-triggers.md do not block the application's migrations."""
 
+import subprocess
+from pathlib import Path
+
+import psycopg
 import pytest
 from psycopg import errors
 
 from tests.support.pages import snippet
-from tests.support.schema.captured import PARTITIONED, Shop
+from tests.support.postgres import Postgres
+from tests.support.schema.captured import PARTITIONED, Shop, one
+from tests.support.schema.restored import program
 
 PAGE = "docs/produce/own-triggers.md"
 #: PostgreSQL converts the rows of this partition to the parent's row type before it evaluates a WHEN clause.
@@ -102,3 +108,25 @@ def test_a_writer_needs_no_outbox_privileges_with_security_definer(shop: Shop) -
     shop.owner.execute(recipe)
     shop.writer.execute("INSERT INTO orders VALUES (1, 'new'); UPDATE orders SET status = 'paid'")
     assert shop.lanes() == [("order.created", "order-1"), ("order.paid", "order-1")]
+
+
+def test_the_documented_bulk_update_works_with_a_deferred_foreign_key(shop: Shop) -> None:
+    install(shop)
+    shop.owner.execute("ALTER TABLE orders ADD parent int REFERENCES orders DEFERRABLE INITIALLY DEFERRED")
+    shop.owner.execute(snippet(PAGE, "disable").replace("lower(status)", "'old', parent = id"))
+    shop.owner.execute("UPDATE orders SET status = 'new'")
+    assert shop.lanes() == [("order.new", "order-1")]
+
+
+@pytest.mark.long
+def test_the_adapted_restore_commands_skip_the_triggers(
+    shop: Shop, postgres: Postgres, new_database: str, tmp_path: Path
+) -> None:
+    install(shop)
+    program(postgres, "pg_dump", "--format=custom", "--table=app.orders", f"--file={tmp_path}/orders.dump", shop.dsn)
+    commands = snippet("docs/produce/triggers.md", "restore").replace("outbox_capture", "announce_")
+    environment = {"PATH": f"{postgres.binaries}:/usr/bin:/bin", "ARCHIVE_DSN": new_database}
+    with psycopg.connect(new_database, autocommit=True) as archive:
+        archive.execute("CREATE SCHEMA app")
+        subprocess.run(["/bin/sh", "-ec", commands], cwd=tmp_path, env=environment, check=True)
+        assert one(archive, "SELECT count(*) FROM app.orders") == 1
