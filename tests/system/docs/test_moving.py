@@ -369,7 +369,7 @@ def test_a_forwarded_row_can_move_to_another_partition(old: Connection[TupleRow]
 
 @pytest.mark.parametrize("is_partitioned", [False, True])
 def test_the_move_fails_if_a_publication_prevents_updates(
-    old: Connection[TupleRow], database: str, is_partitioned: bool
+    old: Connection[TupleRow], database: str, *, is_partitioned: bool
 ) -> None:
     if is_partitioned:
         create_partitioned_by_published_at(old)
