@@ -95,13 +95,13 @@ class _Bodies:
 
     @classmethod
     def of(cls, destinations: Collection[Destination]) -> "_Bodies":
-        most_copies = max_bytes = 0
+        max_copies = max_bytes = 0
         for each in destinations:
             forms = (branch for form in each.requests for branch in form.branches.values())
             copies = max((_payload_copies(form.body) for form in forms if form.body), default=0)
-            most_copies = max(most_copies, copies)
+            max_copies = max(max_copies, copies)
             max_bytes += _concurrency(each) * min(copies * _MIB, LARGEST_BODY)
-        return cls(most_copies, max_bytes)
+        return cls(max_copies, max_bytes)
 
     def memory_for(self, budget: int) -> int:
         return budget + min(budget * self.copies, self.max_bytes)
