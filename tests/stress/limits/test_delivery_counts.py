@@ -64,5 +64,5 @@ async def test_an_idle_replica_sends_at_most_70_statements_a_minute(relay: Runni
     # Several loops run about once per minute with jitter, so a single minute can contain two runs or none.
     minute = await rest(relay, 120)
     report(minute)
-    # Usually 54. One more sample of the gauges is 15 statements.
+    # Usually about 57. One more sample of the gauges is 15 statements.
     assert 0 < minute.statements <= 70
