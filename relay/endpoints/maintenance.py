@@ -177,7 +177,7 @@ class LaneRepair:
     async def step(self) -> float:
         """Checks the next lanes; returns the seconds until the next step."""
         engine, began_s = self._engine, time.monotonic()
-        if not engine.sweeper.rules_out_stranded():
+        if not engine.host.rules_out_stranded():
             after = self._up_to if self._up_to[0] else (FIRST, "")
             stranded, self._up_to = await repair_stranded(engine.database, after, limit=_LANES_AT_ONCE, endpoints=True)
             engine.sweeper.report_repaired(stranded)

@@ -5,7 +5,7 @@ The stages do not call each other directly: each gets what it needs of another a
 
 import random
 import time
-from collections.abc import Awaitable, Callable, Sequence
+from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Protocol
 
@@ -21,6 +21,7 @@ from relay.engine.claim.store import ClaimStore
 from relay.engine.deliver.attempt import Deliverer, Send
 from relay.engine.dispatch.budgets import PayloadBudget
 from relay.engine.dispatch.dispatcher import Deliver
+from relay.engine.host import Host
 from relay.engine.leases.keeper import LeaseKeeper
 from relay.engine.leases.store import LeaseStore
 from relay.engine.leases.sweep import Sweeper
@@ -29,12 +30,11 @@ from relay.engine.owner import LeaseOwner
 from relay.engine.retries.loop import Memory, Retries
 from relay.engine.settle.settler import Settler
 from relay.engine.settle.store import SettleStore
-from relay.model.claim import Settled
+from relay.model.claim import Reclaimed, Settled
 from relay.model.delivery import Job, Settlement
 from relay.model.destination import Destination
 from relay.model.discard import Discarded
 from relay.model.loop import LoopName
-from relay.model.marks import Listing
 from relay.model.notification import Command
 from relay.model.served import ServedDestinations
 from relay.telemetry.tally import Tally
@@ -104,9 +104,8 @@ class Engine:
 
     Add a `ConfiguredGroup` to `groups`, and then start `loops`.
 
-    `source` is the name of the database, or empty if the replica has only one. `hears` returns whether NOTIFYs arrive.
-    `from_mark` and `rules_out_stranded` are passed to the `Sweeper`. `sleeps` says that the replica disconnects while
-    the source has no work.
+    `source` is the name of the database, or empty if the replica has only one. `sleeps` says that the replica
+    disconnects while the source has no work.
     """
 
     def __init__(
@@ -114,18 +113,17 @@ class Engine:
         context: Context,
         database: Database,
         destinations: ServedDestinations,
+        host: Host,
         *,
         source: str,
         tally: Tally,
-        hears: Callable[[], bool],
-        from_mark: Callable[[float], Awaitable[Listing | None]],
-        rules_out_stranded: Callable[[], bool] = lambda: False,
         sleeps: bool = False,
     ) -> None:
         self.context = context
         self.database = database
         #: The configured destinations.
         self.destinations = destinations
+        self.host = host
         self.source = source
         self.groups: list[DestinationGroup] = []
         #: The database's clock, which dates signatures. Compare it before the first claim.
@@ -157,20 +155,10 @@ class Engine:
             warns_of_dead=lambda name: self._group_of(name).warns_of_dead,
         )
         self.leases = LeaseKeeper(lease_store, owner.lease_s, self.settler.being_settled, self.clock.jumped_s)
-        self.sweeper = Sweeper(
-            lease_store,
-            destinations,
-            context.retention,
-            from_mark=from_mark,
-            rules_out_stranded=rules_out_stranded,
-            wake=self.wake,
-            on_reclaimed=tally.reclaimed,
-            rng=context.rng,
-            prefixes=lambda: [prefix for each in self.groups for prefix in each.prefixes],
-        )
+        self.sweeper = Sweeper(lease_store, destinations, context.retention, engine=self, host=host, rng=context.rng)
         self.flag = IdleFlag(
             notify=context.replica.notify,
-            hears=hears,
+            hears=host.is_listening,
             locks=context.notify_locks,
             wake=lambda: loops.wake(LoopName.FLAG),
             wake_heartbeat=lambda: loops.wake(LoopName.HEARTBEAT),
@@ -205,11 +193,9 @@ class Engine:
             send,
             self.context.rng,
             self._traces,
-            epoch_s=self.clock.epoch_s,
-            has_jumped=self.clock.has_jumped,
-            remaining_s=self.leases.remaining_s,
-            observed=self.retries.observed,
-            scheduled=self.retries.scheduled,
+            clock=self.clock,
+            leases=self.leases,
+            retries=self.retries,
             tally=self._tally,
         )
         return deliverer.deliver
@@ -247,6 +233,10 @@ class Engine:
 
     def _settings_of(self, name: str) -> Destination | None:
         return self.destinations.get(name) or next(iter(self._group_of(name).prefixes), None)
+
+    def prefixes(self) -> Sequence[Destination]:
+        """Returns the `prefixes` of all groups."""
+        return [prefix for each in self.groups for prefix in each.prefixes]
 
     def _group_of(self, name: str) -> DestinationGroup:
         return next(each for each in reversed(self.groups) if each.serves(name))
@@ -294,6 +284,10 @@ class Engine:
     def _on_unread(self, locked_by: str) -> None:
         self.settler.put_unread(locked_by)
         self.loops.wake(LoopName.SETTLE)
+
+    def on_reclaimed(self, jobs: Sequence[Reclaimed]) -> None:
+        """Counts the jobs that were reclaimed after their leases expired."""
+        self._tally.reclaimed(jobs)
 
     def on_discarded(self, jobs: Sequence[Discarded]) -> None:
         """Counts and traces the jobs that a committed transaction has discarded by a rule."""

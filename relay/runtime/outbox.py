@@ -36,6 +36,7 @@ from relay.model.delivery import Job
 from relay.model.destination import Destination
 from relay.model.endpoints import ALL_ENDPOINTS
 from relay.model.loop import LoopName
+from relay.model.marks import Listing
 from relay.model.notification import Command
 from relay.model.served import ServedDestinations
 from relay.replay.replayer import Replayer
@@ -108,11 +109,9 @@ class Outbox:
             process.context,
             database,
             self._destinations,
+            host=self,
             source=section.name,
             tally=tally,
-            hears=lambda: self.listener.hears,
-            from_mark=lambda age_s: unfinished_since(database, self.sampler.mark, older_than_s=age_s),
-            rules_out_stranded=lambda: self.sampler.shared.rules_out_stranded(),  # noqa: PLW0108 - the sampler is made later
             sleeps=section.sleeps,
         )
         engine, self.loops = self.engine, self.engine.loops
@@ -137,11 +136,7 @@ class Outbox:
             partial(self.database.transact, ("notify_probe", {}))
             if section.sleeps
             else partial(send_probe, section.current_dsn, section.connect_timeout_s),
-            on_notify=self._on_notify,
-            on_commit=lambda: self.engine.flag.on_commit(time.monotonic()),
-            on_gap=self._on_gap,
-            on_lost=lambda: self.loops.wake(LoopName.FLAG),
-            on_read_only=self._switchover.on_read_only,
+            handler=self,
             connect_timeout_s=section.connect_timeout_s,
             connection_max_age_s=section.connection_max_age_s,
             name=f"{process.connection_name} listen",
@@ -166,9 +161,6 @@ class Outbox:
             self._intake,
             send=process.senders.configured.send,
             look_ahead=look_ahead,
-            unremovable_rows=lambda: self.sampler.unremovable_rows,
-            other_state=self._own_state,
-            on_read_only=self._switchover.on_read_only,
             fingerprint_after_s=waking.FINGERPRINT_AFTER_S if process.settings.database.sleeps else 0.0,
             briefly=sleeps or process.until_idle,
         )
@@ -180,9 +172,7 @@ class Outbox:
         policy, sender, budgets = process.endpoint_policy, process.senders.endpoints, process.endpoint_budgets
         if not (policy and sender and budgets):
             return None
-        group = EndpointGroup(
-            self.engine, policy, sender, budgets, process.group, unremovable_rows=lambda: self.sampler.unremovable_rows
-        )
+        group = EndpointGroup(self.engine, policy, sender, budgets, process.group)
         self.engine.groups.append(group)
         endpoint_maintenance.add_loops(self.engine, discards, policy)
         return group
@@ -223,7 +213,7 @@ class Outbox:
         """Has the heartbeat publish the configured topics that are missing from the registry or the catalog."""
         self._unregistered, self._missing_topics = topics, missing_for_s
 
-    def _own_state(self) -> dict[str, object]:
+    def heartbeat_state(self) -> dict[str, object]:
         """Returns what the heartbeat publishes about this replica itself: its findings, and a fault of the proxy."""
         state: dict[str, object] = {}
         if fault := self._process.senders.proxy_fault():
@@ -368,12 +358,7 @@ class Outbox:
             pool.renew()
         self.listener.renew()
         self.loops.wake(LoopName.HEARTBEAT)
-        self._on_gap()
-
-    def _on_gap(self) -> None:
-        self._report_gap()
-        self.engine.on_gap()
-        self.loops.wake(LoopName.FLAG)
+        self.on_connected()
 
     async def _claim(self) -> None:
         """Runs the claims, the heartbeat and the idle flag; then tells the fleet that this replica starts no jobs."""
@@ -382,7 +367,46 @@ class Outbox:
         with contextlib.suppress(*ERRORS):
             await self.configured.leave_fleet()
 
-    def _on_notify(self, payload: str) -> None:
+    # The engine's `Host`, together with `heartbeat_state`
+
+    def is_listening(self) -> bool:
+        """Whether this replica currently receives NOTIFYs."""
+        return self.listener.hears
+
+    def unremovable_rows(self) -> float | None:
+        """Returns the latest sample's number of dead rows that vacuum cannot remove."""
+        return self.sampler.unremovable_rows
+
+    async def list_unfinished(self, older_than_s: float) -> Listing | None:
+        """Lists unfinished jobs from the latest sample's position, if vacuum is blocked."""
+        return await unfinished_since(self.database, self.sampler.mark, older_than_s=older_than_s)
+
+    def rules_out_stranded(self) -> bool:
+        """Whether the latest full count shows that no lane is stranded."""
+        return self.sampler.shared.rules_out_stranded()
+
+    def on_read_only(self) -> None:
+        """Starts looking for a writable server, because there may have been a switchover."""
+        self._switchover.on_read_only()
+
+    # The listener's `ListenerHandler`, together with `on_read_only`
+
+    def on_commit(self) -> None:
+        """Counts a producer's commit toward the load on the server's NOTIFY lock."""
+        self.engine.flag.on_commit(time.monotonic())
+
+    def on_connected(self) -> None:
+        """Catches up after a new connection, which may have missed a NOTIFY or lead to a different server."""
+        self._report_gap()
+        self.engine.on_gap()
+        self.loops.wake(LoopName.FLAG)
+
+    def on_disconnected(self) -> None:
+        """Updates the idle flag, which this replica must not keep raised while it receives no NOTIFY."""
+        self.loops.wake(LoopName.FLAG)
+
+    def on_notify(self, payload: str) -> None:
+        """Wakes the replay loop, or passes the NOTIFY to the engine."""
         if payload == Command.REPLAY:
             self.loops.wake(LoopName.REPLAY)
         else:

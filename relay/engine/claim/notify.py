@@ -6,6 +6,7 @@ import math
 import random
 import time
 from collections.abc import Callable
+from typing import Protocol
 
 from relay.database.connection.faults import raise_if_cancelled
 from relay.database.connection.login import Dsn
@@ -15,35 +16,42 @@ from relay.engine.claim.store import ClaimStore
 from relay.telemetry import event
 
 
-class Listener:
-    """Calls `on_notify` with the payload of each NOTIFY, and `on_commit` once for each transaction that sent some.
+class ListenerHandler(Protocol):
+    """Receives a `Listener`'s events. `relay.runtime.outbox.Outbox` implements it."""
 
-    It calls `on_lost` when the connection is lost, and `on_gap` after each new connection, since a NOTIFY may have been
-    missed in between. It calls `on_read_only` when its keepalive finds the database read-only.
-    """
+    def on_notify(self, payload: str) -> None:
+        """Called for each NOTIFY."""
+
+    def on_commit(self) -> None:
+        """Called once for each transaction that sent a NOTIFY."""
+
+    def on_connected(self) -> None:
+        """Called for each new connection. A NOTIFY may have been missed since the previous connection."""
+
+    def on_disconnected(self) -> None:
+        """Called when the connection is lost or cannot be opened."""
+
+    def on_read_only(self) -> None:
+        """Called when a keepalive finds that the database is read-only."""
+
+
+class Listener:
+    """Keeps a LISTEN connection open, and reports its events to `handler`."""
 
     def __init__(
         self,
         dsn: Dsn,
         send_probe: SendProbe,
+        handler: ListenerHandler,
         *,
-        on_notify: Callable[[str], None],
-        on_commit: Callable[[], None],
-        on_gap: Callable[[], None],
-        on_lost: Callable[[], None],
         connect_timeout_s: float,
         connection_max_age_s: float,
         name: str,
         rng: random.Random,
-        on_read_only: Callable[[], None] = lambda: None,
     ) -> None:
         self._dsn = dsn
         self._send_probe = send_probe
-        self._on_notify = on_notify
-        self._on_commit = on_commit
-        self._on_gap = on_gap
-        self._report_loss = on_lost
-        self._on_read_only = on_read_only
+        self._handler = handler
         # Expiring this deadline ends the current connection.
         self._deadline: asyncio.Timeout | None = None
         self._connect_timeout_s = connect_timeout_s
@@ -84,9 +92,9 @@ class Listener:
                     self._name,
                     max_age_s=self._connection_max_age_s * self._rng.uniform(0.9, 1.0),
                     on_ready=self._on_connected,
-                    on_notify=self._on_notify,
-                    on_commit=self._on_commit,
-                    on_read_only=self._on_read_only,
+                    on_notify=self._handler.on_notify,
+                    on_commit=self._handler.on_commit,
+                    on_read_only=self._handler.on_read_only,
                 )
         except LOST:
             raise_if_cancelled()
@@ -103,12 +111,12 @@ class Listener:
         if self._loss_reported:
             self._loss_reported = False
             event(logging.INFO, "listen_back")
-        self._on_gap()
+        self._handler.on_connected()
 
     def _on_lost(self, error: Exception) -> None:
         self.hears = False
         self.failures += 1
-        self._report_loss()
+        self._handler.on_disconnected()
         if not self._loss_reported:
             self._loss_reported = True
             why = " ".join(str(error).split()) or type(error).__name__

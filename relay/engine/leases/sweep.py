@@ -3,16 +3,17 @@
 import logging
 import random
 import time
-from collections.abc import Awaitable, Callable, Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
+from typing import Protocol
 
 from relay.config.sections import RetentionSection
+from relay.engine.host import Host
 from relay.engine.lanes import repair
 from relay.engine.leases.store import LeaseStore
 from relay.engine.vacuum import unfinished_jobs
 from relay.model.claim import Reclaimed
 from relay.model.delivery import Token
 from relay.model.destination import Destination
-from relay.model.marks import Listing
 from relay.rules.cooldown import Cooldown
 from relay.telemetry import event
 
@@ -30,18 +31,27 @@ _LANES_AT_ONCE = 1000
 _FULL_PASS_FACTOR = 20
 
 
+class SweptEngine(Protocol):
+    """The methods of `relay.engine.engine.Engine` that the sweeper calls."""
+
+    def prefixes(self) -> Sequence[Destination]:
+        """Returns templates for the destinations, such as endpoints, whose leases are swept but whose lanes are not."""
+
+    def wake(self, name: str) -> None:
+        """Starts a claim for a destination, because a job may be due."""
+
+    def on_reclaimed(self, jobs: Sequence[Reclaimed]) -> None:
+        """Called with each batch of reclaimed jobs."""
+
+
 class Sweeper:
     """Has the steps of two loops: `reclaim` for expired leases, and `repair_stranded` for lanes.
 
     Each step returns the seconds until its next run, with jitter so that replicas do not sweep at the same time. Each
-    step reads `destinations` and `retention` anew, since a reload may change them. While vacuum is held back,
-    `from_mark` returns the unfinished jobs, so that steps need not read dead index entries. Otherwise it returns None.
-    It may leave out the jobs that are younger than the given seconds.
+    step reads `destinations` and `retention` anew, since a reload may change them.
 
-    The full count reads every lane for all replicas. So the lanes are not walked while it `rules_out_stranded` ones.
-
-    `prefixes` returns the templates of `DestinationGroup.prefixes`. For the destinations that these stand for, only
-    leases are swept here, and no lanes.
+    While vacuum is blocked, `host` lists the unfinished jobs, so that steps need not read dead index entries. The lane
+    scan is skipped while the full count, which reads every lane for all replicas, shows that no lane is stranded.
     """
 
     def __init__(
@@ -50,22 +60,16 @@ class Sweeper:
         destinations: Mapping[str, Destination],
         retention: Callable[[], RetentionSection],
         *,
-        from_mark: Callable[[float], Awaitable[Listing | None]],
-        wake: Callable[[str], None],
-        on_reclaimed: Callable[[Sequence[Reclaimed]], None],
+        engine: SweptEngine,
+        host: Host,
         rng: random.Random,
-        prefixes: Callable[[], Sequence[Destination]] = tuple,
-        rules_out_stranded: Callable[[], bool] = lambda: False,
     ) -> None:
-        self.rules_out_stranded = rules_out_stranded
-        self._prefixes = prefixes
         self._store = store
         self._database = store.database
         self._destinations = destinations
         self._retention = retention
-        self._from_mark = from_mark
-        self._wake = wake
-        self._on_reclaimed = on_reclaimed
+        self._engine = engine
+        self._host = host
         self._rng = rng
         #: Stranded lanes found and repaired, since the start.
         self.repaired = 0
@@ -129,20 +133,20 @@ class Sweeper:
         for destination, entity_key in stranded:
             # An error, since claims and settles strand no lane: each event shows a bug.
             event(logging.ERROR, "lane_healed", destination=destination, entity_key=entity_key)
-            self._wake(destination)
+            self._engine.wake(destination)
 
     async def _expired_leases(self) -> tuple[list[Token], float]:
         # A job that is younger than a lease cannot have an expired one.
-        if (listing := await self._from_mark(self._store.lease_s)) is None:
+        if (listing := await self._host.list_unfinished(self._store.lease_s)) is None:
             return await self._store.expired_leases(self._all(), limit=_FOUND_AT_ONCE)
         # An earlier pass may have found leases that the listing does not have. They need their second check too.
         ids = {id_ for id_, _, _ in self._expired_s}
         ids.update(unfinished_jobs.expired(listing.jobs, self._destinations, limit=_FOUND_AT_ONCE))
         left_out = [name for name in listing.left_out if name in self._destinations]
-        if (self._prefixes() or left_out) and (began_s := time.monotonic()) >= self._next_pass_s:
+        if (self._engine.prefixes() or left_out) and (began_s := time.monotonic()) >= self._next_pass_s:
             try:
                 # No listing has the jobs of the destinations that a prefix stands for.
-                if self._prefixes():
+                if self._engine.prefixes():
                     return await self._store.expired_leases(self._all(), limit=_FOUND_AT_ONCE)
                 ids.update(await self._store.expired_ids(left_out, limit=_FOUND_AT_ONCE))
             finally:
@@ -151,10 +155,10 @@ class Sweeper:
         return await self._store.still_expired(sorted(ids)), 0.0
 
     async def _repair(self) -> tuple[list[tuple[str, str]], tuple[str, str]]:
-        listing = await self._from_mark(0.0)
+        listing = await self._host.list_unfinished(0.0)
         listed = unfinished_jobs.stranded(listing.jobs)[:_LANES_AT_ONCE] if listing else []
         repaired = await repair.unblock_stranded(self._database, listed)
-        if (listing and not listing.left_out) or self.rules_out_stranded():
+        if (listing and not listing.left_out) or self._host.rules_out_stranded():
             return repaired, ("", "")
         walked, up_to = await repair.repair_stranded(self._database, self._repaired_up_to, limit=_LANES_AT_ONCE)
         return [*repaired, *walked], up_to
@@ -163,10 +167,10 @@ class Sweeper:
         return list(self._destinations.values())
 
     def _all(self) -> list[Destination]:
-        return [*self._served(), *self._prefixes()]
+        return [*self._served(), *self._engine.prefixes()]
 
     def _report(self, reclaimed: Sequence[Reclaimed]) -> None:
-        self._on_reclaimed(reclaimed)
+        self._engine.on_reclaimed(reclaimed)
         for job in reclaimed:
             event(
                 logging.WARNING,
@@ -176,7 +180,7 @@ class Sweeper:
                 status=job.status,
                 locked_by=job.locked_by,
             )
-            self._wake(job.destination)
+            self._engine.wake(job.destination)
 
     def _jittered(self, pause_s: float) -> float:
         return pause_s * self._rng.uniform(0.8, 1.2)

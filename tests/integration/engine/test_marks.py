@@ -26,6 +26,7 @@ from relay.model.marks import Mark
 from relay.operator.status.snapshot import Status, status
 from relay.telemetry.tally import Tally
 from tests.support.engine.jobs import LEASE_S, Jobs, claim, dead, done, retry, webhook
+from tests.support.engine.standalone import StandaloneHost, SweepRecorder
 from tests.support.engine.store import Store
 from tests.support.table import Connection, rows
 
@@ -87,9 +88,8 @@ def sweeper_of(store: Store, pool: Database, sampler: Sampler) -> Sweeper:
         store,
         {"a": webhook()},
         RetentionSection,
-        from_mark=lambda age_s: marks.unfinished_since(pool, sampler.mark, older_than_s=age_s),
-        wake=lambda _name: None,
-        on_reclaimed=lambda _jobs: None,
+        engine=SweepRecorder(),
+        host=StandaloneHost(pool, sampler),
         rng=random.Random(1),
     )
 

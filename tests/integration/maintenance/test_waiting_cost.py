@@ -15,11 +15,11 @@ from relay.discards.expiry import Discarder
 from relay.discards.store import Discards
 from relay.engine.leases.sweep import Sweeper
 from relay.engine.vacuum import full_pass
-from relay.engine.vacuum.marks import unfinished_since
 from relay.maintenance import gauges
 from relay.maintenance.gauges import Sampler
 from relay.telemetry.tally import Tally
 from tests.support.engine.jobs import webhook
+from tests.support.engine.standalone import StandaloneHost, SweepRecorder
 from tests.support.engine.store import Store
 from tests.support.table import rows
 from tests.support.waiting import eventually
@@ -39,11 +39,9 @@ class Maintenance:
             Store(pool, locked_by="r", lease_s=60),
             served,
             RetentionSection,
-            from_mark=lambda age_s: unfinished_since(pool, self.sampler.mark, older_than_s=age_s),
-            wake=lambda _name: None,
-            on_reclaimed=lambda _jobs: None,
+            engine=SweepRecorder(),
+            host=StandaloneHost(pool, self.sampler),
             rng=rng,
-            rules_out_stranded=self.sampler.shared.rules_out_stranded,
         )
         discards, only_scheduled = (
             Discards(pool, on_discarded=lambda _jobs: None),

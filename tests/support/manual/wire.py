@@ -1,13 +1,12 @@
 """One delivery as its bytes: what really arrives at a receiver's socket."""
 
-import random
 from dataclasses import dataclass, replace
 from urllib.parse import urlsplit
 
-from relay.engine.deliver.attempt import Deliverer
 from relay.http.sender import Sender
 from relay.model.delivery import Job
 from relay.model.destination import Destination
+from tests.support.engine.standalone import new_deliverer
 from tests.support.sink import LAST_ANSWER, Sink, listening, parts
 
 JOB = Job(
@@ -49,7 +48,7 @@ async def deliver(job: Job, destination: Destination) -> Arrived:
 
     async with listening(take) as port, Sender() as sender:
         url = f"http://127.0.0.1:{port}{urlsplit(destination.url).path}"
-        ended = await Deliverer(sender.send, random.Random(1)).deliver(job, replace(destination, url=url))
+        ended = await new_deliverer(sender.send).deliver(job, replace(destination, url=url))
         assert ended.settlement.status == "done", ended
     [(line, headers, body)] = map(parts, requests)
     assert all((name + value).isascii() for name, value in headers)

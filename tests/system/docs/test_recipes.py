@@ -1,7 +1,6 @@
 """The recipes for chat services, PagerDuty and CloudEvents give what each vendor documents, whatever an event says."""
 
 import json
-import random
 import textwrap
 from dataclasses import replace
 
@@ -10,10 +9,10 @@ from cloudevents.core.bindings.http import HTTPMessage, from_http_event
 from slack_sdk.models.blocks import Block
 
 from relay.config import load, warnings
-from relay.engine.deliver.attempt import Deliverer
 from relay.http.sender import Sender
 from relay.rules.matching.topics import EVENT_TOPICS, matches
 from relay.rules.outcomes.classify import DETAIL_CHARACTERS
+from tests.support.engine.standalone import new_deliverer
 from tests.support.manual.wire import JOB
 from tests.support.pages import snippet
 
@@ -49,7 +48,7 @@ async def send(receiver):
 
         async def deliver(destination, job):
             local = replace(destination, url=receiver.url())
-            result = await Deliverer(sender.send, random.Random(1)).deliver(job, local)
+            result = await new_deliverer(sender.send).deliver(job, local)
             assert result.settlement.status == "done", result
             return receiver.arrivals[-1]
 

@@ -1,16 +1,15 @@
 """A result or a request that comes too late."""
 
-import random
 from collections.abc import Awaitable, Callable
 
 import pytest
 
 from relay.database.connection.pool import Database
-from relay.engine.deliver.attempt import Deliverer
 from relay.http.sender import Sender
 from relay.model.destination import Destination
 from tests.support.engine.jobs import Jobs, claim, dead, done, reclaim, retry, settled_ids
 from tests.support.engine.lane import EXPIRED, deliver, redrive
+from tests.support.engine.standalone import new_deliverer
 from tests.support.engine.store import Store
 from tests.support.receiver import Receiver
 
@@ -44,7 +43,7 @@ async def test_a_receiver_can_recognise_late_and_redriven_requests(
     destination = Destination("a", receiver.url())
     head, second = await jobs.add_many(2, "e")
     async with Sender() as sender:
-        deliverer = Deliverer(sender.send, random.Random(1))
+        deliverer = new_deliverer(sender.send)
         [old] = await claim(store)
         await jobs.change(head, EXPIRED)
         await reclaim(other)

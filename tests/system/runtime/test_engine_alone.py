@@ -29,8 +29,21 @@ from relay.model.served import ServedDestinations
 from relay.telemetry.tally import Tally
 
 
-async def no_mark(_age_s):
-    return None
+class Host:
+    def is_listening(self):
+        return False
+
+    def unremovable_rows(self):
+        return 0
+
+    async def list_unfinished(self, _older_than_s):
+        return None
+
+    def rules_out_stranded(self):
+        return False
+
+    def heartbeat_state(self):
+        return {}
 
 
 async def main(dsn, url):
@@ -45,9 +58,7 @@ async def main(dsn, url):
         on_outcome=lambda _settlement: None,
     )
     async with Database(dsn, name="alone") as database, Sender() as sender, asyncio.TaskGroup() as tasks:
-        engine = Engine(
-            context, database, destinations, source="", tally=Tally(["shop"]), hears=lambda: False, from_mark=no_mark
-        )
+        engine = Engine(context, database, destinations, Host(), source="", tally=Tally(["shop"]))
         dispatcher = Dispatcher(
             destinations,
             group=tasks,
@@ -63,7 +74,6 @@ async def main(dsn, url):
             dispatcher,
             send=sender.send,
             look_ahead=lambda job, _destination: dispatcher.on_seen(job, None),
-            unremovable_rows=lambda: 0,
         )
         engine.groups.append(group)
         await engine.clock.compare(database)

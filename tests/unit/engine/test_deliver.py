@@ -2,15 +2,14 @@
 
 import asyncio
 import json
-import random
 import time
 from dataclasses import replace
 
-from relay.engine.deliver.attempt import Deliverer
 from relay.http.sender import Sender
 from relay.model.delivery import AttemptResult, Settlement
 from relay.model.destination import RequestForm
 from relay.rules.requests.body_syntax import parse_body
+from tests.support.engine.standalone import new_deliverer
 from tests.support.receiver import answering, receiving
 from tests.support.samples import traced_job
 
@@ -18,7 +17,7 @@ from tests.support.samples import traced_job
 async def test_the_job_is_released_and_its_destination_is_not_judged() -> None:
     expired = replace(traced_job(1, None), expires_s=time.monotonic())
     async with Sender() as sender, receiving(answering()) as receiver:
-        result = await Deliverer(sender.send, random.Random(1)).deliver(expired, receiver.destination())
+        result = await new_deliverer(sender.send).deliver(expired, receiver.destination())
     assert result == AttemptResult(Settlement(expired, "pending", charged=False), "neutral")
     assert receiver.connections == []
 
@@ -27,7 +26,7 @@ async def test_a_job_whose_lease_runs_out_while_its_body_is_made_is_released() -
     wide, lease_s = replace(traced_job(1, None), body=json.dumps([0] * 1_000).encode()), [60.0]
     async with Sender() as sender, receiving(answering()) as receiver:
         destination = receiver.destination(requests=(RequestForm("*", body=parse_body("{$[-1]}")),))
-        deliverer = Deliverer(sender.send, random.Random(1), remaining_s=lambda _job: lease_s[-1])
+        deliverer = new_deliverer(sender.send, remaining_s=lambda _job: lease_s[-1])
         asyncio.get_running_loop().call_soon(lease_s.append, 0.0)
         result = await deliverer.deliver(wide, destination)
     assert result == AttemptResult(Settlement(wide, "pending", charged=False), "neutral")

@@ -1,16 +1,14 @@
 """What a replica notes about the web pages among its successes, and what that costs."""
 
-import random
-
 import pytest
 
-from relay.engine.deliver.attempt import Deliverer
 from relay.engine.deliver.web_pages import note_success
 from relay.model.delivery import Answer
 from relay.model.destination import Destination, RequestForm
 from relay.operator.direct_delivery import unstored_job
 from relay.telemetry.tally import Tally
 from tests.support.calls import calls
+from tests.support.engine.standalone import new_deliverer
 
 JOB = unstored_job("shop", "order.paid", "{}")
 SHOP = Destination("shop", "https://shop.example/", requests=(RequestForm("*", also_delivered=(404,)),))
@@ -22,7 +20,7 @@ def attempt(answer, tally):
         return answer
 
     with pytest.raises(StopIteration):
-        Deliverer(send, random.Random(1), tally=tally).deliver(JOB, SHOP).send(None)
+        new_deliverer(send, tally=tally).deliver(JOB, SHOP).send(None)
 
 
 def test_a_plain_success_costs_two_more_calls():

@@ -3,7 +3,6 @@
 import asyncio
 import gc
 import itertools
-import random
 import ssl
 import time
 import weakref
@@ -14,7 +13,6 @@ from typing import TypeVar
 
 import pytest
 
-from relay.engine.deliver.attempt import Deliverer
 from relay.errors import ExpiredError, ShortageError, UnsentError
 from relay.http.resources.cpu_wait import MOST_S, Wait
 from relay.http.sender import Sender
@@ -24,6 +22,7 @@ from relay.model.delivery import Answer, AttemptResult, ErrorClass, Fault, Resul
 from relay.model.destination import Destination, OAuth2, Tenancy, Tls
 from tests.support import clock
 from tests.support.authority import Authority
+from tests.support.engine.standalone import new_deliverer
 from tests.support.handshakes import answer_and_close
 from tests.support.receiver import HEADERS, Connection, Handler, keep_answering, receiving
 from tests.support.samples import traced_job
@@ -243,7 +242,7 @@ async def test_a_peer_that_drips_its_handshake_does_not_escape_the_timeout(sende
 async def test_a_job_is_released_before_its_wait_would_outlast_its_lease(slow: Callable, site: TlsReceiver) -> None:
     destination, claimed = site.destination(), traced_job(1, None)
     async with await slow(NEVER_S) as sender:
-        deliverer = Deliverer(sender.send, random.Random(1), remaining_s=lambda _job: destination.deadline_s + 4.1)
+        deliverer = new_deliverer(sender.send, remaining_s=lambda _job: destination.deadline_s + 4.1)
         result = await deliverer.deliver(claimed, destination)
     assert result == AttemptResult(Settlement(claimed, "pending", charged=False), "shortage")
     assert site.receiver.connections == []
@@ -254,7 +253,7 @@ async def test_the_wait_is_no_part_of_an_attempts_duration_and_lets_its_outcome_
 ):
     async with await slow(WAIT_S) as sender:
         began_s = time.monotonic()
-        attempt = Deliverer(sender.send, random.Random(1)).deliver(traced_job(1, None), site.destination())
+        attempt = new_deliverer(sender.send).deliver(traced_job(1, None), site.destination())
         settlement = (await after_a_wait(sender, attempt, skip_time)).settlement
     assert settlement.duration_s + WAIT_S < time.monotonic() - began_s
     assert (settlement.status, settlement.linger_s) == ("done", 0.05)

@@ -31,6 +31,21 @@ class Reports:
     commits: list[None] = field(default_factory=list)
     gaps: asyncio.Queue[None] = field(default_factory=asyncio.Queue)
 
+    def on_notify(self, payload):
+        self.notifies.put_nowait(payload)
+
+    def on_commit(self):
+        self.commits.append(None)
+
+    def on_connected(self):
+        self.gaps.put_nowait(None)
+
+    def on_disconnected(self):
+        pass
+
+    def on_read_only(self):
+        self.read_only.append(None)
+
 
 @pytest.fixture
 async def reports() -> Reports:
@@ -45,11 +60,7 @@ def new_listener(
     return Listener(
         dsn,
         partial(notifications.send_probe, producers_dsn or dsn, 30.0),
-        on_notify=reports.notifies.put_nowait,
-        on_commit=lambda: reports.commits.append(None),
-        on_gap=lambda: reports.gaps.put_nowait(None),
-        on_lost=lambda: None,
-        on_read_only=lambda: reports.read_only.append(None),
+        reports,
         connect_timeout_s=30.0,
         connection_max_age_s=connection_max_age_s,
         name="relay listening",

@@ -21,6 +21,7 @@ from relay.model.claim import Reclaimed, Settled
 from relay.model.delivery import Job
 from tests.support.engine.jobs import Jobs, claim, dead, done, settled_ids, webhook
 from tests.support.engine.lane import EXPIRED
+from tests.support.engine.standalone import StandaloneHost, SweepRecorder
 from tests.support.engine.store import Store
 from tests.support.logged import records
 from tests.support.table import Connection
@@ -29,28 +30,23 @@ ROW_LOCK = b"SELECT FROM outbox.job WHERE id = %s FOR UPDATE"
 SWEEP_S = 10.0
 
 
-class SweepLoop:
+class SweepLoop(SweepRecorder):
     """A sweeper for destinations that skip dead jobs and allow one attempt, and what it has done."""
 
     def __init__(self, store: Store, *names: str, batch: int = 100) -> None:
-        self.woken: list[str] = []
-        self.reclaimed: list[int] = []
+        super().__init__()
         self.when_reclaimed: Callable[[], None] = lambda: None
         self.sweeper = Sweeper(
             store,
             {name: webhook(name, on_dead="skip", max_attempts=1) for name in names},
             lambda: RetentionSection(sweep_s=SWEEP_S, batch=batch),
-            from_mark=self._from_mark,
-            wake=self.woken.append,
-            on_reclaimed=self._on_reclaimed,
+            engine=self,
+            host=StandaloneHost(),
             rng=random.Random(1),
         )
 
-    async def _from_mark(self, _age_s) -> None:
-        """Vacuum is not held back."""
-
-    def _on_reclaimed(self, reclaimed: Sequence[Reclaimed]) -> None:
-        self.reclaimed += [job.id for job in reclaimed]
+    def on_reclaimed(self, reclaimed: Sequence[Reclaimed]) -> None:
+        super().on_reclaimed(reclaimed)
         if reclaimed:
             self.when_reclaimed()
 

@@ -4,19 +4,18 @@ import contextvars
 import io
 import json
 import logging
-import random
 from collections.abc import Iterator
 
 import psycopg
 import pytest
 from opentelemetry.sdk.trace.export.in_memory_span_exporter import InMemorySpanExporter
 
-from relay.engine.deliver.attempt import Deliverer
 from relay.model.delivery import Job
 from relay.model.destination import Destination
 from relay.telemetry import LogFormat, configure_logging, event, otlp
 from relay.telemetry.log import DATABASE
 from relay.telemetry.traces import Traces
+from tests.support.engine.standalone import new_deliverer
 from tests.support.installation import Installation
 from tests.support.receiver import Receiver, status
 from tests.support.table import Connection
@@ -136,7 +135,7 @@ async def test_a_crashed_attempt_is_logged_with_its_trace_id(monkeypatch: pytest
         raise RuntimeError("a bug")
 
     job = Job(7, "shop", "t", None, "key", "application/json", b"{}", {}, 1, 1)
-    deliverer = Deliverer(crash, random.Random(1), traces)  # type: ignore[arg-type]  # it returns nothing at all
+    deliverer = new_deliverer(crash, traces)  # type: ignore[arg-type]  # it returns nothing at all
     ended = await deliverer.deliver(job, Destination("shop", "http://shop.example/"))
     await traces.close()
     [span] = exported.get_finished_spans()

@@ -1,6 +1,5 @@
 """Without an exporter, tracing costs nothing."""
 
-import random
 import sys
 from collections.abc import Iterator
 from unittest.mock import patch
@@ -10,12 +9,12 @@ from opentelemetry.sdk.trace import Span as SdkSpan
 from opentelemetry.sdk.trace.export.in_memory_span_exporter import InMemorySpanExporter
 from opentelemetry.trace import NonRecordingSpan, SpanContext
 
-from relay.engine.deliver.attempt import Deliverer
 from relay.errors import ConfigError
 from relay.model.delivery import Answer, Job
 from relay.model.destination import Destination
 from relay.telemetry import otlp
 from relay.telemetry.traces import Traces
+from tests.support.engine.standalone import new_deliverer
 from tests.support.installation import Installation
 
 TRACEPARENT = "00-4bf92f3577b34da6a3ce929d0e0e4736-00f067aa0ba902b7-01"
@@ -60,7 +59,7 @@ async def accept(_destination: Destination, _headers: list[tuple[str, str]], *_:
 
 async def deliver(traces: Traces | None) -> None:
     """Delivers jobs whose producer's trace is sampled."""
-    deliverer = Deliverer(accept, random.Random(1), traces)
+    deliverer = new_deliverer(accept, traces)
     for number in range(ATTEMPTS):
         job = Job(number, "shop", "t", None, "key", "application/json", b"{}", {}, 1, 1, traceparent=TRACEPARENT)
         await deliverer.deliver(job, SHOP)
@@ -85,7 +84,7 @@ async def test_without_tracing_the_producers_context_is_passed_on() -> None:
         return Answer(204, {}, b"")
 
     job = Job(7, "shop", "t", None, "key", "application/json", b"{}", {}, 1, 1, None, TRACEPARENT, "congo=t61rcWkgMzE")
-    await Deliverer(keep, random.Random(1), otlp.traces("one")).deliver(job, SHOP)
+    await new_deliverer(keep, otlp.traces("one")).deliver(job, SHOP)
     assert (sent["traceparent"], sent["tracestate"]) == (TRACEPARENT, "congo=t61rcWkgMzE")
 
 

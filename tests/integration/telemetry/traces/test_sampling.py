@@ -11,7 +11,7 @@ from opentelemetry.sdk.trace import ReadableSpan, TracerProvider
 from opentelemetry.sdk.trace.export.in_memory_span_exporter import InMemorySpanExporter
 from opentelemetry.trace.propagation.tracecontext import TraceContextTextMapPropagator
 
-from relay.engine.deliver.attempt import Deliverer, Send
+from relay.engine.deliver.attempt import Send
 from relay.http.sender import Sender
 from relay.model.delivery import Answer, Job, Settlement
 from relay.model.destination import Destination, OAuth2, RequestForm
@@ -19,6 +19,7 @@ from relay.rules.matching.filter_syntax import parse_filter
 from relay.rules.requests.headers import valid_traceparent
 from relay.telemetry.traces import Traces
 from tests.support.answers import first_attempt_of
+from tests.support.engine.standalone import new_deliverer
 from tests.support.installation import Installation
 from tests.support.ports import free_port
 from tests.support.receiver import Arrival, Receiver
@@ -48,7 +49,7 @@ class Lab:
 
     async def deliver(self, *traceparents: str | None, send: Send | None = None) -> list[Settlement]:
         """Delivers a job for each of these trace contexts."""
-        deliverer = Deliverer(send or self._send, random.Random(1), self._traces)
+        deliverer = new_deliverer(send or self._send, self._traces)
         return [
             (await deliverer.deliver(traced_job(number, each), SHOP)).settlement
             for number, each in enumerate(traceparents)
@@ -257,9 +258,7 @@ async def test_the_span_has_the_method_of_its_job() -> None:
         return Answer(204, {}, b"")
 
     for topic in ("gone", "other", "hidden"):
-        await Deliverer(accept, random.Random(1), traces).deliver(
-            Job(1, "shop", topic, None, "k", "a/b", b"0", {}, 1, 1), shop
-        )
+        await new_deliverer(accept, traces).deliver(Job(1, "shop", topic, None, "k", "a/b", b"0", {}, 1, 1), shop)
     await traces.close()
     assert [each.attributes["http.request.method"] for each in exported.get_finished_spans()] == [
         "DELETE",

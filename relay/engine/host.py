@@ -1,0 +1,31 @@
+"""The interface through which the engine calls the code that runs it."""
+
+from collections.abc import Mapping
+from typing import Protocol
+
+from relay.model.marks import Listing
+
+
+class Host(Protocol):
+    """Gives the engine access to higher layers, which it cannot import. `relay.runtime.outbox.Outbox` implements it."""
+
+    def is_listening(self) -> bool:
+        """Whether this replica currently receives NOTIFYs."""
+
+    def unremovable_rows(self) -> float | None:
+        """Returns the number of dead rows that vacuum cannot remove, or None before the first sample."""
+
+    async def list_unfinished(self, older_than_s: float) -> Listing | None:
+        """Lists unfinished jobs without reading dead index entries. Returns None unless vacuum is blocked.
+
+        Jobs committed in the last `older_than_s` seconds may be missing.
+        """
+
+    def rules_out_stranded(self) -> bool:
+        """Whether the latest full count shows that no lane is stranded."""
+
+    def heartbeat_state(self) -> Mapping[str, object]:
+        """Returns additional entries for `outbox.replica.state`, under keys that cannot be destination names."""
+
+    def on_read_only(self) -> None:
+        """Called whenever a heartbeat finds that the database is read-only by default."""

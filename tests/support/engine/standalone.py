@@ -1,0 +1,62 @@
+"""Collaborators for testing one engine stage without the rest of a replica."""
+
+import math
+import random
+import time
+from types import SimpleNamespace
+
+from relay.engine.deliver.attempt import Deliverer
+from relay.engine.vacuum.marks import unfinished_since
+from relay.model.delivery import NOTHING_OBSERVED
+
+
+class StandaloneHost:
+    """The engine's `Host` in a replica that does not listen. With a `sampler`, it uses that sampler's results."""
+
+    def __init__(self, database=None, sampler=None):
+        self._database = database
+        self._sampler = sampler
+
+    async def list_unfinished(self, older_than_s):
+        if self._sampler is None:
+            return None
+        return await unfinished_since(self._database, self._sampler.mark, older_than_s=older_than_s)
+
+    def rules_out_stranded(self):
+        return self._sampler is not None and self._sampler.shared.rules_out_stranded()
+
+    def heartbeat_state(self):
+        return {}
+
+    def on_read_only(self):
+        pass
+
+
+class SweepRecorder:
+    """Takes the engine's place for a `Sweeper`, and records the woken destinations and the reclaimed job ids."""
+
+    def __init__(self):
+        self.woken = []
+        self.reclaimed = []
+
+    def prefixes(self):
+        return []
+
+    def wake(self, name):
+        self.woken.append(name)
+
+    def on_reclaimed(self, jobs):
+        self.reclaimed += [job.id for job in jobs]
+
+
+def new_deliverer(send, traces=None, *, remaining_s=lambda _job: math.inf, tally=None):
+    """Returns a `Deliverer` that uses the system clock and schedules no early tries. By default, leases never end."""
+    return Deliverer(
+        send,
+        random.Random(1),
+        traces,
+        clock=SimpleNamespace(epoch_s=time.time, has_jumped=lambda: False),
+        leases=SimpleNamespace(remaining_s=remaining_s),
+        retries=SimpleNamespace(observed=lambda _job: NOTHING_OBSERVED, scheduled=lambda settlement, _: settlement),
+        tally=tally,
+    )
