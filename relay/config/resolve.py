@@ -24,46 +24,24 @@ from relay.text.pem import MAX_FILE_BYTES
 
 _SHORTEST_TOKEN = 20
 _TokenName = model.Role | Literal["wake"]
-_UNCHANGED = (
-    "topics",
-    "deadline_s",
-    "connect_timeout_s",
-    "connection_max_age_s",
-    "max_in_flight",
-    "rate_per_s",
-    "max_in_flight_total",
-    "rate_per_s_total",
-    "permanent_statuses",
-    "on_dead",
-    "key_form",
-    "key_suffix",
-    "egress",
-    "failing_after_s",
-    "pause_after_s",
-    "blocked_after_s",
-    "max_age_s",
-    "latest_only",
-    "filter",
-    "success_when",
-    "store_responses",
-)
+# The destination settings that need conversion. All others are copied to the model's field of the same name, so a new
+# setting without such a field raises a TypeError instead of being ignored.
+_CREDENTIAL_FIELDS = {"url", "headers", "auth", "httpx", "insecure_http", "secrets", "signed", "signatures"}
+_CONVERTED_FIELDS = {"proxy", "retry", "success_statuses", "rate_limit_statuses", "retention", "tls", "requests"}
 #: The keys of `endpoints` that a sync writes to the database.
 SYNCED_KEYS = ("topics", "enabled", "max_per_tenant", "insecure_http", "collect_disabled_s")
-_OF_EACH_ENDPOINT = ("deadline_s", "connect_timeout_s", "max_in_flight", "egress", "failing_after_s")
-_OF_ALL_ENDPOINTS = (
-    "reveal",
-    "enabled",
-    "insecure_http",
-    "max_per_tenant",
-    "max_in_flight_per_tenant",
-    "probe_cap_s",
-    "disable_after_s",
-    "discard_after_s",
-    "rotation_overlap_s",
-    "tests_per_hour",
-    "resends_per_hour",
-    "collect_disabled_s",
-)
+# The same rule applies to the `endpoints` section. Its other settings are copied to `EndpointPolicy`.
+_ENDPOINT_TEMPLATE_FIELDS = {"deadline_s", "connect_timeout_s", "max_in_flight", "egress", "failing_after_s"}
+_CONVERTED_ENDPOINT_FIELDS = {
+    "keys",
+    "topics",
+    "signatures",
+    "retry",
+    "tls",
+    "proxy",
+    "proxy_test_url",
+    "proxy_enforces_egress",
+}
 
 
 def resolve_destination(name: str, settings: DestinationSettings, problems: list[KeyProblem]) -> model.Destination:
@@ -74,7 +52,7 @@ def resolve_destination(name: str, settings: DestinationSettings, problems: list
         if fault := _unreadable(file):
             problems.append(KeyProblem((*path, "tls", key), fault))
     problems += _unreadable_in_bodies(settings, path)
-    unchanged = {key: getattr(settings, key) for key in _UNCHANGED}
+    copied = {key: value for key, value in settings if key not in _CREDENTIAL_FIELDS | _CONVERTED_FIELDS}
     return model.Destination(
         name=name,
         **credentials.resolve(name, settings, path, problems),
@@ -85,7 +63,7 @@ def resolve_destination(name: str, settings: DestinationSettings, problems: list
         retention=model.Keep(**settings.retention.model_dump()),
         tls=model.Tls(**settings.tls.model_dump(), contents=tuple((key, file_digest(file)) for key, file in files)),
         requests=resolve_requests(settings),
-        **unchanged,
+        **copied,
     )
 
 
@@ -146,7 +124,7 @@ def resolve_endpoints(section: EndpointsSection, problems: list[KeyProblem]) -> 
         url="",
         retry=_retry(section.retry),
         tls=model.Tls(**section.tls.model_dump(), contents=(("ca_file", file_digest(ca_file)),) if ca_file else ()),
-        **{key: getattr(section, key) for key in _OF_EACH_ENDPOINT},
+        **{key: getattr(section, key) for key in _ENDPOINT_TEMPLATE_FIELDS},
     )
     proxy = _proxy(section, ("endpoints", "proxy"), problems)
     return EndpointPolicy(
@@ -155,7 +133,7 @@ def resolve_endpoints(section: EndpointsSection, problems: list[KeyProblem]) -> 
         topics=_catalogue(section),
         template=template,
         signatures=tuple(map(_scheme, section.signatures)),
-        **{key: getattr(section, key) for key in _OF_ALL_ENDPOINTS},
+        **{key: value for key, value in section if key not in _CONVERTED_ENDPOINT_FIELDS | _ENDPOINT_TEMPLATE_FIELDS},
     )
 
 
