@@ -70,10 +70,10 @@ demo: $(DEMO) ## run the demo (SECONDS=30 sets the duration, TENANTS=1 shows cus
 	@$(BIN)/relay demo --seconds $(SECONDS) $(if $(TENANTS),--tenants) $(if $(JSON),--json)
 
 stand: $(DEMO) ## start a local PostgreSQL server and webhook receiver for trying the relay (stop with Ctrl-C)
-	@$(BIN)/python -m relay.local.stand
+	@$(BIN)/python -m relay.local.devenv
 
 psql: $(DEMO) ## connect psql to the database started by `make stand`
-	@$(BIN)/python -m relay.local.stand psql
+	@$(BIN)/python -m relay.local.devenv psql
 
 test: $(READY) ## run the core tests, like plain `pytest` (ARGS=tests/integration/cli runs that path instead)
 	@$(if $(PATHS),,echo "Running the delivery guarantee, engine SQL and unit tests (about 3 minutes on two cores).")

@@ -13,7 +13,7 @@ import uuid
 import aiohttp
 
 from relay.http.sender import Sender
-from relay.model.delivery import Answer
+from relay.model.delivery import Response
 from relay.model.destination import Destination
 
 
@@ -54,7 +54,7 @@ async def with_sender(url: str, jobs: int, in_flight: int, body: bytes) -> None:
         async def work() -> None:
             for key in keys:
                 answer = await sender.send(destination, _headers(key), body)
-                assert isinstance(answer, Answer)
+                assert isinstance(answer, Response)
 
         await asyncio.gather(*(work() for _ in range(in_flight)))
 

@@ -21,7 +21,7 @@ from benchmarks.peers.verbs import Job, Put, obey
 from relay.config.sections import RetentionSection
 from relay.database.connection.pool import Database
 from relay.database.schema.migrate import migrate
-from relay.maintenance.deletion import retain_jobs
+from relay.maintenance.deletion import prune_jobs
 
 _INSERT = b"""
 INSERT INTO outbox.job (topic, destination, entity_key, payload)
@@ -68,9 +68,9 @@ async def retain(dsn: str) -> None:
     """Deletes the delivered jobs as a replica's retention does, without its pauses."""
     batch = RetentionSection().batch
     async with Database(dsn, name="retention", pool_size=1) as database:
-        deleted = await retain_jobs(database, 0.0, limit=batch)
+        deleted = await prune_jobs(database, 0.0, limit=batch)
         while deleted.rows == batch:
-            deleted = await retain_jobs(database, 0.0, limit=batch, after=deleted.up_to)
+            deleted = await prune_jobs(database, 0.0, limit=batch, after=deleted.up_to)
 
 
 if __name__ == "__main__":

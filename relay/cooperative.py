@@ -10,7 +10,7 @@ _T = TypeVar("_T")
 _SIZE = 100
 
 
-async def slices(items: Iterable[_T]) -> AsyncIterator[list[_T]]:
+async def iter_batches(items: Iterable[_T]) -> AsyncIterator[list[_T]]:
     """Yields the items that there are now, in slices. Other tasks run between two slices."""
     every = list(items)
     for start in range(0, len(every), _SIZE):
@@ -19,7 +19,7 @@ async def slices(items: Iterable[_T]) -> AsyncIterator[list[_T]]:
         yield every[start : start + _SIZE]
 
 
-def at_once(work: Generator[None, None, _T]) -> _T:
+def run_blocking(work: Generator[None, None, _T]) -> _T:
     """Returns what the generator returns, for work that is known to be short."""
     while True:
         try:
@@ -28,7 +28,7 @@ def at_once(work: Generator[None, None, _T]) -> _T:
             return cast("_T", end.value)
 
 
-async def in_turns(work: Generator[None, None, _T]) -> _T:
+async def run_cooperatively(work: Generator[None, None, _T]) -> _T:
     """Returns what the generator returns. Other tasks run whenever it yields."""
     while True:
         try:

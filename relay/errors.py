@@ -17,11 +17,11 @@ _REMEDIES: dict[Resource, str] = {
 }
 
 
-class FieldCode(enum.Enum):
-    """Why the value of a field is refused. `NO_ROOM` means that the tenant already has as many endpoints as it may."""
+class FieldErrorCode(enum.Enum):
+    """Why the value of a field is refused. `LIMIT_REACHED` means that the tenant already has as many endpoints as it may."""
 
     INVALID = enum.auto()
-    NO_ROOM = enum.auto()
+    LIMIT_REACHED = enum.auto()
 
 
 class RelayError(Exception):
@@ -35,10 +35,10 @@ class ConfigError(RelayError):
 class InvalidFieldError(RelayError):
     """A value that was entered for an endpoint is invalid; the text is its `field`, then the `sentence`."""
 
-    def __init__(self, field: str, sentence: str, code: FieldCode = FieldCode.INVALID) -> None:
-        super().__init__(f"{field}: {sentence}")
+    def __init__(self, field: str, message: str, code: FieldErrorCode = FieldErrorCode.INVALID) -> None:
+        super().__init__(f"{field}: {message}")
         self.field = field
-        self.sentence = sentence
+        self.message = message
         self.code = code
 
 
@@ -50,7 +50,7 @@ class UnknownDestinationError(RelayError):
     """A destination is neither configured nor registered in this database."""
 
 
-class AllowanceError(RelayError):
+class QuotaExceededError(RelayError):
     """A tenant has started as many tests or resends as it may. It may start more in `retry_after_s` seconds."""
 
     def __init__(self, sentence: str, *, retry_after_s: float) -> None:

@@ -42,14 +42,14 @@ async def race(work: Awaitable[_T], rival: Awaitable[_U]) -> tuple[asyncio.Futur
     return both
 
 
-async def until(stop: asyncio.Event, work: Awaitable[_T]) -> _T | None:
+async def run_until(stop: asyncio.Event, work: Awaitable[_T]) -> _T | None:
     """Returns the result of `work`, or cancels it and returns None as soon as `stop` is set."""
     ended, _ = await race(work, stop.wait())
     return None if ended.cancelled() else ended.result()
 
 
 @contextlib.asynccontextmanager
-async def running(work: Coroutine[Any, Any, object], name: str) -> AsyncIterator[None]:
+async def background_task(work: Coroutine[Any, Any, object], name: str) -> AsyncIterator[None]:
     """Runs `work` in a task while the context is open."""
     task = asyncio.create_task(work, name=name)
     try:

@@ -50,7 +50,7 @@ COMMENT ON COLUMN outbox.destination.failing IS
 CREATE TABLE outbox.last_delivery (
     destination text        NOT NULL,
     sent_at     timestamptz NOT NULL, -- the start of the request
-    bad_jobs    bigint[]    NOT NULL, -- up to two that have failed since; see relay/engine/fleet/verdict.py
+    bad_jobs    bigint[]    NOT NULL, -- up to two that have failed since; see relay/engine/fleet/health_decision.py
     CONSTRAINT last_delivery_pkey PRIMARY KEY (destination)
 );
 

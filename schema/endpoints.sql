@@ -101,7 +101,7 @@ CREATE TABLE outbox.endpoint (
 );
 
 -- The loops of a replica read only these indexes, so their cost does not depend on the number of endpoints. The gauges
--- count the rows, up to a limit (endpoint_census.sql).
+-- count the rows, up to a limit (endpoint_counts.sql).
 CREATE INDEX endpoint_changed ON outbox.endpoint (name) WHERE changed;
 CREATE INDEX endpoint_probe ON outbox.endpoint (probe_at) WHERE probe_at IS NOT NULL;
 CREATE INDEX endpoint_paused ON outbox.endpoint (state_since) WHERE state = 'paused';

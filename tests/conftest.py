@@ -15,8 +15,8 @@ import pytest
 from hypothesis import HealthCheck, settings
 
 from relay.database.schema.migrate import migrate
+from relay.local.devenv import LEGACY_PORT
 from relay.local.sandbox import Sandbox
-from relay.local.stand import FORMER_PORT
 from tests.support.beats import beating
 from tests.support.fixtures import installation  # noqa: F401 - a fixture
 from tests.support.majors import binaries
@@ -53,7 +53,7 @@ def pytest_configure(config: pytest.Config) -> None:
         config.add_cleanup(reserved.close)
         reserved.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
         with contextlib.suppress(OSError):  # a stand is running
-            reserved.bind(("127.0.0.1", FORMER_PORT))
+            reserved.bind(("127.0.0.1", LEGACY_PORT))
 
 
 @pytest.hookimpl(wrapper=True)

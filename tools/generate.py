@@ -9,7 +9,7 @@ import sys
 from collections.abc import Callable
 from pathlib import Path
 
-from relay.cli import outline
+from relay.cli import completion_stubs
 from tests.support.chart import helm
 from tests.support.repository import ROOT
 from tools.generators import catalog as snapshot
@@ -25,7 +25,7 @@ GENERATORS: dict[Path, Callable[[], str]] = {
     snapshot.HISTORY: snapshot.history_of_migrations,
     snapshot.CATALOG: snapshot.of_migrations,
     reference.PAGE: reference.reference,
-    outline.FILE: outlined,
+    completion_stubs.FILE: outlined,
     manual.PAGE: manual.manual,
     changes_table.PAGE: changes_table.written,
     nightly_results.PAGE: nightly_results.written,

@@ -146,7 +146,7 @@ class Stage:
             process.send_signal(signal.SIGCONT)
             process.terminate()
             code = process.wait()
-            self._sandbox.forget(process)
+            self._sandbox.untrack(process)
         assert code in {0, -signal.SIGTERM}, f"{self.side.name} failed with {code}: {self._log.read_text()[-2000:]}"
 
     def drained(self, connection: psycopg.Connection, process: subprocess.Popen[bytes]) -> None:

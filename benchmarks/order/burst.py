@@ -6,7 +6,7 @@ from dataclasses import dataclass
 
 from benchmarks.kit.jobs import NAME, connect, empty, row
 from relay.database.connection.pool import Database
-from relay.engine.claim.search import WIDEST
+from relay.engine.claim.search import MAX_BATCH_SIZE
 from relay.model.delivery import Settlement
 from tests.support.engine.claimer import SlotClaimer
 from tests.support.engine.store import Store
@@ -57,5 +57,5 @@ async def put_aside(dsn: str, jobs: int) -> Burst:
                 spent_s += time.monotonic() - started_s
                 rounds += 1
                 others += await _deliver_others(slots, store)
-    bound = math.ceil(math.log2(WIDEST / SLOTS) + jobs / WIDEST)
+    bound = math.ceil(math.log2(MAX_BATCH_SIZE / SLOTS) + jobs / MAX_BATCH_SIZE)
     return Burst(jobs, rounds, bound, 1e6 * spent_s / jobs, others)

@@ -12,8 +12,8 @@ from benchmarks.kit.counter import receiver
 from benchmarks.kit.installed import drained, serving
 from benchmarks.kit.jobs import NAME, connect, empty, row
 from relay.database.connection.pool import Database
-from relay.engine.dispatch.dispatcher import CHAIN_LIMIT
-from relay.model.claim import Range
+from relay.engine.dispatch.dispatcher import MAX_CHAIN_LENGTH
+from relay.model.claim import ClaimRange
 from relay.model.delivery import Settlement
 from tests.support.engine.store import Store
 from tests.support.installation import Installation
@@ -109,7 +109,7 @@ async def beside_hot_lanes(installation: Installation, probes: int, *, lanes: in
 
 # A lane that has chained so often goes to the end of the queue. All slots may just have begun their chains, and a
 # slot's worth may have been claimed ahead.
-DELIVERIES_BOUND = HOT_SLOTS * (CHAIN_LIMIT + 1) + HOT_SLOTS
+DELIVERIES_BOUND = HOT_SLOTS * (MAX_CHAIN_LENGTH + 1) + HOT_SLOTS
 
 
 @dataclass(frozen=True)
@@ -133,7 +133,7 @@ async def _settle_ms(dsn: str, connection: psycopg.Connection, jobs: int) -> flo
     took = []
     async with Database(dsn, name="hot") as database:
         store = Store(database, locked_by="hot", lease_s=600.0)
-        [job] = (await store.claim([Range(NAME, 1, 1, 4096)], payload_bytes=1 << 30)).jobs
+        [job] = (await store.claim([ClaimRange(NAME, 1, 1, 4096)], payload_bytes=1 << 30)).jobs
         for _ in range(jobs):
             started_s = time.monotonic()
             [job] = (await store.settle([Settlement(job, "done", chain=True)])).started

@@ -30,7 +30,7 @@ from benchmarks.kit import cpu
 from benchmarks.kit.jobs import PAYLOAD
 from benchmarks.kit.stage import Major
 from relay.database.schema.migrate import migrate
-from relay.database.schema.migration import migrations
+from relay.database.schema.migration import load_migrations
 from relay.local.sandbox import Sandbox
 from tests.support import majors, outside, pooler
 from tests.support.postgres import Postgres
@@ -166,7 +166,7 @@ class _LibpqSession(_Session):
 def _databases(postgres: Postgres) -> None:
     """Creates `released` at schema 32, `few` at today's, and `many`, which is `few` with 5,000 destinations."""
     released = postgres.create_database("released")
-    asyncio.run(migrate(released, migrations()[:_RELEASED]))
+    asyncio.run(migrate(released, load_migrations()[:_RELEASED]))
     with psycopg.connect(released, autocommit=True) as connection:
         for statement in (_ROLE, textbook.TABLE, _GRANTS, _SUBSCRIBERS):
             connection.execute(statement)

@@ -17,16 +17,16 @@ import uvloop
 from benchmarks.catalog import Figures
 from benchmarks.kit.counter import receiver
 from relay.http.sender import Sender
-from relay.model.delivery import Answer
-from relay.model.destination import AwsIdentity, Destination, FixedAuth, GoogleIdentity
-from relay.operator.direct_delivery import unstored_job
-from relay.rules.requests.headers import headers
+from relay.model.delivery import Response
+from relay.model.destination import AwsIdentity, Destination, GoogleIdentity, StaticAuth
+from relay.operator.direct_delivery import synthetic_job
+from relay.rules.requests.headers import build_headers
 from tests.support.offline import foreign_variables, has_only_loopback, start_again_offline
 from tests.support.stand_ins import AwsStandIn, GoogleStandIn
 
 KINDS = {
     "none": None,
-    "bearer": FixedAuth("Bearer", "t" * 800),
+    "bearer": StaticAuth("Bearer", "t" * 800),
     "google": GoogleIdentity("https://shop.example"),
     "aws": AwsIdentity("lambda"),
 }
@@ -34,12 +34,12 @@ IN_FLIGHT, TURNS = 32, 5
 
 
 async def _us_per_request(sender: Sender, destination: Destination, requests: int, body_bytes: int) -> float:
-    job, numbers = unstored_job(destination.name, "order.paid", "x" * body_bytes), iter(range(requests))
+    job, numbers = synthetic_job(destination.name, "order.paid", "x" * body_bytes), iter(range(requests))
 
     async def work() -> None:
         for _ in numbers:
-            answer = await sender.send(destination, headers(job, destination, int(time.time())), job.body)
-            assert isinstance(answer, Answer), answer
+            answer = await sender.send(destination, build_headers(job, destination, int(time.time())), job.body)
+            assert isinstance(answer, Response), answer
 
     before_s = time.thread_time()  # without the threads of the stand-ins
     await asyncio.gather(*(work() for _ in range(IN_FLIGHT)))

@@ -19,8 +19,8 @@ from starlette.applications import Starlette
 
 from benchmarks.catalog import Figures
 from benchmarks.kit.stage import OPTIONS, watched
-from relay.database.connection.exchange import Exchange
-from relay.database.connection.faults import UNAVAILABLE
+from relay.database.connection.errors import UNAVAILABLE_ERRORS
+from relay.database.connection.pipeline import PipelineExecutor
 from relay.database.connection.pool import Database
 from relay.local.sandbox import Sandbox
 from relay.web.server import serve, serve_portal
@@ -58,7 +58,7 @@ async def round_trips(dsn: str) -> dict[str, dict[str, float]]:
                 cursors = [await theirs.execute(*each, binary=True) for each in statements]
             return [await each.fetchall() for each in cursors if each.rownumber is not None]
 
-        sides = {"Exchange": Exchange(ours, prepare=True).run, "cursors": by_cursors}
+        sides = {"Exchange": PipelineExecutor(ours, prepare=True).run, "cursors": by_cursors}
         for name, statements in WORK.items():
             turns = [[await cpu_us(run, statements) for run in sides.values()] for _ in range(TURNS)]
             found[name] = dict(zip(sides, map(statistics.median, zip(*turns, strict=True)), strict=True))
@@ -91,7 +91,7 @@ async def outage() -> int:
         dsn = f"host=127.0.0.1 port={refusing.getsockname()[1]}"
         async with Database(dsn, name="absent") as pool, asyncio.timeout(OUTAGE_S):
             while True:
-                with contextlib.suppress(*UNAVAILABLE):
+                with contextlib.suppress(*UNAVAILABLE_ERRORS):
                     await pool.transact(("now", {}))
     print(f"psycopg_pool warns {len(warnings)} times in an outage of {OUTAGE_S} s")
     return len(warnings)

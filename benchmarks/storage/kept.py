@@ -24,7 +24,7 @@ from benchmarks.storage.retain import JOBS, OLD, OPTIONS, SLOTS, claim_cost, fil
 from relay.config.sections import RetentionSection
 from relay.database.connection.pool import Database
 from relay.local.sandbox import Sandbox
-from relay.maintenance.retention import Retainer
+from relay.maintenance.retention import Pruner
 from relay.model.served import ServedDestinations
 from tests.support.engine.plan import Planner
 from tests.support.postgres import Postgres
@@ -82,9 +82,7 @@ async def by_turns(none: Table, kept: Table) -> tuple[dict[str, list[Cost]], flo
     deleting_s = 0.0
     async with Database(kept.dsn, name="retention", pool_size=1) as database:
         retention = RetentionSection(done_s=3_600)
-        retainer = Retainer(
-            database, ServedDestinations(), lambda: retention, wake=lambda _: None, rng=random.Random(1)
-        )
+        retainer = Pruner(database, ServedDestinations(), lambda: retention, wake=lambda _: None, rng=random.Random(1))
 
         async def delete() -> None:
             while True:

@@ -14,9 +14,9 @@ from benchmarks.kit.installed import migrated
 from benchmarks.kit.jobs import NAME, PAYLOAD, empty
 from benchmarks.kit.stage import watched
 from relay.database.connection.pool import Database
-from relay.engine.dispatch.dispatcher import CHAIN_LIMIT
+from relay.engine.dispatch.dispatcher import MAX_CHAIN_LENGTH
 from relay.local.sandbox import Sandbox
-from relay.model.claim import START, Range
+from relay.model.claim import START, ClaimRange
 from relay.model.delivery import Job, Settlement
 from tests.support.engine.store import Store
 
@@ -66,10 +66,12 @@ async def pages(dsn: str, case: Case, *, held: bool) -> list[float]:
                 [(before,)] = producer.execute(_PAGES).fetchall()
                 for _ in range(QUARTER):
                     producer.execute(_ROUND, (NAME, PAYLOAD, ENTITIES))
-                    claimed = await store.claim([Range(NAME, 1, ENTITIES, 4096, after)], payload_bytes=1 << 30)
+                    claimed = await store.claim([ClaimRange(NAME, 1, ENTITIES, 4096, after)], payload_bytes=1 << 30)
                     after, running = claimed.scanned[0].last, running + claimed.jobs
                     assert len(running) == ENTITIES, f"{len(running)} of {ENTITIES} entities have a running job"
-                    done = [Settlement(job, "done", chain=case.chains and job.chained < CHAIN_LIMIT) for job in running]
+                    done = [
+                        Settlement(job, "done", chain=case.chains and job.chained < MAX_CHAIN_LENGTH) for job in running
+                    ]
                     running = (await store.settle(done)).started
                 [(now,)] = producer.execute(_PAGES).fetchall()
                 found.append((now - before) / (QUARTER * ENTITIES))

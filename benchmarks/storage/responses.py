@@ -17,10 +17,10 @@ from benchmarks.kit.sides import RELAY, SLOTS
 from benchmarks.kit.stage import OPTIONS, Major, Stage, watched
 from relay.database.connection.pool import Database
 from relay.local.sandbox import Sandbox
-from relay.maintenance.deletion import retain_jobs
-from relay.model.claim import Range
-from relay.model.delivery import Answer
-from relay.rules.outcomes.response_body import kept_body
+from relay.maintenance.deletion import prune_jobs
+from relay.model.claim import ClaimRange
+from relay.model.delivery import Response
+from relay.rules.outcomes.response_body import sanitize_body
 from tests.support.engine.jobs import BUDGET, LEASE_S, done
 from tests.support.engine.store import Store
 
@@ -38,11 +38,11 @@ async def _costs(stage: Stage, batches: int, body: bytes | None) -> dict[str, fl
             store = Store(database, locked_by="responses", lease_s=LEASE_S)
             [empty], before = row(watcher, _SIZE), stage.used(watcher)
             for _ in range(batches):
-                claimed = await store.claim([Range(NAME, 1, SLOTS, SLOTS)], payload_bytes=BUDGET)
+                claimed = await store.claim([ClaimRange(NAME, 1, SLOTS, SLOTS)], payload_bytes=BUDGET)
                 await store.settle([replace(done(job), response=body) for job in claimed.jobs])
             delivery, [full] = stage.used(watcher).since(before), row(watcher, _SIZE)
             assert row(watcher, "SELECT count(*) FROM outbox.response") == (0 if body is None else jobs,)
-            assert (await retain_jobs(database, 0.0, limit=jobs)).rows == jobs
+            assert (await prune_jobs(database, 0.0, limit=jobs)).rows == jobs
             total = stage.used(watcher).since(before)
     return {
         "WAL bytes": total.wal_bytes / jobs,
@@ -54,10 +54,10 @@ async def _costs(stage: Stage, batches: int, body: bytes | None) -> dict[str, fl
 
 
 def _redaction_us(body: bytes) -> float:
-    answer, credentials = Answer(200, {}, body), [random.Random(1).randbytes(20).hex()]
+    answer, credentials = Response(200, {}, body), [random.Random(1).randbytes(20).hex()]
     began_s = time.process_time()
     for _ in range(_REDACTIONS):
-        kept_body(answer, credentials)
+        sanitize_body(answer, credentials)
     return (time.process_time() - began_s) / _REDACTIONS * 1e6
 
 

@@ -19,14 +19,20 @@ from benchmarks.kit.jobs import NAME, connect, empty, row
 from relay.database.connection.pool import Database
 from relay.engine.claim.store import claim_parameters
 from relay.local.sandbox import Sandbox
-from relay.maintenance.deletion import retain_jobs
-from relay.model.claim import Range
+from relay.maintenance.deletion import prune_jobs
+from relay.model.claim import ClaimRange
 from relay.model.delivery import Settlement
 from relay.operator.bulk.dead_letters import BEHIND_CAP
 from relay.operator.jobs.search.executor import scan_parameters
 from relay.operator.jobs.search.plan import Facts, dead_scan
 from relay.operator.jobs.search.query import JobQuery
-from relay.operator.status.snapshot import COUNTED, COUNTED_OF_EACH, LANES_SHOWN, LANES_WALKED, share
+from relay.operator.status.snapshot import (
+    COUNT_CAP,
+    MAX_LANES_SCANNED,
+    MAX_LANES_SHOWN,
+    MIN_CAP_PER_DESTINATION,
+    per_destination,
+)
 from tests.support.engine.backlog import freeze
 from tests.support.engine.plan import Planner, buffers
 from tests.support.engine.store import Store
@@ -94,15 +100,15 @@ _LOOKS: Mapping[str, Sequence[tuple[str, Mapping[str, object]]]] = {
 
 def _status(destinations: int) -> Sequence[tuple[str, Mapping[str, object]]]:
     """The statements of `relay status`, as it asks them."""
-    cap = share(COUNTED, destinations, least=COUNTED_OF_EACH)
+    cap = per_destination(COUNT_CAP, destinations, minimum=MIN_CAP_PER_DESTINATION)
     names = [f"d{number}" for number in range(1, destinations + 1)]
     lanes = {
         "destinations": names,
-        "walk": share(LANES_WALKED, destinations),
+        "max_lanes": per_destination(MAX_LANES_SCANNED, destinations),
         "first_ids": None,
         "left_out": [],
         "late_ids": [],
-        "show": LANES_SHOWN,
+        "show": MAX_LANES_SHOWN,
         "cap": cap,
         "retired": True,
     }
@@ -137,8 +143,8 @@ def looks(dsn: str, jobs: int, destinations: int) -> Figures:
             }
             if command == "relay dead list":
                 listed = planner.fetch("SELECT id FROM outbox.job WHERE status = 'dead' ORDER BY id LIMIT %s", _LISTED)
-                behind = {"ids": [job for (job,) in listed], "cap": BEHIND_CAP}
-                pages["behind"] = buffers(planner.explain("behind", behind, "custom", analyze=True))
+                count_behind = {"ids": [job for (job,) in listed], "cap": BEHIND_CAP}
+                pages["count_behind"] = buffers(planner.explain("count_behind", count_behind, "custom", analyze=True))
             total = sum(pages.values())
             print(f"  {command:18}{total:8,}  {', '.join(f'{name} {n:,}' for name, n in pages.items())}")
             figures[f"{command.replace(' ', '_')}_pages_{destinations}_destinations"] = total
@@ -147,9 +153,9 @@ def looks(dsn: str, jobs: int, destinations: int) -> Figures:
 
 def claim_cost(planner: Planner, destination: str = "probe") -> tuple[int, float]:
     """Pages and milliseconds of one claim of 64, which is taken back."""
-    asked = [Range(destination, priority, SLOTS, SLOTS) for priority in range(4)]
+    asked = [ClaimRange(destination, priority, SLOTS, SLOTS) for priority in range(4)]
     parameters = {
-        **claim_parameters(asked, narrow=False),
+        **claim_parameters(asked, single_row=False),
         "locked_by": "probe",
         "lease_s": 60.0,
         "payload_bytes": 1 << 28,
@@ -201,14 +207,14 @@ async def clean(installation: Installation, old: int, jobs: int) -> Figures:
 
 async def _replace(store: Store, connection: psycopg.Connection, jobs: int, *, keep_done: bool) -> None:
     """Inserts, delivers and deletes so many jobs."""
-    asked = [Range("bench", priority, _CHUNK, _CHUNK) for priority in range(4)]
+    asked = [ClaimRange("bench", priority, _CHUNK, _CHUNK) for priority in range(4)]
     for _ in range(jobs // _CHUNK):
         connection.execute(JOBS, ("bench", _CHUNK))
         claimed = (await store.claim(asked, payload_bytes=1 << 30)).jobs
         assert len(claimed) == _CHUNK
         await store.settle([Settlement(job, "done") for job in claimed])
         if keep_done:
-            assert (await retain_jobs(store.database, 0.0, limit=_CHUNK)).rows == _CHUNK
+            assert (await prune_jobs(store.database, 0.0, limit=_CHUNK)).rows == _CHUNK
 
 
 async def _turn_over(dsn: str, live: int, turns: int, *, keep_done: bool) -> tuple[list[dict[str, int]], float]:

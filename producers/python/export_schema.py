@@ -10,7 +10,7 @@ from pathlib import Path
 
 sys.path.insert(0, str(Path(__file__).resolve().parents[2]))
 
-from relay.database.schema.migration import migrations
+from relay.database.schema.migration import load_migrations
 from relay.database.schema.upgrade import CREATE_SCHEMA, script_parts
 from relay.database.statements import SQL
 
@@ -22,7 +22,7 @@ def export() -> dict[str, object]:
     def scripts(*, one_login: bool) -> list[list[int]]:
         return [
             [indexes.setdefault(part, len(indexes)) for part in script_parts(after, one_login=one_login)]
-            for after in range(len(migrations()))
+            for after in range(len(load_migrations()))
         ]
 
     with_roles, without_roles = scripts(one_login=False), scripts(one_login=True)

@@ -6,22 +6,22 @@ from dataclasses import replace
 from typing import Literal
 
 from relay.model.captures import (
+    ERROR_DESTINATION,
     EVENTS,
-    FAULT_DESTINATION,
     Capture,
-    CaptureCautions,
     CaptureDefinition,
     CaptureProblem,
     CaptureSnapshot,
+    CaptureWarnings,
     ProblemKind,
 )
 from relay.model.endpoints import ALL_ENDPOINTS
 from relay.rules.matching.topics import matches
-from relay.text.commands import shell_word
-from relay.text.counts import counted, some_of
-from relay.text.escaping import escaped, printable_sql
-from relay.text.sentences import Advice, Sentence, worded
-from relay.text.times import instant
+from relay.text.commands import shell_quote
+from relay.text.counts import join_names, pluralize
+from relay.text.escaping import printable, printable_sql
+from relay.text.messages import Advice, Message, format_message
+from relay.text.times import format_time
 
 # How the sentence of outbox.capture_size_warning ends.
 _SPLIT_TABLE = "keep columns that are large and not sent in another table"
@@ -29,36 +29,36 @@ _SPLIT_TABLE = "keep columns that are large and not sent in another table"
 _RECAPTURE = "capture the table again with the same options"
 
 
-def subscribers(
-    capture: CaptureDefinition, destinations: Mapping[str, Sequence[str]], catalogue: Collection[str]
+def subscribers_by_topic(
+    capture: CaptureDefinition, destinations: Mapping[str, Sequence[str]], catalog: Collection[str]
 ) -> dict[str, list[str]]:
     """Returns who gets each topic of a capture. `destinations` has the patterns of each."""
     return {
         topic: [name for name, patterns in destinations.items() if matches(patterns, topic)]
-        + ([ALL_ENDPOINTS] if capture.tenant is not None and topic in catalogue else [])
+        + ([ALL_ENDPOINTS] if capture.tenant is not None and topic in catalog else [])
         for topic in (f"{capture.topic}.{each}" for each in EVENTS)
     }
 
 
-def faults(
+def find_errors(
     capture: CaptureDefinition,
     *,
     enabled: bool,
     missing: Sequence[str],
     key_is_primary: bool,
     successor: str | None,
-    is_its_partition: bool = False,
+    is_successor_partition: bool = False,
 ) -> Iterator[CaptureProblem]:
     """Yields what keeps the table from sending the events that its definition asks for."""
     table, snapshot = capture.table, f"`{snapshot_command(capture.table)}`"
     if successor is not None:
         # The other faults of a retired table do not matter.
-        changes = "changes in its other partitions" if is_its_partition else "changes"
+        changes = "changes in its other partitions" if is_successor_partition else "changes"
         cause = f"{successor} has replaced {table} but is not captured, so {changes} produce no events"
-        remedy: str = worded(
+        remedy: str = format_message(
             "note the capture's options, run `relay capture remove {word}`, capture "
             "{successor} with the same options, and run `{snapshot}`; if {table} is the right table, capture it again",
-            word=shell_word(table),
+            word=shell_quote(table),
             successor=successor,
             snapshot=snapshot_command(successor),
             table=table,
@@ -76,7 +76,7 @@ def faults(
         names = ", ".join(json.dumps(name, ensure_ascii=False) for name in missing)
         cause = f"{table} has no column {names}, which its capture refers to"
         if needed:
-            cause += f", so its jobs go to {FAULT_DESTINATION}"
+            cause += f", so its jobs go to {ERROR_DESTINATION}"
         remedy = f"{_RECAPTURE}, adjusted to its current columns, then run {snapshot}"
         yield _problem("column_gone", "fault", cause, remedy)
     if not key_is_primary and not set(missing) & set(capture.key):
@@ -86,14 +86,16 @@ def faults(
         yield _problem("key_changed", "fault", cause, _RECAPTURE)
 
 
-def shared_topic(capture: CaptureDefinition, others: Sequence[str]) -> CaptureProblem:
+def shared_topic_error(capture: CaptureDefinition, others: Sequence[str]) -> CaptureProblem:
     """Returns the fault of a table whose topic these `others` have too, as after a schema was copied from a dump."""
-    cause = f"{capture.table} has the same topic as {some_of(others, 3)}, so rows with equal keys share an entity key"
+    cause = (
+        f"{capture.table} has the same topic as {join_names(others, 3)}, so rows with equal keys share an entity key"
+    )
     remedy = "capture the tables again with the same options but unique topics, or remove all but one of the captures"
     return _problem("topic_shared", "fault", cause, remedy)
 
 
-def cautions(table: str, found: CaptureCautions) -> Iterator[CaptureProblem]:
+def catalog_warnings(table: str, found: CaptureWarnings) -> Iterator[CaptureProblem]:
     """Yields the warnings that follow from the catalog, such as a renamed table. The owner may intend them."""
     if found.renamed:
         cause = (
@@ -103,7 +105,7 @@ def cautions(table: str, found: CaptureCautions) -> Iterator[CaptureProblem]:
         yield _problem("renamed", "warning", cause, _RECAPTURE)
     if parent := found.parent:
         cause = f"{table} has become a partition of {parent}, whose other partitions produce no events"
-        remedy = Sentence(
+        remedy = Message(
             f"to capture all partitions, remove this capture and capture {parent}; otherwise capture {table} again; "
             "in both cases, repeat the current options"
         )
@@ -112,11 +114,11 @@ def cautions(table: str, found: CaptureCautions) -> Iterator[CaptureProblem]:
         verbs = ["insert", "update", "delete", *([] if table in found.untracked else ["truncate"])]
         enable = ", ".join(f"ENABLE ALWAYS TRIGGER outbox_capture_{verb}" for verb in verbs)
         cause = f"logical replication writes to {table}, and replicated changes produce no events"
-        yield _problem("replicated", "warning", cause, Sentence(f"ALTER TABLE {printable_sql(table)} {enable}"))
+        yield _problem("replicated", "warning", cause, Message(f"ALTER TABLE {printable_sql(table)} {enable}"))
     if found.children:
         cause = (
             f"rows in tables that inherit from {table} produce no events and are not included in snapshots "
-            f"({some_of(found.children, 3)})"
+            f"({join_names(found.children, 3)})"
         )
         yield _problem("children", "warning", cause, "capture each of them, or use partitions")
     if found.size_warning:
@@ -124,7 +126,7 @@ def cautions(table: str, found: CaptureCautions) -> Iterator[CaptureProblem]:
     if found.unsorted:
         cause = f"no index matches the primary key order of {table}, so a snapshot sorts the whole table for each batch"
         statement = f"CREATE INDEX CONCURRENTLY ON {printable_sql(table)} ({printable_sql(found.unsorted)})"
-        yield _problem("unsorted_key", "warning", cause, Sentence(statement))
+        yield _problem("unsorted_key", "warning", cause, Message(statement))
     if table in found.untracked:
         cause = (
             f"a TRUNCATE of {table} would not be reported, because its capture predates release 1.14 or its trigger "
@@ -133,16 +135,16 @@ def cautions(table: str, found: CaptureCautions) -> Iterator[CaptureProblem]:
         yield _problem("truncate_untracked", "warning", cause, _RECAPTURE)
     elif found.untracked:
         cause = (
-            f"a TRUNCATE of some partitions of {table} would not be reported ({some_of(found.untracked, 3)}), because "
+            f"a TRUNCATE of some partitions of {table} would not be reported ({join_names(found.untracked, 3)}), because "
             "partitions do not inherit the trigger outbox_capture_truncate"
         )
         yield _problem("truncate_untracked", "warning", cause, _RECAPTURE)
 
 
-def truncated(capture: Capture) -> Iterator[CaptureProblem]:
+def truncation_warnings(capture: Capture) -> Iterator[CaptureProblem]:
     """Yields the warning for a TRUNCATE that has not been dismissed, whoever subscribes to the table."""
     if capture.truncated_at is not None:
-        cause = f"{capture.table} was truncated at {instant(capture.truncated_at)}, which produces no delete events"
+        cause = f"{capture.table} was truncated at {format_time(capture.truncated_at)}, which produces no delete events"
         remedy = (
             "if a receiver keeps a copy of the table, wait until the earlier jobs are delivered, empty the copy (a "
             "snapshot alone deletes nothing) and send that destination a new snapshot; to clear this warning, run "
@@ -151,18 +153,18 @@ def truncated(capture: Capture) -> Iterator[CaptureProblem]:
         yield _problem("truncated", "warning", cause, remedy)
 
 
-def omitted(table: str, events: int, why: str | None, *, among: int) -> CaptureProblem:
+def omitted_rows_warning(table: str, events: int, why: str | None, *, sample_size: int) -> CaptureProblem:
     """Returns the warning for events whose payload omits the row. `why` is the reason in the newest event."""
     cause = (
-        f"the row was omitted from {counted(events, 'event')} of {table}, among the newest {among:,} jobs of the last "
+        f"the row was omitted from {pluralize(events, 'event')} of {table}, among the newest {sample_size:,} jobs of the last "
         "day"
     )
     # Any producer can write this text, even with half of a character, which no page could encode.
-    cause += "" if why is None else f", most recently because {escaped(why)}"
+    cause += "" if why is None else f", most recently because {printable(why)}"
     return _problem("omitted", "warning", cause, f"correct the cause, then run `{snapshot_command(table)}`")
 
 
-def warnings(
+def delivery_warnings(
     capture: CaptureDefinition, by_topic: Mapping[str, Sequence[str]], snapshots: Sequence[CaptureSnapshot]
 ) -> Iterator[CaptureProblem]:
     """Yields a warning for topics without a subscriber, and for each unfinished snapshot.
@@ -175,7 +177,7 @@ def warnings(
         yield _problem("no_subscriber", "warning", cause, remedy)
     for each in snapshots:
         if each.finished_at is None:
-            cause = f"a snapshot of {capture.table} has sent {counted(each.sent, 'row')}, and is not finished"
+            cause = f"a snapshot of {capture.table} has sent {pluralize(each.sent, 'row')}, and is not finished"
             remedy = (
                 f"if it was interrupted, run `{snapshot_command(capture.table, each.destination)}` to resume it, or "
                 "add --abort to cancel it"
@@ -183,7 +185,7 @@ def warnings(
             yield _problem("snapshot_unfinished", "warning", cause, remedy)
 
 
-def reworded(capture: Capture, change: Callable[[str], str]) -> Capture:
+def map_remedies(capture: Capture, change: Callable[[str], str]) -> Capture:
     """Returns the capture with `change` applied to the remedy of each problem."""
     problems = [_problem(each.kind, each.level, each.cause, change(each.remedy)) for each in capture.problems]
     return replace(capture, problems=problems)
@@ -195,10 +197,10 @@ def _problem(kind: ProblemKind, level: Literal["warning", "fault"], cause: str, 
 
 def snapshot_command(table: str, destination: str | None = None) -> str:
     """Returns the command for a snapshot, for a shell."""
-    only = "" if destination is None else f" --destination {shell_word(destination)}"
-    return f"relay capture snapshot {shell_word(table)}{only}"
+    only = "" if destination is None else f" --destination {shell_quote(destination)}"
+    return f"relay capture snapshot {shell_quote(table)}{only}"
 
 
 def dismiss_command(table: str) -> str:
     """Returns the command that dismisses a TRUNCATE, for a shell."""
-    return f"relay capture dismiss {shell_word(table)}"
+    return f"relay capture dismiss {shell_quote(table)}"

@@ -8,12 +8,12 @@ from dataclasses import dataclass, replace
 from relay.captures import explanation as rules
 from relay.database.connection.pool import Database
 from relay.database.row import Row
-from relay.model.captures import EVENTS, FAULT_DESTINATION, Capture, CaptureCautions, CaptureDefinition, CaptureSnapshot
-from relay.text.counts import counted
-from relay.text.sentences import Advice
+from relay.model.captures import ERROR_DESTINATION, EVENTS, Capture, CaptureDefinition, CaptureSnapshot, CaptureWarnings
+from relay.text.counts import pluralize
+from relay.text.messages import Advice
 
 #: The count of faulty jobs stops at this number.
-FAULTS_COUNTED = 1_000
+FAULTY_JOBS_CAP = 1_000
 # Omitted rows are counted among this many of the newest jobs, because no index finds them.
 _NEWEST_JOBS = 10_000
 
@@ -26,18 +26,18 @@ class CaptureList:
     faulty_jobs: int
 
     @property
-    def about_faulty_jobs(self) -> str | None:
+    def faulty_jobs_advice(self) -> str | None:
         """Advice on the jobs that wait at capture-fault, or None if there are none."""
-        return about_faulty_jobs(self.faulty_jobs, cap=FAULTS_COUNTED) if self.faulty_jobs else None
+        return faulty_jobs_advice(self.faulty_jobs, cap=FAULTY_JOBS_CAP) if self.faulty_jobs else None
 
 
-def about_faulty_jobs(jobs: int, *, cap: int | None) -> Advice:
+def faulty_jobs_advice(jobs: int, *, cap: int | None) -> Advice:
     """Returns what to do about so many jobs at the destination capture-fault."""
     return Advice(
-        f"{FAULT_DESTINATION} has {counted(jobs, 'job', cap=cap)} for rows that have an unusable key or tenant, "
+        f"{ERROR_DESTINATION} has {pluralize(jobs, 'job', cap=cap)} for rows that have an unusable key or tenant, "
         "cannot be sent in full, or come from a replaced table",
-        f"list the jobs with `relay job list --destination {FAULT_DESTINATION}`; fix the cause, send a snapshot, and "
-        f"cancel them with `relay job cancel --destination {FAULT_DESTINATION}`",
+        f"list the jobs with `relay job list --destination {ERROR_DESTINATION}`; fix the cause, send a snapshot, and "
+        f"cancel them with `relay job cancel --destination {ERROR_DESTINATION}`",
     )
 
 
@@ -47,7 +47,9 @@ async def list_captures(database: Database, *, payloads: bool = True) -> Capture
     Needs the role outbox_relay or outbox_reader. Without `payloads`, the problems quote no part of one.
     """
     defined = await defined_captures(database)
-    [(faulty_jobs,)] = await database.fetch("capture_faults", {"destination": FAULT_DESTINATION, "cap": FAULTS_COUNTED})
+    [(faulty_jobs,)] = await database.fetch(
+        "capture_faulty_jobs", {"destination": ERROR_DESTINATION, "cap": FAULTY_JOBS_CAP}
+    )
     if not defined:
         return CaptureList([], faulty_jobs)
     topics = [f"{capture.topic}.{each}" for capture in defined for each in EVENTS]
@@ -61,7 +63,7 @@ async def list_captures(database: Database, *, payloads: bool = True) -> Capture
     catalogue = {each.name for each in routed}
 
     def described(capture: Capture) -> Capture:
-        by_topic = rules.subscribers(capture, destinations, catalogue)
+        by_topic = rules.subscribers_by_topic(capture, destinations, catalogue)
         own = _snapshots_of(capture, snapshots)
         omitted = [
             (each.events, json.loads(each.why) if payloads else None) for each in marked if each.topic == capture.topic
@@ -73,8 +75,11 @@ async def list_captures(database: Database, *, payloads: bool = True) -> Capture
             omitted=sum(events for events, _ in omitted),
             problems=[
                 *capture.problems,
-                *rules.warnings(capture, by_topic, own),
-                *(rules.omitted(capture.table, events, why, among=_NEWEST_JOBS) for events, why in omitted),
+                *rules.delivery_warnings(capture, by_topic, own),
+                *(
+                    rules.omitted_rows_warning(capture.table, events, why, sample_size=_NEWEST_JOBS)
+                    for events, why in omitted
+                ),
             ],
         )
 
@@ -83,16 +88,16 @@ async def list_captures(database: Database, *, payloads: bool = True) -> Capture
 
 async def defined_captures(database: Database) -> list[Capture]:
     """Returns the captures with the problems that outbox_producer can see: those in the catalog, and a TRUNCATE."""
-    captures = await captures_with_faults(database)
-    rows = await database.fetch("capture_cautions", {}) if captures else []
-    cautions = {row.table: list(rules.cautions(row.table, row.into(CaptureCautions))) for row in rows}
+    captures = await captures_with_errors(database)
+    rows = await database.fetch("capture_warnings", {}) if captures else []
+    cautions = {row.table: list(rules.catalog_warnings(row.table, row.into(CaptureWarnings))) for row in rows}
     return [
-        replace(each, problems=[*each.problems, *cautions.get(each.table, ()), *rules.truncated(each)])
+        replace(each, problems=[*each.problems, *cautions.get(each.table, ()), *rules.truncation_warnings(each)])
         for each in captures
     ]
 
 
-async def captures_with_faults(database: Database) -> list[Capture]:
+async def captures_with_errors(database: Database) -> list[Capture]:
     """Returns the captures, with only those of their problems that stop or falsify events."""
     rows = await database.fetch("captures", {})
     sending = defaultdict[str, list[str]](list)
@@ -115,15 +120,15 @@ def _snapshots_of(capture: Capture, rows: Sequence[Row]) -> list[CaptureSnapshot
 
 
 def _with_faults(row: Row, with_its_topic: Sequence[str]) -> Capture:
-    faults = rules.faults(
+    faults = rules.find_errors(
         row.into(CaptureDefinition),
         enabled=row.enabled,
         missing=row.missing,
         key_is_primary=row.key_is_primary,
         successor=row.successor,
-        is_its_partition=bool(row.is_its_partition),
+        is_successor_partition=bool(row.is_successor_partition),
     )
     problems = list(faults)
     if row.successor is None and (others := [each for each in with_its_topic if each != row.table]):
-        problems.append(rules.shared_topic(row.into(CaptureDefinition), others))
+        problems.append(rules.shared_topic_error(row.into(CaptureDefinition), others))
     return row.into(Capture, subscribers=None, snapshots=None, omitted=None, problems=problems)

@@ -5,11 +5,11 @@ from dataclasses import dataclass
 
 from relay.captures.explanation import dismiss_command, snapshot_command
 from relay.model.captures import Capture, CaptureDefinition
-from relay.model.destination import RequestForm
+from relay.model.destination import RequestTemplate
 from relay.rules.matching.topics import matches
-from relay.rules.requests.method_and_path import form_of
-from relay.text.sentences import Advice
-from relay.text.times import instant
+from relay.rules.requests.method_and_path import find_template
+from relay.text.messages import Advice
+from relay.text.times import format_time
 
 
 @dataclass(frozen=True, slots=True)
@@ -18,20 +18,22 @@ class Subscriber:
 
     name: str
     topics: Sequence[str]
-    requests: Sequence[RequestForm]
+    requests: Sequence[RequestTemplate]
 
 
-def mirrors(capture: CaptureDefinition, subscribers: Iterable[Subscriber]) -> list[Subscriber]:
+def find_mirrors(capture: CaptureDefinition, subscribers: Iterable[Subscriber]) -> list[Subscriber]:
     """Returns the destinations that keep a copy of the table: they send its deletes as DELETE requests."""
     topic = f"{capture.topic}.deleted"
-    return [each for each in subscribers if matches(each.topics, topic) and form_of(each.requests, topic).may_delete]
+    return [
+        each for each in subscribers if matches(each.topics, topic) and find_template(each.requests, topic).may_delete
+    ]
 
 
-def stale_copies(capture: Capture, stale: Sequence[Subscriber]) -> Advice:
+def stale_copy_advice(capture: Capture, stale: Sequence[Subscriber]) -> Advice:
     """Returns the cause and the remedy for a truncated table that these destinations mirror."""
     table, names = capture.table, ", ".join(each.name for each in stale)
     cause = (
-        f"{table} was truncated at {instant(capture.truncated_at)}, which sends no DELETE requests, so the removed "
+        f"{table} was truncated at {format_time(capture.truncated_at)}, which sends no DELETE requests, so the removed "
         f"rows remain in {names}"
     )
     # Resuming a snapshot would skip the rows that it sent before the copy was emptied.

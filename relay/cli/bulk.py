@@ -8,20 +8,20 @@ from typing import Any
 import click
 
 from relay.cli import output
-from relay.cli.databases.choice import one_database
+from relay.cli.multidb.targets import select_database
+from relay.cli.printing import print_notice
 from relay.cli.progress import ProgressDisplay
 from relay.cli.runner import open_database, report_on_error, require_confirmation, stop_on_signal
-from relay.cli.voice import remark
 from relay.config import Settings
 from relay.database.connection.pool import Database
 from relay.model.endpoints import ALL_ENDPOINTS
-from relay.operator.bulk.batches import Bulk
-from relay.operator.bulk.dead_letters import DeadLetters, leaves_out_endpoints
+from relay.operator.bulk.batches import BulkOperation
+from relay.operator.bulk.dead_letters import DeadLetters, excludes_endpoints
 from relay.operator.bulk.erasure import Erasure
+from relay.operator.bulk.report import Report
 from relay.operator.destinations.registry import Destinations
 from relay.operator.jobs.selection import Selection, resolve_range
-from relay.operator.operations.report import Report
-from relay.text.counts import counted
+from relay.text.counts import pluralize
 from relay.text.times import TimeRange
 
 # Every other field of Selection is a filter.
@@ -33,32 +33,34 @@ def has_filter(options: dict[str, Any]) -> bool:
     return any(options.get(each.name) is not None for each in fields(Selection) if each.name not in _NOT_FILTERS)
 
 
-async def announce_range(database: Database, selection: Selection, event: str) -> tuple[Selection, TimeRange | None]:
+async def resolve_and_print_range(
+    database: Database, selection: Selection, event: str
+) -> tuple[Selection, TimeRange | None]:
     """Like `resolve_range`, and says on standard error which times of `event`, such as died, are selected."""
     selection, time_range = await resolve_range(database, selection)
     if time_range is not None:
-        remark(f"range: {event} {time_range.text}")
+        print_notice(f"range: {event} {time_range.text}")
     return selection, time_range
 
 
-async def check_destination(database: Database, jobs: Bulk, selection: Selection, settings: Settings) -> None:
+async def check_destination(database: Database, jobs: BulkOperation, selection: Selection, settings: Settings) -> None:
     """Raises RelayError for a selected destination that is not configured or registered, and has no such jobs."""
-    if (name := selection.destination) is not None and name != ALL_ENDPOINTS and not await jobs.exists(name):
-        await Destinations(database).refuse_unknown_filter(name, settings.destinations)
+    if (name := selection.destination) is not None and name != ALL_ENDPOINTS and not await jobs.has_jobs(name):
+        await Destinations(database).reject_unknown_filter(name, settings.destinations)
 
 
-def remark_on_endpoints(selection: Selection, settings: Settings) -> None:
+def warn_endpoints_excluded(selection: Selection, settings: Settings) -> None:
     """Prints a remark if a selection of dead letters leaves out those of endpoints."""
-    if settings.endpoints.is_present and leaves_out_endpoints(selection):
-        remark(
+    if settings.endpoints.is_present and excludes_endpoints(selection):
+        print_notice(
             "dead letters of endpoints are excluded unless you select them with --tenant or --destination; list them "
             f"with `relay dead list --destination '{ALL_ENDPOINTS}'`"
         )
 
 
-async def change_selected(
+async def validate_and_change_jobs(
     context: click.Context,
-    kind: type[Bulk],
+    kind: type[BulkOperation],
     method: Callable[..., Awaitable[Report]],
     *,
     everything: bool,
@@ -77,7 +79,7 @@ async def change_selected(
 
 async def change_jobs(
     context: click.Context,
-    kind: type[Bulk],
+    kind: type[BulkOperation],
     method: Callable[..., Awaitable[Report]],
     *,
     by: str,
@@ -90,15 +92,15 @@ async def change_jobs(
 ) -> int:
     """Calls `method` of `kind` for the selected jobs; returns 5 if the change is incomplete."""
     require_confirmation(dry_run=dry_run, yes=yes)
-    settings = await one_database(context)
-    async with open_database(settings, changes=not dry_run) as database:
+    settings = await select_database(context)
+    async with open_database(settings, wake=not dry_run) as database:
         event = "discarded" if selected.get("discard_reason") else "died" if kind is DeadLetters else "inserted"
-        selection, time_range = await announce_range(database, Selection(**selected), event)
+        selection, time_range = await resolve_and_print_range(database, Selection(**selected), event)
         text = functools.partial(output.as_json, time_range=time_range) if as_json else output.bulk_text
         jobs = kind(database, actor=by, max_ages_s=settings.max_ages_s())
         await check_destination(database, jobs, selection, settings)
         if kind is DeadLetters:
-            remark_on_endpoints(selection, settings)
+            warn_endpoints_excluded(selection, settings)
         pinned = await jobs.pin(selection)
         # An erasure must be complete, so it also covers the jobs that appear while the prompt is open.
         if not (yes or dry_run or kind is Erasure):
@@ -111,8 +113,8 @@ async def change_jobs(
         report = None if yes and not dry_run else await change(dry_run=True)
         if report is not None and (report.changed or report.timers) and not dry_run:
             click.echo(output.bulk_text(report), err=True)
-            timers = f" and {counted(report.timers, 'timer')}" if report.timers else ""
-            question = f"{report.verb.capitalize()} {counted(report.changed, 'job')}{timers}?"
+            timers = f" and {pluralize(report.timers, 'timer')}" if report.timers else ""
+            question = f"{report.verb.capitalize()} {pluralize(report.changed, 'job')}{timers}?"
             click.confirm(question, abort=True, err=True)
             report = None
         if report is None:
@@ -123,6 +125,6 @@ async def change_jobs(
             await jobs.clear_orphaned_responses(pinned)
     click.echo(text(report))
     for reason in report.reasons:
-        remark(reason)
+        print_notice(reason)
     is_partial_erasure = isinstance(jobs, Erasure) and jobs.stopped_at_limit
     return 5 if report.refused or report.left or is_partial_erasure else 0

@@ -6,25 +6,25 @@ from typing import Any
 
 import click
 
-from relay.captures.explanation import reworded
+from relay.captures.explanation import map_remedies
 from relay.captures.listing import defined_captures, list_captures
 from relay.cli import output
-from relay.cli.databases.choice import one_database, work_on_all
-from relay.cli.groups import Verbs
-from relay.cli.lists import Found, print_list
-from relay.cli.options import all_of, destination_option, json_option, not_blank
-from relay.cli.runner import async_command, load_settings, stop_on_signal, waking
-from relay.cli.voice import addressed, remark
+from relay.cli.groups import SuggestingGroup
+from relay.cli.lists import ListResult, print_list
+from relay.cli.multidb.targets import run_on_all, select_database
+from relay.cli.options import add_options, destination_option, json_option, not_blank
+from relay.cli.printing import print_notice, scope_commands
+from relay.cli.runner import async_command, keep_awake, load_settings, stop_on_signal
 from relay.config import Settings
 from relay.model.captures import EVENTS, SHAPES, Capture
 from relay.operator.captures import tables
-from relay.operator.captures.snapshot import BACKLOG, Snapshot
-from relay.text.counts import counted
-from relay.text.escaping import escaped, printable_json
-from relay.text.sentences import Sentence, worded
-from relay.text.times import instant
+from relay.operator.captures.snapshot import DEFAULT_MAX_BACKLOG, Snapshot
+from relay.text.counts import pluralize
+from relay.text.escaping import printable, printable_json
+from relay.text.messages import Message, format_message
+from relay.text.times import format_time
 
-_OF_OWNER = all_of(
+_OF_OWNER = add_options(
     click.argument("table", callback=not_blank),
     click.option(
         "--user",
@@ -52,7 +52,7 @@ class _Aborted:
     aborted: bool
 
 
-@click.group(cls=Verbs, invoke_without_command=True)
+@click.group(cls=SuggestingGroup, invoke_without_command=True)
 @json_option
 @click.pass_context
 def capture(context: click.Context, /, *, as_json: bool) -> None:
@@ -81,16 +81,16 @@ async def list_(context: click.Context, *, as_json: bool) -> int:
     Example: relay capture list --json | jq -r '.problems[].sentence'
     """
 
-    async def read(settings: Settings) -> Found[Capture]:
-        async with tables.connected(settings.database) as (database, user):
+    async def read(settings: Settings) -> ListResult[Capture]:
+        async with tables.connect(settings.database) as (database, user):
             if user.may_read:
                 listed = await list_captures(database)
-                captures, faulty = listed.captures, listed.about_faulty_jobs
+                captures, faulty = listed.captures, listed.faulty_jobs_advice
             else:
                 captures, faulty = await defined_captures(database), None
         problems = [] if as_json else [each.sentence for found in captures for each in found.problems]
-        rows = [reworded(each, addressed) for each in captures]
-        return Found(rows, remarks=[*problems, *([faulty] if faulty else [])])
+        rows = [map_remedies(each, scope_commands) for each in captures]
+        return ListResult(rows, notices=[*problems, *([faulty] if faulty else [])])
 
     return await print_list(context, load_settings(context), read, _list_text, as_json=as_json)
 
@@ -110,7 +110,7 @@ def _list_text(captures: Sequence[Capture]) -> str:
         for each in captures
     ]
     return (
-        "\n".join(output.table([head, *(tuple(map(escaped, row)) for row in rows)])) if rows else "no captured tables"
+        "\n".join(output.table([head, *(tuple(map(printable, row)) for row in rows)])) if rows else "no captured tables"
     )
 
 
@@ -152,13 +152,13 @@ async def add(context: click.Context, /, *, table: str, user: str | None, as_jso
         for each in added.problems:
             _warn(each.sentence)
         topics = ", ".join(f"{added.topic}.{each}" for each in EVENTS)
-        output.print_result(added, f"{escaped(added.table)} sends {topics}", json=as_json)
+        output.print_result(added, f"{printable(added.table)} sends {topics}", json=as_json)
 
-    return await work_on_all(context, load_settings(context), work)
+    return await run_on_all(context, load_settings(context), work)
 
 
 def _warn(sentence: str) -> None:
-    remark(Sentence("warning: ", worded(sentence)))
+    print_notice(Message("warning: ", format_message(sentence)))
 
 
 @capture.command()
@@ -178,10 +178,10 @@ async def remove(context: click.Context, *, table: str, user: str | None, as_jso
     async def work(settings: Settings) -> None:
         async with tables.owned_table(settings.database.as_user(user), table) as found:
             result = _Removed(found.name, await tables.remove(found))
-        text = f"{escaped(result.table)} {'is no longer captured' if result.removed else 'was not captured'}"
+        text = f"{printable(result.table)} {'is no longer captured' if result.removed else 'was not captured'}"
         output.print_result(result, text, json=as_json)
 
-    return await work_on_all(context, load_settings(context), work)
+    return await run_on_all(context, load_settings(context), work)
 
 
 @capture.command()
@@ -195,8 +195,8 @@ async def example(context: click.Context, *, table: str, user: str | None) -> No
     \b
     Example: relay capture example orders --user shop | jq
     """
-    async with tables.owned_table((await one_database(context)).database.as_user(user), table) as found:
-        click.echo(printable_json(await tables.example(found)))
+    async with tables.owned_table((await select_database(context)).database.as_user(user), table) as found:
+        click.echo(printable_json(await tables.example_payload(found)))
 
 
 @capture.command()
@@ -206,7 +206,7 @@ async def example(context: click.Context, *, table: str, user: str | None) -> No
     "--backlog",
     metavar="JOBS",
     type=click.IntRange(1, 1_000_000),
-    default=BACKLOG,
+    default=DEFAULT_MAX_BACKLOG,
     show_default=True,
     help="Throttle the snapshot to keep each receiver's backlog within this number of jobs.",
 )
@@ -237,9 +237,12 @@ async def snapshot(
     Example: relay capture snapshot orders --user shop
     Example: relay capture snapshot orders --destination search --user shop
     """
-    settings = await one_database(context)
-    async with tables.owned_table(settings.database.as_user(user), table) as found, waking(settings, changes=not abort):
-        sending, name = Snapshot(found, destination, remark), escaped(found.name)
+    settings = await select_database(context)
+    async with (
+        tables.owned_table(settings.database.as_user(user), table) as found,
+        keep_awake(settings, enabled=not abort),
+    ):
+        sending, name = Snapshot(found, destination, print_notice), printable(found.name)
         if abort:
             aborted = _Aborted(found.name, destination, await sending.abort())
             text = "snapshot aborted" if aborted.aborted else "no unfinished snapshot to abort"
@@ -247,7 +250,7 @@ async def snapshot(
             return
         with stop_on_signal(sending.stop):
             done = await sending.run(backlog)
-    text = f"{name}: snapshot finished, {counted(done.sent, 'row')} queued for {destination or 'its subscribers'}"
+    text = f"{name}: snapshot finished, {pluralize(done.sent, 'row')} queued for {destination or 'its subscribers'}"
     output.print_result(done, text, json=as_json)
 
 
@@ -264,13 +267,15 @@ async def dismiss(context: click.Context, *, table: str, user: str | None, as_js
     \b
     Example: relay capture dismiss orders --user shop
     """
-    settings = await one_database(context)
-    async with tables.owned_table(settings.database.as_user(user), table) as found, waking(settings, changes=True):
+    settings = await select_database(context)
+    async with tables.owned_table(settings.database.as_user(user), table) as found, keep_awake(settings, enabled=True):
         done = await tables.dismiss(found)
     if done.truncated_at and not done.snapshot_sent:
         _warn(
             "no complete snapshot was sent after this TRUNCATE; if a receiver keeps a copy of the table, empty the "
             "copy and send a snapshot"
         )
-    text = f"dismissed the TRUNCATE at {instant(done.truncated_at)}" if done.truncated_at else "no TRUNCATE to dismiss"
-    output.print_result(done, f"{escaped(done.table)}: {text}", json=as_json)
+    text = (
+        f"dismissed the TRUNCATE at {format_time(done.truncated_at)}" if done.truncated_at else "no TRUNCATE to dismiss"
+    )
+    output.print_result(done, f"{printable(done.table)}: {text}", json=as_json)

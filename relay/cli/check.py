@@ -7,24 +7,30 @@ from typing import Literal
 import click
 
 from relay.cli import output
-from relay.cli.databases.choice import MISSED, cover, covers_all, one_database, shared
+from relay.cli.multidb.targets import (
+    EXIT_PARTIAL_FAILURE,
+    group_by_value,
+    run_per_database,
+    select_database,
+    targets_all,
+)
 from relay.cli.options import json_option
+from relay.cli.printing import OUTPUT_CONTEXT, scope_commands
 from relay.cli.runner import async_command, load_settings
-from relay.cli.voice import SUBJECT, addressed
 from relay.config import Settings
-from relay.databases.fan_out import Missed
 from relay.errors import ConfigError
 from relay.model.destination import Destination
-from relay.operator.check.citus import CitusSurvey
-from relay.operator.check.configuration import check_configuration, faults_of
+from relay.multidb.fan_out import Failed
+from relay.operator.check.citus import CitusChecker
+from relay.operator.check.configuration import check_configuration, config_error_results
 from relay.operator.check.database import REACHABLE, check_database
 from relay.operator.check.identities import check_identities
-from relay.operator.databases.check import Survey, coverage
-from relay.operator.databases.wake_check import check_wake
+from relay.operator.check_result import CheckResult
 from relay.operator.endpoints.proxy_check import check_proxy
-from relay.operator.verdict import Verdict
-from relay.text.commands import on_database, on_databases, suggests
-from relay.text.counts import some_of
+from relay.operator.multidb.check import CrossDatabaseCheck, results_by_database
+from relay.operator.multidb.wake_check import check_wake
+from relay.text.commands import scope_to_database, scope_to_databases, suggests_command
+from relay.text.counts import join_names
 
 _LEVELS = ("ok", "warning", "fault")
 
@@ -56,46 +62,46 @@ async def check(context: click.Context, *, schema: bool, as_json: bool) -> int:
     try:
         settings = load_settings(context)
     except ConfigError as error:
-        return _print(faults_of(error), as_json=as_json)
+        return _print(config_error_results(error), as_json=as_json)
     found, destinations = check_configuration(settings)
     found += await check_identities(destinations)
     found += await check_proxy(settings)
     found += await check_wake(settings)
-    if covers_all(context, settings):
+    if targets_all(context, settings):
         code = _print(found, as_json=as_json, keyed=True)
         return await _check_all(context, settings, destinations, schema=schema, as_json=as_json) or code
-    settings = await one_database(context, settings)
+    settings = await select_database(context, settings)
     code = _print(found, as_json=as_json)
-    citus = CitusSurvey(settings)
+    citus = CitusChecker(settings)
     async for verdict in check_database(settings, destinations, compare_schema=schema):
         code |= _print([verdict], as_json=as_json)
         if verdict == REACHABLE:
             await citus.add(settings.database)
-    return code | _print(await citus.verdicts(has_all=not settings.databases.is_present), as_json=as_json)
+    return code | _print(await citus.results(is_complete=not settings.databases.is_present), as_json=as_json)
 
 
 async def _check_all(
     context: click.Context, settings: Settings, destinations: tuple[Destination, ...], *, schema: bool, as_json: bool
 ) -> int:
-    survey, citus = Survey(settings), CitusSurvey(settings)
+    survey, citus = CrossDatabaseCheck(settings), CitusChecker(settings)
 
-    async def work(own: Settings) -> list[Verdict]:
+    async def work(own: Settings) -> list[CheckResult]:
         found = [each async for each in check_database(own, destinations, compare_schema=schema)]
         await survey.add(own.database)
         await citus.add(own.database)
         return found
 
-    covered = await cover(context, settings, work, quiet=True)
-    by_database = coverage(settings, covered.outcomes)
-    has_all = not (covered.faults or any(isinstance(each, Missed) for each in covered.outcomes.values()))
-    of_citus = await citus.verdicts(has_all=has_all)
-    level: Literal["fault", "warning"] = "fault" if covered.faults else "warning"
-    of_list = [Verdict("list", level, each.cause, (each,)) for each in covered.findings]
-    together = [*survey.verdicts(), *of_citus, *of_list]
+    covered = await run_per_database(context, settings, work, quiet=True)
+    by_database = results_by_database(settings, covered.outcomes)
+    has_all = not (covered.list_errors or any(isinstance(each, Failed) for each in covered.outcomes.values()))
+    of_citus = await citus.results(is_complete=has_all)
+    level: Literal["fault", "warning"] = "fault" if covered.list_errors else "warning"
+    of_list = [CheckResult("list", level, each.cause, (each,)) for each in covered.findings]
+    together = [*survey.results(), *of_citus, *of_list]
     if as_json:
         for name, found in by_database.items():
             for each in found:
-                sentence = on_database(each.sentence, name, among_all=not _resumes(each))
+                sentence = scope_to_database(each.sentence, name, from_all_databases=not _resumes(each))
                 findings = tuple(finding.in_database(name) for finding in each.findings)
                 click.echo(output.as_json(replace(each, sentence=sentence, findings=findings), database=name))
     else:
@@ -103,39 +109,39 @@ async def _check_all(
         together = sorted([*_merged(by_database), *together], key=lambda each: _LEVELS.index(each.level))
     _print(together, as_json=as_json, keyed=True)
     code = _code(each for found in (*by_database.values(), of_citus) for each in found)
-    return replace(covered, faults=()).conclude() or (MISSED if covered.faults else code)
+    return replace(covered, list_errors=()).report_failures() or (EXIT_PARTIAL_FAILURE if covered.list_errors else code)
 
 
-def _merged(by_database: Mapping[str, Sequence[Verdict]]) -> list[Verdict]:
+def _merged(by_database: Mapping[str, Sequence[CheckResult]]) -> list[CheckResult]:
     """Returns each distinct verdict once, with the names of its databases in the subject."""
     return [
-        replace(each, subject=f"{each.subject} ({some_of(names)})", sentence=_about(each, names))
-        for each, names in shared(by_database).items()
+        replace(each, subject=f"{each.subject} ({join_names(names)})", sentence=_about(each, names))
+        for each, names in group_by_value(by_database).items()
     ]
 
 
-def _about(verdict: Verdict, names: Sequence[str]) -> str:
+def _about(verdict: CheckResult, names: Sequence[str]) -> str:
     if _resumes(verdict):
-        return on_database(verdict.sentence, "NAME" if names[1:] else names[0])
-    return on_databases(verdict.sentence, names)
+        return scope_to_database(verdict.sentence, "NAME" if names[1:] else names[0])
+    return scope_to_databases(verdict.sentence, names)
 
 
-def _resumes(verdict: Verdict) -> bool:
+def _resumes(verdict: CheckResult) -> bool:
     """Whether the remedy has `relay resume`, which without --database would end other databases' pauses too."""
-    return any(suggests(each.remedy, "resume") for each in verdict.findings)
+    return any(suggests_command(each.remedy, "resume") for each in verdict.findings)
 
 
-def _print(verdicts: Sequence[Verdict], *, as_json: bool, keyed: bool = False) -> int:
+def _print(verdicts: Sequence[CheckResult], *, as_json: bool, keyed: bool = False) -> int:
     """Prints the verdicts, and returns the exit code. With `keyed`, each line of JSON has `"database": null`."""
     for found in verdicts:
-        findings = tuple(finding.in_database(SUBJECT.get().database) for finding in found.findings)
-        each = replace(found, sentence=addressed(found.sentence), findings=findings)
+        findings = tuple(finding.in_database(OUTPUT_CONTEXT.get().database) for finding in found.findings)
+        each = replace(found, sentence=scope_commands(found.sentence), findings=findings)
         if not as_json:
-            click.echo(output.verdict_text(each))
+            click.echo(output.check_result_text(each))
         else:
             click.echo(output.json_line({"database": None} | asdict(each)) if keyed else output.as_json(each))
     return _code(verdicts)
 
 
-def _code(verdicts: Iterable[Verdict]) -> int:
+def _code(verdicts: Iterable[CheckResult]) -> int:
     return int(any(each.level == "fault" for each in verdicts))

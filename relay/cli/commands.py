@@ -11,55 +11,57 @@ import click
 CONFIG_HELP = "Configuration file. Accepted before or after the command.  [default: $RELAY_CONFIG, ./relay.yaml]"
 
 
-class Entry(NamedTuple):
+class CommandEntry(NamedTuple):
     """Where a command is, as MODULE:NAME below `relay.cli`; its line in the help; and whether it has --database."""
 
-    place: str
+    import_path: str
     summary: str
     takes_database: bool = True
 
 
-SECTIONS: Mapping[str, Mapping[str, Entry]] = {
+SECTIONS: Mapping[str, Mapping[str, CommandEntry]] = {
     "Common commands": {
-        "migrate": Entry("deploy:migrate", "Create or upgrade the database schema."),
-        "sync": Entry("deploy:sync", "Register the configured destinations and their topics."),
-        "check": Entry("check:check", "Check the configuration and database for problems."),
-        "run": Entry("serve:run", "Start a relay process (a replica) that delivers jobs.", takes_database=False),
-        "status": Entry("observe:status", "Show backlogs, failures and suggested fixes."),
-        "job": Entry("job:job", "List, inspect, retry, cancel or erase jobs."),
-        "dead": Entry("dead:dead", "Manage failed jobs in the dead-letter queue."),
-        "timer": Entry("timers:timer", "List and cancel timers (scheduled events)."),
-        "capture": Entry("captures:capture", "Send events when table rows change (change data capture)."),
+        "migrate": CommandEntry("deploy:migrate", "Create or upgrade the database schema."),
+        "sync": CommandEntry("deploy:sync", "Register the configured destinations and their topics."),
+        "check": CommandEntry("check:check", "Check the configuration and database for problems."),
+        "run": CommandEntry("serve:run", "Start a relay process (a replica) that delivers jobs.", takes_database=False),
+        "status": CommandEntry("observe:status", "Show backlogs, failures and suggested fixes."),
+        "job": CommandEntry("job:job", "List, inspect, retry, cancel or erase jobs."),
+        "dead": CommandEntry("dead:dead", "Manage failed jobs in the dead-letter queue."),
+        "timer": CommandEntry("timers:timer", "List and cancel timers (scheduled events)."),
+        "capture": CommandEntry("captures:capture", "Send events when table rows change (change data capture)."),
     },
     "Testing and debugging": {
-        "demo": Entry("demo:demo", "Run a self-contained demo with a temporary database.", takes_database=False),
-        "listen": Entry("listen:listen", "Run a local webhook receiver that prints requests.", takes_database=False),
-        "ping": Entry("destination:ping", "Send a signed test request to a destination."),
-        "tail": Entry("observe:tail", "Stream the results of delivery attempts."),
-        "try-filter": Entry("filter_trial:filter_trial", "Test a payload filter against recent jobs."),
-        "try-request": Entry("request_trial:request_trial", "Preview the HTTP requests for recent jobs."),
+        "demo": CommandEntry("demo:demo", "Run a self-contained demo with a temporary database.", takes_database=False),
+        "listen": CommandEntry(
+            "listen:listen", "Run a local webhook receiver that prints requests.", takes_database=False
+        ),
+        "ping": CommandEntry("destination:ping", "Send a signed test request to a destination."),
+        "tail": CommandEntry("observe:tail", "Stream the results of delivery attempts."),
+        "try-filter": CommandEntry("try_filter:filter_trial", "Test a payload filter against recent jobs."),
+        "try-request": CommandEntry("try_request:request_trial", "Preview the HTTP requests for recent jobs."),
     },
     "Operations": {
-        "pause": Entry("destination:pause", "Pause deliveries to a destination."),
-        "resume": Entry("destination:resume", "Resume deliveries to a destination."),
-        "route": Entry("route:route", "Route jobs that had no subscriber when they were inserted."),
-        "replay": Entry("replay.commands:replay", "Resend jobs that were already delivered."),
-        "backfill": Entry("replay.backfill:backfill", "Copy past jobs from another destination to a new one."),
-        "operations": Entry("observe:operations", "Show the audit log."),
+        "pause": CommandEntry("destination:pause", "Pause deliveries to a destination."),
+        "resume": CommandEntry("destination:resume", "Resume deliveries to a destination."),
+        "route": CommandEntry("route:route", "Route jobs that had no subscriber when they were inserted."),
+        "replay": CommandEntry("replay.commands:replay", "Resend jobs that were already delivered."),
+        "backfill": CommandEntry("replay.backfill:backfill", "Copy past jobs from another destination to a new one."),
+        "operations": CommandEntry("observe:operations", "Show the audit log."),
     },
     "Customer webhooks": {
-        "endpoint": Entry("endpoints:endpoint", "Manage your customers' webhook endpoints."),
-        "portal": Entry("serve:portal", "Serve the self-service customer portal.", takes_database=False),
+        "endpoint": CommandEntry("endpoints:endpoint", "Manage your customers' webhook endpoints."),
+        "portal": CommandEntry("serve:portal", "Serve the self-service customer portal.", takes_database=False),
     },
     "After a restore": {
-        "advance-ids": Entry("ids:advance_ids", "Advance the job id sequence so that ids are not reused."),
-        "disarm-copy": Entry("disarm:disarm_copy", "Empty the outbox in a copy of a production database."),
+        "advance-ids": CommandEntry("ids:advance_ids", "Advance the job id sequence so that ids are not reused."),
+        "disarm-copy": CommandEntry("disarm:disarm_copy", "Empty the outbox in a copy of a production database."),
     },
 }
 ENTRIES = {name: entry for section in SECTIONS.values() for name, entry in section.items()}
 
 
-class Commands(Mapping[str, click.Command]):
+class LazyCommands(Mapping[str, click.Command]):
     """The commands by name."""
 
     def __init__(self) -> None:
@@ -88,8 +90,8 @@ def config_option() -> click.Option:
     return click.Option(["--config", "-c"], type=kind, expose_value=False, callback=take, hidden=True, help=CONFIG_HELP)
 
 
-def _load(entry: Entry) -> click.Command:
-    module, _, name = entry.place.partition(":")
+def _load(entry: CommandEntry) -> click.Command:
+    module, _, name = entry.import_path.partition(":")
     command: click.Command = getattr(importlib.import_module(f"relay.cli.{module}"), name)
     _complete(command, takes_database=entry.takes_database)
     command.short_help = entry.summary

@@ -1,6 +1,6 @@
 """Stand-ins for the commands, with which the shell completes a line without importing them.
 
-`make generate` writes outline.jsonl from the real commands: a line for each command, and one for each parameter.
+`make generate` writes completion_stubs.jsonl from the real commands: a line for each command, and one for each parameter.
 """
 
 import json
@@ -11,14 +11,14 @@ from typing import Any
 import click
 
 from relay.cli.commands import config_option
-from relay.cli.names import Names
+from relay.cli.name_completion import NameCompleter
 
-FILE = Path(__file__).with_name("outline.jsonl")
+FILE = Path(__file__).with_name("completion_stubs.jsonl")
 
 Line = Mapping[str, Any]
 
 
-def stand_ins() -> Mapping[str, click.Command]:
+def load_stubs() -> Mapping[str, click.Command]:
     """Returns a stand-in for each command."""
     found: dict[str, click.Command] = {"": (top := click.Group())}
     for line in map(json.loads, FILE.read_text(encoding="utf-8").splitlines()):
@@ -36,7 +36,10 @@ def stand_ins() -> Mapping[str, click.Command]:
 
 def _parameter(line: Line) -> click.Parameter:
     kind = click.Choice(line["choices"]) if "choices" in line else click.Path() if line.get("path") else None
-    shared: dict[str, Any] = {"type": kind, "shell_complete": Names(tuple(line["names"])) if "names" in line else None}
+    shared: dict[str, Any] = {
+        "type": kind,
+        "shell_complete": NameCompleter(tuple(line["names"])) if "names" in line else None,
+    }
     if "flags" not in line:
         return click.Argument([line["name"]], nargs=-1 if line.get("many") else 1, required=False, **shared)
     return click.Option(

@@ -7,16 +7,16 @@ from typing import Any
 import click
 
 from relay.cli import output
-from relay.cli.bulk import announce_range, change_selected, check_destination, remark_on_endpoints
-from relay.cli.databases.choice import one_database
-from relay.cli.groups import Verbs
+from relay.cli.bulk import check_destination, resolve_and_print_range, validate_and_change_jobs, warn_endpoints_excluded
+from relay.cli.groups import SuggestingGroup
 from relay.cli.job_output import dead_groups_text, dead_letter_text, dead_letters_text
-from relay.cli.lists import Found, limit_remarks, print_list
+from relay.cli.lists import ListResult, limit_notices, print_list
+from relay.cli.multidb.targets import select_database
 from relay.cli.options import (
     BULK_OPTIONS,
     JOB_ID,
     LIMIT,
-    all_of,
+    add_options,
     discard_reason_option,
     error_option,
     filter_options,
@@ -26,14 +26,14 @@ from relay.cli.options import (
     tenant_option,
 )
 from relay.cli.progress import ProgressDisplay
-from relay.cli.runner import actor, async_command, load_settings, open_database
+from relay.cli.runner import async_command, current_actor, load_settings, open_database
 from relay.config import Settings
-from relay.model.discard import REVOCABLE_REASONS
+from relay.model.discard import REDRIVABLE_REASONS
 from relay.operator.bulk.dead_letters import DeadLetters
+from relay.operator.bulk.summary import JobSummary
 from relay.operator.jobs.dead_groups import DeadGroup, dead_groups
 from relay.operator.jobs.selection import Selection
-from relay.operator.jobs.single import with_request
-from relay.operator.operations.summary import JobSummary
+from relay.operator.jobs.single import add_request_preview
 from relay.rules.diagnosis.expired_leases import LEASE_ADVICE, advice_for_error
 
 _exact_error_option = click.option(
@@ -53,13 +53,13 @@ _CHANGE_OPTIONS = (
 )
 
 
-@click.group(cls=Verbs)
+@click.group(cls=SuggestingGroup)
 def dead() -> None:
     """Manage dead letters: jobs that failed permanently and are no longer retried."""
 
 
 @dead.command(name="list")
-@all_of(*_FILTER_OPTIONS)
+@add_options(*_FILTER_OPTIONS)
 @click.option("--limit", default=100, show_default=True, type=LIMIT, help="Maximum number of results.")
 @json_option
 @async_command
@@ -76,27 +76,27 @@ async def list_(context: click.Context, /, *, as_json: bool, **filters: Any) -> 
     """
     counts = list[int]()
 
-    async def read(settings: Settings) -> Found[JobSummary]:
+    async def read(settings: Settings) -> ListResult[JobSummary]:
         async with open_database(settings) as database:
-            selection, time_range = await announce_range(database, Selection(**filters), "died")
-            dead_letters = DeadLetters(database, actor=actor(), max_ages_s=settings.max_ages_s())
+            selection, time_range = await resolve_and_print_range(database, Selection(**filters), "died")
+            dead_letters = DeadLetters(database, actor=current_actor(), max_ages_s=settings.max_ages_s())
             await check_destination(database, dead_letters, selection, settings)
-            remark_on_endpoints(selection, settings)
+            warn_endpoints_excluded(selection, settings)
             with ProgressDisplay() as dead_letters.progress:
                 jobs = await dead_letters.find(selection)
         counts.append(len(jobs))
         # The table has this remark in its last line.
         limit = filters["limit"]
-        return Found(jobs, time_range, limit_remarks(limit, has_more=as_json and len(jobs) == limit))
+        return ListResult(jobs, time_range, limit_notices(limit, has_more=as_json and len(jobs) == limit))
 
     def text(jobs: Sequence[JobSummary]) -> str:
-        return dead_letters_text(jobs, reached=filters["limit"] if filters["limit"] in counts else None)
+        return dead_letters_text(jobs, reached_limit=filters["limit"] if filters["limit"] in counts else None)
 
     return await print_list(context, load_settings(context), read, text, as_json=as_json)
 
 
 @dead.command()
-@all_of(*_FILTER_OPTIONS)
+@add_options(*_FILTER_OPTIONS)
 @click.option(
     "--limit", default=50, show_default=True, type=click.IntRange(1, 1_000), help="Maximum number of results."
 )
@@ -113,17 +113,17 @@ async def groups(context: click.Context, /, *, as_json: bool, limit: int, **filt
     Example: relay dead groups --since 7d
     """
 
-    async def read(settings: Settings) -> Found[DeadGroup]:
+    async def read(settings: Settings) -> ListResult[DeadGroup]:
         async with open_database(settings) as database:
-            selection, time_range = await announce_range(database, Selection(**filters), "died")
-            await check_destination(database, DeadLetters(database, actor=actor()), selection, settings)
-            remark_on_endpoints(selection, settings)
+            selection, time_range = await resolve_and_print_range(database, Selection(**filters), "died")
+            await check_destination(database, DeadLetters(database, actor=current_actor()), selection, settings)
+            warn_endpoints_excluded(selection, settings)
             with ProgressDisplay() as progress:
-                found, _ = await dead_groups(database, selection, most=limit, progress=progress)
+                found, _ = await dead_groups(database, selection, limit=limit, progress=progress)
         remarks = [f"showing the {limit:,} largest of {found.total:,} groups"] if found.total > limit else []
         if any(advice_for_error(each.error) for each in found.groups):
             remarks.append(f"for lease_expired, {LEASE_ADVICE}")
-        return Found(found.groups, time_range, remarks)
+        return ListResult(found.groups, time_range, remarks)
 
     return await print_list(context, load_settings(context), read, dead_groups_text, as_json=as_json)
 
@@ -138,18 +138,18 @@ async def show(context: click.Context, *, job_id: int, as_json: bool) -> None:
     \b
     Example: relay dead show 4711
     """
-    settings = await one_database(context)
-    budgets = settings.budgets()
+    settings = await select_database(context)
+    budgets = settings.max_attempts_by_destination()
     async with open_database(settings) as database:
-        shown = await DeadLetters(database, actor=actor()).show(job_id, budgets=budgets)
-    shown = await with_request(shown, settings.request_makers(), settings.database.name)
+        shown = await DeadLetters(database, actor=current_actor()).show(job_id, budgets=budgets)
+    shown = await add_request_preview(shown, settings.destinations_without_secrets(), settings.database.name)
     click.echo(output.as_json(shown) if as_json else dead_letter_text(shown))
 
 
 @dead.command()
-@all_of(*_CHANGE_OPTIONS)
+@add_options(*_CHANGE_OPTIONS)
 @discard_reason_option(
-    REVOCABLE_REASONS, "Select jobs discarded for this reason instead of dead letters. Scans the entire table."
+    REDRIVABLE_REASONS, "Select jobs discarded for this reason instead of dead letters. Scans the entire table."
 )
 @click.option("--force", is_flag=True, help="Redrive jobs even if they may arrive out of order.")
 @json_option
@@ -174,11 +174,13 @@ async def redrive(context: click.Context, /, *, force: bool, **options: Any) -> 
     Example: relay dead redrive --destination billing --error "503" --rate 50 --dry-run
     Example: relay dead redrive --destination billing --discard-reason filtered --since 2h --dry-run
     """
-    return await change_selected(context, DeadLetters, functools.partial(DeadLetters.redrive, force=force), **options)
+    return await validate_and_change_jobs(
+        context, DeadLetters, functools.partial(DeadLetters.redrive, force=force), **options
+    )
 
 
 @dead.command()
-@all_of(*_CHANGE_OPTIONS)
+@add_options(*_CHANGE_OPTIONS)
 @json_option
 @async_command
 async def discard(context: click.Context, /, **options: Any) -> int:
@@ -190,4 +192,4 @@ async def discard(context: click.Context, /, **options: Any) -> int:
     \b
     Example: relay dead discard 4711 4712 --why "orders were withdrawn"
     """
-    return await change_selected(context, DeadLetters, DeadLetters.discard, **options)
+    return await validate_and_change_jobs(context, DeadLetters, DeadLetters.discard, **options)

@@ -5,17 +5,17 @@ import functools
 import click
 
 from relay.cli import output
-from relay.cli.databases.choice import covers_all, work_on_all
+from relay.cli.multidb.targets import run_on_all, targets_all
 from relay.cli.options import json_option, skip_unreachable_option
-from relay.cli.runner import actor, async_command, load_settings, open_database
-from relay.cli.voice import addressed, remark, say
+from relay.cli.printing import print_notice, print_text, scope_commands
+from relay.cli.runner import async_command, current_actor, load_settings, open_database
 from relay.config import Settings
 from relay.database.schema import migrate as migrations
 from relay.database.schema import upgrade
 from relay.errors import ConfigError
-from relay.operator.destinations.registry import Destinations, Synced
+from relay.operator.destinations.registry import Destinations, SyncResult
 from relay.operator.destinations.shared_retention import retention_warning
-from relay.text.escaping import escaped
+from relay.text.escaping import printable
 
 
 @click.command()
@@ -56,25 +56,27 @@ async def migrate(
     Example: relay migrate --check || relay migrate
     """
     if sql:
-        click.echo(upgrade.script(after, one_login=roles is False), nl=False)
+        click.echo(upgrade.build_script(after, one_login=roles is False), nl=False)
         return 0
     work = _compare if only_check else functools.partial(_migrate, roles=roles)
-    return await work_on_all(context, load_settings(context), work, skip_unreachable=skip_unreachable, needs_rows=False)
+    return await run_on_all(
+        context, load_settings(context), work, skip_unreachable=skip_unreachable, reject_empty_list=False
+    )
 
 
 def _warn(text: str) -> None:
-    remark(f"warning: {text}")
+    print_notice(f"warning: {text}")
 
 
 async def _compare(settings: Settings) -> int:
-    comparison = await migrations.compare(
+    comparison = await migrations.compare_schema_version(
         settings.database.current_dsn(),
         endpoints=settings.endpoints.is_present,
         connect_timeout_s=settings.database.connect_timeout_s,
         warn=_warn,
     )
-    say(addressed(comparison.sentence))
-    return 0 if comparison.verdict == "same" else 1
+    print_text(scope_commands(comparison.message))
+    return 0 if comparison.status == "same" else 1
 
 
 async def _migrate(settings: Settings, *, roles: bool | None) -> None:
@@ -83,7 +85,7 @@ async def _migrate(settings: Settings, *, roles: bool | None) -> None:
         endpoints=settings.endpoints.is_present,
         roles=roles,
         connect_timeout_s=settings.database.connect_timeout_s,
-        tell=lambda text: say("\n".join(map(escaped, text.split("\n")))),
+        report=lambda text: print_text("\n".join(map(printable, text.split("\n")))),
         warn=_warn,
     )
 
@@ -119,11 +121,11 @@ async def sync(context: click.Context, *, retire: tuple[str, ...], skip_unreacha
             "destinations: none is configured; add one to the configuration file (--config, RELAY_CONFIG or "
             "./relay.yaml)"
         )
-    several, known = covers_all(context, settings), set[str]()
+    several, known = targets_all(context, settings), set[str]()
 
     async def work(own: Settings) -> int:
-        async with open_database(own, changes=True) as database:
-            registry, unwanted = Destinations(database, actor=actor()), retire
+        async with open_database(own, wake=True) as database:
+            registry, unwanted = Destinations(database, actor=current_actor()), retire
             if several and retire:
                 # A database that joined later may never have had the destination.
                 here = {*own.destinations, *(each.name for each in await registry.registered())}
@@ -131,27 +133,27 @@ async def sync(context: click.Context, *, retire: tuple[str, ...], skip_unreacha
                 known.update(unwanted)
             generation = own.registry.generation
             synced = await registry.sync(destinations, generation=generation, retire=unwanted, endpoints=policy)
-            code = _report_sync(synced, await registry.served(), as_json=as_json)
+            code = _report_sync(synced, await registry.served_names(), as_json=as_json)
             if warning := retention_warning(own.retention, synced.not_configured):
-                remark(warning)
+                print_notice(warning)
             return code
 
-    code = await work_on_all(context, settings, work, skip_unreachable=skip_unreachable, needs_rows=False)
+    code = await run_on_all(context, settings, work, skip_unreachable=skip_unreachable, reject_empty_list=False)
     if several and (unknown := sorted(set(retire) - known)):
-        remark(f"{', '.join(unknown)}: not retired, because it is not registered in any of the synced databases")
+        print_notice(f"{', '.join(unknown)}: not retired, because it is not registered in any of the synced databases")
         return code or 5
     return code
 
 
-def _report_sync(synced: Synced, served: set[str] | None, *, as_json: bool) -> int:
+def _report_sync(synced: SyncResult, served: set[str] | None, *, as_json: bool) -> int:
     output.print_result(synced, output.sync_text(synced), json=as_json)
     for name in synced.registered:
         if served is not None and name not in served:
-            remark(
+            print_notice(
                 f"no running replica serves {name} yet, so its jobs will wait; if this deployment fails, run "
                 f"`relay sync --retire {name}` with the previous configuration to stop routing to it"
             )
     for name in synced.locked:
         reason = "another session holds its row lock in outbox.destination; try again"
-        remark(f"{name} was not changed: {reason}")
+        print_notice(f"{name} was not changed: {reason}")
     return 5 if synced.locked else 0

@@ -3,31 +3,31 @@
 import click
 
 from relay.cli import output
-from relay.cli.databases.choice import one_database, work_on_all
+from relay.cli.multidb.targets import run_on_all, select_database
 from relay.cli.options import (
-    all_of,
+    add_options,
     by_option,
     destination_argument,
     dry_run_option,
-    duration,
+    duration_callback,
     json_option,
     not_blank,
     why_option,
 )
+from relay.cli.printing import print_notice, print_text
 from relay.cli.runner import async_command, load_settings, open_database
-from relay.cli.voice import remark, say
 from relay.config import Settings
-from relay.database.connection.faults import ERRORS, explained
+from relay.database.connection.errors import DATABASE_ERRORS, to_relay_error
 from relay.errors import RelayError
 from relay.model.fleet import HEARTBEAT_S
 from relay.operator.destinations.registry import Destinations
-from relay.text.escaping import escaped
+from relay.text.escaping import printable
 
 
 @click.command()
 @destination_argument
 @click.option("--once", is_flag=True, help="Skip the second request, which tests signature verification.")
-@all_of(dry_run_option, by_option, why_option, json_option)
+@add_options(dry_run_option, by_option, why_option, json_option)
 @async_command
 async def ping(
     context: click.Context, *, destination: str, once: bool, dry_run: bool, by: str, why: str | None, as_json: bool
@@ -50,9 +50,9 @@ async def ping(
     """
     from relay.operator.trials import ping as sending  # noqa: PLC0415 - see relay.cli.serve.run
 
-    settings = await one_database(context)
+    settings = await select_database(context)
     if dry_run:
-        request = sending.request(settings.resolved_destinations(), destination, settings.database.name)
+        request = sending.preview_ping(settings.resolved_destinations(), destination, settings.database.name)
         click.echo(output.as_json(request) if as_json else request.text)
         return 0
     destinations = settings.resolved_destinations()
@@ -61,12 +61,12 @@ async def ping(
     if not (once or as_json) and (
         checked := await sending.check_signature(destinations, pinged, settings.database.name)
     ):
-        click.secho(escaped(checked.sentence), fg="yellow" if checked.passed else None)
+        click.secho(printable(checked.message), fg="yellow" if checked.accepted else None)
     try:
         async with open_database(settings) as database:
-            await sending.record(database, pinged, actor=by, why=why)
-    except (RelayError, *ERRORS) as error:
-        remark(f"not recorded in the audit log: {explained(error)}")
+            await sending.record_ping(database, pinged, actor=by, why=why)
+    except (RelayError, *DATABASE_ERRORS) as error:
+        print_notice(f"not recorded in the audit log: {to_relay_error(error)}")
     return 0 if pinged.delivered else 1
 
 
@@ -83,10 +83,10 @@ async def ping(
     "--for",
     "for_s",
     metavar="DURATION",
-    callback=duration,
+    callback=duration_callback,
     help="Resume automatically after this duration, such as 30m, 2h or 7d.",
 )
-@all_of(dry_run_option, by_option)
+@add_options(dry_run_option, by_option)
 @async_command
 async def pause(
     context: click.Context, *, destination: str, why: str, for_s: float | None, dry_run: bool, by: str
@@ -101,22 +101,22 @@ async def pause(
     """
 
     async def work(settings: Settings) -> None:
-        async with open_database(settings, changes=not dry_run) as database:
+        async with open_database(settings, wake=not dry_run) as database:
             registry = Destinations(database, actor=by)
-            await registry.refuse_unknown(destination, settings.destinations)
+            await registry.reject_unknown(destination, settings.destinations)
             if dry_run:
-                say(escaped((await registry.forecast(destination, "pause")).sentence))
+                print_text(printable((await registry.forecast(destination, "pause")).sentence))
                 return
             paused = await registry.pause(destination, why, for_s=for_s)
-        say(output.paused_text(destination, paused))
+        print_text(output.paused_text(destination, paused))
 
-    return await work_on_all(context, load_settings(context), work)
+    return await run_on_all(context, load_settings(context), work)
 
 
 @click.command()
 @destination_argument
 @click.option("--now", is_flag=True, help="Also skip any circuit breaker or Retry-After delay.")
-@all_of(dry_run_option, by_option, why_option)
+@add_options(dry_run_option, by_option, why_option)
 @async_command
 async def resume(
     context: click.Context, *, destination: str, now: bool, dry_run: bool, by: str, why: str | None
@@ -134,17 +134,17 @@ async def resume(
     """
 
     async def work(settings: Settings) -> None:
-        async with open_database(settings, changes=not dry_run) as database:
+        async with open_database(settings, wake=not dry_run) as database:
             registry = Destinations(database, actor=by)
-            await registry.refuse_unknown(destination, settings.destinations)
+            await registry.reject_unknown(destination, settings.destinations)
             if dry_run:
-                say(escaped((await registry.forecast(destination, "resume", now=now)).sentence))
+                print_text(printable((await registry.forecast(destination, "resume", now=now)).sentence))
                 return
             probes = _probes(settings, asleep=await registry.is_asleep()) if now else ""
             was_paused = await registry.resume(destination, now=now, why=why)
-        say(f"{destination} {'is resumed' if was_paused else 'was not paused'}{probes}")
+        print_text(f"{destination} {'is resumed' if was_paused else 'was not paused'}{probes}")
 
-    return await work_on_all(context, load_settings(context), work)
+    return await run_on_all(context, load_settings(context), work)
 
 
 def _probes(settings: Settings, *, asleep: bool) -> str:

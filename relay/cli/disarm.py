@@ -3,14 +3,14 @@
 import click
 
 from relay.cli import output
-from relay.cli.databases.choice import one_database
+from relay.cli.multidb.targets import select_database
 from relay.cli.options import dry_run_option, json_option, why_option
-from relay.cli.runner import actor, async_command, open_database
-from relay.cli.voice import addressed, remark
+from relay.cli.printing import print_notice, scope_commands
+from relay.cli.runner import async_command, current_actor, open_database
 from relay.operator.restore import disarm_copy as disarming
-from relay.text.counts import counted
-from relay.text.escaping import escaped
-from relay.text.sentences import Sentence
+from relay.text.counts import pluralize
+from relay.text.escaping import printable
+from relay.text.messages import Message
 
 _ANONYMIZE_FIRST = (
     "anonymize first, then disarm: updating or deleting captured rows creates jobs that contain the original values; "
@@ -47,24 +47,30 @@ async def disarm_copy(
     \b
     Example: relay --config staging.yaml disarm-copy shop_staging --dry-run
     """
-    async with open_database(await one_database(context)) as database:
+    async with open_database(await select_database(context)) as database:
         disarmed = await disarming.disarm_copy(
-            database, name, dry_run=dry_run, despite_sessions=despite_sessions, actor=actor(), why=why, tell=remark
+            database,
+            name,
+            dry_run=dry_run,
+            despite_sessions=despite_sessions,
+            actor=current_actor(),
+            why=why,
+            on_message=print_notice,
         )
     click.echo(output.as_json(disarmed) if as_json else _sentence(disarmed))
     if disarmed.captures:
-        remark(Sentence("captures are kept on these tables: ", ", ".join(disarmed.captures)))
-        remark(_ANONYMIZE_FIRST)
+        print_notice(Message("captures are kept on these tables: ", ", ".join(disarmed.captures)))
+        print_notice(_ANONYMIZE_FIRST)
 
 
-def _sentence(disarmed: disarming.Disarmed) -> str:
-    cap = disarming.COUNTED
-    timers = f"{counted(disarmed.timers, 'timer', cap=cap)}, " if disarmed.timers else ""
+def _sentence(disarmed: disarming.DisarmResult) -> str:
+    cap = disarming.COUNT_CAP
+    timers = f"{pluralize(disarmed.timers, 'timer', cap=cap)}, " if disarmed.timers else ""
     counts = (
-        f"{counted(disarmed.jobs, 'job', cap=cap)}, {timers}{counted(disarmed.endpoints, 'endpoint', cap=cap)}, "
-        f"{counted(disarmed.portal_sessions, 'portal link or session', 'portal links or sessions', cap=cap)} and "
-        f"{counted(disarmed.destinations, 'destination', cap=cap)} from {escaped(disarmed.database)}"
+        f"{pluralize(disarmed.jobs, 'job', cap=cap)}, {timers}{pluralize(disarmed.endpoints, 'endpoint', cap=cap)}, "
+        f"{pluralize(disarmed.portal_sessions, 'portal link or session', 'portal links or sessions', cap=cap)} and "
+        f"{pluralize(disarmed.destinations, 'destination', cap=cap)} from {printable(disarmed.database)}"
     )
     if disarmed.dry_run:
         return f"would delete {counts}"
-    return addressed(f"deleted {counts}; run `relay sync` with this environment's configuration")
+    return scope_commands(f"deleted {counts}; run `relay sync` with this environment's configuration")

@@ -5,10 +5,10 @@ from dataclasses import replace
 
 import click
 
-from relay.model.finding import OF_REPLICAS, Finding, worst_first
-from relay.text.counts import some_of
-from relay.text.escaping import escaped
-from relay.text.times import instant
+from relay.model.finding import REPLICA_CODES, Finding, sort_by_severity
+from relay.text.counts import join_names
+from relay.text.escaping import printable
+from relay.text.times import format_time
 
 _SHOWN = 20
 
@@ -18,7 +18,7 @@ def findings_lines(findings: Sequence[Finding]) -> list[str]:
     return _block([_lines(each, each.subject) for each in findings[:_SHOWN]], len(findings))
 
 
-def merged_lines(by_database: Mapping[str, Sequence[Finding]]) -> list[str]:
+def merged_findings_lines(by_database: Mapping[str, Sequence[Finding]]) -> list[str]:
     """The same for several databases. A finding that has the same remedy in several of them is shown once."""
     groups: dict[tuple[str, str, str], dict[str, Finding]] = {}
     for name, findings in by_database.items():
@@ -26,14 +26,14 @@ def merged_lines(by_database: Mapping[str, Sequence[Finding]]) -> list[str]:
             key = each.code, "" if each.subject == name else each.subject, each.remedy
             groups.setdefault(key, {}).setdefault(name, each)
     by_first = {next(iter(group.values())): group for group in groups.values()}
-    return _block([_merged(first, by_first[first]) for first in worst_first(by_first)[:_SHOWN]], len(by_first))
+    return _block([_merged(first, by_first[first]) for first in sort_by_severity(by_first)[:_SHOWN]], len(by_first))
 
 
 def _merged(first: Finding, group: Mapping[str, Finding]) -> list[str]:
     names = [name for name in group if name]
-    if not names or first.code in OF_REPLICAS:
+    if not names or first.code in REPLICA_CODES:
         return _lines(first, first.subject)
-    about = some_of(names, 3) if first.subject == names[0] else f"{first.subject} in {some_of(names, 3)}"
+    about = join_names(names, 3) if first.subject == names[0] else f"{first.subject} in {join_names(names, 3)}"
     if any(each.cause != first.cause for each in group.values()):
         first = replace(first, cause=f"in {names[0]}, {first.cause}")
     if names[1:]:
@@ -43,14 +43,14 @@ def _merged(first: Finding, group: Mapping[str, Finding]) -> list[str]:
 
 
 def _lines(each: Finding, about: str) -> list[str]:
-    since = f", since {instant(each.since)}" if each.since else ""
+    since = f", since {format_time(each.since)}" if each.since else ""
     colour = "red" if each.level == "critical" else "yellow"
-    head = click.style(escaped(f"{each.level} {each.code}: {about}"), fg=colour, bold=True)
+    head = click.style(printable(f"{each.level} {each.code}: {about}"), fg=colour, bold=True)
     return [
         head + since,
-        f"  {escaped(each.headline)}",
-        f"  cause:  {escaped(each.cause)}",
-        f"  remedy: {escaped(each.remedy)}",
+        f"  {printable(each.headline)}",
+        f"  cause:  {printable(each.cause)}",
+        f"  remedy: {printable(each.remedy)}",
     ]
 
 

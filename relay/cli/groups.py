@@ -18,7 +18,7 @@ _MEANT: dict[str, dict[str, tuple[str, ...]]] = {
 }
 
 
-class Verbs(click.Group):
+class SuggestingGroup(click.Group):
     """A group below `relay`."""
 
     def resolve_command(

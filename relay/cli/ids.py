@@ -3,10 +3,10 @@
 import click
 
 from relay.cli import output
-from relay.cli.databases.choice import one_database
+from relay.cli.multidb.targets import select_database
 from relay.cli.options import json_option, why_option
-from relay.cli.runner import actor, async_command, open_database
-from relay.cli.voice import remark
+from relay.cli.printing import print_notice
+from relay.cli.runner import async_command, current_actor, open_database
 from relay.operator.restore import advance_ids as ids
 
 _AHEAD = (
@@ -19,7 +19,7 @@ _AHEAD = (
 @click.option(
     "--past",
     metavar="ID",
-    type=click.IntRange(1, ids.HIGHEST_PAST),
+    type=click.IntRange(1, ids.MAX_PAST_ID),
     help="Also advance beyond this id. Required only if ids exceed the current Unix time in microseconds.",
 )
 @why_option
@@ -40,12 +40,12 @@ async def advance_ids(context: click.Context, *, past: int | None, why: str | No
     \b
     Example: relay advance-ids --why "restored the backup of last night"
     """
-    async with open_database(await one_database(context), changes=True) as database:
-        advanced = await ids.advance_ids(database, past=past, actor=actor(), why=why)
+    async with open_database(await select_database(context), wake=True) as database:
+        advanced = await ids.advance_ids(database, past=past, actor=current_actor(), why=why)
     sentence = f"new job ids start above {advanced.to_id}; the sequence was at {advanced.from_id}"
     click.echo(output.as_json(advanced) if as_json else sentence)
     if advanced.overtaking:
-        remark(advanced.overtaking.sentence)
+        print_notice(advanced.overtaking.message)
     if not advanced.complete:
         click.echo(_AHEAD, err=True)
     return 0 if advanced.complete else 5

@@ -8,15 +8,15 @@ from typing import Any
 import click
 
 from relay.cli import output
-from relay.cli.bulk import announce_range, change_jobs, change_selected, has_filter
-from relay.cli.databases.choice import covers_all, one_database
-from relay.cli.groups import Verbs
-from relay.cli.job_output import addressed_job, job_text, jobs_text
-from relay.cli.lists import EarlyRows, Found, print_found, print_list
+from relay.cli.bulk import change_jobs, has_filter, resolve_and_print_range, validate_and_change_jobs
+from relay.cli.groups import SuggestingGroup
+from relay.cli.job_output import job_text, jobs_text, scope_job_commands
+from relay.cli.lists import IncrementalPrinter, ListResult, print_list, print_results
+from relay.cli.multidb.targets import select_database, targets_all
 from relay.cli.options import (
     BULK_OPTIONS,
     JOB_ID,
-    all_of,
+    add_options,
     discard_reason_option,
     error_option,
     filter_options,
@@ -25,9 +25,9 @@ from relay.cli.options import (
     not_blank,
     tenant_option,
 )
+from relay.cli.printing import OUTPUT_CONTEXT
 from relay.cli.progress import ProgressDisplay
-from relay.cli.runner import actor, async_command, load_settings, open_database, stop_on_signal
-from relay.cli.voice import SUBJECT
+from relay.cli.runner import async_command, current_actor, load_settings, open_database, stop_on_signal
 from relay.config import Settings
 from relay.errors import StoppedError
 from relay.model.discard import ALL_REASONS
@@ -40,13 +40,13 @@ from relay.operator.jobs.search.cursor import Cursor, parse_cursor
 from relay.operator.jobs.search.listing import JobPage, ListedJob, list_jobs
 from relay.operator.jobs.search.query import SORTS, STATUS_FILTERS, JobQuery
 from relay.operator.jobs.selection import Selection
-from relay.operator.jobs.single import Jobs, with_request
-from relay.operator.timers import timer_search
-from relay.tasks import until
-from relay.text.counts import counted
+from relay.operator.jobs.single import Jobs, add_request_preview
+from relay.operator.timers import timer_list_command
+from relay.tasks import run_until
+from relay.text.counts import pluralize
 
 
-@click.group(cls=Verbs)
+@click.group(cls=SuggestingGroup)
 def job() -> None:
     """List, inspect, retry, cancel or erase jobs."""
 
@@ -81,16 +81,16 @@ async def show(context: click.Context, *, id_or_key: str, by_key: bool, content:
     \b
     Example: relay job show 4711
     """
-    settings = await one_database(context)
-    budgets, makers, gap = settings.budgets(), settings.request_makers(), ""
+    settings = await select_database(context)
+    budgets, makers, gap = settings.max_attempts_by_destination(), settings.destinations_without_secrets(), ""
     async with open_database(settings) as database:
         with ProgressDisplay() as progress:
-            jobs = Jobs(database, actor=actor())
+            jobs = Jobs(database, actor=current_actor())
             async for found in jobs.search(
                 id_or_key, by_key=by_key, budgets=budgets, content=content, in_id_order=as_json, progress=progress
             ):
                 for each in found:
-                    shown = addressed_job(await with_request(each, makers, settings.database.name))
+                    shown = scope_job_commands(await add_request_preview(each, makers, settings.database.name))
                     progress.echo(output.as_json(shown) if as_json else gap + job_text(shown, budgets))
                     gap = "\n"
 
@@ -101,7 +101,7 @@ async def show(context: click.Context, *, id_or_key: str, by_key: bool, content:
     type=click.Choice(STATUS_FILTERS),
     help="Filter by status. `waiting` matches both pending and blocked jobs.",
 )
-@all_of(tenant_option, *filter_options("inserted"), error_option)
+@add_options(tenant_option, *filter_options("inserted"), error_option)
 @discard_reason_option(ALL_REASONS, "Filter by the reason a job was discarded.")
 @click.option("--idempotency-key", metavar="KEY", help="Filter by idempotency key.")
 @click.option(
@@ -142,15 +142,15 @@ async def list_(context: click.Context, /, *, limit: int, cursor: Cursor | None,
     _check_payload_range(payload, options)
     settings = load_settings(context)
     if cursor is not None:
-        await one_database(context, settings)
+        await select_database(context, settings)
 
-    stop, so_far = asyncio.Event(), dict[str, Found[ListedJob]]()
-    several, early = covers_all(context, settings), EarlyRows(jobs_text, as_json=as_json)
+    stop, so_far = asyncio.Event(), dict[str, ListResult[ListedJob]]()
+    several, early = targets_all(context, settings), IncrementalPrinter(jobs_text, as_json=as_json)
 
-    async def read(own: Settings) -> Found[ListedJob]:
+    async def read(own: Settings) -> ListResult[ListedJob]:
         async with open_database(own) as database:
-            selection, time_range = await announce_range(database, Selection(**options), "inserted")
-            command = await timer_search(database, entity_key=selection.entity_key, tenant=selection.tenant)
+            selection, time_range = await resolve_and_print_range(database, Selection(**options), "inserted")
+            command = await timer_list_command(database, entity_key=selection.entity_key, tenant=selection.tenant)
             of_timers = [f"timers are not listed here; see `{command}`"] if command else []
 
             def keep(page: JobPage) -> None:
@@ -158,7 +158,7 @@ async def list_(context: click.Context, /, *, limit: int, cursor: Cursor | None,
                 if not (several or page.complete):
                     early.print(page.jobs, time_range, own.database.name, progress.echo)
                 remarks = [*of_timers, *_remarks_on(page, selection, payloads=bool(payload))]
-                so_far[own.database.name] = Found(page.jobs[len(early.rows) :], time_range, remarks)
+                so_far[own.database.name] = ListResult(page.jobs[len(early.printed_rows) :], time_range, remarks)
 
             query = JobQuery(selection, status, payload=payload, sort=sort)
             try:
@@ -176,16 +176,16 @@ async def list_(context: click.Context, /, *, limit: int, cursor: Cursor | None,
                 raise click.UsageError(str(error)) from error
             keep(page)
             if not page.jobs and options["destination"] not in {None, ALL_ENDPOINTS}:
-                await Destinations(database).refuse_unknown_filter(options["destination"], own.destinations)
+                await Destinations(database).reject_unknown_filter(options["destination"], own.destinations)
         return so_far[own.database.name]
 
     def text(jobs: Sequence[ListedJob]) -> str:
-        return "no match so far" if stop.is_set() and not (jobs or early.rows) else early.rest(jobs)
+        return "no match so far" if stop.is_set() and not (jobs or early.printed_rows) else early.format_remaining(jobs)
 
     with stop_on_signal(stop):
-        code = await until(stop, print_list(context, settings, read, text, as_json=as_json))
+        code = await run_until(stop, print_list(context, settings, read, text, as_json=as_json))
     if code is None:
-        print_found(so_far, text, several=several, as_json=as_json)
+        print_results(so_far, text, multidb=several, as_json=as_json)
     if code is None or stop.is_set():
         raise StoppedError("interrupted")
     return code
@@ -204,18 +204,18 @@ def _remarks_on(page: JobPage, selection: Selection, *, payloads: bool) -> Itera
             "by ID, --tenant or --destination"
         )
     if payloads:
-        yield f"{counted(page.payloads, 'payload')} examined"
+        yield f"{pluralize(page.payloads, 'payload')} examined"
     if page.cursor is not None:
         reason = "more jobs match" if page.complete else "not all jobs were examined"
-        database = f"--database {name} " if (name := SUBJECT.get().database) else ""
+        database = f"--database {name} " if (name := OUTPUT_CONTEXT.get().database) else ""
         yield f"{reason}; continue with {database}--cursor {page.cursor}"
 
 
 @job.command()
-@all_of(ids_argument, tenant_option, *filter_options("inserted"), error_option)
+@add_options(ids_argument, tenant_option, *filter_options("inserted"), error_option)
 @click.option("--all", "everything", is_flag=True, help="Select all jobs that are waiting for a retry.")
 @click.option("--reset-attempts", is_flag=True, help="Also give each job a full set of new attempts.")
-@all_of(*BULK_OPTIONS)
+@add_options(*BULK_OPTIONS)
 @json_option
 @async_command
 async def retry(context: click.Context, /, *, reset_attempts: bool, **options: Any) -> int:
@@ -231,18 +231,18 @@ async def retry(context: click.Context, /, *, reset_attempts: bool, **options: A
     \b
     Example: relay job retry --destination billing --dry-run
     """
-    return await change_selected(
+    return await validate_and_change_jobs(
         context, Retries, functools.partial(Retries.retry, reset_attempts=reset_attempts), **options
     )
 
 
 @job.command()
 @click.argument("job_id", metavar="[ID]", required=False, type=JOB_ID)
-@all_of(tenant_option, *filter_options("inserted"))
+@add_options(tenant_option, *filter_options("inserted"))
 @click.option(
     "--unrouted", is_flag=True, help="Select jobs that have no subscriber, instead of pending and blocked jobs."
 )
-@all_of(*BULK_OPTIONS)
+@add_options(*BULK_OPTIONS)
 @json_option
 @async_command
 async def cancel(
@@ -274,7 +274,7 @@ async def cancel(
         return await change_jobs(
             context, WaitingJobs, WaitingJobs.cancel, dry_run=dry_run, by=by, why=why, as_json=as_json, **options
         )
-    async with open_database(await one_database(context), changes=not dry_run) as database:
+    async with open_database(await select_database(context), wake=not dry_run) as database:
         cancelled = await Jobs(database, actor=by).cancel(job_id, why, dry_run=dry_run)
     text = f"is {cancelled.was}, and would be cancelled" if dry_run else f"cancelled; it was {cancelled.was}"
     click.echo(output.as_json(cancelled) if as_json else f"job {job_id} {text}")
@@ -286,7 +286,7 @@ async def cancel(
 @click.option("--entity", "entity_key", metavar="KEY", callback=not_blank, help="Select all jobs with this entity key.")
 @click.option("--idempotency-key", metavar="KEY", callback=not_blank, help="Select all jobs with this idempotency key.")
 @click.option("--discard", is_flag=True, help="Also discard and erase undelivered jobs, and delete matching timers.")
-@all_of(*BULK_OPTIONS)
+@add_options(*BULK_OPTIONS)
 @json_option
 @async_command
 async def erase(context: click.Context, /, *, discard: bool, **options: Any) -> int:

@@ -109,13 +109,13 @@ def listen(
     if duplicate and forward is None:
         raise click.UsageError("--duplicate needs --forward: only forwarded requests can be duplicated")
     # Not imported above: `relay run` needs none of it.
-    from relay.local.listen import Behaviour, Listener  # noqa: PLC0415
+    from relay.local.listen import Behavior, Listener  # noqa: PLC0415
     from relay.local.received import Received  # noqa: PLC0415
 
     for number in (signal.SIGINT, signal.SIGTERM):
         signal.signal(number, lambda *_: sys.exit(0))
     unblock_signals()
-    behaviour = Behaviour(forward=forward, duplicate=duplicate, refuse=os.fsencode(refuse), **options)
+    behaviour = Behavior(forward=forward, duplicate=duplicate, refuse=os.fsencode(refuse), **options)
     try:
         with Listener(port, behaviour, Received.as_json if as_json else Received.as_text) as listener:
             click.echo(f"relay: listening on {listener.url}; press Ctrl-C to stop", err=True)

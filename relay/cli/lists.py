@@ -7,7 +7,7 @@ from typing import Generic, TypeVar
 import click
 
 from relay.cli import output
-from relay.cli.databases.choice import covers_all, read_all, remark_once
+from relay.cli.multidb.targets import print_merged_notices, read_all, targets_all
 from relay.config import Settings
 from relay.text.times import TimeRange
 
@@ -15,27 +15,27 @@ T = TypeVar("T")
 
 
 @dataclass(frozen=True, slots=True)
-class Found(Generic[T]):
+class ListResult(Generic[T]):
     """The rows of one database, the range that selected them, and the remarks that follow the list."""
 
     rows: Sequence[T]
     time_range: TimeRange | None = None
-    remarks: Sequence[str] = ()
+    notices: Sequence[str] = ()
 
 
-def limit_remarks(limit: int, *, has_more: bool) -> list[str]:
+def limit_notices(limit: int, *, has_more: bool) -> list[str]:
     """Returns the remark for a list that --limit has cut off."""
     return [f"there may be more: try --limit {10 * limit}"] if has_more else []
 
 
-class EarlyRows(Generic[T]):
+class IncrementalPrinter(Generic[T]):
     """The first `rows` of a list of one database, which are printed while its search goes on.
 
     `text` is that of `print_list`. The head of the table is repeated only if later rows add a column.
     """
 
     def __init__(self, text: Callable[[Sequence[T]], str], *, as_json: bool) -> None:
-        self.rows = list[T]()
+        self.printed_rows = list[T]()
         self._text = text
         self._as_json = as_json
 
@@ -43,28 +43,28 @@ class EarlyRows(Generic[T]):
         self, so_far: Sequence[T], time_range: TimeRange | None, database: str, echo: Callable[[str], None]
     ) -> None:
         """Prints those of the rows that are new."""
-        if new := so_far[len(self.rows) :]:
+        if new := so_far[len(self.printed_rows) :]:
             as_json = (output.as_json(row, time_range, database=database) for row in new)
-            echo("\n".join(as_json) if self._as_json else self.rest(new))
-            self.rows += new
+            echo("\n".join(as_json) if self._as_json else self.format_remaining(new))
+            self.printed_rows += new
 
-    def rest(self, rows: Sequence[T]) -> str:
+    def format_remaining(self, rows: Sequence[T]) -> str:
         """Returns the text of the rows that follow the printed ones."""
-        if not self.rows:
+        if not self.printed_rows:
             return self._text(rows)
-        head, *lines = self._text([*self.rows, *rows]).split("\n")
-        is_same = head.split() == self._text(self.rows).split("\n")[0].split()
-        return "\n".join(([] if is_same else [head]) + lines[len(self.rows) :])
+        head, *lines = self._text([*self.printed_rows, *rows]).split("\n")
+        is_same = head.split() == self._text(self.printed_rows).split("\n")[0].split()
+        return "\n".join(([] if is_same else [head]) + lines[len(self.printed_rows) :])
 
 
 async def print_list(
     context: click.Context,
     settings: Settings,
-    read: Callable[[Settings], Awaitable[Found[T]]],
+    read: Callable[[Settings], Awaitable[ListResult[T]]],
     text: Callable[[Sequence[T]], str],
     *,
     as_json: bool,
-    merged: Callable[[list[tuple[str, T]]], list[tuple[str, T]]] = lambda rows: rows,
+    merge: Callable[[list[tuple[str, T]]], list[tuple[str, T]]] = lambda rows: rows,
 ) -> int:
     """Prints what `read` finds, and returns the exit code.
 
@@ -72,29 +72,29 @@ async def print_list(
     other, unless `merged` arranges them.
     """
     covered = await read_all(context, settings, read)
-    print_found(covered.results, text, several=covers_all(context, settings), as_json=as_json, merged=merged)
-    return covered.conclude()
+    print_results(covered.results, text, multidb=targets_all(context, settings), as_json=as_json, merge=merge)
+    return covered.report_failures()
 
 
-def print_found(
-    found: Mapping[str, Found[T]],
+def print_results(
+    found: Mapping[str, ListResult[T]],
     text: Callable[[Sequence[T]], str],
     *,
-    several: bool,
+    multidb: bool,
     as_json: bool,
-    merged: Callable[[list[tuple[str, T]]], list[tuple[str, T]]] = lambda rows: rows,
+    merge: Callable[[list[tuple[str, T]]], list[tuple[str, T]]] = lambda rows: rows,
 ) -> None:
     """Prints the rows and the remarks of each database, as `print_list` describes."""
     rows = [(name, row) for name, each in found.items() for row in each.rows]
-    rows = merged(rows) if several else rows
+    rows = merge(rows) if multidb else rows
     if as_json:
         for name, row in rows:
             click.echo(output.as_json(row, found[name].time_range, database=name))
     elif found:
         lines = text([row for _, row in rows]).split("\n")
-        if several and rows:
+        if multidb and rows:
             names = ["DATABASE", *(name for name, _ in rows)]
             lines[: len(names)] = output.table(list(zip(names, lines, strict=False)))
         if any(lines):
             click.echo("\n".join(lines))
-    remark_once({name: each.remarks for name, each in found.items()}, several=several)
+    print_merged_notices({name: each.notices for name, each in found.items()}, multidb=multidb)

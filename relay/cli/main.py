@@ -24,7 +24,7 @@ from typing import NoReturn
 import click
 
 from relay import __version__
-from relay.cli.commands import CONFIG_HELP, ENTRIES, SECTIONS, Commands
+from relay.cli.commands import CONFIG_HELP, ENTRIES, SECTIONS, LazyCommands
 from relay.errors import RelayError, StoppedError
 
 # The version, the help and completion must be quick, so this module imports the rest of the relay only in functions.
@@ -33,9 +33,9 @@ from relay.errors import RelayError, StoppedError
 class _Main(click.Group):
     @functools.cached_property
     def _stand_ins(self) -> Mapping[str, click.Command]:
-        from relay.cli.outline import stand_ins  # noqa: PLC0415
+        from relay.cli.completion_stubs import load_stubs  # noqa: PLC0415
 
-        return stand_ins()
+        return load_stubs()
 
     def list_commands(self, _context: click.Context) -> list[str]:
         """Returns the names in the order of the help."""
@@ -69,7 +69,9 @@ class _Main(click.Group):
 
 
 @click.group(
-    cls=_Main, commands=Commands(), context_settings={"help_option_names": ["-h", "--help"], "max_content_width": 100}
+    cls=_Main,
+    commands=LazyCommands(),
+    context_settings={"help_option_names": ["-h", "--help"], "max_content_width": 100},
 )
 @click.version_option(__version__, prog_name="relay")
 @click.option(
@@ -87,10 +89,10 @@ def main(context: click.Context, config: Path | None) -> None:
     To get started, run `relay migrate`, `relay sync` and `relay check`. Then start one or more relay processes
     (replicas) with `relay run`.
     """
-    from relay.config import colour_unwanted  # noqa: PLC0415
+    from relay.config import is_color_disabled  # noqa: PLC0415
 
     context.obj = config
-    if colour_unwanted():
+    if is_color_disabled():
         context.color = False
 
 

@@ -20,10 +20,10 @@ _NAME = re.compile(r"[\w.-]+", re.ASCII)
 
 
 @dataclass(frozen=True, slots=True)
-class Names:
+class NameCompleter:
     """The keys of the mapping at `place`."""
 
-    place: tuple[str, ...]
+    key_path: tuple[str, ...]
 
     def __call__(self, context: click.Context, _: click.Parameter, incomplete: str) -> list[CompletionItem]:
         """Returns those that begin with `incomplete`; none if the mapping cannot be read."""
@@ -33,14 +33,14 @@ class Names:
 
     def _mapping(self, context: click.Context) -> object:
         # Each key of a section has a variable, which replaces its whole value. The destinations have none.
-        if len(self.place) > 1 and (text := os.environ.get("_".join(("RELAY", *self.place)).upper())):
+        if len(self.key_path) > 1 and (text := os.environ.get("_".join(("RELAY", *self.key_path)).upper())):
             with contextlib.suppress(ValueError, RecursionError):
                 return json.loads(text)
             return None
         # The same file as in `relay.config.load`.
         file = context.obj or context.find_root().params.get("config") or os.environ.get("RELAY_CONFIG") or "relay.yaml"
         found = _content(Path(file))
-        for key in self.place:
+        for key in self.key_path:
             found = found.get(key) if isinstance(found, dict) else None
         return found
 

@@ -7,10 +7,10 @@ from dataclasses import dataclass, replace
 import click
 
 from relay.cli import output
-from relay.cli.databases.choice import cover, covers_all, one_database, read_all
-from relay.cli.databases.overview import overview_text, seen, seen_json
 from relay.cli.job_output import attempt_text
-from relay.cli.lists import Found, limit_remarks, print_list
+from relay.cli.lists import ListResult, limit_notices, print_list
+from relay.cli.multidb.overview import build_overviews, overview_json, overview_text
+from relay.cli.multidb.targets import read_all, run_per_database, select_database, targets_all
 from relay.cli.options import (
     JOB_ID,
     LIMIT,
@@ -18,26 +18,26 @@ from relay.cli.options import (
     destination_option,
     json_option,
 )
+from relay.cli.printing import OUTPUT_CONTEXT, print_notice
 from relay.cli.progress import ProgressDisplay
 from relay.cli.runner import async_command, load_settings, open_database, stop_on_signal
 from relay.cli.status_output import destination_text, status_text
-from relay.cli.voice import SUBJECT, remark
 from relay.config import Settings
 from relay.config.resolve import resolve_destination
 from relay.database.connection.pool import Database
-from relay.databases.findings import copies
 from relay.errors import UnknownDestinationError
-from relay.model.delivery import LARGEST_ID
+from relay.model.delivery import MAX_ID
 from relay.model.endpoints import ALL_ENDPOINTS
-from relay.model.finding import STOP_ALL, Finding
-from relay.operator.destinations.configured import DestinationView, configured
-from relay.operator.destinations.registry import Destinations, no_such_destination
-from relay.operator.findings.facts import Expected
-from relay.operator.findings.reading import examine, sampled_jobs
+from relay.model.finding import OUTAGE_CODES, Finding
+from relay.multidb.findings import copy_findings
+from relay.operator.destinations.configured import DestinationView, describe_config
+from relay.operator.destinations.registry import Destinations, unknown_destination_error
+from relay.operator.findings.diagnosis import diagnose, sample_job_hashes
+from relay.operator.findings.facts import ExpectedConfig
 from relay.operator.jobs.tail import tail as follow
 from relay.operator.status.audit_log import Operation, audit_log
 from relay.operator.status.snapshot import Status
-from relay.tasks import until
+from relay.tasks import run_until
 
 #: The exit code of `relay status --fail-on-findings`.
 _HAS_FINDINGS = 8
@@ -77,10 +77,10 @@ async def status(
     Example: relay status --json | jq '.findings[] | {code, subject, cause}'
     """
     settings = load_settings(context)
-    if covers_all(context, settings):
+    if targets_all(context, settings):
         code, findings = await _print_all(context, settings, destination, details=details, as_json=as_json)
     else:
-        own = await one_database(context, settings)
+        own = await select_database(context, settings)
         code, findings = 0, await _print_one(own, destination, details=details, as_json=as_json)
     return code or (_HAS_FINDINGS if fail_on_findings and findings else 0)
 
@@ -94,7 +94,7 @@ async def _print_one(settings: Settings, destination: str | None, *, details: bo
         return found.findings
     own = settings.destinations.get(destination)
     # Credentials that are missing on this machine are not shown anyway.
-    shown = None if own is None else configured(resolve_destination(destination, own, []))
+    shown = None if own is None else describe_config(resolve_destination(destination, own, []))
     view = _OneDestination(found.destinations[0], shown, found.findings)
     output.print_result(view, destination_text(view, found.counted_at, found.findings), json=as_json)
     return found.findings
@@ -107,31 +107,31 @@ async def _print_all(
 
     async def read(own: Settings) -> Status:
         async with open_database(own) as database:
-            jobs[own.database.name] = await sampled_jobs(database)
+            jobs[own.database.name] = await sample_job_hashes(database)
             return await _status(database, own, destination)
 
     covered = await read_all(context, settings, read)
-    databases = seen(covered.outcomes, copies(jobs))
+    databases = build_overviews(covered.outcomes, copy_findings(jobs))
     if not as_json:
         click.echo(overview_text(databases, covered.findings, details=details))
     else:
         for each in databases:
-            click.echo(seen_json(each, covered.findings))
-    return covered.conclude(), [*covered.findings, *(found for each in databases for found in each.findings)]
+            click.echo(overview_json(each, covered.findings))
+    return covered.report_failures(), [*covered.findings, *(found for each in databases for found in each.findings)]
 
 
 async def _status(database: Database, settings: Settings, destination: str | None) -> Status:
     """Returns the status of a database; with a `destination`, only what concerns that."""
     with ProgressDisplay() as progress:
-        found = await examine(database, Expected.by(settings), may_count=True, progress=progress)
+        found = await diagnose(database, ExpectedConfig.from_settings(settings), may_count=True, progress=progress)
     if destination is None:
         return found
     known = {each.name: each for each in found.destinations}
     # Among all databases, one that raises this is left out, which would hide that it lacks a configured destination.
-    if destination not in known and not (SUBJECT.get().among_all and destination in settings.destinations):
-        raise UnknownDestinationError(no_such_destination(destination, known))
+    if destination not in known and not (OUTPUT_CONTEXT.get().all_databases and destination in settings.destinations):
+        raise UnknownDestinationError(unknown_destination_error(destination, known))
     lanes = [each for each in found.lanes if each.destination == destination]
-    findings = [each for each in found.findings if each.destination == destination or each.code in STOP_ALL]
+    findings = [each for each in found.findings if each.destination == destination or each.code in OUTAGE_CODES]
     own = [known[destination]] if destination in known else []
     return replace(
         found, destinations=own, lanes=lanes, unrouted=0, unrouted_more=False, endpoints=None, findings=findings
@@ -161,15 +161,17 @@ async def tail(context: click.Context, *, destination: str | None, entity_key: s
     async def work(own: Settings) -> None:
         async with open_database(own) as database:
             if destination is not None and destination != ALL_ENDPOINTS:
-                await Destinations(database).refuse_unknown_filter(destination, own.destinations)
+                await Destinations(database).reject_unknown_filter(destination, own.destinations)
             with contextlib.nullcontext() if several else stop_on_signal(stop):
-                async for each in follow(database, stop, destination=destination, entity_key=entity_key, warn=remark):
+                async for each in follow(
+                    database, stop, destination=destination, entity_key=entity_key, warn=print_notice
+                ):
                     output.print_result(each, attempt_text(each), json=as_json)
 
-    several = covers_all(context, settings)
+    several = targets_all(context, settings)
     with stop_on_signal(stop) if several else contextlib.nullcontext():
-        covered = await cover(context, settings, lambda own: until(stop, work(own)), endless=True)
-    return covered.conclude()
+        covered = await run_per_database(context, settings, lambda own: run_until(stop, work(own)), streaming=True)
+    return covered.report_failures()
 
 
 @click.command()
@@ -190,22 +192,20 @@ async def operations(
     """
     settings = load_settings(context)
     if job_id is not None:
-        await one_database(context, settings)
+        await select_database(context, settings)
 
     counts = list[int]()
 
-    async def read(own: Settings) -> Found[Operation]:
+    async def read(own: Settings) -> ListResult[Operation]:
         async with open_database(own) as database:
-            entries = await audit_log(
-                database, destination=destination, job_id=job_id, limit=min(limit + 1, LARGEST_ID)
-            )
+            entries = await audit_log(database, destination=destination, job_id=job_id, limit=min(limit + 1, MAX_ID))
         counts.append(len(entries))
-        return Found(entries[:limit])
+        return ListResult(entries[:limit])
 
     def newest(rows: list[tuple[str, Operation]]) -> list[tuple[str, Operation]]:
         return sorted(rows, key=lambda row: row[1].at, reverse=True)[:limit]
 
-    code = await print_list(context, settings, read, output.operations_text, as_json=as_json, merged=newest)
-    for sentence in limit_remarks(limit, has_more=sum(counts) > limit):
-        remark(sentence)
+    code = await print_list(context, settings, read, output.operations_text, as_json=as_json, merge=newest)
+    for sentence in limit_notices(limit, has_more=sum(counts) > limit):
+        print_notice(sentence)
     return code

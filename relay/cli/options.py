@@ -7,11 +7,11 @@ from typing import Any
 
 import click
 
-from relay.cli.names import Names
-from relay.cli.runner import CHOSEN, actor
-from relay.model.databases import NAME
-from relay.model.delivery import LARGEST_ID
+from relay.cli.name_completion import NameCompleter
+from relay.cli.runner import DATABASE_META_KEY, current_actor
+from relay.model.delivery import MAX_ID
 from relay.model.discard import DiscardReason
+from relay.model.multidb import NAME_PATTERN
 from relay.text.times import parse_duration, parse_time
 
 Option = Callable[[Any], Any]
@@ -21,17 +21,17 @@ class _Limit(click.IntRange):
     """Any positive number. One beyond PostgreSQL's bigint is lowered, which selects the same rows."""
 
     def convert(self, value: Any, param: click.Parameter | None, ctx: click.Context | None) -> int:
-        return min(int(super().convert(value, param, ctx)), LARGEST_ID)
+        return min(int(super().convert(value, param, ctx)), MAX_ID)
 
 
 LIMIT = _Limit(min=1)
-JOB_ID = click.IntRange(1, LARGEST_ID)
+JOB_ID = click.IntRange(1, MAX_ID)
 JOB_ID.name = "job id"
 
 ids_argument = click.argument("ids", metavar="[ID]...", nargs=-1, type=JOB_ID)
 
 
-def all_of(*options: Option) -> Option:
+def add_options(*options: Option) -> Option:
     """One decorator that adds these options to a command, in this order."""
     return lambda command: functools.reduce(lambda done, option: option(done), reversed(options), command)
 
@@ -50,7 +50,7 @@ def _time(context: click.Context, parameter: click.Parameter, value: str | None)
         raise click.BadParameter(str(error), context, parameter) from error
 
 
-def duration(context: click.Context, parameter: click.Parameter, value: str | None) -> float | None:
+def duration_callback(context: click.Context, parameter: click.Parameter, value: str | None) -> float | None:
     """Returns a duration in seconds. Raises BadParameter."""
     try:
         return None if value is None else parse_duration(value)
@@ -61,19 +61,19 @@ def duration(context: click.Context, parameter: click.Parameter, value: str | No
 def _choose_database(context: click.Context, parameter: click.Parameter, name: str | None) -> None:
     if name is None:
         return
-    if not NAME.fullmatch(name):
+    if not NAME_PATTERN.fullmatch(name):
         # The value is not repeated: it may be a connection string with its password.
         raise click.BadParameter("expected a name from the databases section, such as north", context, parameter)
-    context.meta[CHOSEN] = name
+    context.meta[DATABASE_META_KEY] = name
 
 
-complete_destination = Names(("destinations",))
+complete_destination = NameCompleter(("destinations",))
 database_option = click.option(
     "--database",
     metavar="NAME",
     expose_value=False,
     callback=_choose_database,
-    shell_complete=Names(("databases", "named")),
+    shell_complete=NameCompleter(("databases", "named")),
     help="Database to use when multiple databases are configured.",
 )
 skip_unreachable_option = click.option(
@@ -97,7 +97,7 @@ dry_run_option = click.option("--dry-run", is_flag=True, help="Preview the resul
 by_option = click.option(
     "--by",
     metavar="NAME",
-    default=actor,
+    default=current_actor,
     show_default="USER@HOST",
     callback=not_blank,
     help="User name to record in the audit log.",

@@ -7,18 +7,18 @@ from typing import TYPE_CHECKING, Any
 
 import click
 
-from relay.cli.voice import SUBJECT, addressed, say
+from relay.cli.printing import OUTPUT_CONTEXT, print_text, scope_commands
 from relay.model.endpoints import ALL_ENDPOINTS
+from relay.operator.bulk.report import Report
 from relay.operator.bulk.route import Routed
-from relay.operator.destinations.registry import Paused, Synced
-from relay.operator.operations.report import Report
+from relay.operator.check_result import CheckResult
+from relay.operator.destinations.registry import PauseResult, SyncResult
 from relay.operator.status.audit_log import Operation
-from relay.operator.verdict import Verdict
-from relay.text.counts import by_name, counted
-from relay.text.escaping import escaped, printable_json
+from relay.text.counts import format_counts, pluralize
+from relay.text.escaping import printable, printable_json
 from relay.text.json_text import write_json
-from relay.text.times import TimeRange, instant
-from relay.text.values import plain_value
+from relay.text.times import TimeRange, format_time
+from relay.text.values import format_value
 
 if TYPE_CHECKING:
     from relay.operator.trials.ping import Pinged  # imports HTTP; see relay.cli.serve.run
@@ -35,7 +35,7 @@ def as_json(value: Any, time_range: TimeRange | None = None, *, database: str = 
     fields = dataclasses.asdict(value)
     if time_range is not None:
         fields["range"] = dataclasses.asdict(time_range)
-    name = database or SUBJECT.get().database
+    name = database or OUTPUT_CONTEXT.get().database
     return json_line({"database": name} | fields if name else fields)
 
 
@@ -49,7 +49,7 @@ def print_result(value: Any, text: str, *, json: bool) -> None:
     if json:
         click.echo(as_json(value))
     else:
-        say(text)
+        print_text(text)
 
 
 def _json_value(value: object) -> str:
@@ -58,13 +58,13 @@ def _json_value(value: object) -> str:
     raise TypeError(f"{type(value).__name__} cannot be written as JSON")
 
 
-def verdict_text(verdict: Verdict) -> str:
+def check_result_text(verdict: CheckResult) -> str:
     """A line of `relay check`."""
     level = click.style(f"{verdict.level:7}", fg=_COLOURS[verdict.level])
-    return f"{level} {verdict.subject}: {escaped(verdict.sentence)}"
+    return f"{level} {verdict.subject}: {printable(verdict.sentence)}"
 
 
-def sync_text(synced: Synced) -> str:
+def sync_text(synced: SyncResult) -> str:
     """The changes of `relay sync`, and what an operator still has to decide."""
     lines = [
         f"{word}: {', '.join(names) or 'no change'}"
@@ -77,9 +77,9 @@ def sync_text(synced: Synced) -> str:
         f"{name} is registered but not configured; `relay sync --retire {name}` stops routing to it"
         for name in synced.not_configured
     ]
-    lines += [each.sentence for each in synced.left]
-    lines += [each.sentence for each in synced.inherited]
-    return addressed("\n".join(lines))
+    lines += [each.message for each in synced.left]
+    lines += [each.message for each in synced.inherited]
+    return scope_commands("\n".join(lines))
 
 
 def _dropped_text(name: str, topics: Sequence[str]) -> str:
@@ -93,33 +93,33 @@ def _dropped_text(name: str, topics: Sequence[str]) -> str:
     )
 
 
-def paused_text(destination: str, paused: Paused) -> str:
+def paused_text(destination: str, paused: PauseResult) -> str:
     """The pause that holds now, and the one that it replaced."""
-    until = f" until {instant(paused.until)}" if paused.until else ""
+    until = f" until {format_time(paused.until)}" if paused.until else ""
     parts = [f"{destination} {'is' if paused.changed else 'was already'} paused{until}"]
     if paused.backfilled:
         parts.append("this pause continues after the backfill finishes, and nothing is sent during the backfill")
     if paused.changed and paused.earlier_why is not None:
-        parts.append(f"this replaces the earlier pause: {escaped(paused.earlier_why)}")
-    return "; ".join([*parts, addressed(f"`relay resume {destination}` resumes deliveries")])
+        parts.append(f"this replaces the earlier pause: {printable(paused.earlier_why)}")
+    return "; ".join([*parts, scope_commands(f"`relay resume {destination}` resumes deliveries")])
 
 
-def capped(number: int, cap: int | None) -> str:
+def format_capped(number: int, cap: int | None) -> str:
     """Returns a count, with a + if it has reached its cap."""
     return f"{number}+" if cap is not None and number >= cap else str(number)
 
 
 def bulk_text(report: Report) -> str:
     """The counts of a change of many jobs, or of its dry run."""
-    text = f"{report.matched} matched: {report.changed} {'would be ' if report.dry_run else ''}{report.done}"
+    text = f"{report.matched} matched: {report.changed} {'would be ' if report.dry_run else ''}{report.past_tense}"
     if report.destinations:
-        text += f" ({by_name(report.destinations)})"
+        text += f" ({format_counts(report.destinations)})"
     if report.marked:
         text += f", {report.marked} of them marked Relay-Redrive"
     if report.past_expiry:
         text += f", {report.past_expiry} of them past their expiry"
     if report.timers:
-        text += f", {counted(report.timers, 'timer')} {'would be ' if report.dry_run else ''}deleted"
+        text += f", {pluralize(report.timers, 'timer')} {'would be ' if report.dry_run else ''}deleted"
     return text + (f", {report.refused} refused" if report.refused else "")
 
 
@@ -127,7 +127,7 @@ def routed_text(routed: Routed) -> str:
     """The counts of `relay route`; for a dry run also a table of the topics."""
     text = f"{routed.routed} {'would be ' if routed.dry_run else ''}routed"
     if routed.destinations:
-        text += f" ({by_name(routed.destinations)})"
+        text += f" ({format_counts(routed.destinations)})"
     text += f", {routed.unrouted} without a subscriber"
     if not routed.dry_run or not routed.topics:
         return text
@@ -144,15 +144,15 @@ def operations_text(operations: Sequence[Operation]) -> str:
 
 def _operation_row(each: Operation) -> tuple[str, ...]:
     detail = ", ".join(
-        f"{name}: {plain_value(value)}" for name, value in sorted(each.detail.items()) if value is not False
+        f"{name}: {format_value(value)}" for name, value in sorted(each.detail.items()) if value is not False
     )
     return (
-        instant(each.at),
-        escaped(each.actor),
+        format_time(each.at),
+        printable(each.actor),
         each.verb,
         each.destination or "-",
         "-" if each.job_id is None else str(each.job_id),
-        escaped(detail),
+        printable(detail),
     )
 
 
@@ -164,10 +164,10 @@ def ping_text(pinged: "Pinged") -> str:
         result = "reachable" if pinged.method == "OPTIONS" else "delivered"
         outcome = click.style(f"{start}: {result}, status {pinged.status}", fg="green")
     else:
-        detail = escaped(pinged.detail or "")
+        detail = printable(pinged.detail or "")
         outcome = click.style(f"{start}: not delivered, {pinged.error_class}: {detail}", fg="red")
-    response = [f"response: {escaped(pinged.response)}"] if pinged.response else []
-    return "\n".join([outcome, escaped(pinged.advice), *response])
+    response = [f"response: {printable(pinged.response)}"] if pinged.response else []
+    return "\n".join([outcome, printable(pinged.advice), *response])
 
 
 def table(rows: Sequence[tuple[str, ...]]) -> list[str]:

@@ -9,8 +9,8 @@ from typing import Self
 
 import click
 
-from relay.cli.voice import SUBJECT, remark
-from relay.text.times import duration
+from relay.cli.printing import OUTPUT_CONTEXT, print_notice
+from relay.text.times import format_duration
 
 # A command that ends sooner shows nothing.
 _BAR_AFTER_S = 1.0
@@ -22,8 +22,8 @@ class ProgressDisplay:
 
     def __init__(self, clock: Callable[[], float] = time.monotonic) -> None:
         self._clock = clock
-        self._subject = SUBJECT.get()
-        self._has_bar = sys.stderr.isatty() and not self._subject.among_all
+        self._subject = OUTPUT_CONTEXT.get()
+        self._has_bar = sys.stderr.isatty() and not self._subject.all_databases
         self._bar = contextlib.ExitStack()
         self._advance: Callable[[int], None] | None = None
         self._what = ""
@@ -46,7 +46,7 @@ class ProgressDisplay:
             self._draw(done, total)
         elif not self._has_bar and now_s - self._said_s >= _LINE_EVERY_S:
             self._said_s = now_s
-            database = f"{self._subject.database}: " if self._subject.among_all else ""
+            database = f"{self._subject.database}: " if self._subject.all_databases else ""
             click.echo(f"relay: {database}{_line(what, done, total, now_s - self._began_s)}", err=True)
 
     def echo(self, text: str) -> None:
@@ -54,10 +54,10 @@ class ProgressDisplay:
         self._end_bar()
         click.echo(text)
 
-    def remark(self, sentence: str) -> None:
+    def print_notice(self, sentence: str) -> None:
         """Prints a remark on a line of its own."""
         self._end_bar()
-        remark(sentence)
+        print_notice(sentence)
 
     def _end_bar(self) -> None:
         self._bar.close()
@@ -76,4 +76,4 @@ class ProgressDisplay:
 def _line(what: str, done: int, total: int | None, passed_s: float) -> str:
     if total is None or not 0 < done <= total:
         return f"{done:,} {what}"
-    return f"{done:,} of {total:,} {what}, about {duration(passed_s * (total - done) / done)} left"
+    return f"{done:,} of {total:,} {what}, about {format_duration(passed_s * (total - done) / done)} left"

@@ -5,7 +5,7 @@ import asyncio
 import click
 
 from relay.cli import output
-from relay.cli.databases.choice import one_database
+from relay.cli.multidb.targets import select_database
 from relay.cli.options import (
     by_option,
     dry_run_option,
@@ -13,9 +13,9 @@ from relay.cli.options import (
     topic_option,
     why_option,
 )
+from relay.cli.printing import print_notice
 from relay.cli.progress import ProgressDisplay
 from relay.cli.runner import async_command, open_database, report_on_error, stop_on_signal
-from relay.cli.voice import remark
 from relay.operator.bulk.route import Routed
 from relay.operator.bulk.route import route as route_unrouted
 
@@ -42,11 +42,11 @@ async def route(
     """
     routed, stop = Routed(dry_run), asyncio.Event()
     text = output.as_json if as_json else output.routed_text
-    async with open_database(await one_database(context), changes=not dry_run) as database:
+    async with open_database(await select_database(context), wake=not dry_run) as database:
         with stop_on_signal(stop), report_on_error(lambda: text(routed)), ProgressDisplay() as progress:
             await route_unrouted(database, routed, actor=by, topic=topic, why=why, stop=stop, progress=progress)
     click.echo(text(routed))
     if routed.left:
         reason = "another session has locked the job, or an earlier job for the same entity; try again"
-        remark(f"{routed.left} not routed: {reason}")
+        print_notice(f"{routed.left} not routed: {reason}")
     return 5 if routed.left else 0

@@ -17,20 +17,20 @@ from typing import Any, Concatenate, NoReturn, ParamSpec
 import click
 
 from relay.cli import event_loop
-from relay.cli.voice import about, remark
+from relay.cli.printing import database_context, print_notice
 from relay.config import Settings, load
-from relay.database.connection.faults import ERRORS, explained
+from relay.database.connection.errors import DATABASE_ERRORS, to_relay_error
+from relay.database.connection.invalid_text import translate_text_errors
 from relay.database.connection.pool import Database
-from relay.database.connection.unstorable import traced_to
 from relay.database.schema import migrate
-from relay.databases.command_wake import WakeFailures, wake_during
 from relay.errors import ConfigError, DatabaseUnavailableError, OutputError, RelayError, SchemaError, StoppedError
-from relay.rules.grace_period import SAME_SIGNAL_S
-from relay.text.sentences import Sentence
+from relay.multidb.command_wake import WakeFailures, wake_during
+from relay.rules.grace_period import SIGNAL_DEBOUNCE_S
+from relay.text.messages import Message
 
 P = ParamSpec("P")
 #: The key of `click.Context.meta` that has the value of --database.
-CHOSEN = "relay.database"
+DATABASE_META_KEY = "relay.database"
 # Enough for any command; a replica needs one more for each request in flight.
 _FEWEST_FILES = 32
 AsyncCommand = Callable[Concatenate[click.Context, P], Coroutine[Any, Any, int | None]]
@@ -70,13 +70,13 @@ def _command(
             )
         # Without a handler, Python would print what libraries log. `relay run` configures its own log.
         logging.getLogger().addHandler(logging.NullHandler())
-        with about(context.meta.get(CHOSEN, "")):
+        with database_context(context.meta.get(DATABASE_META_KEY, "")):
             try:
                 unblock_signals()
-                with traced_to(kwargs.items):
+                with translate_text_errors(kwargs.items):
                     sys.exit(event_loop.run(function(context, *args, **kwargs)) or 0)
-            except (RelayError, *ERRORS) as error:
-                fail(explained(error))
+            except (RelayError, *DATABASE_ERRORS) as error:
+                fail(to_relay_error(error))
 
     return command
 
@@ -107,7 +107,7 @@ def stop_on_signal(stop: asyncio.Event) -> Iterator[None]:
 
     def handle() -> None:
         stop.set()
-        timers.append(loop.call_later(SAME_SIGNAL_S, remove_handlers))
+        timers.append(loop.call_later(SIGNAL_DEBOUNCE_S, remove_handlers))
 
     for number in numbers:
         loop.add_signal_handler(number, handle)
@@ -140,9 +140,9 @@ def fail(error: RelayError) -> NoReturn:
     """Prints the error on standard error and ends the process with the exit code for its type."""
     if isinstance(error, OutputError) and error.broken_pipe:
         sys.exit(128 + signal.SIGPIPE)
-    # A `Sentence` is not split into lines, since the resulting plain strings would lose its parts.
-    for line in [str(error)] if isinstance(str(error), Sentence) else str(error).splitlines():
-        remark(line)
+    # A `Message` is not split into lines, since the resulting plain strings would lose its parts.
+    for line in [str(error)] if isinstance(str(error), Message) else str(error).splitlines():
+        print_notice(line)
     match error:
         case ConfigError():
             sys.exit(2)
@@ -163,17 +163,17 @@ def load_settings(context: click.Context) -> Settings:
 
 
 @contextlib.asynccontextmanager
-async def open_database(settings: Settings, *, changes: bool = False) -> AsyncIterator[Database]:
+async def open_database(settings: Settings, *, wake: bool = False) -> AsyncIterator[Database]:
     """Opens up to two connections for one command. If that `changes` what replicas should do, it wakes the database.
 
     Raises DatabaseUnavailableError at once, with the reason, where a pool would keep retrying; and SchemaError if
     this version cannot use the schema.
     """
-    comparison = await migrate.compare(
+    comparison = await migrate.compare_schema_version(
         settings.database.current_dsn(), connect_timeout_s=settings.database.connect_timeout_s
     )
     if not comparison.usable:
-        raise SchemaError(comparison.sentence)
+        raise SchemaError(comparison.message)
     database = Database(
         settings.database.current_dsn,
         name="relay admin",
@@ -181,13 +181,13 @@ async def open_database(settings: Settings, *, changes: bool = False) -> AsyncIt
         prepared_statements=False,
         connect_timeout_s=settings.database.connect_timeout_s,
         statement_timeout_s=settings.database.statement_timeout_s,
-        on_warning=remark,
+        on_warning=print_notice,
     )
-    async with waking(settings, changes=changes), database:
+    async with keep_awake(settings, enabled=wake), database:
         yield database
 
 
-def actor() -> str:
+def current_actor() -> str:
     """Returns USER@HOST of this process, as the operating system has it."""
     try:
         name = pwd.getpwuid(os.getuid()).pw_name
@@ -196,8 +196,8 @@ def actor() -> str:
     return f"{name}@{socket.gethostname()}"
 
 
-def waking(settings: Settings, *, changes: bool) -> AbstractAsyncContextManager[None]:
+def keep_awake(settings: Settings, *, enabled: bool) -> AbstractAsyncContextManager[None]:
     """Returns a context that keeps a sleeping database awake while the command `changes` it; see `wake_during`."""
     shared = click.get_current_context().meta
-    failures = shared.setdefault("relay.wake_failures", WakeFailures(warn=remark, declined=click.Abort))
-    return wake_during(settings, failures, changes=changes)
+    failures = shared.setdefault("relay.wake_failures", WakeFailures(warn=print_notice, declined=click.Abort))
+    return wake_during(settings, failures, changes=enabled)

@@ -4,7 +4,7 @@ import sys
 
 import click
 
-from relay.cli.options import duration
+from relay.cli.options import duration_callback
 from relay.cli.runner import async_service, fail, load_settings
 from relay.config.value_types import YEAR_S
 from relay.telemetry import configure_logging
@@ -16,7 +16,7 @@ from relay.telemetry import configure_logging
     "--time-limit",
     "time_limit_s",
     metavar="DURATION",
-    callback=duration,
+    callback=duration_callback,
     help="With --until-idle, stop starting new jobs after this duration, such as 50s.  [default: database.visit_s]",
 )
 @click.option("--json", "as_json", is_flag=True, help="With --until-idle, print the summary as JSON.")
@@ -44,14 +44,17 @@ async def run(context: click.Context, *, until_idle: bool, time_limit_s: float |
     if time_limit_s is not None and not 0 < time_limit_s <= YEAR_S:
         raise click.UsageError("--time-limit must be more than 0s, and at most a year")
     # `relay portal` and `relay run --help` need none of this.
-    from relay.cli.run_output import conclude  # noqa: PLC0415
+    from relay.cli.run_output import report_summary  # noqa: PLC0415
     from relay.runtime.run import run as run_replica  # noqa: PLC0415
 
     settings = load_settings(context)
     configure_logging(settings.log.level, settings.log.format)
     limit_s = (time_limit_s or settings.database.visit_s) if until_idle else None
     await run_replica(
-        settings, fail=fail, conclude=lambda summary: sys.exit(conclude(summary, json=as_json)), time_limit_s=limit_s
+        settings,
+        on_error=fail,
+        on_summary=lambda summary: sys.exit(report_summary(summary, json=as_json)),
+        time_limit_s=limit_s,
     )
 
 

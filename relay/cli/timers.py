@@ -8,11 +8,11 @@ from typing import Any
 import click
 
 from relay.cli import output
-from relay.cli.databases.choice import one_database
-from relay.cli.groups import Verbs
-from relay.cli.lists import Found, print_list
+from relay.cli.groups import SuggestingGroup
+from relay.cli.lists import ListResult, print_list
+from relay.cli.multidb.targets import select_database
 from relay.cli.options import (
-    all_of,
+    add_options,
     dry_run_option,
     json_option,
     not_blank,
@@ -21,24 +21,24 @@ from relay.cli.options import (
     why_option,
     yes_option,
 )
+from relay.cli.printing import print_notice
 from relay.cli.progress import ProgressDisplay
 from relay.cli.runner import (
-    actor,
     async_command,
+    current_actor,
     load_settings,
     open_database,
     report_on_error,
     require_confirmation,
     stop_on_signal,
 )
-from relay.cli.voice import remark
 from relay.config import Settings
 from relay.operator.timers import DeletedTimers, Timer, Timers, TimerSelection
-from relay.text.counts import counted
-from relay.text.escaping import escaped
-from relay.text.times import instant
+from relay.text.counts import pluralize
+from relay.text.escaping import printable
+from relay.text.times import format_time
 
-_filters = all_of(
+_filters = add_options(
     topic_option,
     click.option("--name", metavar="NAME", callback=not_blank, help="Filter by timer name."),
     tenant_option,
@@ -53,7 +53,7 @@ _filters = all_of(
 )
 
 
-@click.group(cls=Verbs)
+@click.group(cls=SuggestingGroup)
 def timer() -> None:
     """List and cancel timers: events that your application has scheduled for later."""
 
@@ -75,18 +75,18 @@ async def list_(context: click.Context, /, *, limit: int, as_json: bool, **filte
     Example: relay timer list --topic order.reminder --name order-42
     """
 
-    async def read(own: Settings) -> Found[Timer]:
+    async def read(own: Settings) -> ListResult[Timer]:
         async with open_database(own) as database:
             with ProgressDisplay() as progress:
                 found = await Timers(database, TimerSelection(**filters), progress).first(limit + 1)
         more = ["more timers match; pass a filter or a higher --limit"] if found[limit:] else []
-        return Found(found[:limit], remarks=more)
+        return ListResult(found[:limit], notices=more)
 
     return await print_list(context, load_settings(context), read, _timers_text, as_json=as_json)
 
 
 @timer.command()
-@all_of(_filters, dry_run_option, yes_option, why_option, json_option)
+@add_options(_filters, dry_run_option, yes_option, why_option, json_option)
 @async_command
 async def cancel(
     context: click.Context, /, *, dry_run: bool, yes: bool, why: str | None, as_json: bool, **filters: Any
@@ -105,12 +105,12 @@ async def cancel(
         raise click.UsageError("nothing selected: pass a filter such as --name, or --topic '*' for all timers")
     require_confirmation(dry_run=dry_run, yes=yes)
     text, stop = output.as_json if as_json else _cancelled_text, asyncio.Event()
-    async with open_database(await one_database(context)) as database:
+    async with open_database(await select_database(context)) as database:
 
         async def delete(report: DeletedTimers, until: datetime | None = None) -> None:
             with ProgressDisplay() as progress:
                 timers = Timers(database, selection, progress)
-                await timers.delete(report, "cancel", actor=actor(), why=why, stop=stop, scheduled_until=until)
+                await timers.delete(report, "cancel", actor=current_actor(), why=why, stop=stop, scheduled_until=until)
 
         counted_at = None
         if not (dry_run or yes):
@@ -119,13 +119,13 @@ async def cancel(
             if not foreseen.matched:
                 click.echo(text(foreseen))
                 return 0
-            click.confirm(f"Cancel {counted(foreseen.matched, 'timer')}?", abort=True, err=True)
+            click.confirm(f"Cancel {pluralize(foreseen.matched, 'timer')}?", abort=True, err=True)
         report = DeletedTimers(dry_run)
         with stop_on_signal(stop), report_on_error(lambda: text(report)):
             await delete(report, counted_at)
     click.echo(text(report))
     for reason in report.reasons:
-        remark(reason)
+        print_notice(reason)
     return 5 if report.left else 0
 
 
@@ -141,4 +141,4 @@ def _timers_text(timers: Sequence[Timer]) -> str:
 def _row(each: Timer) -> tuple[str, ...]:
     state = "waiting" if each.failed_at is None else f"set aside: {each.error}"
     texts = (each.topic, each.name, each.tenant, each.entity_key, state)
-    return instant(each.run_at), *(escaped(text or "-") for text in texts)
+    return format_time(each.run_at), *(printable(text or "-") for text in texts)

@@ -5,18 +5,18 @@ from datetime import datetime, timedelta
 import click
 
 from relay.cli import output
-from relay.cli.bulk import announce_range
-from relay.cli.databases.choice import work_on_all
-from relay.cli.options import all_of, destination_argument, json_option, since_option, topic_option
+from relay.cli.bulk import resolve_and_print_range
+from relay.cli.multidb.targets import run_on_all
+from relay.cli.options import add_options, destination_argument, json_option, since_option, topic_option
+from relay.cli.printing import print_notice, print_text
 from relay.cli.runner import async_command, load_settings, open_database
-from relay.cli.voice import remark, say
 from relay.config import Settings
 from relay.config.filter_text import read_filter
 from relay.operator.destinations.registry import Destinations
 from relay.operator.jobs.selection import Selection
 from relay.operator.trials.filter_trial import Trial, try_filter
-from relay.text.counts import counted
-from relay.text.escaping import escaped
+from relay.text.counts import pluralize
+from relay.text.escaping import printable
 
 # How many ids of each result are shown.
 _EXAMPLES = 5
@@ -27,7 +27,7 @@ _EXAMPLES = 5
 @click.option(
     "--filter", "written", metavar="YAML", help="Filter to test.  [default: the destination's configured filter]"
 )
-@all_of(topic_option, since_option("inserted"))
+@add_options(topic_option, since_option("inserted"))
 @click.option(
     "--limit", default=1_000, show_default=True, type=click.IntRange(1, 10_000), help="Maximum number of jobs to test."
 )
@@ -53,27 +53,29 @@ async def filter_trial(
     """
     settings = load_settings(context)
     own = settings.destinations.get(destination)
-    payload_filter = read_filter("--filter", written, remark) if written is not None else own.filter if own else None
+    payload_filter = (
+        read_filter("--filter", written, print_notice) if written is not None else own.filter if own else None
+    )
 
     async def work(chosen: Settings) -> None:
         async with open_database(chosen) as database:
-            await Destinations(database).refuse_unknown(destination, chosen.destinations)
+            await Destinations(database).reject_unknown(destination, chosen.destinations)
             if payload_filter is None:
                 raise click.UsageError(f"{destination} has no filter in this configuration; pass one with --filter")
             asked = Selection(destination=destination, topic=topic, since=since)
-            selection, time_range = await announce_range(database, asked, "inserted")
-            trial = await try_filter(database, payload_filter, selection, most=limit)
+            selection, time_range = await resolve_and_print_range(database, asked, "inserted")
+            trial = await try_filter(database, payload_filter, selection, limit=limit)
         if as_json:
             click.echo(output.as_json(trial, time_range))
         else:
-            say(_text(trial))
+            print_text(_text(trial))
 
-    return await work_on_all(context, settings, work, needs_rows=False)
+    return await run_on_all(context, settings, work, reject_empty_list=False)
 
 
 def _text(trial: Trial) -> str:
     results = {"sent": trial.passed, "filtered": trial.filtered, "sent (unreadable body)": trial.unreadable}
     rows = [(name, str(len(ids)), " ".join(map(str, ids[:_EXAMPLES])) or "-") for name, ids in results.items()]
-    tried = counted(sum(map(len, results.values())), "job")
-    head = f"{tried} for {trial.destination} tested with {escaped(trial.filter)}"
+    tried = pluralize(sum(map(len, results.values())), "job")
+    head = f"{tried} for {trial.destination} tested with {printable(trial.filter)}"
     return "\n".join([head, *output.table([("WOULD BE", "JOBS", "NEWEST"), *rows])])

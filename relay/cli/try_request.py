@@ -8,25 +8,25 @@ from datetime import datetime, timedelta
 import click
 
 from relay.cli import output
-from relay.cli.bulk import announce_range
-from relay.cli.databases.choice import work_on_all
-from relay.cli.job_output import request_line, request_result
-from relay.cli.options import all_of, destination_argument, json_option, since_option, topic_option
+from relay.cli.bulk import resolve_and_print_range
+from relay.cli.job_output import request_body_text, request_line
+from relay.cli.multidb.targets import run_on_all
+from relay.cli.options import add_options, destination_argument, json_option, since_option, topic_option
+from relay.cli.printing import print_text
 from relay.cli.runner import async_command, load_settings, open_database
-from relay.cli.voice import say
 from relay.config import Settings
 from relay.errors import ConfigError, UnknownDestinationError
-from relay.operator.destinations.registry import no_such_destination
+from relay.operator.destinations.registry import unknown_destination_error
 from relay.operator.jobs.selection import Selection
-from relay.operator.trials.request_trial import TriedJob, try_requests
-from relay.text.counts import counted
-from relay.text.escaping import escaped
+from relay.operator.trials.request_trial import JobRequestPreview, try_requests
+from relay.text.counts import pluralize
+from relay.text.escaping import printable
 from relay.text.times import TimeRange
 
 
 @click.command(name="try-request")
 @destination_argument
-@all_of(topic_option, since_option("inserted"))
+@add_options(topic_option, since_option("inserted"))
 @click.option(
     "--limit", default=5, show_default=True, type=click.IntRange(1, 100), help="Maximum number of jobs to preview."
 )
@@ -50,11 +50,11 @@ async def request_trial(
     Example: relay try-request slack --topic relay.job.dead
     """
     settings = load_settings(context)
-    own = settings.request_makers().get(destination)
+    own = settings.destinations_without_secrets().get(destination)
     if own is None and destination in settings.destination_names():
-        raise ConfigError(settings.problems_of(destination))
+        raise ConfigError(settings.describe_problems(destination))
     if own is None:
-        raise UnknownDestinationError(no_such_destination(destination, settings.destinations))
+        raise UnknownDestinationError(unknown_destination_error(destination, settings.destinations))
 
     # Jobs are printed as they are read, since 100 bodies can have 400 MiB. So the databases take turns.
     turn = asyncio.Lock()
@@ -62,11 +62,11 @@ async def request_trial(
     async def work(chosen: Settings) -> None:
         async with open_database(chosen) as database, turn:
             asked = Selection(destination=destination, topic=topic, since=since)
-            selection, time_range = await announce_range(database, asked, "inserted")
-            jobs = try_requests(database, own, selection, most=limit, database_name=chosen.database.name)
+            selection, time_range = await resolve_and_print_range(database, asked, "inserted")
+            jobs = try_requests(database, own, selection, limit=limit, database_name=chosen.database.name)
             await (_print_json(destination, time_range, jobs) if as_json else _print_text(destination, jobs))
 
-    return await work_on_all(context, settings, work, needs_rows=False)
+    return await run_on_all(context, settings, work, reject_empty_list=False)
 
 
 @dataclass(frozen=True, slots=True)
@@ -74,7 +74,7 @@ class _Head:
     destination: str
 
 
-async def _print_json(destination: str, time_range: TimeRange | None, jobs: AsyncIterator[TriedJob]) -> None:
+async def _print_json(destination: str, time_range: TimeRange | None, jobs: AsyncIterator[JobRequestPreview]) -> None:
     """Prints one object. After an error its line ends unfinished, so that nobody takes it for the whole result."""
     first = await anext(jobs, None)
     click.echo(output.as_json(_Head(destination), time_range).removesuffix("}") + ', "jobs": [', nl=False)
@@ -87,10 +87,10 @@ async def _print_json(destination: str, time_range: TimeRange | None, jobs: Asyn
         click.echo()
 
 
-async def _print_text(destination: str, jobs: AsyncIterator[TriedJob]) -> None:
+async def _print_text(destination: str, jobs: AsyncIterator[JobRequestPreview]) -> None:
     tried = dead = 0
     async for each in jobs:
         tried, dead = tried + 1, dead + (each.request.fault is not None)
-        say(escaped(f"job {each.id}, {each.topic}: {request_line(each.request)}"))
-        say(f"  {request_result(each.request) or 'the unmodified payload'}\n")
-    say(f"{counted(tried, 'job')} for {destination} tested; {dead} would be dead-lettered")
+        print_text(printable(f"job {each.id}, {each.topic}: {request_line(each.request)}"))
+        print_text(f"  {request_body_text(each.request) or 'the unmodified payload'}\n")
+    print_text(f"{pluralize(tried, 'job')} for {destination} tested; {dead} would be dead-lettered")

@@ -18,21 +18,27 @@ from typing import Any
 from pydantic import ValidationError
 
 from relay.config import yaml_file
-from relay.config.cross_checks import conflicts
-from relay.config.environment import FILE_VARIABLE, Environment, unknown, variables, with_chart_variables
-from relay.config.errors import KeyProblem, Origin, problems_of
-from relay.config.invisible import invisible_characters
-from relay.config.library_files import database_file_faults
+from relay.config.cross_checks import find_conflicts
+from relay.config.environment import (
+    FILE_VARIABLE,
+    Environment,
+    apply_chart_variables,
+    setting_variables,
+    unknown_variable_errors,
+)
+from relay.config.errors import ConfigOrigin, KeyProblem, validation_problems
+from relay.config.invisible import find_invisible_characters
+from relay.config.library_files import database_file_errors
 from relay.config.resolve import resolve_destination
-from relay.config.secrets import References, variables_in
+from relay.config.secrets import ReferenceResolver, find_env_references
 from relay.config.sections import Section
 from relay.config.settings import Settings
-from relay.config.shared_variables import only_referred, shared_warnings
+from relay.config.shared_variables import reference_only_variables, shared_variable_warnings
 from relay.config.warnings import warnings
 from relay.errors import ConfigError
 from relay.model.destination import Destination
 
-__all__ = ["Settings", "colour_unwanted", "database_file_faults", "load", "renewed", "warnings"]
+__all__ = ["Settings", "database_file_errors", "is_color_disabled", "load", "refresh_secrets", "warnings"]
 
 DEFAULT_FILE = Path("relay.yaml")
 _KNOWN_KEYS = {*Settings.model_fields, *(key for section in Section.__subclasses__() for key in section.model_fields)}
@@ -49,9 +55,9 @@ def load(path: Path | None = None, environ: Mapping[str, str] | None = None) -> 
     file = path or Path(environ.get(FILE_VARIABLE) or DEFAULT_FILE)
     must_exist = path is not None or bool(environ.get(FILE_VARIABLE))
     if not (must_exist or file.exists()):
-        return _read({}, Origin(), environ)
+        return _read({}, ConfigOrigin(), environ)
     text = yaml_file.read_text(file)
-    invisible = tuple(f"{file}:{line}: {sentence}" for line, sentence in invisible_characters(text))
+    invisible = tuple(f"{file}:{line}: {sentence}" for line, sentence in find_invisible_characters(text))
     try:
         content, origin = yaml_file.parse_mapping(str(file), text, _KNOWN_KEYS)
         return _read(content, replace(origin, text=text, warnings=(*invisible, *origin.warnings)), environ)
@@ -62,7 +68,7 @@ def load(path: Path | None = None, environ: Mapping[str, str] | None = None) -> 
     raise ConfigError("\n".join(invisible))
 
 
-def renewed(settings: Settings, destinations: Iterable[Destination]) -> tuple[Destination, ...]:
+def refresh_secrets(settings: Settings, destinations: Iterable[Destination]) -> tuple[Destination, ...]:
     """Return the `destinations` of these settings with their secrets as they are now, whatever the file now contains.
 
     A destination stays as it is if one of its secrets cannot be used. Raises ConfigError if a secret of another section
@@ -77,37 +83,39 @@ def renewed(settings: Settings, destinations: Iterable[Destination]) -> tuple[De
     return tuple(found)
 
 
-def _read(content: Mapping[str, Any], origin: Origin, environ: Mapping[str, str]) -> Settings:
-    environ = with_chart_variables(environ)
+def _read(content: Mapping[str, Any], origin: ConfigOrigin, environ: Mapping[str, str]) -> Settings:
+    environ = apply_chart_variables(environ)
     every = Environment(Settings, environ)
-    withheld = only_referred(content, every.overriding, every())
+    withheld = reference_only_variables(content, every.overrides, every())
     environment = Environment(Settings, {name: value for name, value in environ.items() if name not in withheld})
-    references = References(environ)
+    references = ReferenceResolver(environ)
     raw = references.resolve(environment.override(content))
-    origin = replace(origin, content=content, variables=environment.overriding, mounted=references.files)
-    origin = replace(origin, warnings=(*origin.warnings, *shared_warnings(content, every.overriding, withheld)))
+    origin = replace(origin, content=content, variables=environment.overrides, secret_files=references.files)
+    origin = replace(origin, warnings=(*origin.warnings, *shared_variable_warnings(content, every.overrides, withheld)))
     if problems := list(environment.problems()):
         raise origin.error(problems)
-    referred = references.variables | {name for _, name in variables_in(content)}
-    if faults := list(unknown(environ, {FILE_VARIABLE, *variables(Settings), *referred}, Settings)):
+    referred = references.variables | {name for _, name in find_env_references(content)}
+    if faults := list(
+        unknown_variable_errors(environ, {FILE_VARIABLE, *setting_variables(Settings), *referred}, Settings)
+    ):
         raise ConfigError("\n".join(faults))
     settings = _validated(raw, origin)
-    return settings.without([*_unreadable(settings), *conflicts(settings)])
+    return settings.skip_broken([*_unreadable(settings), *find_conflicts(settings)])
 
 
-def _validated(raw: dict[str, Any], origin: Origin) -> Settings:
+def _validated(raw: dict[str, Any], origin: ConfigOrigin) -> Settings:
     problems = _no_database(raw)
     try:
-        settings = Settings(**raw).read_from(origin)
+        settings = Settings(**raw).set_origin(origin)
     except ValidationError as error:
-        problems += problems_of(error, Settings)
+        problems += validation_problems(error, Settings)
     if not problems:
         return settings
     invalid = {problem.destination for problem in problems}
     if None in invalid:
         raise origin.error(problems)
     valid = {name: each for name, each in raw["destinations"].items() if name not in invalid}
-    return Settings(**{**raw, "destinations": valid}).read_from(origin).without(problems)
+    return Settings(**{**raw, "destinations": valid}).set_origin(origin).skip_broken(problems)
 
 
 def _no_database(raw: Mapping[str, Any]) -> list[KeyProblem]:
@@ -120,9 +128,9 @@ def _no_database(raw: Mapping[str, Any]) -> list[KeyProblem]:
 
 def _unreadable(settings: Settings) -> list[KeyProblem]:
     secrets = {key: getattr(settings.database, key) for key in ("dsn", "listen_dsn", "password")}
-    return [KeyProblem(("database", key), secret.fault) for key, secret in secrets.items() if secret and secret.fault]
+    return [KeyProblem(("database", key), secret.error) for key, secret in secrets.items() if secret and secret.error]
 
 
-def colour_unwanted() -> bool:
+def is_color_disabled() -> bool:
     """Whether the user set NO_COLOR to anything (no-color.org)."""
     return bool(os.environ.get("NO_COLOR"))

@@ -5,7 +5,7 @@ from dataclasses import dataclass
 
 from relay.config.errors import KeyPath
 from relay.config.secrets import Secret
-from relay.model.body import Body, BodySecret
+from relay.model.body import BodySecret, BodyTemplate
 from relay.rules.requests.body_syntax import is_one_field, parse_body
 
 _PASTED_JSON = re.compile(r'\s*\{+\s*"')
@@ -16,14 +16,14 @@ _NO_TEXT = (
 
 
 @dataclass(frozen=True, slots=True)
-class WrittenBody:
+class ConfiguredBody:
     """A body, and its secrets with their key paths in it. One that cannot be read is empty in `parsed`."""
 
-    parsed: Body
+    parsed: BodyTemplate
     secrets: tuple[tuple[KeyPath, Secret], ...]
 
 
-def read_body(written: object) -> WrittenBody:
+def read_body(written: object) -> ConfiguredBody:
     """Return the body; raises ValueError."""
     if written is None:
         raise ValueError("is empty; write the body, remove the key to send the payload, or set send_body to false")
@@ -45,4 +45,4 @@ def read_body(written: object) -> WrittenBody:
     parsed = parse_body(plain(written, ()))
     if isinstance(written, str) and not is_one_field(parsed):
         raise ValueError(_NO_TEXT)
-    return WrittenBody(parsed, tuple(secrets))
+    return ConfiguredBody(parsed, tuple(secrets))

@@ -6,8 +6,8 @@ from dataclasses import asdict, dataclass
 from pathlib import Path
 
 from relay.config import yaml_file
-from relay.config.cross_checks import conflicts
-from relay.config.errors import KeyPath, KeyProblem, dotted
+from relay.config.cross_checks import find_conflicts
+from relay.config.errors import KeyPath, KeyProblem, format_key_path
 from relay.config.resolve import SYNCED_KEYS, file_digest
 from relay.config.secrets import Secret, from_file
 from relay.config.settings import Settings
@@ -26,7 +26,7 @@ class Configuration:
     destinations: tuple[model.Destination, ...]
 
 
-def digest(files: Iterable[str]) -> bytes:
+def digest_files(files: Iterable[str]) -> bytes:
     """Return one digest of the names and contents of `files`; their modification times do not count."""
     return hashlib.sha256(b"".join(file.encode() + file_digest(file) for file in sorted(files))).digest()
 
@@ -40,12 +40,12 @@ def is_current(configuration: Configuration) -> bool:
         return False
     return (
         text == origin.text
-        and all(from_file(file).get_secret_value() == secret for file, secret in origin.mounted.items())
+        and all(from_file(file).get_secret_value() == secret for file, secret in origin.secret_files.items())
         and all(file_digest(getattr(each, key)) == before for each in tls for key, before in each.contents)
     )
 
 
-def difference(old: Configuration, new: Configuration) -> list[str]:
+def changed_keys(old: Configuration, new: Configuration) -> list[str]:
     """Return the paths of all keys whose values differ, without the values.
 
     A destination that was added or removed is one path. A key that destinations inherit is listed once, in `defaults`.
@@ -56,17 +56,17 @@ def difference(old: Configuration, new: Configuration) -> list[str]:
     for path in {*before, *after}:
         if path[:2] not in paths and before.get(path) != after.get(path):
             paths.add(_written(path, old.settings, new.settings))
-    return sorted(map(dotted, paths))
+    return sorted(map(format_key_path, paths))
 
 
-def needs_restart(running: Settings, wanted: Settings) -> list[str]:
+def keys_needing_restart(running: Settings, wanted: Settings) -> list[str]:
     """Return the paths of the changed keys that take effect only after a restart."""
     old, new = (Configuration(each, ()) for each in (running, wanted))
-    changed = [path for path in difference(old, new) if path.split(".", 1)[0] in NEED_RESTART]
+    changed = [path for path in changed_keys(old, new) if path.split(".", 1)[0] in NEED_RESTART]
     return [path for path in changed if not _read_again(path, running, wanted)]
 
 
-def live(wanted: Settings, running: Settings) -> Settings:
+def merge_reloadable(wanted: Settings, running: Settings) -> Settings:
     """Return `wanted`, but with the sections of `running` that need a restart; raises ConfigError if they conflict."""
     if wanted.databases.is_present != running.databases.is_present:
         change = "from database.dsn to databases" if wanted.databases.is_present else "from databases to database.dsn"
@@ -78,7 +78,7 @@ def live(wanted: Settings, running: Settings) -> Settings:
         synced = {key: getattr(wanted.endpoints, key) for key in SYNCED_KEYS}
         kept["endpoints"] = running.endpoints.model_copy(update=synced)
     settings = wanted.model_copy(update=kept)
-    return settings.without(list(conflicts(settings)))
+    return settings.skip_broken(list(find_conflicts(settings)))
 
 
 def _read_again(path: str, running: Settings, wanted: Settings) -> bool:
@@ -90,7 +90,7 @@ def _read_again(path: str, running: Settings, wanted: Settings) -> bool:
 
 
 def _written(path: KeyPath, *settings: Settings) -> KeyPath:
-    places = [each.origin.written(path) for each in settings]
+    places = [each.origin.defining_path(path) for each in settings]
     return path if path in places else places[-1]
 
 
@@ -102,14 +102,14 @@ def _keys(configuration: Configuration) -> Iterator[tuple[KeyPath, object]]:
         keys = {**asdict(destination), "headers": dict(destination.headers), "filter": destination.filter}
         keys["success_when"] = destination.success_when
         # These follow from other keys.
-        del keys["withheld"], keys["auth"], keys["tenancy"], keys["early_off_by"]
+        del keys["redactions"], keys["auth"], keys["endpoint_context"], keys["early_off_by"]
         keys |= {f"{kind}_statuses": each for kind, each in keys.pop("statuses").items()}
         # The default of `early` follows from whether a delay is set, even to its own default.
         retry = configuration.settings.destinations[destination.name].retry
-        keys["retry"] |= {"early": retry.early} | {key: (keys["retry"][key], True) for key in retry.own_delays}
+        keys["retry"] |= {"early": retry.early} | {key: (keys["retry"][key], True) for key in retry.explicit_delay_keys}
         if destination.auth is not None and keys["headers"].get("Authorization") == "":
             del keys["headers"]["Authorization"]
-        if isinstance(destination.auth, model.Httpx):
+        if isinstance(destination.auth, model.HttpxAuth):
             keys["httpx"] = destination.auth
         elif auth := configuration.settings.destinations[destination.name].auth:
             keys["auth"] = auth.model_dump()

@@ -7,13 +7,13 @@ from typing import Any
 
 from relay.config.destinations import PRESET_HEADERS, Auth, Basic, DestinationSettings, HttpxSection, OAuth2
 from relay.config.errors import KeyPath, KeyProblem
-from relay.config.secrets import Secret, secrets_in, text_of
-from relay.config.url import normalized
-from relay.config.withheld import withheld
-from relay.identity.extras import missing_extra
+from relay.config.redactions import collect_redactions
+from relay.config.secrets import Secret, find_secrets, secret_text
+from relay.config.url import normalize_url
+from relay.identity.extras import missing_extra_error
 from relay.model import destination as model
-from relay.model.endpoints import origin_of
-from relay.rules.requests.headers import header_fault
+from relay.model.endpoints import url_origin
+from relay.rules.requests.headers import header_error
 from relay.rules.requests.signing import signing_key
 
 
@@ -40,7 +40,7 @@ class _Reader:
             "signatures": tuple(self._signatures(settings, (*path, "signatures"))),
             "headers": tuple(headers),
             "auth": None if auth is None else self._auth(auth, url, (*path, "auth")),
-            "withheld": withheld(settings),
+            "redactions": collect_redactions(settings),
         }
         if settings.httpx is not None:
             resolved["auth"] = self._httpx(settings.httpx, (*path, "httpx"), insecure_http=settings.insecure_http)
@@ -59,7 +59,7 @@ class _Reader:
             try:
                 yield signing_key(secret.text(), name)
             except ValueError as error:
-                text = str(error) if secret.fault else f"{secret.origin}: {error}"
+                text = str(error) if secret.error else f"{secret.origin}: {error}"
                 self._problems.append(KeyProblem((*path, index), text))
 
     def _signatures(self, settings: DestinationSettings, path: KeyPath) -> Iterator[model.Signature]:
@@ -73,7 +73,7 @@ class _Reader:
             yield name, self._header(name, self._text(value, (*path, name)), (*path, name))
 
     def _header(self, name: str, value: str, path: KeyPath) -> str:
-        if fault := header_fault(name, value):
+        if fault := header_error(name, value):
             self._problems.append(KeyProblem(path, fault))
         return value
 
@@ -81,29 +81,29 @@ class _Reader:
         if auth.bearer is not None:
             token = self._text(auth.bearer, (*path, "bearer"))
             self._header("Authorization", f"Bearer {token}" if token else "", (*path, "bearer"))
-            return model.FixedAuth("Bearer", token)
+            return model.StaticAuth("Bearer", token)
         if auth.basic is not None:
             return self._basic(auth.basic, (*path, "basic"))
         if auth.oauth2 is not None:
             return self._oauth2(auth.oauth2, (*path, "oauth2"))
         identity = _identity(auth, url)
-        if identity is not None and (fault := missing_extra(identity.cloud)):
+        if identity is not None and (fault := missing_extra_error(identity.cloud)):
             self._problems.append(KeyProblem((*path, identity.cloud), fault))
         return identity
 
-    def _httpx(self, section: HttpxSection, path: KeyPath, *, insecure_http: bool) -> model.Httpx:
-        for place, secret in secrets_in(section.arguments, (*path, "arguments")):
+    def _httpx(self, section: HttpxSection, path: KeyPath, *, insecure_http: bool) -> model.HttpxAuth:
+        for place, secret in find_secrets(section.arguments, (*path, "arguments")):
             self._text(secret, place)
-        return model.Httpx(section.auth, json.dumps(section.arguments, default=text_of), insecure_http)
+        return model.HttpxAuth(section.auth, json.dumps(section.arguments, default=secret_text), insecure_http)
 
-    def _basic(self, basic: Basic, path: KeyPath) -> model.FixedAuth:
+    def _basic(self, basic: Basic, path: KeyPath) -> model.StaticAuth:
         username = self._text(basic.username, (*path, "username"))
         password = self._text(basic.password, (*path, "password"))
         if ":" in username:
             self._problems.append(
                 KeyProblem((*path, "username"), "contains a colon, which is not allowed in an HTTP Basic username")
             )
-        return model.FixedAuth("Basic", base64.b64encode(f"{username}:{password}".encode()).decode())
+        return model.StaticAuth("Basic", base64.b64encode(f"{username}:{password}".encode()).decode())
 
     def _oauth2(self, oauth2: OAuth2, path: KeyPath) -> model.OAuth2:
         keys = dict(oauth2)
@@ -119,5 +119,5 @@ def _identity(auth: Auth, url: str) -> model.Identity | None:
     if auth.aws is not None:
         return model.AwsIdentity(**auth.aws.model_dump())
     if auth.google is not None:
-        return model.GoogleIdentity(auth.google.audience or (origin_of(normalized(url)) if url else ""))
+        return model.GoogleIdentity(auth.google.audience or (url_origin(normalize_url(url)) if url else ""))
     return None if auth.azure is None else model.AzureIdentity(**auth.azure.model_dump())

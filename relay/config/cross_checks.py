@@ -3,21 +3,21 @@
 from collections.abc import Iterable, Iterator
 from typing import TYPE_CHECKING
 
-from relay.config.databases import section as databases
 from relay.config.destinations import Defaults, DestinationSettings, Request, RequestEntry, Retry
-from relay.config.dsn import holds_secret
+from relay.config.dsn import contains_secret
 from relay.config.endpoints.section import EndpointSignature, EndpointsSection
 from relay.config.errors import KeyPath, KeyProblem
-from relay.config.secrets import REFERENCE, Secret, text_of
+from relay.config.multidb import section as databases
+from relay.config.secrets import REFERENCE_SYNTAX, Secret, secret_text
 from relay.config.sections import ReplicaSection, WebSection
 from relay.config.url import host
 from relay.model.destination import DATABASE_FIELD
-from relay.rules.access.egress import is_address, is_loopback, refusal
-from relay.rules.access.token_login import allows_strangers
-from relay.rules.grace_period import SETTLE_MARGIN_S, SHORTEST_GRACE_S, margin_s
+from relay.rules.access.egress import address_error, is_address, is_loopback
+from relay.rules.access.token_login import matches_shared_domain
+from relay.rules.grace_period import MIN_GRACE_S, SETTLE_MARGIN_S, margin_s
 from relay.rules.requests.aws_signing import SIGNATURE_HEADERS
 from relay.rules.requests.body_syntax import is_one_field, required_fields
-from relay.rules.requests.method_and_path import PING_TOPIC, fields_of
+from relay.rules.requests.method_and_path import PING_TOPIC, field_names
 
 if TYPE_CHECKING:
     from relay.config.settings import Settings
@@ -27,15 +27,15 @@ _CREDENTIALS = {"authorization", "cookie"}
 LEASE_MARGIN_S = 5
 
 
-def conflicts(settings: "Settings") -> Iterator[KeyProblem]:
+def find_conflicts(settings: "Settings") -> Iterator[KeyProblem]:
     """Yield a problem for each rule between keys that is broken."""
     replica = settings.replica
     for key, dsn in (("dsn", settings.database.dsn), ("listen_dsn", settings.database.listen_dsn)):
-        if settings.database.password and dsn and holds_secret(dsn.get_secret_value()):
+        if settings.database.password and dsn and contains_secret(dsn.get_secret_value()):
             text = "{other} contains a password too; remove one of the two"
             yield KeyProblem(("database", "password"), text, ("database", key))
     yield from _database_identity(settings)
-    yield from databases.problems(settings.database, settings.databases)
+    yield from databases.find_problems(settings.database, settings.databases)
     for path, each in _webhooks(settings):
         yield from _inheritable(each, path)
         if settings.databases.is_present:
@@ -56,11 +56,9 @@ def conflicts(settings: "Settings") -> Iterator[KeyProblem]:
 
 def _grace(replica: ReplicaSection) -> Iterator[KeyProblem]:
     grace_s, path = replica.termination_grace_s, ("replica", "termination_grace_s")
-    if grace_s < SHORTEST_GRACE_S:
-        yield KeyProblem(
-            path, f"{grace_s:.15g} s is too short for a graceful shutdown; allow at least {SHORTEST_GRACE_S} s"
-        )
-    elif replica.sets_drain and replica.drain_s + margin_s(grace_s) > grace_s:
+    if grace_s < MIN_GRACE_S:
+        yield KeyProblem(path, f"{grace_s:.15g} s is too short for a graceful shutdown; allow at least {MIN_GRACE_S} s")
+    elif replica.has_explicit_drain and replica.drain_s + margin_s(grace_s) > grace_s:
         text = f"{replica.drain_s:.15g} s + {margin_s(grace_s):.15g} s must be at most {{other}}, {grace_s:.15g} s"
         yield KeyProblem(
             ("replica", "drain_s"), f"{text}; lower this value, or remove it to use an automatic drain time", path
@@ -82,7 +80,7 @@ def _database_identity(settings: "Settings") -> Iterator[KeyProblem]:
             yield KeyProblem(("database", key), f"needs {{other}} to be {provider}; set that, or remove this key", path)
     if database.identity and database.password:
         yield KeyProblem(path, "{other} is set too; remove one of the two", ("database", "password"))
-    for pattern in filter(allows_strangers, settings.databases.listed.hosts if database.identity else ()):
+    for pattern in filter(matches_shared_domain, settings.databases.listed.hosts if database.identity else ()):
         text = (
             f"{pattern} also matches other cloud customers' servers, so a row could send them your {{other}} token; "
             "list only your own hosts"
@@ -92,7 +90,7 @@ def _database_identity(settings: "Settings") -> Iterator[KeyProblem]:
 
 def _deadline(deadline_s: float, path: KeyPath, replica: ReplicaSection) -> Iterator[KeyProblem]:
     limits = [("lease_s", replica.lease_s, LEASE_MARGIN_S)]
-    if replica.sets_drain:
+    if replica.has_explicit_drain:
         limits.append(("drain_s", replica.drain_s, SETTLE_MARGIN_S))
     for key, limit_s, more_s in limits:
         if deadline_s + more_s >= limit_s:
@@ -161,10 +159,10 @@ def _ping(each: DestinationSettings, path: KeyPath) -> Iterator[KeyProblem]:
         return
     if ping.method == "DELETE":
         yield KeyProblem((*path, PING_TOPIC, "method"), "a test delivery cannot use DELETE; use POST, PUT or PATCH")
-    if set(fields_of(ping.path)) - {"database"}:
+    if set(field_names(ping.path)) - {"database"}:
         text = "a test delivery has no entity key or tenant; write a fixed path, such as /relay-ping"
         yield KeyProblem((*path, PING_TOPIC, "path"), text)
-    if any(set(fields_of(value)) - {"database"} for value in ping.query.values()):
+    if any(set(field_names(value)) - {"database"} for value in ping.query.values()):
         yield KeyProblem((*path, PING_TOPIC, "query"), "a test delivery has no entity key or tenant; use fixed values")
     if ping.when:
         yield KeyProblem((*path, PING_TOPIC, "when"), "a test delivery has a fixed payload; remove when and otherwise")
@@ -187,7 +185,7 @@ def _endpoints(section: EndpointsSection) -> Iterator[KeyProblem]:
     if not section.keys:
         yield KeyProblem(
             ("endpoints", "keys"),
-            f"no key is set: generate one with `openssl rand -base64 32` and list it as {REFERENCE}",
+            f"no key is set: generate one with `openssl rand -base64 32` and list it as {REFERENCE_SYNTAX}",
         )
     if not section.topics:
         yield KeyProblem(("endpoints", "topics"), "no topic is set: list the topics that customers may receive")
@@ -254,12 +252,12 @@ def _inheritable(each: Defaults, path: KeyPath) -> Iterator[KeyProblem]:
         yield KeyProblem((*path, "tls", "client_key_file"), text, (*path, "tls", "client_certificate_file"))
     for name, value in each.headers.items():
         if name.lower() in _CREDENTIALS and not isinstance(value, Secret):
-            yield KeyProblem((*path, "headers", name), f"is a credential; use a secret reference: {REFERENCE}")
+            yield KeyProblem((*path, "headers", name), f"is a credential; use a secret reference: {REFERENCE_SYNTAX}")
 
 
 def _own(each: DestinationSettings, path: KeyPath) -> Iterator[KeyProblem]:
     """Check the keys that only destinations have."""
-    yield from _reachable(each, text_of(each.url), path, (*path, "url"))
+    yield from _reachable(each, secret_text(each.url), path, (*path, "url"))
     if each.auth is not None:
         forms = [name for name, form in each.auth if form is not None]
         if len(forms) != 1:
@@ -269,7 +267,7 @@ def _own(each: DestinationSettings, path: KeyPath) -> Iterator[KeyProblem]:
             yield KeyProblem((*path, "auth"), f"has {' and '.join(forms) or 'no authentication method'}; {advice}")
         if each.auth.oauth2 is not None:
             yield from _reachable(
-                each, text_of(each.auth.oauth2.token_url), path, (*path, "auth", "oauth2", "token_url")
+                each, secret_text(each.auth.oauth2.token_url), path, (*path, "auth", "oauth2", "token_url")
             )
     if each.httpx is not None and each.auth is not None:
         text = "cannot be combined with {other}; remove one of the two"
@@ -309,7 +307,7 @@ def _reachable(each: DestinationSettings, url: str, path: KeyPath, key: KeyPath)
     if url[:7].lower() == "http://" and not each.insecure_http and not is_loopback(name):
         text = f"plain http to {name}: use https, or set {{other}} to true (it is false)"
         yield KeyProblem(key, text, (*path, "insecure_http"))
-    if each.proxy is None and is_address(name) and (why := refusal(name, each.egress)):
+    if each.proxy is None and is_address(name) and (why := address_error(name, each.egress)):
         yield KeyProblem(key, f"{why}; {{other}} does not allow it", (*path, "egress"))
 
 

@@ -7,32 +7,32 @@ from pydantic import BeforeValidator, Field, field_validator, model_validator
 from relay.config.sections import Section
 from relay.config.value_types import (
     Argument,
-    Content,
     ContentType,
     Egress,
     File,
     HeaderName,
     HeaderValue,
     ImportName,
+    KeySuffix,
     Number,
     PayloadFilter,
-    Prefix,
     Proxy,
     QueryName,
     QueryValue,
     RateTotal,
-    Reference,
     RequestBody,
     RequestPath,
     Seconds,
+    SecretReference,
+    SignaturePrefix,
+    SignedContent,
     Status,
     SuccessWhen,
-    Suffix,
     TextOrSecret,
     Token,
     Topic,
     Url,
-    matching,
+    regex_validator,
 )
 from relay.model.destination import DEFAULT_DEADLINE_S, AuthStyle, Method
 
@@ -60,7 +60,7 @@ class Retry(Section):
     unless you set `base_s`, `factor` or `cap_s`. See docs/reference/retries.md."""
 
     @property
-    def own_delays(self) -> set[str]:
+    def explicit_delay_keys(self) -> set[str]:
         """The keys that determine the delays, and that the configuration has set."""
         return self.model_fields_set & {"base_s", "factor", "cap_s"}
 
@@ -78,7 +78,7 @@ class TlsSection(Section):
     """Minimum TLS version."""
 
 
-class KeepSection(Section):
+class DestinationRetentionSection(Section):
     """Per-destination retention, for deleting finished jobs sooner than the global `retention.done_s`."""
 
     done_s: Seconds | None = None
@@ -111,7 +111,7 @@ class Defaults(Section):
     """Maximum number of requests per second to the destination across all replicas. The minimum is 0.000278 (one
     request per hour). Not supported with `databases`. Default: no limit."""
     retry: Retry = Retry()
-    retention: KeepSection = KeepSection()
+    retention: DestinationRetentionSection = DestinationRetentionSection()
     tls: TlsSection = TlsSection()
     success_statuses: frozenset[Annotated[int, Field(ge=200, le=299), Number]] = frozenset()
     """The 2xx status codes that count as a successful delivery, such as `[204]`. Any other 2xx response is a failed
@@ -184,7 +184,7 @@ class Signature(Section):
     """Use this service's signature format. A preset supplies defaults for every signature setting except `secret`, and
     you can override them. `github` and `shopify` also add the headers that their middleware requires. See
     docs/receive/signatures.md."""
-    secret: Reference
+    secret: SecretReference
     """HMAC key, as text."""
     header: HeaderName
     """Name of the header that contains the signature."""
@@ -192,9 +192,9 @@ class Signature(Section):
     """HMAC hash algorithm."""
     encoding: Literal["hex", "base64"] = "hex"
     """Encoding of the signature."""
-    prefix: Prefix = ""
+    prefix: SignaturePrefix = ""
     """Text to put before the signature, such as `sha256=`. It may contain `{timestamp}` and `{id}`."""
-    content: Content = "{body}"
+    content: SignedContent = "{body}"
     """Template for the signed content. It must contain `{body}`, and may contain `{timestamp}` (Unix time in seconds)
     and `{id}` (the idempotency key)."""
     timestamp_header: HeaderName | None = None
@@ -214,7 +214,7 @@ class Basic(Section):
 
     username: TextOrSecret
     """Username."""
-    password: Reference
+    password: SecretReference
     """Password."""
 
 
@@ -226,7 +226,7 @@ class OAuth2(Section):
     `deadline_s` settings."""
     client_id: TextOrSecret
     """Client ID."""
-    client_secret: Reference
+    client_secret: SecretReference
     """Client secret."""
     scope: str = ""
     """Scopes, separated by spaces."""
@@ -252,12 +252,16 @@ class OAuth2(Section):
 class AwsAuth(Section):
     """Signs requests with AWS Signature Version 4, using botocore's credentials. Requires the `aws` extra."""
 
-    service: Annotated[str, matching(r"[a-z0-9][a-z0-9.-]{0,62}", "a signing name, such as lambda or execute-api")]
+    service: Annotated[
+        str, regex_validator(r"[a-z0-9][a-z0-9.-]{0,62}", "a signing name, such as lambda or execute-api")
+    ]
     """Signing name of the receiver's AWS service, such as `lambda` for a function URL, `execute-api` for API Gateway,
     `es` for OpenSearch or `s3` for S3."""
-    region: Annotated[str, matching(r"[a-z0-9][a-z0-9-]{0,62}", "a region, such as eu-west-1")] | None = None
+    region: Annotated[str, regex_validator(r"[a-z0-9][a-z0-9-]{0,62}", "a region, such as eu-west-1")] | None = None
     """AWS region of the receiver. Default: the replica's region, from `AWS_REGION` or the AWS profile."""
-    role_arn: Annotated[str, matching(r"arn:[a-z-]+:iam::\d+:role/[!-~]+", "arn:aws:iam::ID:role/NAME")] | None = None
+    role_arn: (
+        Annotated[str, regex_validator(r"arn:[a-z-]+:iam::\d+:role/[!-~]+", "arn:aws:iam::ID:role/NAME")] | None
+    ) = None
     """IAM role to assume for this destination, such as a role in the receiver's account. By default, no role is
     assumed."""
 
@@ -265,7 +269,7 @@ class AwsAuth(Section):
 class GoogleAuth(Section):
     """Sends a Google ID token for the service account that google-auth detects. Requires the `google` extra."""
 
-    audience: Annotated[str, matching(r"[!-~]{1,2048}", "a URL or a client id, without spaces")] | None = None
+    audience: Annotated[str, regex_validator(r"[!-~]{1,2048}", "a URL or a client id, without spaces")] | None = None
     """Audience of the ID token. Default: the scheme and host of `url`, which is correct for a Cloud Run `run.app` URL
     without a traffic tag."""
 
@@ -274,10 +278,12 @@ class AzureAuth(Section):
     """Sends a Microsoft Entra access token, obtained through azure-identity. Requires the `azure` extra."""
 
     scope: Annotated[
-        str, matching(r"[!-~]{1,2048}/\.default", "the receiver's application ID URI followed by /.default")
+        str, regex_validator(r"[!-~]{1,2048}/\.default", "the receiver's application ID URI followed by /.default")
     ]
     """The receiver's application ID URI, followed by `/.default`, as in `api://APP_ID/.default`."""
-    client_id: Annotated[str, matching(r"[0-9A-Fa-f]{8}(-[0-9A-Fa-f]{4}){3}-[0-9A-Fa-f]{12}", "a UUID")] | None = None
+    client_id: (
+        Annotated[str, regex_validator(r"[0-9A-Fa-f]{8}(-[0-9A-Fa-f]{4}){3}-[0-9A-Fa-f]{12}", "a UUID")] | None
+    ) = None
     """Client ID of the identity to use if the replica has more than one. Default: `AZURE_CLIENT_ID`, or the replica's
     only identity."""
 
@@ -387,7 +393,7 @@ class DestinationSettings(Defaults):
     signatures: tuple[Signature, ...] = ()
     auth: Auth | None = None
     httpx: HttpxSection | None = None
-    key_suffix: Suffix = ""
+    key_suffix: KeySuffix = ""
     """Suffix to append to idempotency keys, separated by `-`. Set it if the receivers of two destinations share a
     deduplication store. With `databases`, use `key_suffix: "{database}"` to append the database name if producers can
     write the same key in different databases. Changing the suffix also changes the keys of jobs that were already sent,

@@ -11,7 +11,7 @@ from typing import Any
 import psycopg
 from psycopg.conninfo import conninfo_to_dict, make_conninfo
 
-from relay.config.secrets import REFERENCE, UNEXPANDED, Secret
+from relay.config.secrets import REFERENCE_SYNTAX, UNEXPANDED_VARIABLE, Secret
 from relay.errors import ConfigError
 
 _URI = re.compile(r"postgres(?:ql)?://")
@@ -45,13 +45,13 @@ _ADVICE = (
 )
 
 
-def dsn_fault(text: str) -> str | None:
+def dsn_error(text: str) -> str | None:
     """Return what to do about a connection string that libpq cannot read or would misread, or None.
 
     libpq's own messages are not shown, since they may quote a part of the password.
     """
-    text = without_driver(text)
-    parts = parameters(text)
+    text = strip_driver(text)
+    parts = parse_dsn(text)
     if parts is None:
         return _unreadable(text)
     if _cut_short(text):
@@ -59,8 +59,10 @@ def dsn_fault(text: str) -> str | None:
     if _HOST_WITH_PORT.search(_query(text)):
         return f"has a port in the host parameter, which SQLAlchemy supports but libpq does not; {_SEVERAL_HOSTS}"
     if not _plausible(parts):
-        if UNEXPANDED.search(text):
-            return f"variables inside a string are not expanded; pass the entire connection string as {REFERENCE}"
+        if UNEXPANDED_VARIABLE.search(text):
+            return (
+                f"variables inside a string are not expanded; pass the entire connection string as {REFERENCE_SYNTAX}"
+            )
         return _ADVICE
     wrong = (name for name, choices in _CHOICES.items() if parts.get(name) and parts[name] not in choices)
     return next((f"{name} must be one of {', '.join(_CHOICES[name])}" for name in wrong), None)
@@ -68,7 +70,7 @@ def dsn_fault(text: str) -> str | None:
 
 def dsn_warnings(text: str) -> Iterator[str]:
     """Yield a sentence for each part of a valid connection string that libpq reads differently from SQLAlchemy."""
-    query = _query(without_driver(text))
+    query = _query(strip_driver(text))
     if sum(each.startswith("host=") for each in query.split("&")) > 1:
         yield f"repeats the host parameter, but libpq uses only the last value; {_SEVERAL_HOSTS}"
     if _PLUS_IN_OPTIONS.search(query):
@@ -106,7 +108,7 @@ def _unreadable(text: str) -> str:
     return _ADVICE
 
 
-def without_driver(text: str) -> str:
+def strip_driver(text: str) -> str:
     """Return the connection string with postgresql:// for a scheme such as postgresql+psycopg://."""
     return _DRIVER.sub(r"\1", text)
 
@@ -119,12 +121,12 @@ def current_dsn(dsn: Secret, password: Secret | None, address: Mapping[str, str]
     """
     texts = []
     for secret in (dsn, password):
-        now = secret.current() if secret else None
-        if now and now.fault:
-            raise ConfigError(f"database: {now.fault}")
+        now = secret.reread() if secret else None
+        if now and now.error:
+            raise ConfigError(f"database: {now.error}")
         texts.append(now.get_secret_value() if now else "")
-    texts[0] = without_driver(texts[0])
-    if fault := dsn_fault(texts[0]):
+    texts[0] = strip_driver(texts[0])
+    if fault := dsn_error(texts[0]):
         raise ConfigError(f"{key}: {fault}")
     replaced = dict(address)
     if "host" in replaced:
@@ -137,33 +139,33 @@ def current_dsn(dsn: Secret, password: Secret | None, address: Mapping[str, str]
     return make_conninfo(texts[0], **replaced) if replaced else texts[0]
 
 
-def address_of(dsn: Secret) -> list[str | None]:
+def dsn_address(dsn: Secret) -> list[str | None]:
     """Return the parameters that say to which database a connection string leads."""
-    parts = parameters(dsn.get_secret_value()) or {}
+    parts = parse_dsn(dsn.get_secret_value()) or {}
     return [parts.get(key) for key in ("host", "hostaddr", "port", "dbname", "service")]
 
 
 def has_port(dsn: Secret) -> bool:
     """Whether a connection string names a port."""
-    return bool((parameters(dsn.get_secret_value()) or {}).get("port"))
+    return bool((parse_dsn(dsn.get_secret_value()) or {}).get("port"))
 
 
-def holds_secret(text: str) -> bool:
+def contains_secret(text: str) -> bool:
     """Whether a valid connection string contains a password."""
-    parts = parameters(text) or {}
+    parts = parse_dsn(text) or {}
     return any(parts.get(key) for key in _SECRETS)
 
 
 def has_password(text: str) -> bool:
     """Whether a valid connection string contains the user's password; that of a key does not count."""
-    return bool((parameters(text) or {}).get("password"))
+    return bool((parse_dsn(text) or {}).get("password"))
 
 
 @functools.lru_cache(maxsize=64)  # thousands of listed databases share one connection string
-def parameters(text: str) -> Mapping[str, Any] | None:
+def parse_dsn(text: str) -> Mapping[str, Any] | None:
     """Return the parameters as libpq reads them, or None if it cannot."""
     try:
-        return None if "\0" in text else conninfo_to_dict(without_driver(text))
+        return None if "\0" in text else conninfo_to_dict(strip_driver(text))
     except psycopg.ProgrammingError:
         return None
 

@@ -42,11 +42,11 @@ class Environment(EnvSettingsSource):
         super().__init__(tree)
         names = {
             name: path
-            for name, path in variables(tree).items()
+            for name, path in setting_variables(tree).items()
             if environ.get(name) and not _service_link(name, environ[name])
         }
         self.env_vars = {name.lower(): environ[name] for name in names}
-        self.overriding = {path: name for name, path in names.items()}
+        self.overrides = {path: name for name, path in names.items()}
         self._environ = environ
 
     def decode_complex_value(self, field_name: str, field: FieldInfo, value: Any) -> Any:
@@ -64,7 +64,7 @@ class Environment(EnvSettingsSource):
             own = raw.get(section) or {}
             if isinstance(own, dict):  # pydantic refuses anything else later
                 secrets = {
-                    key: from_variable(self.overriding[section, key], self._environ)
+                    key: from_variable(self.overrides[section, key], self._environ)
                     for key in values.keys() & _SECRET_KEYS
                 }
                 raw[section] = {**own, **values, **secrets}
@@ -72,12 +72,12 @@ class Environment(EnvSettingsSource):
 
     def problems(self) -> Iterator[KeyProblem]:
         """Yield a problem for each variable that is not UTF-8; those of secrets are checked with the secrets."""
-        for path, name in self.overriding.items():
+        for path, name in self.overrides.items():
             if not is_utf8(self._environ[name]) and path[-1] not in _SECRET_KEYS:
                 yield KeyProblem(path, "is not UTF-8 text")
 
 
-def with_chart_variables(environ: Mapping[str, str]) -> Mapping[str, str]:
+def apply_chart_variables(environ: Mapping[str, str]) -> Mapping[str, str]:
     """Return `environ` with the chart's values under the names of their settings, unless these are set."""
     return {**{usual: environ[own] for own, usual in _CHART_VARIABLES.items() if own in environ}, **environ}
 
@@ -88,7 +88,7 @@ def _fits(value: object, levels: int) -> bool:
     return levels > 0 and all(_fits(item, levels - 1) for item in items)
 
 
-def variables(tree: type[BaseModel]) -> dict[str, KeyPath]:
+def setting_variables(tree: type[BaseModel]) -> dict[str, KeyPath]:
     """Return the name of every variable with the path of the key that it sets. Destinations have no variables."""
     return {
         f"{PREFIX}{section}_{key}".upper(): (section, key)
@@ -98,7 +98,7 @@ def variables(tree: type[BaseModel]) -> dict[str, KeyPath]:
     }
 
 
-def unknown(environ: Mapping[str, str], names: set[str], tree: type[BaseModel]) -> Iterator[str]:
+def unknown_variable_errors(environ: Mapping[str, str], names: set[str], tree: type[BaseModel]) -> Iterator[str]:
     """Yield a sentence for each RELAY_ variable that is not in `names`."""
     for name, value in sorted(environ.items()):
         if not name.startswith(PREFIX) or name in names or _service_link(name, value):

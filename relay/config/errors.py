@@ -6,18 +6,18 @@ from typing import Any
 
 from pydantic import BaseModel, ValidationError
 
-from relay.config.hints.messages import unknown_key
-from relay.config.hints.tree import generic
+from relay.config.hints.messages import unknown_key_message
+from relay.config.hints.tree import generic_path
 from relay.errors import ConfigError
 from relay.rules.matching.filter_syntax import FilterError
-from relay.rules.requests.body_syntax import BodyError
-from relay.text.counts import counted
-from relay.text.escaping import escaped
+from relay.rules.requests.body_syntax import BodySyntaxError
+from relay.text.counts import pluralize
+from relay.text.escaping import printable
 
 KeyPath = tuple[str | int, ...]
 
 # The keys that a destination does not inherit from `defaults`.
-OWN_KEYS = {
+NON_INHERITED_KEYS = {
     (key,)
     for key in (
         "url",
@@ -76,7 +76,7 @@ class KeyProblem:
 
 
 @dataclass(frozen=True, slots=True)
-class Origin:
+class ConfigOrigin:
     """Where settings were read from: the file (None if there was none), the line of each key, overriding variables.
 
     `mounted` holds the secret in each file that the configuration refers to, `text` and `content` what the file
@@ -86,28 +86,28 @@ class Origin:
     file: str | None = None
     lines: Mapping[KeyPath, int] = field(default_factory=dict)
     variables: Mapping[KeyPath, str] = field(default_factory=dict)
-    mounted: Mapping[str, str] = field(default_factory=dict, repr=False)
+    secret_files: Mapping[str, str] = field(default_factory=dict, repr=False)
     text: str = field(default="", repr=False)
     content: Mapping[str, Any] = field(default_factory=dict, repr=False)
     warnings: tuple[str, ...] = ()
 
     def error(self, problems: Iterable[KeyProblem]) -> ConfigError:
         """Return an error with one line for each problem; a problem with an inherited key appears once."""
-        lines = list(dict.fromkeys(map(self.line, problems)))
-        more = [f"and {counted(len(lines) - _MOST_LINES, 'more problem')}"] if len(lines) > _MOST_LINES else []
+        lines = list(dict.fromkeys(map(self.format_problem, problems)))
+        more = [f"and {pluralize(len(lines) - _MOST_LINES, 'more problem')}"] if len(lines) > _MOST_LINES else []
         return ConfigError("\n".join([*lines[:_MOST_LINES], *more]))
 
-    def line(self, problem: KeyProblem) -> str:
+    def format_problem(self, problem: KeyProblem) -> str:
         """Return the problem with its location and its key."""
-        path = self.written(problem.path)
-        text = problem.text.replace("{other}", dotted(self.written(problem.other)))
-        line = f"{self._location(path)}: {dotted(path)}: {text}" if path else f"{self._location(path)}: {text}"
+        path = self.defining_path(problem.path)
+        text = problem.text.replace("{other}", format_key_path(self.defining_path(problem.other)))
+        line = f"{self._location(path)}: {format_key_path(path)}: {text}" if path else f"{self._location(path)}: {text}"
         # A key may contain line breaks and terminal escape sequences.
-        return escaped(line)
+        return printable(line)
 
-    def written(self, path: KeyPath) -> KeyPath:
+    def defining_path(self, path: KeyPath) -> KeyPath:
         """Return the path where a key is written: below `defaults` if a destination inherits it."""
-        own = path in self.lines or path[2:3] in OWN_KEYS
+        own = path in self.lines or path[2:3] in NON_INHERITED_KEYS
         return ("defaults", *path[2:]) if path[:1] == ("destinations",) and len(path) > 2 and not own else path
 
     def _location(self, path: KeyPath) -> str:
@@ -123,33 +123,33 @@ class Origin:
 
 def is_in_body(path: KeyPath) -> bool:
     """Whether a key is the `body` of an entry of `requests`, or a part of one."""
-    return within_request(path)[:1] == ("body",)
+    return path_in_request(path)[:1] == ("body",)
 
 
 def is_in_query(path: KeyPath) -> bool:
     """Whether a key is the `query` of an entry of `requests`, or one of its parameters."""
-    return within_request(path)[:1] == ("query",)
+    return path_in_request(path)[:1] == ("query",)
 
 
 def is_in_filter(path: KeyPath) -> bool:
     """Whether a key is a setting in the filter syntax, or a part of one."""
     of_destination = path[:3:2] in {("destinations", "filter"), ("destinations", "success_when")}
-    return of_destination or within_request(path)[:1] in {("when",), ("success_when",)}
+    return of_destination or path_in_request(path)[:1] in {("when",), ("success_when",)}
 
 
-def within_request(path: KeyPath) -> KeyPath:
+def path_in_request(path: KeyPath) -> KeyPath:
     """Return a key's path relative to its `requests` entry or `otherwise` request. It is empty for other keys."""
     if path[:3:2] != ("destinations", "requests"):
         return ()
     return path[5:] if path[4:5] == ("otherwise",) else path[4:]
 
 
-def dotted(path: KeyPath) -> str:
+def format_key_path(path: KeyPath) -> str:
     """Return a key path as text, such as `destinations.billing.secrets[0]`."""
     return "".join(f"[{part}]" if isinstance(part, int) else f".{part}" for part in path).removeprefix(".")
 
 
-def problems_of(error: ValidationError, tree: type[BaseModel]) -> Iterator[KeyProblem]:
+def validation_problems(error: ValidationError, tree: type[BaseModel]) -> Iterator[KeyProblem]:
     """Yield a problem for each error that pydantic found while it validated `tree`."""
     errors = error.errors(include_url=False)
     unknown = {found["loc"] for found in errors if found["type"] == "extra_forbidden"}
@@ -161,14 +161,14 @@ def problems_of(error: ValidationError, tree: type[BaseModel]) -> Iterator[KeyPr
         # pydantic adds this part to the location when a mapping's key is wrong and not its value.
         path = tuple(part for part in location if part != "[key]")
         cause = found.get("ctx", {}).get("error")
-        within = cause.place if isinstance(cause, FilterError | BodyError) else ()
+        within = cause.location if isinstance(cause, FilterError | BodySyntaxError) else ()
         yield KeyProblem((*path, *within), _sentence(path, found, tree))
 
 
 def _sentence(path: KeyPath, found: Mapping[str, Any], tree: type[BaseModel]) -> str:
     kind, value, context = found["type"], found["input"], found.get("ctx", {})
     if kind == "extra_forbidden":
-        return unknown_key(str(path[-1]), generic(path[:-1], tree), tree)
+        return unknown_key_message(str(path[-1]), generic_path(path[:-1], tree), tree)
     if kind == "missing":
         return "not set, and there is no default"
     if kind == "value_error":

@@ -59,7 +59,7 @@ class ExampleEvent(NamedTuple):
     tenant: None = None
 
 
-def examples_of(topic: str) -> Iterator[ExampleEvent]:
+def example_events(topic: str) -> Iterator[ExampleEvent]:
     """Yield the examples of an event topic, as outbox.write_event would write them."""
     for destination, data in _EXAMPLES[topic]:
         payload = {"type": topic, "version": 1, "timestamp": _TIME, "destination": destination, "data": data}

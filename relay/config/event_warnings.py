@@ -12,18 +12,18 @@ from collections.abc import Iterator, Mapping
 from typing import Literal, NamedTuple
 
 from relay.config.destinations import DestinationSettings
-from relay.config.event_examples import ExampleEvent, examples_of
+from relay.config.event_examples import ExampleEvent, example_events
 from relay.config.resolve import resolve_requests
 from relay.model.body import BodyField
-from relay.model.destination import RequestForm
+from relay.model.destination import RequestTemplate
 from relay.model.endpoints import is_endpoint
-from relay.model.filter import Condition, Contains, Exists, Junction, OneOf, Path, Predicate, Prefix
-from relay.rules.matching.filters import holds, missing_paths, possible_results
-from relay.rules.matching.json_path import path_text
+from relay.model.filter import Condition, Contains, Exists, JsonPath, Junction, OneOf, Predicate, Prefix
+from relay.rules.matching.filters import matches_predicate, missing_paths, possible_results
+from relay.rules.matching.json_path import format_path
 from relay.rules.matching.topics import EVENT_TOPICS, matches
-from relay.rules.requests.method_and_path import PING_TOPIC, fields_of, form_of, path_values
-from relay.text.counts import some_of
-from relay.text.escaping import escaped
+from relay.rules.requests.method_and_path import PING_TOPIC, field_names, find_template, path_values
+from relay.text.counts import join_names
+from relay.text.escaping import printable
 
 _Setting = Literal["path", "query", "body", "when"]
 _FIXES: Mapping[_Setting, str] = {
@@ -41,11 +41,11 @@ class _RequiredField(NamedTuple):
     key: str
     setting: _Setting
     name: str
-    path: Path | None = None
+    path: JsonPath | None = None
 
     def is_missing_from(self, event: ExampleEvent) -> bool:
         if self.path is not None:
-            return holds(Exists(self.path, wanted=False), event.payload)
+            return matches_predicate(Exists(self.path, wanted=False), event.payload)
         # Other checks cover {database}, and every job has the fields that are not in `path_values`.
         return path_values(event, "any").get(self.name.removesuffix("_sha256"), "") is None
 
@@ -63,32 +63,32 @@ def missing_event_fields(name: str, settings: DestinationSettings) -> Iterator[s
     affected = defaultdict[tuple[str, _RequiredField], list[str]](list)
     for topic in EVENT_TOPICS:
         if matches(settings.topics, topic):
-            entry = form_of(forms, topic)
-            for field, is_always in _missing_fields(entry, list(examples_of(topic)), conditions).items():
+            entry = find_template(forms, topic)
+            for field, is_always in _missing_fields(entry, list(example_events(topic)), conditions).items():
                 affected[entry.topic, field].append(topic if is_always else f"some {topic}")
     for (pattern, field), topics in affected.items():
         alternative = ", or add a separate entry for each of these topics" if pattern.endswith("*") else ""
-        yield escaped(
+        yield printable(
             f"destinations.{name}.requests.{field.key}.{field.setting} requires {field.text}, which is missing from "
-            f"{some_of(topics, most=len(EVENT_TOPICS))} events, so they become dead letters: "
+            f"{join_names(topics, limit=len(EVENT_TOPICS))} events, so they become dead letters: "
             f"{_FIXES[field.setting]}{alternative} (docs/operate/events.md)"
         )
-    yield from _missing_ping_fields(name, form_of(forms, PING_TOPIC))
+    yield from _missing_ping_fields(name, find_template(forms, PING_TOPIC))
 
 
-def _missing_ping_fields(name: str, entry: RequestForm) -> Iterator[str]:
+def _missing_ping_fields(name: str, entry: RequestTemplate) -> Iterator[str]:
     """Loading the configuration already rejects a ping that requires an entity key or a tenant."""
     ping = ExampleEvent({"type": PING_TOPIC, "destination": name})
     for field in dict.fromkeys(_required_fields(PING_TOPIC, entry)):
         if field.is_missing_from(ping):
-            yield escaped(
+            yield printable(
                 f"destinations.{name}.requests.{PING_TOPIC}.body requires {field.text}, but a test delivery has only "
                 f"{{$.type}} and {{$.destination}}, so `relay ping` fails: {_FIXES['body']}"
             )
 
 
 def _missing_fields(
-    entry: RequestForm, examples: list[ExampleEvent], conditions: tuple[Predicate, ...]
+    entry: RequestTemplate, examples: list[ExampleEvent], conditions: tuple[Predicate, ...]
 ) -> dict[_RequiredField, bool]:
     """Return the required fields that one topic's events can lack, each with whether all its events do."""
     found = {}
@@ -97,29 +97,29 @@ def _missing_fields(
         if len(lacking) == len(examples):
             if any(_may_hold(needed_if, each) for each in examples):
                 found[field] = True
-        elif any(holds(needed_if, each.payload) for each in lacking):
+        elif any(matches_predicate(needed_if, each.payload) for each in lacking):
             found[field] = False
     return found
 
 
 def _fields_with_conditions(
-    entry: RequestForm, examples: list[ExampleEvent], conditions: tuple[Predicate, ...]
+    entry: RequestTemplate, examples: list[ExampleEvent], conditions: tuple[Predicate, ...]
 ) -> Iterator[tuple[_RequiredField, Predicate]]:
     """Yield each required field of an entry, with the condition under which an event needs the field."""
     branches = [conditions]
     if entry.when:
         when = entry.when.predicate
         for path in (path for each in examples for path in missing_paths(when, each.payload)):
-            yield _RequiredField(entry.topic, "when", path_text(path), path), Junction("all", conditions)
+            yield _RequiredField(entry.topic, "when", format_path(path), path), Junction("all", conditions)
         branches = [(*conditions, when), (*conditions, Junction("not", (when,)))]
     for (key, form), branch in zip(entry.branches.items(), branches, strict=True):
         yield from ((field, Junction("all", branch)) for field in _required_fields(key, form))
 
 
-def _required_fields(key: str, form: RequestForm) -> Iterator[_RequiredField]:
+def _required_fields(key: str, form: RequestTemplate) -> Iterator[_RequiredField]:
     path, _, query = form.path.partition("?")
-    yield from (_RequiredField(key, "path", name) for name in fields_of(path))
-    yield from (_RequiredField(key, "query", name) for name in fields_of(query))
+    yield from (_RequiredField(key, "path", name) for name in field_names(path))
+    yield from (_RequiredField(key, "query", name) for name in field_names(query))
     for part in form.body.parts if form.body else ():
         if isinstance(part, BodyField) and part.default is None:
             yield _RequiredField(key, "body", part.name, part.path)
@@ -129,7 +129,7 @@ def _may_hold(predicate: Predicate, event: ExampleEvent) -> bool:
     """Whether the predicate can hold for an event that has the example's fields, but other values."""
 
     def results_of(test: Condition) -> set[bool]:
-        return {True, False} if _depends_on_values(test, event) else {holds(test, event.payload)}
+        return {True, False} if _depends_on_values(test, event) else {matches_predicate(test, event.payload)}
 
     return True in possible_results(predicate, results_of)
 
@@ -143,6 +143,6 @@ def _depends_on_values(test: Condition, event: ExampleEvent) -> bool:
             return is_endpoint(event.payload["destination"] or "") and start != "ep."
         case OneOf(_, numbers, others) if not numbers and others == {None}:
             return False  # the examples cover every field that can be null
-    is_null = holds(OneOf(test.path, frozenset(), frozenset({None})), event.payload)
-    is_present = holds(Exists(test.path, wanted=True), event.payload)
+    is_null = matches_predicate(OneOf(test.path, frozenset(), frozenset({None})), event.payload)
+    is_present = matches_predicate(Exists(test.path, wanted=True), event.payload)
     return is_present and not is_null and test.path not in _FIXED_VALUES

@@ -20,4 +20,4 @@ def read_filter(source: str, text: str, warn: Callable[[str], None]) -> Filter:
     try:
         return parse_filter(content)
     except FilterError as error:
-        raise origin.error([KeyProblem(error.place, str(error))]) from None
+        raise origin.error([KeyProblem(error.location, str(error))]) from None

@@ -16,7 +16,7 @@ _QUOTED_OR_COMMENT = re.compile(r"""(?<![^\s,\[{:])("(\\.|[^"\\])*+"|'[^']*+')|(
 _SEPARATORS = "\x85\u2028\u2029"
 
 
-def invisible_characters(text: str) -> Iterator[tuple[int, str]]:
+def find_invisible_characters(text: str) -> Iterator[tuple[int, str]]:
     """Yield the number of each line that has such a character, and a sentence about the first one."""
     for number, line in enumerate(LINE_BREAK.split(text), 1):
         if line.isascii():

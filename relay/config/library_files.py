@@ -5,14 +5,14 @@ import os
 from collections.abc import Iterator, Mapping
 from pathlib import Path
 
-from relay.config.dsn import parameters
+from relay.config.dsn import parse_dsn
 from relay.config.settings import Settings
 from relay.model.destination import Tls
-from relay.text.encoding import BOM, encoding_of
-from relay.text.pem import MAX_FILE_BYTES, Kind, has_block, is_binary, pem_fault
+from relay.text.encoding import BOM, detect_encoding
+from relay.text.pem import MAX_FILE_BYTES, PemKind, has_block, is_binary, pem_error
 
 # Each parameter of libpq that names a file: its variable, its default below the home directory, and the kind of PEM.
-_LIBPQ: dict[str, tuple[str, str, Kind | None]] = {
+_LIBPQ: dict[str, tuple[str, str, PemKind | None]] = {
     "sslrootcert": ("PGSSLROOTCERT", ".postgresql/root.crt", "certificate"),
     "sslcert": ("PGSSLCERT", ".postgresql/postgresql.crt", "certificate"),
     "sslkey": ("PGSSLKEY", ".postgresql/postgresql.key", "private key"),
@@ -20,7 +20,7 @@ _LIBPQ: dict[str, tuple[str, str, Kind | None]] = {
     "passfile": ("PGPASSFILE", ".pgpass", None),
     "servicefile": ("PGSERVICEFILE", ".pg_service.conf", None),
 }
-_VARIABLES: dict[str, Kind] = {
+_VARIABLES: dict[str, PemKind] = {
     "SSL_CERT_FILE": "certificate",
     **{
         f"OTEL_EXPORTER_OTLP_{signal}{name}": "private key" if name == "CLIENT_KEY" else "certificate"
@@ -30,45 +30,45 @@ _VARIABLES: dict[str, Kind] = {
 }
 
 
-def database_file_faults(settings: Settings, environ: Mapping[str, str] = os.environ) -> list[str]:
+def database_file_errors(settings: Settings, environ: Mapping[str, str] = os.environ) -> list[str]:
     """Return a sentence for each certificate, key, password file or service file that libpq cannot read completely."""
     faults = []
     for key, file, kind in database_files(settings, environ):
         data = file_content(file)
         if not data or (key == "sslkey" and is_binary(data)):  # libpq reads keys in DER too
             continue
-        if fault := pem_fault(data, kind) if kind else _text_fault(data):
+        if fault := pem_error(data, kind) if kind else _text_fault(data):
             faults.append(f"the database's {key} {file} {fault}")
     return list(dict.fromkeys(faults))
 
 
 def database_files(
     settings: Settings, environ: Mapping[str, str] = os.environ
-) -> Iterator[tuple[str, str, Kind | None]]:
+) -> Iterator[tuple[str, str, PemKind | None]]:
     """Yield the parameter, path and PEM kind of each file that libpq looks for."""
     several = (dsn for _, dsn, _, _ in settings.databases.connections())
     for dsn in filter(None, (settings.database.dsn, settings.database.listen_dsn, *several)):
-        given = parameters(dsn.get_secret_value()) or {}
+        given = parse_dsn(dsn.get_secret_value()) or {}
         for key, (variable, default, kind) in _LIBPQ.items():
             yield key, given.get(key) or environ.get(variable) or f"{environ.get('HOME', '')}/{default}", kind
 
 
-def tls_file_faults(settings: Settings, environ: Mapping[str, str]) -> Iterator[str]:
+def tls_file_errors(settings: Settings, environ: Mapping[str, str]) -> Iterator[str]:
     """Yield a sentence for each faulty file that a variable names, and each that a destination can use only in part.
 
     The sender reports the files that a destination cannot use at all.
     """
     for variable, kind in _VARIABLES.items():
-        if (data := file_content(environ.get(variable, ""))) and (fault := pem_fault(data, kind)):
+        if (data := file_content(environ.get(variable, ""))) and (fault := pem_error(data, kind)):
             yield f"{variable}: {environ[variable]} {fault}"
     sections = {each.tls for each in settings.destinations.values()}
     for file, kind in sorted({named for section in sections for named in Tls(**section.model_dump()).files()}):
-        if has_block(data := file_content(file), kind) and (fault := pem_fault(data, kind)):
+        if has_block(data := file_content(file), kind) and (fault := pem_error(data, kind)):
             yield f"{file} {fault}"
 
 
 def _text_fault(data: bytes) -> str | None:
-    if (encoding := encoding_of(data)) != "UTF-8":
+    if (encoding := detect_encoding(data)) != "UTF-8":
         return f"is saved as {encoding}; save it as UTF-8 without a byte order mark"
     if data.startswith(BOM.encode()):
         return "begins with a byte order mark, so libpq cannot read its first line; save it as UTF-8 without one"

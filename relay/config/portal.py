@@ -8,8 +8,8 @@ from pydantic import AfterValidator, Field
 
 from relay.config.errors import KeyProblem
 from relay.config.sections import Section
-from relay.config.url import host, normalized, webhook
-from relay.config.value_types import File, Network, Number, Port, Seconds, matching
+from relay.config.url import host, normalize_url, validate_webhook_url
+from relay.config.value_types import File, Network, Number, Port, Seconds, regex_validator
 from relay.model.portal import Logo, PortalPolicy
 from relay.rules.access.egress import is_loopback
 
@@ -28,7 +28,7 @@ _RETURN_URL = re.compile(r"https?://([A-Za-z0-9._-]+|\[[0-9A-Fa-f:]+\])(:[0-9]{1
 def _public_url(text: str) -> str:
     expected = "expected a URL such as https://app.example/webhooks, whose path has only A-Z a-z 0-9 . _ ~ - /"
     try:
-        url = normalized(webhook(text)).removesuffix("/")
+        url = normalize_url(validate_webhook_url(text)).removesuffix("/")
     except ValueError:
         raise ValueError(expected) from None
     if not re.fullmatch(r"https?://[^/?]+(/[A-Za-z0-9_~-][A-Za-z0-9._~-]*)*", url):
@@ -38,7 +38,7 @@ def _public_url(text: str) -> str:
     return url
 
 
-def checked_return_url(text: str) -> str:
+def validate_return_url(text: str) -> str:
     """Return a URL to which a browser may be sent; raises ValueError."""
     if len(text) > _LONGEST_URL or not _RETURN_URL.fullmatch(text):
         raise ValueError(f"expected https://HOST/PATH in ASCII, with at most {_LONGEST_URL} characters")
@@ -47,7 +47,7 @@ def checked_return_url(text: str) -> str:
 
 _Ancestor = Annotated[
     str,
-    matching(
+    regex_validator(
         r"https?://(\*\.)?[A-Za-z0-9-]+(\.[A-Za-z0-9-]+)*(:([0-9]{1,5}|\*))?",
         "an origin such as https://app.example or https://*.app.example, without a path",
     ),
@@ -72,12 +72,12 @@ class PortalSection(Section):
     """Your product name, shown at the top of each page."""
     logo_file: File | None = None
     """Logo shown next to the product name. It must be an SVG, PNG, JPEG or WebP file of up to 256 KiB."""
-    accent: Annotated[str, matching(r"#[0-9A-Fa-f]{6}", 'a color in quotes, such as "#0f766e"')] | None = None
+    accent: Annotated[str, regex_validator(r"#[0-9A-Fa-f]{6}", 'a color in quotes, such as "#0f766e"')] | None = None
     """Accent color for links and buttons, such as `"#0f766e"`. The portal darkens or lightens the color if necessary to
     keep text readable."""
     frame_ancestors: tuple[_Ancestor, ...] = ()
     """Origins that are allowed to embed the portal in an iframe, such as `https://app.example`."""
-    return_url: Annotated[str, AfterValidator(checked_return_url)] | None = None
+    return_url: Annotated[str, AfterValidator(validate_return_url)] | None = None
     """URL in your application that customers return to when their session expires. A portal link can override it."""
     sending_addresses: tuple[Network, ...] = Field(default=(), max_length=64)
     """Outbound IP addresses or networks to display in the portal, so that customers can add them to their firewall

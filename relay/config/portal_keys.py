@@ -39,7 +39,7 @@ class PortalKeys:
         random = secrets.token_bytes(_RANDOM_BYTES)
         return _text(random + _mac(self._signers[0], random)[:_TAG_BYTES])
 
-    def database_of(self, token: str) -> str | None:
+    def token_database(self, token: str) -> str | None:
         """Return the name that `token` was given; None for any other text. That database knows whether it is valid."""
         data = _bytes(token)
         random, tag = data[:_RANDOM_BYTES], data[_RANDOM_BYTES:]
@@ -48,11 +48,11 @@ class PortalKeys:
         name = self._opened(self._seals, data, b"")
         return None if name is None else name.decode().rstrip()
 
-    def hide(self, owner: str, text: str) -> str:
+    def encrypt_text(self, owner: str, text: str) -> str:
         """Return `text` encrypted for a URL of one tenant. A job's id would reveal the volume of all tenants."""
         return self.encrypt(owner, text.encode())
 
-    def reveal(self, owner: str, hidden: str) -> str | None:
+    def decrypt_text(self, owner: str, hidden: str) -> str | None:
         """Return the text that `hide` was given for this owner; None for anything else."""
         data = self.decrypt(owner, hidden)
         return None if data is None else data.decode()

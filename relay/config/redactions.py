@@ -7,27 +7,27 @@ from collections.abc import Iterator
 from urllib.parse import unquote
 
 from relay.config.destinations import Auth, DestinationSettings
-from relay.config.secrets import Secret, secrets_in, text_of
-from relay.rules.outcomes.redact import CREDENTIAL_LENGTH, SHORTEST_VALUE, url_parts
+from relay.config.secrets import Secret, find_secrets, secret_text
+from relay.rules.outcomes.redact import MIN_CREDENTIAL_LENGTH, MIN_SECRET_LENGTH, url_redactions
 
 
-def withheld(settings: DestinationSettings) -> tuple[str, ...]:
+def collect_redactions(settings: DestinationSettings) -> tuple[str, ...]:
     """Return what no stored or shown response may contain. A secret that cannot be read adds nothing."""
-    found = set(url_parts(text_of(settings.url)) if isinstance(settings.url, Secret) else [])
+    found = set(url_redactions(secret_text(settings.url)) if isinstance(settings.url, Secret) else [])
     for name, value in settings.headers.items():
         if isinstance(value, Secret):
-            found.update(_header(name, text_of(value)))
+            found.update(_header(name, secret_text(value)))
     if settings.auth is not None:
         found.update(_auth(settings.auth))
     if settings.httpx is not None:
-        found.update(text_of(secret) for _, secret in secrets_in(settings.httpx.arguments))
+        found.update(secret_text(secret) for _, secret in find_secrets(settings.httpx.arguments))
     if settings.proxy is not None:
-        found.update(_proxy(text_of(settings.proxy)))
+        found.update(_proxy(secret_text(settings.proxy)))
     for body in filter(None, (each.body for each in settings.all_requests().values())):
-        found.update(text for _, secret in body.secrets if len(text := text_of(secret)) >= SHORTEST_VALUE)
+        found.update(text for _, secret in body.secrets if len(text := secret_text(secret)) >= MIN_SECRET_LENGTH)
     # Signing secrets are never sent, but the receiver has them, and its debug page may list its settings.
-    found.update(text_of(each).partition("_")[2] for each in settings.secrets)
-    found.update(key for each in settings.signatures if len(key := text_of(each.secret)) >= SHORTEST_VALUE)
+    found.update(secret_text(each).partition("_")[2] for each in settings.secrets)
+    found.update(key for each in settings.signatures if len(key := secret_text(each.secret)) >= MIN_SECRET_LENGTH)
     return tuple(sorted(found - {""}))
 
 
@@ -39,23 +39,23 @@ def _header(name: str, value: str) -> Iterator[str]:
             with contextlib.suppress(ValueError):
                 user, _, password = base64.b64decode(rest).decode().partition(":")
                 yield from _basic(user, password)
-    elif len(value) >= SHORTEST_VALUE:
+    elif len(value) >= MIN_SECRET_LENGTH:
         yield value
     # A receiver may repeat one cookie, or one parameter.
-    yield from (word for word in re.split(r'[\s;,="]', value) if len(word) >= CREDENTIAL_LENGTH)
+    yield from (word for word in re.split(r'[\s;,="]', value) if len(word) >= MIN_CREDENTIAL_LENGTH)
 
 
 def _auth(auth: Auth) -> Iterator[str]:
     if auth.bearer is not None:
-        yield text_of(auth.bearer)
+        yield secret_text(auth.bearer)
     if auth.basic is not None:
-        user = text_of(auth.basic.username)
-        yield from _basic(user, text_of(auth.basic.password))
+        user = secret_text(auth.basic.username)
+        yield from _basic(user, secret_text(auth.basic.password))
         # Some services take an API key as the user, and any password.
-        if isinstance(auth.basic.username, Secret) and len(user) >= CREDENTIAL_LENGTH:
+        if isinstance(auth.basic.username, Secret) and len(user) >= MIN_CREDENTIAL_LENGTH:
             yield user
     if auth.oauth2 is not None:
-        yield text_of(auth.oauth2.client_secret)
+        yield secret_text(auth.oauth2.client_secret)
 
 
 def _proxy(url: str) -> Iterator[str]:

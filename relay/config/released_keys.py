@@ -45,4 +45,4 @@ _ADDED = (
     """,
 )
 #: What each of these releases added, the earliest first. `destinations.url` stands for that key of any destination.
-ADDED = tuple(frozenset(each.split()) for each in _ADDED)
+KEYS_BY_RELEASE = tuple(frozenset(each.split()) for each in _ADDED)

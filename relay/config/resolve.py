@@ -10,16 +10,16 @@ from typing import Literal
 
 from relay.config import credentials
 from relay.config.destinations import DestinationSettings, Request, RequestEntry, Retry
-from relay.config.endpoints.keyring import key_bytes
+from relay.config.endpoints.keyring import decode_key
 from relay.config.endpoints.section import EndpointSignature, EndpointsSection
 from relay.config.errors import KeyPath, KeyProblem
 from relay.config.secrets import Secret
 from relay.config.sections import WebSection
-from relay.config.url import proxy_url
+from relay.config.url import validate_proxy_url
 from relay.model import destination as model
 from relay.model.body import NO_BODY
-from relay.model.endpoints import CatalogueTopic, EndpointPolicy, EndpointProxy, SignatureScheme
-from relay.rules.requests.method_and_path import by_precedence, path_with_query
+from relay.model.endpoints import CatalogTopic, EndpointPolicy, EndpointProxy, SignatureScheme
+from relay.rules.requests.method_and_path import path_with_query, sort_by_precedence
 from relay.text.pem import MAX_FILE_BYTES
 
 _SHORTEST_TOKEN = 20
@@ -59,8 +59,8 @@ def resolve_destination(name: str, settings: DestinationSettings, problems: list
         proxy=_proxy(settings, (*path, "proxy"), problems),
         retry=_retry(settings.retry),
         early_off_by=_early_off_by(settings.retry),
-        statuses=model.Statuses(settings.success_statuses, settings.rate_limit_statuses),
-        retention=model.Keep(**settings.retention.model_dump()),
+        statuses=model.StatusRules(settings.success_statuses, settings.rate_limit_statuses),
+        retention=model.DestinationRetention(**settings.retention.model_dump()),
         tls=model.Tls(**settings.tls.model_dump(), contents=tuple((key, file_digest(file)) for key, file in files)),
         requests=resolve_requests(settings),
         **copied,
@@ -74,26 +74,26 @@ def _retry(section: Retry) -> model.RetryPolicy:
 def _early_off_by(section: Retry) -> tuple[str, ...]:
     """Return the keys that turn early tries off. Whoever has chosen delays keeps them, unless `early` is true."""
     if section.early is None:
-        return tuple(sorted(section.own_delays))
+        return tuple(sorted(section.explicit_delay_keys))
     return () if section.early else ("early",)
 
 
-def resolve_requests(settings: DestinationSettings) -> tuple[model.RequestForm, ...]:
+def resolve_requests(settings: DestinationSettings) -> tuple[model.RequestTemplate, ...]:
     """Return the entries of `requests` in the order in which they are tried."""
-    return by_precedence([_entry_form(topic, each) for topic, each in settings.requests.items()])
+    return sort_by_precedence([_entry_form(topic, each) for topic, each in settings.requests.items()])
 
 
-def _entry_form(topic: str, entry: RequestEntry) -> model.RequestForm:
+def _entry_form(topic: str, entry: RequestEntry) -> model.RequestTemplate:
     otherwise = _request_form(topic, entry.otherwise) if entry.otherwise else None
     return replace(_request_form(topic, entry), when=entry.when, otherwise=otherwise)
 
 
-def _request_form(topic: str, entry: Request) -> model.RequestForm:
+def _request_form(topic: str, entry: Request) -> model.RequestTemplate:
     body, content_type = None if entry.send_body else NO_BODY, entry.content_type
     if entry.body:
         body, content_type = entry.body.parsed, content_type or "application/json"
     path = path_with_query(entry.path, entry.query)
-    return model.RequestForm(
+    return model.RequestTemplate(
         topic, entry.method, path, tuple(sorted(entry.also_delivered)), body, content_type, entry.success_when
     )
 
@@ -101,9 +101,9 @@ def _request_form(topic: str, entry: Request) -> model.RequestForm:
 def _unreadable_in_bodies(settings: DestinationSettings, path: KeyPath) -> Iterator[KeyProblem]:
     for key, entry in settings.all_requests().items():
         for place, secret in entry.body.secrets if entry.body else ():
-            if secret.fault:
+            if secret.error:
                 text = (
-                    f"{secret.fault}; a mapping whose only key is env or file is a secret reference, even inside a body"
+                    f"{secret.error}; a mapping whose only key is env or file is a secret reference, even inside a body"
                 )
                 yield KeyProblem((*path, "requests", *key, "body", *place), text)
 
@@ -113,9 +113,9 @@ def resolve_endpoints(section: EndpointsSection, problems: list[KeyProblem]) -> 
     keys = []
     for index, secret in enumerate(section.keys):
         try:
-            keys.append(key_bytes(secret.text()))
+            keys.append(decode_key(secret.text()))
         except ValueError as error:
-            problems.append(KeyProblem(("endpoints", "keys", index), secret.fault or f"{secret.origin}: {error}"))
+            problems.append(KeyProblem(("endpoints", "keys", index), secret.error or f"{secret.origin}: {error}"))
     ca_file = section.tls.ca_file
     if ca_file and (fault := _unreadable(ca_file)):
         problems.append(KeyProblem(("endpoints", "tls", "ca_file"), fault))
@@ -137,15 +137,15 @@ def resolve_endpoints(section: EndpointsSection, problems: list[KeyProblem]) -> 
     )
 
 
-def with_synced_keys(policy: EndpointPolicy, section: EndpointsSection) -> EndpointPolicy:
+def apply_synced_keys(policy: EndpointPolicy, section: EndpointsSection) -> EndpointPolicy:
     """Return `policy` with the values of `section` that a sync writes to the database."""
     others = {key: getattr(section, key) for key in SYNCED_KEYS if key != "topics"}
     return replace(policy, topics=_catalogue(section), **others)
 
 
-def _catalogue(section: EndpointsSection) -> tuple[CatalogueTopic, ...]:
+def _catalogue(section: EndpointsSection) -> tuple[CatalogTopic, ...]:
     return tuple(
-        CatalogueTopic(name, each.description, None if each.example is None else json.dumps(each.example))
+        CatalogTopic(name, each.description, None if each.example is None else json.dumps(each.example))
         for name, each in section.topics.items()
     )
 
@@ -158,7 +158,7 @@ def _scheme(each: EndpointSignature) -> SignatureScheme:
         default_headers=tuple((name, field) for name, field in added if name is not None),
         **each.model_dump(exclude={"header", "key", "id_header", "topic_header"}, exclude_none=True),
     )
-    return SignatureScheme(template, decoded=each.key == "decoded")
+    return SignatureScheme(template, decodes_secret=each.key == "decoded")
 
 
 def resolve_tokens(web: WebSection, problems: list[KeyProblem]) -> dict[model.Role, str]:
@@ -221,7 +221,7 @@ def _proxy(settings: DestinationSettings | EndpointsSection, path: KeyPath, prob
     if not isinstance(settings.proxy, Secret):
         return settings.proxy
     try:
-        return proxy_url(settings.proxy.text())
+        return validate_proxy_url(settings.proxy.text())
     except ValueError as error:
         problems.append(KeyProblem(path, str(error)))
         return None

@@ -7,14 +7,14 @@ from collections.abc import Iterator, Mapping
 from pathlib import Path
 from typing import Any
 
-from relay.config.errors import KeyPath, is_in_body, within_request
-from relay.text.encoding import BOM, encoding_of
+from relay.config.errors import KeyPath, is_in_body, path_in_request
+from relay.text.encoding import BOM, detect_encoding
 
-REFERENCE = "{env: NAME} or {file: PATH}"
+REFERENCE_SYNTAX = "{env: NAME} or {file: PATH}"
 MAX_SECRET_BYTES = 65_536
 _SURROGATE = re.compile(r"[\ud800-\udfff]")
 #: A variable as a shell, Compose or Kubernetes writes it. The relay expands none.
-UNEXPANDED = re.compile(r"\$\{[A-Za-z_][\w.]*(?:[:?-][^}]*)?\}|\$\([A-Za-z_]\w*\)|(?<!\S)\$[A-Z][A-Z0-9_]+$")
+UNEXPANDED_VARIABLE = re.compile(r"\$\{[A-Za-z_][\w.]*(?:[:?-][^}]*)?\}|\$\([A-Za-z_]\w*\)|(?<!\S)\$[A-Z][A-Z0-9_]+$")
 
 
 class Secret:
@@ -24,13 +24,13 @@ class Secret:
     `had_bom` says that a byte order mark was before the text.
     """
 
-    __slots__ = ("_text", "fault", "file", "had_bom", "origin")
+    __slots__ = ("_text", "error", "file", "had_bom", "origin")
 
     def __init__(
-        self, origin: str, text: str = "", fault: str | None = None, *, file: str | None = None, had_bom: bool = False
+        self, origin: str, text: str = "", error: str | None = None, *, file: str | None = None, had_bom: bool = False
     ) -> None:
         self.origin = origin
-        self.fault = fault
+        self.error = error
         self.file = file
         self.had_bom = had_bom
         self._text = text
@@ -39,10 +39,10 @@ class Secret:
         return f"Secret({self.origin})"
 
     def __eq__(self, other: object) -> bool:
-        return isinstance(other, Secret) and (self._text, self.fault) == (other._text, other.fault)
+        return isinstance(other, Secret) and (self._text, self.error) == (other._text, other.error)
 
     def __hash__(self) -> int:
-        return hash((self._text, self.fault))
+        return hash((self._text, self.error))
 
     def get_secret_value(self) -> str:
         """Return the text, which is empty if there is a `fault`."""
@@ -50,27 +50,27 @@ class Secret:
 
     def text(self) -> str:
         """Return the text; raises ValueError with the `fault`."""
-        if self.fault:
-            raise ValueError(self.fault)
+        if self.error:
+            raise ValueError(self.error)
         return self._text
 
     def trimmed(self) -> "Secret":
         """Return the secret without spaces and invisible characters at its ends, for a format that cannot have any."""
         visible = [index for index, each in enumerate(self._text) if each.isprintable() and each != " "]
         text = self._text[visible[0] : visible[-1] + 1] if visible else self._text
-        return Secret(self.origin, text, self.fault, file=self.file)
+        return Secret(self.origin, text, self.error, file=self.file)
 
-    def current(self) -> "Secret":
+    def reread(self) -> "Secret":
         """Return the secret that its file contains now, or this one if it is not from a file."""
         return from_file(self.file) if self.file else self
 
 
-def text_of(value: str | Secret) -> str:
+def secret_text(value: str | Secret) -> str:
     """Return a value that may be a secret as text, empty if it cannot be read."""
     return value.get_secret_value() if isinstance(value, Secret) else value
 
 
-class References:
+class ReferenceResolver:
     """Replaces references in the configuration by secrets, and records the variables and files that it read."""
 
     def __init__(self, environ: Mapping[str, str]) -> None:
@@ -98,30 +98,30 @@ class References:
         return {key: self.resolve(item, (*path, key)) for key, item in value.items()}
 
 
-def secrets_in(value: object, path: KeyPath = ()) -> Iterator[tuple[KeyPath, Secret]]:
+def find_secrets(value: object, path: KeyPath = ()) -> Iterator[tuple[KeyPath, Secret]]:
     """Yield each secret in nested mappings and lists, with its path."""
     if isinstance(value, Secret):
         yield path, value
     elif isinstance(value, dict | list):
         for key, item in value.items() if isinstance(value, dict) else enumerate(value):
-            yield from secrets_in(item, (*path, key))
+            yield from find_secrets(item, (*path, key))
 
 
-def variables_in(value: Any, path: KeyPath = ()) -> Iterator[tuple[KeyPath, str]]:
+def find_env_references(value: Any, path: KeyPath = ()) -> Iterator[tuple[KeyPath, str]]:
     """Yield the path and the name of each `{env: NAME}` in `value`. Reads nothing."""
     match value:
         case {"env": str(name)} if _may_be_reference(value, path):
             yield path, name
         case dict() | list():
             for key, item in value.items() if isinstance(value, dict) else enumerate(value):
-                yield from variables_in(item, (*path, key))
+                yield from find_env_references(item, (*path, key))
 
 
 def _may_be_reference(value: Mapping[str, Any], path: KeyPath) -> bool:
     # Below `httpx.arguments`, `env` and `file` are the names of arguments, and below `headers` those of headers.
     if path[:1] == ("destinations",) and path[2:4] == ("httpx", "arguments"):
         return len(value) == 1 and len(path) > 4
-    if within_request(path) == ("query",):  # {env: staging} is a query parameter
+    if path_in_request(path) == ("query",):  # {env: staging} is a query parameter
         return False
     return len(value) == 1 and (path[-1:] != ("headers",) or is_in_body(path))
 
@@ -140,11 +140,11 @@ def from_option(text: str) -> Secret:
 def from_variable(name: str, environ: Mapping[str, str]) -> Secret:
     """Return the secret in an environment variable."""
     if name not in environ and (fault := _name_fault(name, r"[\w.-]+")):
-        return Secret("environment", fault=fault)
+        return Secret("environment", error=fault)
     saved = environ.get(name, "")
     text = _cleaned(saved)
     if not is_utf8(text):
-        return Secret(f"env {name}", fault=f"environment variable {name} is not UTF-8 text")
+        return Secret(f"env {name}", error=f"environment variable {name} is not UTF-8 text")
     fault = None if text else f"environment variable {name} is not set or empty"
     return Secret(f"env {name}", text, fault, had_bom=saved.startswith(BOM))
 
@@ -152,12 +152,12 @@ def from_variable(name: str, environ: Mapping[str, str]) -> Secret:
 def from_file(name: str) -> Secret:
     """Return the secret in a file that is saved as UTF-8, UTF-16 or UTF-32."""
     if fault := _name_fault(name):
-        return Secret("file", fault=fault)
+        return Secret("file", error=fault)
     origin, saved, text, fault = f"file {name}", "", "", None
     try:
         with Path(name).open("rb") as stream:
             data = stream.read(MAX_SECRET_BYTES + 1)
-        saved = data.decode(encoding_of(data)) if len(data) <= MAX_SECRET_BYTES else ""
+        saved = data.decode(detect_encoding(data)) if len(data) <= MAX_SECRET_BYTES else ""
         text = _cleaned(saved)
         if not text:
             fault = f"{origin} is empty or larger than {MAX_SECRET_BYTES} bytes"
@@ -186,5 +186,5 @@ def is_utf8(variable: str) -> bool:
 def _name_fault(name: str, pattern: str = ".+") -> str | None:
     """Return what to say if `name` looks like the secret itself, which must not be printed."""
     if not re.fullmatch(pattern, name) or "whsec_" in name or "-----" in name or "://" in name:
-        return f"contains a value instead of a name: write {REFERENCE}"
+        return f"contains a value instead of a name: write {REFERENCE_SYNTAX}"
     return None

@@ -10,27 +10,27 @@ from typing import Annotated, Any, Literal, Self
 
 from pydantic import AfterValidator, BaseModel, ConfigDict, Field, PrivateAttr, model_validator
 
-from relay.config.dsn import address_of, current_dsn, has_password, has_port
+from relay.config.dsn import current_dsn, dsn_address, has_password, has_port
 from relay.config.secrets import Secret
-from relay.config.url import replicas_url, viewer_url
+from relay.config.url import validate_trace_url, validate_wake_url
 from relay.config.value_types import (
     Dsn,
     HeaderName,
     Network,
     Number,
     Port,
-    Reference,
     Seconds,
     SecondsOrZero,
+    SecretReference,
     Token,
-    matching,
+    regex_validator,
 )
 from relay.errors import ConfigError
-from relay.model.login import DatabaseIdentity, IdentityDsn, Provider
+from relay.model.database_identity import DatabaseIdentity, IdentityDsn, Provider
 from relay.rules.payload_budget import DEFAULT_BYTES
 
 #: How many databases of one server a replica visits at a time, and how many more whose last visit failed.
-VISITS_AT_ONCE, RETRIES_AT_ONCE = 4, 2
+MAX_CONCURRENT_VISITS, MAX_CONCURRENT_RETRIES = 4, 2
 
 
 class Section(BaseModel):
@@ -56,19 +56,19 @@ class DatabaseSection(Section):
     from a secret reference or an environment variable. Percent-encode (`%XX`) all password characters other than
     letters and digits, or set `password` instead. A referenced file is reread for each new connection. A SQLAlchemy
     driver name, as in `postgresql+psycopg://`, is ignored."""
-    password: Reference | None = None
+    password: SecretReference | None = None
     """Password for `dsn` and `listen_dsn`, without percent-encoding. A referenced file is reread for each new
     connection, so you can rotate the password without a restart."""
     identity: Provider | None = None
     """Use this cloud provider's IAM authentication instead of `password`. It applies to every connection string that
     does not contain a password, and requires the package extra of the same name. See docs/deploy/clouds.md."""
     aws_role_arn: (
-        Annotated[str, matching(r"arn:[a-z-]+:iam::[0-9]{12}:role/[!-~]{1,576}", "the ARN of a role")] | None
+        Annotated[str, regex_validator(r"arn:[a-z-]+:iam::[0-9]{12}:role/[!-~]{1,576}", "the ARN of a role")] | None
     ) = None
     """IAM role to assume for database authentication. Requires `identity: aws`. Default: the role of the relay
     process."""
     azure_client_id: (
-        Annotated[str, matching(r"[0-9A-Fa-f]{8}(-[0-9A-Fa-f]{4}){3}-[0-9A-Fa-f]{12}", "a client id")] | None
+        Annotated[str, regex_validator(r"[0-9A-Fa-f]{8}(-[0-9A-Fa-f]{4}){3}-[0-9A-Fa-f]{12}", "a client id")] | None
     ) = None
     """Client ID of the managed identity to use for database authentication. Requires `identity: azure`. Default: the
     identity of the relay process."""
@@ -116,20 +116,20 @@ class DatabaseSection(Section):
         return self.sleep_after_s is not None
 
     @property
-    def server_connections(self) -> int:
+    def max_server_connections(self) -> int:
         """How many connections a replica has to one server at most if its databases sleep, not counting web pages."""
-        return self.max_awake * (self.pool_size + 1) + VISITS_AT_ONCE + RETRIES_AT_ONCE
+        return self.max_awake * (self.pool_size + 1) + MAX_CONCURRENT_VISITS + MAX_CONCURRENT_RETRIES
 
     @property
-    def place(self) -> object:
+    def connection_key(self) -> object:
         """A value that is equal for two sections that can share connections.
 
         Credentials in a file may differ, because the file is read again.
         """
         secrets = [each and (each.file or each) for each in (self.dsn, self.password, self.listen_dsn)]
-        return secrets, [address_of(each) for each in (self.dsn, self.listen_dsn) if each], self._address
+        return secrets, [dsn_address(each) for each in (self.dsn, self.listen_dsn) if each], self._address
 
-    def of(self, name: str, address: Mapping[str, str], prefix: str) -> Self:
+    def bind(self, name: str, address: Mapping[str, str], prefix: str) -> Self:
         """Make this the section of one of several databases.
 
         `address` replaces parameters of libpq, and the paths of the database's own keys begin with `prefix`.
@@ -137,13 +137,15 @@ class DatabaseSection(Section):
         self._name, self._address, self._prefix = name, address, prefix
         return self
 
-    def path(self, key: Literal["dsn", "listen_dsn"]) -> str:
+    def setting_path(self, key: Literal["dsn", "listen_dsn"]) -> str:
         """Return the setting that gives this database its `key`, for a message."""
         return self._prefix + key
 
     def as_user(self, user: str | None) -> Self:
         """Return the section for another user of the same database, whose password libpq has to find."""
-        return self if user is None else self.model_copy().of(self._name, {**self._address, "user": user}, self._prefix)
+        return (
+            self if user is None else self.model_copy().bind(self._name, {**self._address, "user": user}, self._prefix)
+        )
 
     def current_dsn(self) -> str:
         """Return `dsn` with the password, as their files contain them now, or with `identity`. Raises ConfigError."""
@@ -160,7 +162,9 @@ class DatabaseSection(Section):
     def _current(self, dsn: Secret | None, address: Mapping[str, str]) -> str:
         if dsn is None:
             raise ConfigError("the configuration has several databases; choose one with --database")
-        text = current_dsn(dsn, self.password, address, self.path("listen_dsn" if dsn is self.listen_dsn else "dsn"))
+        text = current_dsn(
+            dsn, self.password, address, self.setting_path("listen_dsn" if dsn is self.listen_dsn else "dsn")
+        )
         if self.identity is None or has_password(text):
             return text
         identity = DatabaseIdentity(self.identity, 2 * self.connect_timeout_s, self.aws_role_arn, self.azure_client_id)
@@ -170,7 +174,7 @@ class DatabaseSection(Section):
 class ReplicaSection(Section):
     """Settings for each replica (a relay process)."""
 
-    name: Annotated[str, matching(r"[!-~]{1,200}", "up to 200 visible ASCII characters")] = Field(
+    name: Annotated[str, regex_validator(r"[!-~]{1,200}", "up to 200 visible ASCII characters")] = Field(
         default_factory=socket.gethostname
     )
     """Name that identifies the replica in leases, logs and metrics. Default: the host name."""
@@ -206,7 +210,7 @@ class ReplicaSection(Section):
     low. Run `relay check` to see the effective value."""
 
     @property
-    def sets_drain(self) -> bool:
+    def has_explicit_drain(self) -> bool:
         """Whether `drain_s` is set. The drain that a replica uses is in `Settings.stop_times`."""
         return "drain_s" in self.model_fields_set
 
@@ -249,7 +253,7 @@ class RegistrySection(Section):
 
 _UrlPath = Annotated[
     str,
-    matching(
+    regex_validator(
         r"(/[A-Za-z0-9_~-][A-Za-z0-9._~-]*)+/?",
         "a path such as /relay/admin, without a host: each segment must begin with / and contain only A-Z a-z 0-9 . "
         "_ ~ -",
@@ -284,7 +288,7 @@ class WebSection(Section):
     API routes or to the dashboard."""
     wake_token: Token | None = None
     """Token that lets your application wake a sleeping database with `POST /wake`. It grants no other access."""
-    wake_url: Annotated[str, AfterValidator(replicas_url)] | None = None
+    wake_url: Annotated[str, AfterValidator(validate_wake_url)] | None = None
     """URL of the running replicas' HTTP server, such as `http://relay:8080`. CLI commands, `relay portal` and replicas
     that are shutting down send wake requests to this URL. Requires `wake_token`. See
     docs/deploy/sleeping-databases.md."""
@@ -312,7 +316,7 @@ class TracingSection(Section):
     statements: bool = True
     """Whether to create spans for the SQL statements that claim jobs and record their outcomes. Each span starts a
     separate trace."""
-    url: Annotated[str, AfterValidator(viewer_url)] | None = None
+    url: Annotated[str, AfterValidator(validate_trace_url)] | None = None
     """URL template for links from the dashboard to your trace viewer. Use `{trace_id}` as the placeholder for the trace
     ID."""
 

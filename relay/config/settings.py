@@ -7,10 +7,10 @@ from typing import Any, Self
 from pydantic import Field, PrivateAttr, model_validator
 from pydantic_settings import BaseSettings, PydanticBaseSettingsSource, SettingsConfigDict
 
-from relay.config.databases.section import DatabasesSection
 from relay.config.destinations import Defaults, DestinationSettings
 from relay.config.endpoints.section import EndpointsSection
-from relay.config.errors import KeyProblem, Origin
+from relay.config.errors import ConfigOrigin, KeyProblem
+from relay.config.multidb.section import DatabasesSection
 from relay.config.portal import PortalSection, resolve_portal
 from relay.config.resolve import (
     resolve_destination,
@@ -30,10 +30,10 @@ from relay.config.sections import (
 )
 from relay.config.value_types import Name
 from relay.model import destination as model
-from relay.model.databases import WakeAddress
 from relay.model.endpoints import PREFIX, EndpointPolicy
+from relay.model.multidb import WakeAddress
 from relay.model.portal import PortalPolicy
-from relay.rules.grace_period import SETTLE_MARGIN_S, StopTimes, stop_times
+from relay.rules.grace_period import SETTLE_MARGIN_S, ShutdownDeadlines, shutdown_deadlines
 
 # The length of the list is not known when a replica starts, so it has file descriptors for this many databases.
 _LISTED_AT_LEAST = 256
@@ -63,7 +63,7 @@ class Settings(BaseSettings):
     destinations: dict[Name, DestinationSettings] = Field(default={})
     endpoints: EndpointsSection = EndpointsSection()
     portal: PortalSection = PortalSection()
-    _origin: Origin = PrivateAttr(default_factory=Origin)
+    _origin: ConfigOrigin = PrivateAttr(default_factory=ConfigOrigin)
     _broken: tuple[KeyProblem, ...] = PrivateAttr(default=())
     _files: frozenset[str] | None = PrivateAttr(default=None)
 
@@ -89,17 +89,17 @@ class Settings(BaseSettings):
             given["destinations"] = {name: _inherited(defaults, own) for name, own in destinations.items()}
         return {"database": {}} | given
 
-    def read_from(self, origin: Origin, broken: tuple[KeyProblem, ...] = ()) -> Self:
+    def set_origin(self, origin: ConfigOrigin, broken: tuple[KeyProblem, ...] = ()) -> Self:
         """Set where these settings were read from, and the problems of the destinations that are left out."""
         self._origin, self._broken, self._files = origin, broken, None
         return self
 
-    def on(self, database: DatabaseSection) -> Self:
+    def for_database(self, database: DatabaseSection) -> Self:
         """Return these settings for a command that works on one of several databases."""
         return self.model_copy(update={"database": database})
 
     @property
-    def origin(self) -> Origin:
+    def origin(self) -> ConfigOrigin:
         """Where each key is written."""
         return self._origin
 
@@ -112,7 +112,7 @@ class Settings(BaseSettings):
                 for key, value in tls
                 if key.endswith("_file") and value
             )
-            self._files = frozenset({*named, *self._origin.mounted, *filter(None, [self._origin.file])})
+            self._files = frozenset({*named, *self._origin.secret_files, *filter(None, [self._origin.file])})
         return self._files
 
     def resolved_destinations(self) -> tuple[model.Destination, ...]:
@@ -124,7 +124,7 @@ class Settings(BaseSettings):
         destinations, _ = self._resolved()
         return destinations
 
-    def with_code(self, load: Callable[[model.Destination], str | None]) -> Self:
+    def load_auth_code(self, load: Callable[[model.Destination], str | None]) -> Self:
         """Call `load` for each destination that has `httpx.auth`; it returns why that code cannot be used, or None.
 
         Such a destination is broken: see `without`. Only a process that is going to send should run the code.
@@ -136,7 +136,7 @@ class Settings(BaseSettings):
                 destination = resolve_destination(name, each, unreadable)
                 if not unreadable and (why := load(destination)):
                     problems.append(KeyProblem(("destinations", name, "httpx", "auth"), why))
-        return self.without(problems) if problems else self
+        return self.skip_broken(problems) if problems else self
 
     def destination_names(self) -> frozenset[str]:
         """Return the names of all configured destinations, valid or not."""
@@ -150,31 +150,31 @@ class Settings(BaseSettings):
         # Each has one more to listen, and two for the dashboard.
         return count * (self.database.pool_size + 3)
 
-    def longest_deadline_s(self) -> float:
+    def max_deadline_s(self) -> float:
         """Return the longest time that a request may take."""
         deadlines_s = [each.deadline_s for each in self.destinations.values()]
         deadlines_s += [self.endpoints.deadline_s] if self.endpoints.is_present else []
         return max(deadlines_s, default=self.defaults.deadline_s)
 
-    def stop_times(self) -> StopTimes:
+    def stop_times(self) -> ShutdownDeadlines:
         """Return how a stopping replica divides `replica.termination_grace_s`."""
         # A `drain_s` that is set is longer than any attempt and fits, so it stays as it is.
-        wanted_s = max(self.replica.drain_s, self.longest_deadline_s() + SETTLE_MARGIN_S)
-        return stop_times(self.replica.termination_grace_s, wanted_drain_s=wanted_s)
+        wanted_s = max(self.replica.drain_s, self.max_deadline_s() + SETTLE_MARGIN_S)
+        return shutdown_deadlines(self.replica.termination_grace_s, wanted_drain_s=wanted_s)
 
-    def budgets(self) -> dict[str, int]:
+    def max_attempts_by_destination(self) -> dict[str, int]:
         """Return the `max_attempts` of each destination. That of all endpoints has the start of their names as key."""
         budgets = {name: each.retry.max_attempts for name, each in self.destinations.items()}
         return budgets | ({PREFIX: self.endpoints.retry.max_attempts} if self.endpoints.is_present else {})
 
-    def request_makers(self) -> dict[str, model.Destination]:
+    def destinations_without_secrets(self) -> dict[str, model.Destination]:
         """Return each destination with only what shapes its requests, so that its secrets may be missing."""
         return {
             name: model.Destination(name, "", requests=resolve_requests(each), key_suffix=each.key_suffix)
             for name, each in self.destinations.items()
         }
 
-    def problems_of(self, name: str) -> str:
+    def describe_problems(self, name: str) -> str:
         """Return why a destination is left out of `destinations`, with one line for each problem."""
         return str(self._origin.error(each for each in self._broken if each.destination == name))
 
@@ -190,7 +190,7 @@ class Settings(BaseSettings):
             broken.setdefault(str(problem.destination), []).append(problem)
         return {name: str(self._origin.error(problems)) for name, problems in broken.items()}
 
-    def without(self, problems: Sequence[KeyProblem]) -> Self:
+    def skip_broken(self, problems: Sequence[KeyProblem]) -> Self:
         """Return these settings without the destinations that have `problems`.
 
         Raises ConfigError if broken destinations are not to be skipped, if none would be left, or if a problem does not
@@ -200,12 +200,12 @@ class Settings(BaseSettings):
         left = {name: each for name, each in self.destinations.items() if name not in names}
         if problems and (None in names or not left or not self.replica.skip_broken_destinations):
             raise self._origin.error([*self._broken, *problems])
-        return self.model_copy(update={"destinations": left}).read_from(self._origin, (*self._broken, *problems))
+        return self.model_copy(update={"destinations": left}).set_origin(self._origin, (*self._broken, *problems))
 
     def _resolved(self) -> tuple[tuple[model.Destination, ...], tuple[KeyProblem, ...]]:
         problems: list[KeyProblem] = []
         resolved = [resolve_destination(name, each, problems) for name, each in self.destinations.items()]
-        usable = self.without(problems).destinations
+        usable = self.skip_broken(problems).destinations
         return tuple(each for each in resolved if each.name in usable), (*self._broken, *problems)
 
     def resolved_endpoints(self) -> EndpointPolicy | None:

@@ -5,7 +5,7 @@ from urllib.parse import urlsplit
 
 import httpx
 
-from relay.rules.access.egress import canonical_host, host_fault, is_address
+from relay.rules.access.egress import canonical_host, host_error, is_address
 
 _LONGEST = 65_536  # httpx's limit
 _LONGEST_NAME = 253  # RFC 1035, section 2.3.4, as text
@@ -15,7 +15,7 @@ _NOT_A_PROXY = (
 )
 
 
-def webhook(text: str) -> str:
+def validate_webhook_url(text: str) -> str:
     """Return the URL of a webhook; raises ValueError, which says what to do, if nothing can be sent to it."""
     url = _read(text)
     if url.scheme not in {"http", "https"}:
@@ -33,16 +33,16 @@ def webhook(text: str) -> str:
     return text
 
 
-def replicas_url(text: str) -> str:
+def validate_wake_url(text: str) -> str:
     """Return the address below which replicas have `/wake`, without that path; raises ValueError."""
-    if "?" in webhook(text):
+    if "?" in validate_webhook_url(text):
         raise ValueError("has a query; write only the address of web.port, such as http://relay:8080")
     address = httpx.URL(text)
     path = address.raw_path.decode("ascii").rstrip("/").removesuffix("/wake")
     return f"{address.scheme}://{address.netloc.decode('ascii')}{path}"
 
 
-def viewer_url(text: str) -> str:
+def validate_trace_url(text: str) -> str:
     """Return the template of links to a trace viewer; raises ValueError."""
     advice = "write an address such as https://jaeger.example.com/trace/{trace_id}"
     url = _read(text)
@@ -55,7 +55,7 @@ def viewer_url(text: str) -> str:
     return text
 
 
-def proxy_url(text: str) -> str:
+def validate_proxy_url(text: str) -> str:
     """Return the URL of a proxy; raises ValueError, which does not quote the text, if it is not valid.
 
     An "@" after a "/", "?" or "#" means that a password was not encoded, and that a part of it would be read as the
@@ -71,7 +71,7 @@ def proxy_url(text: str) -> str:
     return text
 
 
-def normalized(url: str) -> str:
+def normalize_url(url: str) -> str:
     """Return a valid URL as it is sent: in ASCII, without a default port, and with a path."""
     read = httpx.URL(url)
     return f"{read.scheme}://{read.netloc.decode('ascii')}{read.raw_path.decode('ascii')}"
@@ -105,7 +105,7 @@ def _read(text: str, *, any_notation: bool = False) -> httpx.URL:
     if bracketed is None or port == 0 or re.search(r"[\x00-\x20\x7f\\]", text):
         raise ValueError(_NOT_A_URL)
     name = parts.hostname or ""
-    if name and not (any_notation and is_address(canonical_host(name))) and (fault := host_fault(name)):
+    if name and not (any_notation and is_address(canonical_host(name))) and (fault := host_error(name)):
         raise ValueError(fault)
     try:
         return httpx.URL(text)
@@ -125,5 +125,5 @@ def _not_a_name(name: str) -> str:
         ascii_name = name.encode("idna").decode("ascii")
     except UnicodeError:
         ascii_name = name
-    advice = f"; write {ascii_name}" if ascii_name != name and host_fault(ascii_name) is None else ""
+    advice = f"; write {ascii_name}" if ascii_name != name and host_error(ascii_name) is None else ""
     return f"{name} is not a valid host name{advice}"

@@ -6,29 +6,29 @@ from typing import Annotated, Any
 
 from pydantic import AfterValidator, BeforeValidator, Field, PlainValidator, StringConstraints, WithJsonSchema
 
-from relay.config.body import WrittenBody, read_body
-from relay.config.dsn import dsn_fault, holds_secret
-from relay.config.secrets import REFERENCE, Secret
-from relay.config.url import proxy_url, webhook
-from relay.config.yaml_scalars import spelled_number
-from relay.model.databases import NAME
+from relay.config.body import ConfiguredBody, read_body
+from relay.config.dsn import contains_secret, dsn_error
+from relay.config.secrets import REFERENCE_SYNTAX, Secret
+from relay.config.url import validate_proxy_url, validate_webhook_url
+from relay.config.yaml_scalars import parse_number_literal
 from relay.model.filter import Filter, ResponseCheck
+from relay.model.multidb import NAME_PATTERN
 from relay.rules.matching.filter_syntax import parse_filter, parse_response_check
-from relay.rules.requests.headers import header_fault, topic_header_fault
-from relay.rules.requests.method_and_path import field_fault, path_fault
-from relay.rules.requests.signing import template_fault
-from relay.text.durations import duration_s
+from relay.rules.requests.headers import header_error, topic_header_error
+from relay.rules.requests.method_and_path import field_error, path_error
+from relay.rules.requests.signing import template_error
+from relay.text.durations import parse_duration_s
 
 YEAR_S = 31_536_000
 _HIGHEST_PORT = 65_535
 # The same rule as the table's trigger job_topic_is_dotted_words; a prefix needs one more character for its dot.
-POSSIBLE_TOPIC = r"\*|[A-Za-z0-9_]([A-Za-z0-9_.:/-]{0,254}|[A-Za-z0-9_.:/-]{0,253}\.\*)"
+VALID_TOPIC_PATTERN = r"\*|[A-Za-z0-9_]([A-Za-z0-9_.:/-]{0,254}|[A-Za-z0-9_.:/-]{0,253}\.\*)"
 TOPIC_RULE = "1 to 255 characters from A-Z a-z 0-9 _ . : / -, beginning with a letter, digit or _"
 
 
 def _reference(value: object) -> Secret:
     if not isinstance(value, Secret):
-        raise ValueError(f"must be a secret reference: {REFERENCE}")  # noqa: TRY004 - pydantic takes ValueError
+        raise ValueError(f"must be a secret reference: {REFERENCE_SYNTAX}")  # noqa: TRY004 - pydantic takes ValueError
     return value
 
 
@@ -42,48 +42,48 @@ def _dsn(value: object) -> Secret:
     elif isinstance(value, Secret):
         text, secret = value.get_secret_value(), value
     else:
-        raise ValueError(f"expected a connection string, {REFERENCE}")
-    if fault := dsn_fault(text):
+        raise ValueError(f"expected a connection string, {REFERENCE_SYNTAX}")
+    if fault := dsn_error(text):
         raise ValueError(fault)
-    if secret is not value and holds_secret(text):
-        raise ValueError(f"contains a password; use a secret reference: {REFERENCE}")
+    if secret is not value and contains_secret(text):
+        raise ValueError(f"contains a password; use a secret reference: {REFERENCE_SYNTAX}")
     return secret
 
 
 def _url(value: object) -> str | Secret:
     """Return a URL that can be sent to, or a secret. A secret that holds anything else has a fault."""
     if isinstance(value, str):
-        return webhook(value)
+        return validate_webhook_url(value)
     if not isinstance(value, Secret):
-        raise ValueError(f"expected https://HOST/PATH, {REFERENCE}")  # noqa: TRY004 - pydantic takes ValueError
+        raise ValueError(f"expected https://HOST/PATH, {REFERENCE_SYNTAX}")  # noqa: TRY004 - pydantic takes ValueError
     try:
-        webhook(value.text())
+        validate_webhook_url(value.text())
     except ValueError:
         advice = "expected https://HOST/PATH, without user, password or fragment"
-        return Secret(value.origin, fault=value.fault or f"{value.origin}: not a valid webhook URL; {advice}")
+        return Secret(value.origin, error=value.error or f"{value.origin}: not a valid webhook URL; {advice}")
     return value
 
 
 def _text_or_secret(value: object) -> str | Secret:
     if isinstance(value, Secret) or (isinstance(value, str) and value):
         return value
-    raise ValueError(f"expected text, {REFERENCE}")
+    raise ValueError(f"expected text, {REFERENCE_SYNTAX}")
 
 
 def _header_name(name: str) -> str:
-    if fault := header_fault(name, ""):
+    if fault := header_error(name, ""):
         raise ValueError(fault)
     return name
 
 
 def _topic_header_name(name: str) -> str:
-    if fault := topic_header_fault(name):
+    if fault := topic_header_error(name):
         raise ValueError(fault)
     return name
 
 
 def _content(template: str) -> str:
-    if fault := template_fault(template):
+    if fault := template_error(template):
         raise ValueError(fault)
     if "{body}" not in template:
         raise ValueError("does not contain {body}: anybody could replace the payload of a signed request")
@@ -91,13 +91,13 @@ def _content(template: str) -> str:
 
 
 def _prefix(template: str) -> str:
-    if fault := template_fault(template, ("timestamp", "id")) or header_fault("prefix", template + "0"):
+    if fault := template_error(template, ("timestamp", "id")) or header_error("prefix", template + "0"):
         raise ValueError(fault)
     return template
 
 
 def _request_path(template: str) -> str:
-    if fault := path_fault(template):
+    if fault := path_error(template):
         raise ValueError(fault)
     return template
 
@@ -107,7 +107,7 @@ def _query_value(value: object) -> str:
         case bool() | int():
             return str(value).lower()
         case str():
-            if fault := field_fault(value):
+            if fault := field_error(value):
                 raise ValueError(fault)
             return _encodable(value)
         case Secret():
@@ -124,7 +124,7 @@ def _encodable(text: str) -> str:
 def _header_value(value: object) -> str | Secret:
     if isinstance(value, str | Secret):
         return value
-    raise ValueError(f"a header value must be a string (quote numbers and dates), {REFERENCE}")
+    raise ValueError(f"a header value must be a string (quote numbers and dates), {REFERENCE_SYNTAX}")
 
 
 def _proxy(value: object) -> str | Secret | None:
@@ -132,9 +132,9 @@ def _proxy(value: object) -> str | Secret | None:
         return value
     if not isinstance(value, str) or "@" in value:
         raise ValueError(
-            f"expected http://HOST:PORT; if the URL contains a password, use a secret reference: {REFERENCE}"
+            f"expected http://HOST:PORT; if the URL contains a password, use a secret reference: {REFERENCE_SYNTAX}"
         )
-    return proxy_url(value)
+    return validate_proxy_url(value)
 
 
 def _egress(value: object) -> str | tuple[str, ...]:
@@ -164,7 +164,7 @@ def _number(value: object) -> object:
     # Python's booleans are numbers; those of YAML are not.
     if isinstance(value, bool):
         raise ValueError("must be a number")  # noqa: TRY004 - pydantic takes ValueError
-    number = spelled_number(value) if isinstance(value, str) and re.search("_|0[box]", value) else None
+    number = parse_number_literal(value) if isinstance(value, str) and re.search("_|0[box]", value) else None
     return value if number is None else number
 
 
@@ -172,7 +172,7 @@ def _port(value: object) -> object:
     """Return the number that a reference contains. An unset variable means 0, since most commands serve nothing."""
     if not isinstance(value, Secret):
         return _number(value)
-    if value.file is None and value.fault:
+    if value.file is None and value.error:
         return 0
     if not re.fullmatch(r"[0-9]{1,5}", text := value.trimmed().text()) or int(text) > _HIGHEST_PORT:
         raise ValueError(f"{value.origin}: expected a port from 0 to {_HIGHEST_PORT}")
@@ -186,7 +186,7 @@ def _seconds(value: object) -> object:
     try:
         return float(value)
     except ValueError:
-        seconds = duration_s(value)
+        seconds = parse_duration_s(value)
     if seconds is None:
         raise ValueError("expected seconds, or a duration such as 500ms, 30s, 5m, 1h30m or 7d")
     return seconds
@@ -198,7 +198,7 @@ def _one_an_hour(rate_per_s: float) -> float:
     return rate_per_s
 
 
-def matching(pattern: str, expected: str) -> AfterValidator:
+def regex_validator(pattern: str, expected: str) -> AfterValidator:
     """Return a validator for text that matches the whole `pattern`; `expected` describes it in the error message."""
 
     def check(text: str) -> str:
@@ -219,35 +219,42 @@ Status = Annotated[int, Field(ge=100, le=599), Number]
 Topic = Annotated[
     str,
     # A topic that no job can have is only a warning, since the destination's other topics work.
-    matching(rf"{POSSIBLE_TOPIC}|[^\s*\0]{{1,250}}(\.\*)?", f"a topic ({TOPIC_RULE}), prefix.* or *"),
+    regex_validator(rf"{VALID_TOPIC_PATTERN}|[^\s*\0]{{1,250}}(\.\*)?", f"a topic ({TOPIC_RULE}), prefix.* or *"),
     WithJsonSchema({"type": "topic, `prefix.*` or `*`"}),
 ]
-Name = Annotated[str, matching(NAME.pattern, "1 to 63 characters from a-z 0-9 _ -, beginning with a letter or digit")]
-Suffix = Annotated[
+Name = Annotated[
+    str, regex_validator(NAME_PATTERN.pattern, "1 to 63 characters from a-z 0-9 _ -, beginning with a letter or digit")
+]
+KeySuffix = Annotated[
     str,
-    matching(
+    regex_validator(
         r"[A-Za-z0-9_-]{0,64}(\{database\}[A-Za-z0-9_-]{0,64})?",
         "at most 64 characters from A-Z a-z 0-9 _ -, on each side of an optional {database}",
     ),
 ]
-ImportName = Annotated[str, matching(r"\w+(\.\w+)*:\w+(\.\w+)*", "MODULE:NAME, such as httpx:DigestAuth")]
-Argument = Annotated[Any, WithJsonSchema({"type": f"any value, {REFERENCE}"})]
+ImportName = Annotated[str, regex_validator(r"\w+(\.\w+)*:\w+(\.\w+)*", "MODULE:NAME, such as httpx:DigestAuth")]
+Argument = Annotated[Any, WithJsonSchema({"type": f"any value, {REFERENCE_SYNTAX}"})]
 File = Annotated[str, StringConstraints(min_length=1)]
 # For secrets whose format has no space at either end. A password or the key of an HMAC may have one.
 _Trimmed = BeforeValidator(_trimmed)
-Url = Annotated[str | Secret, PlainValidator(_url), _Trimmed, WithJsonSchema({"type": f"URL, {REFERENCE}"})]
-TextOrSecret = Annotated[str | Secret, PlainValidator(_text_or_secret), WithJsonSchema({"type": f"text, {REFERENCE}"})]
+Url = Annotated[str | Secret, PlainValidator(_url), _Trimmed, WithJsonSchema({"type": f"URL, {REFERENCE_SYNTAX}"})]
+TextOrSecret = Annotated[
+    str | Secret, PlainValidator(_text_or_secret), WithJsonSchema({"type": f"text, {REFERENCE_SYNTAX}"})
+]
 Network = Annotated[str, AfterValidator(_network)]
 HeaderName = Annotated[str, AfterValidator(_header_name)]
 TopicHeaderName = Annotated[str, AfterValidator(_topic_header_name)]
-Content = Annotated[str, AfterValidator(_content)]
-Prefix = Annotated[str, AfterValidator(_prefix)]
+SignedContent = Annotated[str, AfterValidator(_content)]
+SignaturePrefix = Annotated[str, AfterValidator(_prefix)]
 RequestPath = Annotated[str, AfterValidator(_request_path)]
 QueryName = Annotated[str, StringConstraints(min_length=1)]
 QueryValue = Annotated[str, PlainValidator(_query_value), WithJsonSchema({"type": "text, integer or boolean"})]
-RequestBody = Annotated[WrittenBody | None, PlainValidator(read_body), WithJsonSchema({"type": "JSON with fields"})]
+RequestBody = Annotated[ConfiguredBody | None, PlainValidator(read_body), WithJsonSchema({"type": "JSON with fields"})]
 ContentType = Annotated[
-    str, matching(r"(?a)[\w.+-]{1,127}/[\w.+-]{1,127}( *;[ -~]{0,255}[!-~])?", "a media type, such as application/json")
+    str,
+    regex_validator(
+        r"(?a)[\w.+-]{1,127}/[\w.+-]{1,127}( *;[ -~]{0,255}[!-~])?", "a media type, such as application/json"
+    ),
 ]
 Egress = Annotated[
     str | tuple[str, ...], PlainValidator(_egress), WithJsonSchema({"type": "any, public, list of networks"})
@@ -256,10 +263,12 @@ PayloadFilter = Annotated[Filter | None, PlainValidator(_filter), WithJsonSchema
 SuccessWhen = Annotated[
     ResponseCheck | None, PlainValidator(_response_check), WithJsonSchema({"type": "response check"})
 ]
-Reference = Annotated[Secret, PlainValidator(_reference), WithJsonSchema({"type": REFERENCE})]
-Token = Annotated[Secret, PlainValidator(_reference), _Trimmed, WithJsonSchema({"type": REFERENCE})]
-Dsn = Annotated[Secret, PlainValidator(_dsn), WithJsonSchema({"type": f"text, {REFERENCE}"})]
+SecretReference = Annotated[Secret, PlainValidator(_reference), WithJsonSchema({"type": REFERENCE_SYNTAX})]
+Token = Annotated[Secret, PlainValidator(_reference), _Trimmed, WithJsonSchema({"type": REFERENCE_SYNTAX})]
+Dsn = Annotated[Secret, PlainValidator(_dsn), WithJsonSchema({"type": f"text, {REFERENCE_SYNTAX}"})]
 HeaderValue = Annotated[
-    str | Secret, PlainValidator(_header_value), _Trimmed, WithJsonSchema({"type": f"text, {REFERENCE}"})
+    str | Secret, PlainValidator(_header_value), _Trimmed, WithJsonSchema({"type": f"text, {REFERENCE_SYNTAX}"})
 ]
-Proxy = Annotated[str | Secret | None, PlainValidator(_proxy), _Trimmed, WithJsonSchema({"type": f"URL, {REFERENCE}"})]
+Proxy = Annotated[
+    str | Secret | None, PlainValidator(_proxy), _Trimmed, WithJsonSchema({"type": f"URL, {REFERENCE_SYNTAX}"})
+]

@@ -10,19 +10,19 @@ from pydantic import BaseModel
 from relay.config.cross_checks import LEASE_MARGIN_S
 from relay.config.destinations import DestinationSettings
 from relay.config.dsn import dsn_warnings
-from relay.config.errors import KeyPath, dotted
+from relay.config.errors import KeyPath, format_key_path
 from relay.config.event_warnings import missing_event_fields
-from relay.config.library_files import tls_file_faults
-from relay.config.secrets import REFERENCE, UNEXPANDED, Secret, secrets_in, text_of
+from relay.config.library_files import tls_file_errors
+from relay.config.secrets import REFERENCE_SYNTAX, UNEXPANDED_VARIABLE, Secret, find_secrets, secret_text
 from relay.config.settings import Settings
 from relay.config.url import origin
-from relay.config.value_types import POSSIBLE_TOPIC, TOPIC_RULE
+from relay.config.value_types import TOPIC_RULE, VALID_TOPIC_PATTERN
 from relay.errors import ConfigError
 from relay.model.destination import DATABASE_FIELD
 from relay.rules.matching.topics import is_event_topic, matches
-from relay.rules.requests.method_and_path import PING_TOPIC, fields_of, path_with_query
-from relay.text.counts import counted
-from relay.text.escaping import escaped
+from relay.rules.requests.method_and_path import PING_TOPIC, field_names, path_with_query
+from relay.text.counts import pluralize
+from relay.text.escaping import printable
 
 _SHOWN = 3
 # A type that JSON in UTF-8 can have.
@@ -36,7 +36,7 @@ def warnings(settings: Settings) -> list[str]:
     saved = [
         *settings.origin.warnings,
         *_suspicious_secrets(settings),
-        *tls_file_faults(settings, os.environ),
+        *tls_file_errors(settings, os.environ),
         *_misread_connections(settings),
         *_unexpanded(settings),
     ]
@@ -54,7 +54,7 @@ def warnings(settings: Settings) -> list[str]:
         *_unstored_responses(settings),
         *_short_lease(settings),
         *_no_server(settings),
-        *overlaps(settings.destinations),
+        *overlap_warnings(settings.destinations),
     ]
 
 
@@ -62,21 +62,21 @@ def _misread_connections(settings: Settings) -> Iterator[str]:
     own = [(("database", key), getattr(settings.database, key)) for key in ("dsn", "listen_dsn")]
     for path, dsn in (*own, *((path, dsn) for path, dsn, *_ in settings.databases.connections())):
         for sentence in dsn_warnings(dsn.get_secret_value()) if dsn else ():
-            yield f"{dotted(path)} {sentence}"
+            yield f"{format_key_path(path)} {sentence}"
 
 
 def _unexpanded(settings: Settings) -> Iterator[str]:
     """Warns of a value such as `${NAME}`, once for all keys that have it. It may be a secret, so it is not shown."""
     first: dict[str, KeyPath] = {}
     for path, value in _values(settings, ()):
-        if isinstance(value, Secret) and UNEXPANDED.fullmatch(value.get_secret_value()):
+        if isinstance(value, Secret) and UNEXPANDED_VARIABLE.fullmatch(value.get_secret_value()):
             first.setdefault(value.origin, path)
-        elif isinstance(value, str) and UNEXPANDED.search(value):
+        elif isinstance(value, str) and UNEXPANDED_VARIABLE.search(value):
             first.setdefault(value, path)
     for path in first.values():
         yield (
-            f"{escaped(dotted(path))} has a variable such as ${{NAME}}, which the relay does not expand; use a "
-            f"literal value or, for a URL, header or credential, pass the entire value as {REFERENCE}"
+            f"{printable(format_key_path(path))} has a variable such as ${{NAME}}, which the relay does not expand; use a "
+            f"literal value or, for a URL, header or credential, pass the entire value as {REFERENCE_SYNTAX}"
         )
 
 
@@ -98,7 +98,7 @@ def _suspicious_secrets(settings: Settings) -> Iterator[str]:
     passwords = (settings.database.password, *(password for *_, password in settings.databases.connections()))
     places = [passwords, *((each.signatures, each.auth, each.httpx) for each in settings.destinations.values())]
     for source, secret in {secret.origin: secret for secret in _secrets_in(tuple(places))}.items():
-        text, name = secret.get_secret_value(), escaped(source)
+        text, name = secret.get_secret_value(), printable(source)
         if secret.had_bom:
             yield (
                 f"{name} begins with a byte order mark, which the relay ignores but other systems may treat as part "
@@ -118,13 +118,13 @@ def _secrets_in(value: object) -> Iterator[Secret]:
         for item in value:
             yield from _secrets_in(item)
     elif isinstance(value, dict):
-        yield from (secret for _, secret in secrets_in(value))
+        yield from (secret for _, secret in find_secrets(value))
 
 
 def _impossible_topics(settings: Settings) -> Iterator[str]:
     for name, each in settings.destinations.items():
         for topic in each.topics:
-            if not re.fullmatch(POSSIBLE_TOPIC, topic):
+            if not re.fullmatch(VALID_TOPIC_PATTERN, topic):
                 yield f"destinations.{name}.topics: {topic!r} matches no job, since a topic has {TOPIC_RULE}"
 
 
@@ -133,7 +133,7 @@ def _suspicious_requests(settings: Settings) -> Iterator[str]:
         for (topic, *branch), request in each.all_requests().items():
             if topic == PING_TOPIC:
                 continue
-            key = escaped(dotted(("destinations", name, "requests", topic, *branch)))
+            key = printable(format_key_path(("destinations", name, "requests", topic, *branch)))
             is_subscribed = any(matches([one], topic) or matches([topic], one) for one in each.topics)
             if each.topics and not is_subscribed and not branch:
                 yield (
@@ -141,7 +141,7 @@ def _suspicious_requests(settings: Settings) -> Iterator[str]:
                     "destination explicitly"
                 )
             target = path_with_query(request.path, request.query)
-            names_a_document = request.path or fields_of(target) or request.method != "POST"
+            names_a_document = request.path or field_names(target) or request.method != "POST"
             if settings.databases.is_present and names_a_document and DATABASE_FIELD not in target:
                 yield (
                     f"{key}.path has no {DATABASE_FIELD}, so jobs from different databases can overwrite or delete "
@@ -151,10 +151,10 @@ def _suspicious_requests(settings: Settings) -> Iterator[str]:
 
 def _mislabelled_bodies(settings: Settings) -> Iterator[str]:
     for name, each in settings.destinations.items():
-        with_body = {dotted(key): request for key, request in each.all_requests().items() if request.body}
+        with_body = {format_key_path(key): request for key, request in each.all_requests().items() if request.body}
         for key, request in with_body.items():
             if request.content_type and not _FITS_JSON.fullmatch(request.content_type):
-                yield escaped(
+                yield printable(
                     f"destinations.{name}.requests.{key}.content_type is {request.content_type}, but body is always "
                     "JSON in UTF-8: remove content_type, or remove body and have the producer insert the bytes to send"
                 )
@@ -208,11 +208,11 @@ def _no_server(settings: Settings) -> Iterator[str]:
         )
 
 
-def overlaps(destinations: Mapping[str, DestinationSettings]) -> Iterator[str]:
+def overlap_warnings(destinations: Mapping[str, DestinationSettings]) -> Iterator[str]:
     """Yield a sentence for each set of destinations whose requests have the same idempotency keys at one receiver."""
     receivers: dict[tuple[object, ...], _Subscriptions] = {}
     for name, each in destinations.items():
-        if url := text_of(each.url):
+        if url := secret_text(each.url):
             receivers.setdefault((*origin(url), each.key_suffix), _Subscriptions()).add(name, each.topics)
     for subscriptions in receivers.values():
         for names in subscriptions.overlapping():
@@ -276,5 +276,5 @@ def _prefixes(topic: str) -> list[str]:
 def _listed(names: list[str]) -> str:
     paths = [f"destinations.{name}" for name in names]
     if len(paths) > _SHOWN:
-        return f"{', '.join(paths[:_SHOWN])} and {counted(len(paths) - _SHOWN, 'more destination')}"
+        return f"{', '.join(paths[:_SHOWN])} and {pluralize(len(paths) - _SHOWN, 'more destination')}"
     return f"{', '.join(paths[:-1])} and {paths[-1]}"

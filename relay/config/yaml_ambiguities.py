@@ -9,7 +9,7 @@ from enum import Enum, auto
 from yaml import ScalarNode
 
 from relay.config.errors import KeyPath, is_in_body, is_in_filter, is_in_query
-from relay.config.yaml_scalars import Value, lost_digits
+from relay.config.yaml_scalars import ScalarValue, lost_digits_message
 
 # Finds a comment that is probably the rest of a value. A real comment begins with a space, and has no body field.
 _CUT_OFF = re.compile(r" #(?:[^\s#]|[^\r\n]*\{\$)")
@@ -47,7 +47,7 @@ def value_kind(path: KeyPath) -> ValueKind:
     return ValueKind.RESTRICTED if _FREE_TEXT.isdisjoint(path[1:]) else ValueKind.TEXT
 
 
-def ambiguity(node: ScalarNode, value: Value, path: KeyPath, text: str, kind: ValueKind) -> str | None:
+def ambiguity_warning(node: ScalarNode, value: ScalarValue, path: KeyPath, text: str, kind: ValueKind) -> str | None:
     """Return a sentence about the scalar at `path` of the document `text`, or None if it is probably meant so."""
     if node.style or node.tag:
         return None
@@ -64,11 +64,11 @@ def ambiguity(node: ScalarNode, value: Value, path: KeyPath, text: str, kind: Va
     if _BARE_TAG.match(text, start, end):
         return "loses its !, which YAML reads as a tag; put the value in quotes"
     if kind is ValueKind.JSON:
-        return lost_digits(node, value) or _of_type(str(node.value), value, path)
+        return lost_digits_message(node, value) or _of_type(str(node.value), value, path)
     return _query_warning(str(node.value), value) if kind is ValueKind.QUERY else None
 
 
-def _query_warning(written: str, value: Value) -> str | None:
+def _query_warning(written: str, value: ScalarValue) -> str | None:
     """Return a warning if the text that is sent differs from the text in the file."""
     if not isinstance(value, int) or str(value).lower() == written:
         return None
@@ -77,7 +77,7 @@ def _query_warning(written: str, value: Value) -> str | None:
     return _NUMBER_CHANGED
 
 
-def _of_type(written: str, value: Value, path: KeyPath) -> str | None:
+def _of_type(written: str, value: ScalarValue, path: KeyPath) -> str | None:
     if isinstance(value, str):
         is_switch = value in _SWITCHES
         return (

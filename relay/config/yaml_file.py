@@ -8,12 +8,12 @@ from typing import Any, cast
 
 from yaml import MappingNode, Node, ScalarNode, SequenceNode
 
-from relay.config.errors import KeyPath, KeyProblem, Origin, is_in_body, is_in_filter, is_in_query
-from relay.config.yaml_ambiguities import ValueKind, ambiguity, value_kind
-from relay.config.yaml_parser import NotYamlError, line_at, parse
-from relay.config.yaml_scalars import TAG_PREFIX, Value, lost_digits, scalar_value
+from relay.config.errors import ConfigOrigin, KeyPath, KeyProblem, is_in_body, is_in_filter, is_in_query
+from relay.config.yaml_ambiguities import ValueKind, ambiguity_warning, value_kind
+from relay.config.yaml_parser import InvalidYamlError, line_at, parse
+from relay.config.yaml_scalars import TAG_PREFIX, ScalarValue, lost_digits_message, scalar_value
 from relay.errors import ConfigError
-from relay.text.encoding import BOM, encoding_of
+from relay.text.encoding import BOM, detect_encoding
 
 MAX_BYTES = 1 << 20
 MAX_NODES = 200_000
@@ -41,7 +41,7 @@ def read_text(path: Path) -> str:
         raise ConfigError(f"{path}: cannot be read: {error.strerror}") from None
     if len(data) > MAX_BYTES:
         raise ConfigError(f"{path}: over {MAX_BYTES} bytes; this is not a relay configuration")
-    encoding = encoding_of(data)
+    encoding = detect_encoding(data)
     try:
         return data.decode(encoding).lstrip(BOM)
     except UnicodeDecodeError as error:
@@ -52,7 +52,7 @@ def read_text(path: Path) -> str:
 
 def parse_mapping(
     file: str, text: str, known_keys: Container[str], *, is_filter: bool = False
-) -> tuple[dict[str, Any], Origin]:
+) -> tuple[dict[str, Any], ConfigOrigin]:
     """Return the mapping in the text of `file`, which is empty for an empty text, and the lines of its keys.
 
     Raises ConfigError if the text is not YAML or not a mapping, and for duplicate keys, keys that are not text, unknown
@@ -63,17 +63,17 @@ def parse_mapping(
         document = parse(text)
         node = document.root
         if node is None or (isinstance(node, ScalarNode) and not node.style and not node.value):
-            return {}, Origin(file)
+            return {}, ConfigOrigin(file)
         if not isinstance(node, MappingNode) or node.tag not in _MAP_TAGS:
-            raise NotYamlError(_line(node), _FILTER if is_filter else _SETTINGS)
+            raise InvalidYamlError(_line(node), _FILTER if is_filter else _SETTINGS)
         reader = _Reader(text, known_keys, is_yaml_1_1=document.is_yaml_1_1, is_filter=is_filter)
         content = reader.mapping(node, ())
-    except NotYamlError as error:
-        raise ConfigError(f"{file}:{error.line}: {error.sentence}") from None
-    origin = Origin(file, reader.lines)
+    except InvalidYamlError as error:
+        raise ConfigError(f"{file}:{error.line}: {error.message}") from None
+    origin = ConfigOrigin(file, reader.lines)
     if reader.problems:
         raise origin.error(reader.problems)
-    return content, replace(origin, warnings=tuple(map(origin.line, reader.ambiguities)))
+    return content, replace(origin, warnings=tuple(map(origin.format_problem, reader.ambiguities)))
 
 
 class _Reader:
@@ -135,7 +135,7 @@ class _Reader:
         self._count_text(node)
         return self._scalar(cast("ScalarNode", node), path)
 
-    def _scalar(self, node: ScalarNode, path: KeyPath) -> Value:
+    def _scalar(self, node: ScalarNode, path: KeyPath) -> ScalarValue:
         try:
             value = scalar_value(node, is_yaml_1_1=self._is_yaml_1_1)
         except ValueError as error:
@@ -143,19 +143,21 @@ class _Reader:
             return None
         # A filter with another number than its author wrote would discard the jobs that it is meant to pass,
         # and a body would send that number. Other settings only get a warning, so that existing files still load.
-        if (self._is_filter or is_in_filter(path) or is_in_body(path)) and (problem := lost_digits(node, value)):
+        if (self._is_filter or is_in_filter(path) or is_in_body(path)) and (
+            problem := lost_digits_message(node, value)
+        ):
             self.problems.append(KeyProblem(path, problem))
             return None
         self._warn_if_ambiguous(node, value, path)
         return value
 
-    def _warn_if_ambiguous(self, node: ScalarNode, value: Value, path: KeyPath) -> None:
+    def _warn_if_ambiguous(self, node: ScalarNode, value: ScalarValue, path: KeyPath) -> None:
         """Warn at most once per scalar. Aliases can put one scalar in several kinds of setting, so check each kind."""
         kind = ValueKind.JSON if self._is_filter else value_kind(path)
         if (id(node), kind) in self._checked or len(self.ambiguities) >= _MOST_AMBIGUITIES:
             return
         self._checked.add((id(node), kind))
-        if warning := ambiguity(node, value, path, self._text, kind):
+        if warning := ambiguity_warning(node, value, path, self._text, kind):
             self.ambiguities.append(KeyProblem(path, warning))
             self._checked.update((id(node), each) for each in ValueKind)
 
@@ -186,25 +188,27 @@ class _Reader:
         is_known = isinstance(key, ScalarNode) and key.value in self._known_keys and not is_in_body(path)
         if is_empty and not is_known and not _COLON.match(self._text, key.end_mark.index):
             what = "a field or a comma" if is_in_body(path) or is_in_query(path) else "a comma"
-            raise NotYamlError(_line(key), f"key without a colon; put text that contains {what} in quotes")
+            raise InvalidYamlError(_line(key), f"key without a colon; put text that contains {what} in quotes")
 
     def _count(self, node: Node, depth: int) -> None:
         line = _line(node)
         if id(node) in self._around[:depth]:
-            raise NotYamlError(line, f"alias (*…) inside its own anchor on line {line}; write out the value")
+            raise InvalidYamlError(line, f"alias (*…) inside its own anchor on line {line}; write out the value")
         self._around[depth:] = [id(node)]
         self._nodes += 1
         if self._nodes > MAX_NODES or depth > MAX_DEPTH:
             limits = f"more than {MAX_DEPTH} levels or {MAX_NODES} values"
             is_alias = id(node) in self._read
-            raise NotYamlError(line, f"aliases (*…) expand to {limits}; write out the values" if is_alias else limits)
+            raise InvalidYamlError(
+                line, f"aliases (*…) expand to {limits}; write out the values" if is_alias else limits
+            )
         self._read.add(id(node))
 
     def _count_text(self, node: Node) -> None:
         self._characters += len(node.value) if isinstance(node, ScalarNode) else 0
         if self._characters > MAX_CHARACTERS:
             most = f"{MAX_CHARACTERS >> 20} MiB"
-            raise NotYamlError(
+            raise InvalidYamlError(
                 _line(node), f"aliases (*…) expand to more than {most} of text; use fewer aliases or shorter values"
             )
 

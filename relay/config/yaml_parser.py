@@ -33,13 +33,13 @@ _INDICATORS = {"alias": "*", "anchor": "&", "tag": "!"}
 _COLLECTIONS = {"MappingStartEvent": yaml.MappingNode, "SequenceStartEvent": yaml.SequenceNode}
 
 
-class NotYamlError(Exception):
+class InvalidYamlError(Exception):
     """The document cannot be read: the line, and a sentence that says why."""
 
-    def __init__(self, line: int, sentence: str) -> None:
-        super().__init__(sentence)
+    def __init__(self, line: int, message: str) -> None:
+        super().__init__(message)
         self.line = line
-        self.sentence = sentence
+        self.message = message
 
 
 @dataclass(frozen=True, slots=True)
@@ -51,9 +51,11 @@ class Document:
 
 
 def parse(text: str) -> Document:
-    """Return the text's only document; raises NotYamlError."""
+    """Return the text's only document; raises InvalidYamlError."""
     if control := _CONTROL.search(text):
-        raise NotYamlError(line_at(text, control.start()), "control character; write it as an escape in double quotes")
+        raise InvalidYamlError(
+            line_at(text, control.start()), "control character; write it as an escape in double quotes"
+        )
     lines = LINE_BREAK.split(text)
     _check_version(lines)
     try:
@@ -73,12 +75,12 @@ def line_at(text: str, index: int) -> int:
 def _check_version(lines: list[str]) -> None:
     for number, line in enumerate(lines, 1):
         if line.startswith("%YAML") and not _VERSION.fullmatch(line):
-            raise NotYamlError(number, "unsupported version, only %YAML 1.1 and 1.2 are allowed; remove this line")
+            raise InvalidYamlError(number, "unsupported version, only %YAML 1.1 and 1.2 are allowed; remove this line")
         if line.strip() and not line.lstrip().startswith(("%", "#")):
             return
 
 
-def _yaml_1_2_events(text: str, refusal: NotYamlError) -> Iterator[Any]:
+def _yaml_1_2_events(text: str, refusal: InvalidYamlError) -> Iterator[Any]:
     """Yield the events of ruamel.yaml's parser. Its errors quote the text, so libyaml's `refusal` stands for them."""
     from ruamel.yaml import YAML  # noqa: PLC0415 - few files need it
 
@@ -87,7 +89,7 @@ def _yaml_1_2_events(text: str, refusal: NotYamlError) -> Iterator[Any]:
     except Exception as error:  # noqa: BLE001 - it also raises ValueError, OverflowError and AssertionError
         mark = getattr(error, "problem_mark", None)
         if mark and mark.line + 1 > refusal.line:
-            raise NotYamlError(mark.line + 1, "not YAML, on this line or the one before") from None
+            raise InvalidYamlError(mark.line + 1, "not YAML, on this line or the one before") from None
         raise refusal from None
 
 
@@ -104,12 +106,12 @@ def _composed(events: Iterable[Any]) -> Document:
         kind, line = type(event).__name__, event.start_mark.line + 1
         if kind == "DocumentStartEvent":
             if stream.value:
-                raise NotYamlError(line, "second document; only one is allowed, so remove this ---")
+                raise InvalidYamlError(line, "second document; only one is allowed, so remove this ---")
             is_yaml_1_1 = event.version == (1, 1)
         elif kind == "AliasEvent":
             if event.anchor not in anchors:
                 advice = 'put text that begins with * in quotes, as in "*"'
-                raise NotYamlError(line, f"alias (*…) without an anchor (&…); {advice}")
+                raise InvalidYamlError(line, f"alias (*…) without an anchor (&…); {advice}")
             parents[-1].value.append(anchors[event.anchor])
         elif kind == "ScalarEvent" or kind in _COLLECTIONS:
             node = _node(kind, event)
@@ -128,7 +130,7 @@ def _node(kind: str, event: Any) -> yaml.Node:
     if kind in _COLLECTIONS:
         return _COLLECTIONS[kind](tag, [], event.start_mark)
     if not is_utf8(event.value):  # ruamel.yaml accepts an escape such as \ud800
-        raise NotYamlError(
+        raise InvalidYamlError(
             event.start_mark.line + 1, "escape sequence for half of a surrogate pair; write the character itself"
         )
     return yaml.ScalarNode(tag, event.value, event.start_mark, event.end_mark, event.style)
@@ -140,7 +142,7 @@ def _close(collection: yaml.Node, event: Any) -> None:
         collection.value = list(zip(collection.value[::2], collection.value[1::2], strict=True))
 
 
-def _explained(error: yaml.MarkedYAMLError, text: str) -> NotYamlError:
+def _explained(error: yaml.MarkedYAMLError, text: str) -> InvalidYamlError:
     """Return PyYAML's error with its line and, for the common mistakes, what to do."""
     mark = error.problem_mark or error.context_mark
     sentence = "not YAML: " + ", ".join(filter(None, [error.context, error.problem]))
@@ -159,4 +161,4 @@ def _explained(error: yaml.MarkedYAMLError, text: str) -> NotYamlError:
     elif found := re.search("alias|anchor|tag", sentence):
         indicator = _INDICATORS[found[0]]
         sentence += f'; put text that begins with {indicator} in quotes, as in "{indicator}"'
-    return NotYamlError(mark.line + 1 if mark else 1, sentence)
+    return InvalidYamlError(mark.line + 1 if mark else 1, sentence)

@@ -29,10 +29,10 @@ _BASE_60_1_1 = re.compile(r"\+?[0-9][0-9_]*(:[0-5]?[0-9])+(\.[0-9]*)?")
 _TEXT_1_1 = re.compile(r"[-+]?0o?[0-9]+")
 _MISMATCH = "the tag (!…) does not match the value; remove it, or quote text that begins with !"
 
-Value = str | int | float | bool | None
+ScalarValue = str | int | float | bool | None
 
 
-def scalar_value(node: ScalarNode, *, is_yaml_1_1: bool) -> Value:
+def scalar_value(node: ScalarNode, *, is_yaml_1_1: bool) -> ScalarValue:
     """Return the value of a scalar; raises ValueError with a sentence that does not quote it."""
     text = str(node.value)
     untagged = _untagged_1_1 if is_yaml_1_1 else _untagged
@@ -49,13 +49,13 @@ def scalar_value(node: ScalarNode, *, is_yaml_1_1: bool) -> Value:
             return _from_base64(text)
         case "int" | "float" as name:
             value = untagged(text)
-            number = spelled_number(value) if isinstance(value, str) else value
+            number = parse_number_literal(value) if isinstance(value, str) else value
             if type(number) is int or (type(number) is float and name == "float"):
                 return number
     raise ValueError(_MISMATCH)
 
 
-def lost_digits(node: ScalarNode, value: Value) -> str | None:
+def lost_digits_message(node: ScalarNode, value: ScalarValue) -> str | None:
     """Return a message if `value` is a number that has lost leading zeros or digits of its scalar."""
     text = str(node.value)
     if type(value) is int and _LEADING_ZERO.match(text):
@@ -68,7 +68,7 @@ def lost_digits(node: ScalarNode, value: Value) -> str | None:
     return None
 
 
-def spelled_number(text: str) -> int | float | None:
+def parse_number_literal(text: str) -> int | float | None:
     """Return the number in text such as `1_000` or `0b11`, or None.
 
     These spellings are text in the core schema, so they are numbers only where a number is expected.
@@ -81,7 +81,7 @@ def spelled_number(text: str) -> int | float | None:
     return _number(digits) if _FLOAT.fullmatch(digits) else None
 
 
-def _untagged(text: str) -> Value:
+def _untagged(text: str) -> ScalarValue:
     if text in _WORDS:
         return _WORDS[text]
     if not (_INTEGER.fullmatch(text) or _FLOAT.fullmatch(text)):
@@ -91,7 +91,7 @@ def _untagged(text: str) -> Value:
     return _number(text)
 
 
-def _untagged_1_1(text: str) -> Value:
+def _untagged_1_1(text: str) -> ScalarValue:
     if len(text) > _LONGEST_NUMBER:
         return _untagged(text)
     digits = text.replace("_", "")

@@ -3,7 +3,7 @@
 from collections.abc import Awaitable, Sequence
 from typing import Protocol, TypeVar
 
-from relay.database.connection.faults import CONFLICTS, raise_if_audit_id_used
+from relay.database.connection.errors import CONFLICT_ERRORS, raise_if_audit_id_used
 from relay.errors import LaneContentionError
 
 Item = TypeVar("Item")
@@ -12,27 +12,29 @@ _Item_contra = TypeVar("_Item_contra", contravariant=True)
 _Result_co = TypeVar("_Result_co", covariant=True)
 
 
-class Apply(Protocol[_Item_contra, _Result_co]):
-    """Runs one transaction for some items. With `patient`, `Database.transaction` waits longer for a lock."""
+class BatchTransaction(Protocol[_Item_contra, _Result_co]):
+    """Runs one transaction for some items. With `wait_for_locks`, `Database.transaction` waits longer for a lock."""
 
-    def __call__(self, some: Sequence[_Item_contra], *, patient: bool) -> Awaitable[Sequence[_Result_co]]: ...
+    def __call__(self, some: Sequence[_Item_contra], *, wait_for_locks: bool) -> Awaitable[Sequence[_Result_co]]: ...
 
 
-async def bisect(items: Sequence[Item], apply: Apply[Item, Result], locked: list[Item] | None = None) -> list[Result]:
+async def apply_skipping_locked(
+    items: Sequence[Item], apply: BatchTransaction[Item, Result], locked: list[Item] | None = None
+) -> list[Result]:
     """Applies a transaction to all items but the locked ones, which are appended to `locked`. Returns its results.
 
     The first try has all items and the long lock timeout. After a conflict, the two halves are tried one after the
     other with the short timeout, and are halved again down to single items. So a locked row costs a few short waits,
     and the other items go through.
     """
-    batches, results, patient = [items] if items else [], list[Result](), True
+    batches, results, wait_for_locks = [items] if items else [], list[Result](), True
     while batches:
         batch = batches.pop()
         try:
-            results += await apply(batch, patient=patient)
-        except (*CONFLICTS, LaneContentionError) as conflict:
+            results += await apply(batch, wait_for_locks=wait_for_locks)
+        except (*CONFLICT_ERRORS, LaneContentionError) as conflict:
             raise_if_audit_id_used(conflict)
-            patient = False
+            wait_for_locks = False
             if len(batch) > 1:
                 middle = len(batch) // 2
                 batches += [batch[middle:], batch[:middle]]

@@ -6,14 +6,14 @@ import time
 from relay.database.connection.pool import Database, Transaction
 
 #: The difference between the two clocks, in seconds, above which `relay check`, the log and an alert report it.
-TOLERANCE_S = 60.0
+MAX_CLOCK_SKEW_S = 60.0
 # A slower reply does not show exactly when the database read its clock. It is used only if nothing better is known.
-_SLOWEST_REPLY_S = 2.0
+_MAX_ROUND_TRIP_S = 2.0
 # A larger change of this machine's time between two comparisons is a jump. NTP's gradual corrections are smaller.
 _JUMP_S = 5.0
 
 
-class Clock:
+class DatabaseClock:
     """The time in signatures: the database's, so that all replicas agree whatever their own clocks say.
 
     Before the first comparison it is this machine's time.
@@ -30,7 +30,7 @@ class Clock:
         """Returns the database's time now, in seconds since the epoch."""
         return time.monotonic() + self._epoch_at_zero_s
 
-    async def compare(self, source: Database | Transaction) -> None:
+    async def synchronize(self, source: Database | Transaction) -> None:
         """Reads the database's clock."""
         # This machine's time is read before the query, so that a jump during the query is noticed too.
         machine_s, sent_s = time.time(), time.monotonic()
@@ -38,7 +38,7 @@ class Clock:
         received_s = time.monotonic()
         if self.has_jumped():
             self._jumped_s = received_s
-        elif received_s - sent_s > _SLOWEST_REPLY_S and self.offset_s is not None:
+        elif received_s - sent_s > _MAX_ROUND_TRIP_S and self.offset_s is not None:
             return
         self._epoch_at_zero_s = database_epoch_s - (sent_s + received_s) / 2
         self._machine_at_zero_s = machine_s - sent_s
@@ -51,19 +51,19 @@ class Clock:
         """
         return abs(time.time() - time.monotonic() - self._machine_at_zero_s) > _JUMP_S
 
-    def jumped_s(self) -> float:
+    def last_jump_s(self) -> float:
         """Returns the monotonic time at which a comparison last found a jump. An earlier time may be any time ago."""
         return self._jumped_s
 
     @property
-    def differs(self) -> bool:
+    def is_skewed(self) -> bool:
         """Whether the two clocks differ by more than TOLERANCE_S."""
-        return abs(self.offset_s or 0.0) > TOLERANCE_S
+        return abs(self.offset_s or 0.0) > MAX_CLOCK_SKEW_S
 
 
-async def offset_s(database: Database) -> float:
+async def measure_offset_s(database: Database) -> float:
     """Returns how many seconds this machine's clock is ahead of the database's."""
-    clock = Clock()
+    clock = DatabaseClock()
     async with database.transaction() as transaction:
-        await clock.compare(transaction)
+        await clock.synchronize(transaction)
     return clock.offset_s or 0.0

@@ -15,7 +15,7 @@ from typing import NamedTuple
 from relay.database.connection.pool import Database
 
 #: The number of attempts that one statement scans.
-SCANNED = 5_000
+SCAN_BATCH_SIZE = 5_000
 # Each job can have 50 responses of 4 KiB.
 _JOBS_PER_UPDATE = 100
 # Long enough for a batch of retention or of another erasure to release its locks.
@@ -29,7 +29,7 @@ class Cursor(NamedTuple):
     claim: int = 0
 
 
-class Cleanup(NamedTuple):
+class CleanupResult(NamedTuple):
     """The result of `clear_all`. If it has `finished`, only the responses of `locked_jobs` deleted jobs remain."""
 
     finished: bool
@@ -43,7 +43,7 @@ async def clear_jobs(database: Database, job_ids: Sequence[int]) -> int:
 
 async def clear_all(
     database: Database, *, max_batches: int | None = None, between_batches: Callable[[], None] = lambda: None
-) -> Cleanup:
+) -> CleanupResult:
     """Clears all orphaned responses that are not locked. `between_batches` can raise to stop.
 
     After `max_batches`, it returns unfinished and the next call continues. Batches that the next call would have to
@@ -56,8 +56,8 @@ async def clear_all(
             between_batches()
             batches += progress_is_saved
             if batches == max_batches:
-                return Cleanup(finished=False)
-    return Cleanup(finished=True, locked_jobs=await _retry_locked(database, locked))
+                return CleanupResult(finished=False)
+    return CleanupResult(finished=True, locked_jobs=await _retry_locked(database, locked))
 
 
 async def clear_queued(database: Database, limit: int) -> bool:
@@ -72,12 +72,12 @@ async def clear_queued(database: Database, limit: int) -> bool:
 
 async def clear_next(database: Database, after: Cursor) -> Cursor | None:
     """Scans one batch of attempts, and clears or queues orphaned responses. Returns None at the end of the table."""
-    [rows] = await database.transact(("orphaned_responses", {**after._asdict(), "limit": SCANNED}))
+    [rows] = await database.transact(("orphaned_responses", {**after._asdict(), "limit": SCAN_BATCH_SIZE}))
     if not rows:
         return None
     if locked := await _clear(database, rows[0].ids):
         await database.transact(("orphan_queue_add", {"ids": locked}))
-    return rows[0].into(Cursor) if rows[0].scanned == SCANNED else None
+    return rows[0].into(Cursor) if rows[0].scanned == SCAN_BATCH_SIZE else None
 
 
 async def _scan_once(database: Database) -> AsyncIterator[bool]:

@@ -8,7 +8,7 @@ from collections.abc import Mapping
 from datetime import timedelta
 from pathlib import Path
 
-from relay.model.fleet import ALIVE_S
+from relay.model.fleet import HEARTBEAT_TTL_S
 
 Parameters = Mapping[str, object]
 #: The name of a statement, and its parameters.
@@ -16,7 +16,7 @@ Statement = tuple[str, Parameters]
 
 _PACKAGE = Path(__file__).parents[1]
 _FOLDERS = (
-    "database/sql", "engine", "discards", "endpoints", "databases", "captures", "replay", "timers", "operator",
+    "database/sql", "engine", "discards", "endpoints", "multidb", "captures", "replay", "timers", "operator",
     "maintenance",
 )  # fmt: skip
 _INCLUDE = re.compile(rb"\\ir (\w+)\.sql")
@@ -28,10 +28,10 @@ def _expand(name: str) -> bytes:
 
 
 #: The names of the files that are only included.
-PARTS = {name.decode() for text in _FILES.values() for name in _INCLUDE.findall(text)}
-SQL = {name: _expand(name) for name in _FILES if name not in PARTS}
+FRAGMENTS = {name.decode() for text in _FILES.values() for name in _INCLUDE.findall(text)}
+SQL = {name: _expand(name) for name in _FILES if name not in FRAGMENTS}
 #: The parameters that have the same value in every statement, so that no caller passes them.
-CONSTANTS: Parameters = {"alive": timedelta(seconds=ALIVE_S)}
+CONSTANT_PARAMETERS: Parameters = {"alive": timedelta(seconds=HEARTBEAT_TTL_S)}
 
 
 def as_jsonb(value: object) -> object:

@@ -2,7 +2,7 @@
 
 from dataclasses import dataclass
 
-from relay.demo.endpoints.report import UNLUCKY
+from relay.demo.endpoints.report import OUTAGE_CUSTOMER
 from relay.demo.endpoints.report import Summary as TenantsSummary
 from relay.demo.report import Latency, Summary
 
@@ -22,7 +22,7 @@ class _Figure:
         return self.expected not in {None, self.number}
 
 
-def ending(summary: Summary | TenantsSummary) -> str:
+def format_report(summary: Summary | TenantsSummary) -> str:
     """Returns the text with which the demo ends."""
     return _of_tenants(summary) if isinstance(summary, TenantsSummary) else _of_shop(summary)
 
@@ -40,7 +40,7 @@ def _of_shop(summary: Summary) -> str:
         _Figure("retries after a failure", summary.retries),
         *_of_requests(summary),
     ]
-    if summary.kept:
+    if summary.passed:
         verdict = "All guarantees held: a replica was killed, and no job was lost or sent out of order."
     else:
         verdict = "The run is inconclusive because the shop committed no jobs."
@@ -52,9 +52,9 @@ def _of_tenants(summary: TenantsSummary) -> str:
         _Figure(f"jobs committed by the shop for {summary.customers} customers", summary.committed),
         _Figure("  delivered", summary.delivered),
         _Figure("  not delivered when the demo ended", summary.lost, 0),
-        _Figure(f"  queued for {UNLUCKY} when its outage ended", summary.caught_up),
+        _Figure(f"  queued for {OUTAGE_CUSTOMER} when its outage ended", summary.caught_up),
         _Figure("  queued for other customers at that time", summary.held_up, 0),
-        _Figure(f"requests rejected by {UNLUCKY} during its outage", summary.refused),
+        _Figure(f"requests rejected by {OUTAGE_CUSTOMER} during its outage", summary.refused),
         _Figure("requests that leaked data to a customer", summary.leaked, 0),
         *_of_requests(summary),
     ]
@@ -62,10 +62,12 @@ def _of_tenants(summary: TenantsSummary) -> str:
         f"Latency from commit to the other customers: {_latency(summary.latency_ms)}.",
         f"Latency during the outage: {_latency(summary.latency_ms_in_outage)}.",
     ]
-    if summary.kept:
-        verdict = f"All guarantees held: {UNLUCKY} received every job after its outage, and nobody else had to wait."
+    if summary.passed:
+        verdict = (
+            f"All guarantees held: {OUTAGE_CUSTOMER} received every job after its outage, and nobody else had to wait."
+        )
     else:
-        verdict = f"The run is inconclusive because the outage at {UNLUCKY} delayed no jobs."
+        verdict = f"The run is inconclusive because the outage at {OUTAGE_CUSTOMER} delayed no jobs."
     return _text(figures, latencies, verdict)
 
 

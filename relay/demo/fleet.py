@@ -14,10 +14,10 @@ from collections.abc import Callable
 from pathlib import Path
 
 from relay.demo.producer import Connection
-from relay.demo.report import POISON, SUBSCRIPTIONS, Arrival
+from relay.demo.report import POISON, SUBSCRIPTIONS, ReceivedRequest
 from relay.errors import RelayError
-from relay.local.commands import environment, run_command
-from relay.local.sandbox import Sandbox, last_lines
+from relay.local.commands import relay_environment, run_command
+from relay.local.sandbox import Sandbox, log_tail
 
 START_TIMEOUT_S = 30.0
 POLL_S = 0.02
@@ -43,9 +43,9 @@ class Fleet:
         self._receiver: Process | None = None
         self._parent = os.getppid()
         signing_secrets = {secret_variable(name): new_secret() for name in SUBSCRIPTIONS}
-        self._environment = environment(sandbox, **signing_secrets, **variables)
+        self._environment = relay_environment(sandbox, **signing_secrets, **variables)
 
-    def command(self, *arguments: str) -> None:
+    def run_command(self, *arguments: str) -> None:
         """Runs a relay command to its end. Raises RelayError with its output if it fails."""
         run_command(self._sandbox, self._environment, *arguments)
 
@@ -70,7 +70,7 @@ class Fleet:
             self.start_replica(name)
         give_up = time.monotonic() + START_TIMEOUT_S
         while (listening := (await connection.execute(LISTENING)).rowcount) < len(names):
-            self.check()
+            self.check_running()
             if time.monotonic() > give_up:
                 raise RelayError(f"only {listening} of {len(names)} replicas were ready after {START_TIMEOUT_S:.0f} s")
             await asyncio.sleep(POLL_S)
@@ -88,16 +88,16 @@ class Fleet:
         process = self.replicas.pop(name)
         process.kill()
         process.wait()
-        self._sandbox.forget(process)
+        self._sandbox.untrack(process)
 
     async def stop_replicas(self) -> None:
         """Stops all replicas with SIGTERM. Raises RelayError if one exits with another code than 0."""
         for name, process in self.replicas.items():
-            code = await asyncio.to_thread(self._sandbox.stop, process, signal.SIGTERM, then=signal.SIGKILL)
+            code = await asyncio.to_thread(self._sandbox.stop, process, signal.SIGTERM, fallback=signal.SIGKILL)
             if code != 0:
-                raise RelayError(f"{name} exited with code {code} after SIGTERM: {last_lines(self._log(name))}")
+                raise RelayError(f"{name} exited with code {code} after SIGTERM: {log_tail(self._log(name))}")
 
-    def check(self) -> None:
+    def check_running(self) -> None:
         """Raises RelayError if a process has exited unexpectedly."""
         if os.getppid() != self._parent:
             raise RelayError("the process that started the demo has exited")
@@ -106,9 +106,9 @@ class Fleet:
         if self._receiver is not None:
             _check_running("receiver", self._receiver, self._record)
 
-    def arrivals(self) -> list[Arrival]:
+    def read_requests(self) -> list[ReceivedRequest]:
         """Returns the requests that the receiver recorded since the last call."""
-        return [Arrival.parse(line) for line in self._new_lines()]
+        return [ReceivedRequest.parse(line) for line in self._new_lines()]
 
     def _new_lines(self) -> list[str]:
         if not self._record.exists():
@@ -158,4 +158,4 @@ def secret_variable(destination: str) -> str:
 
 def _check_running(name: str, process: Process, log: Path) -> None:
     if process.poll() is not None:
-        raise RelayError(f"{name} exited unexpectedly with code {process.returncode}: {last_lines(log)}")
+        raise RelayError(f"{name} exited unexpectedly with code {process.returncode}: {log_tail(log)}")

@@ -9,16 +9,16 @@ from json import dumps
 import psycopg
 from psycopg.rows import TupleRow
 
-from relay.demo.ending import ending
 from relay.demo.endpoints.report import Summary as TenantsSummary
-from relay.demo.endpoints.story import Story
+from relay.demo.endpoints.scenario import TenantsDemo
+from relay.demo.final_report import format_report
 from relay.demo.fleet import LEASE_S, Fleet, configuration
-from relay.demo.producer import Producer, open_shop
-from relay.demo.report import Row, Summary, Tally, job_states
+from relay.demo.producer import Producer, create_shop
+from relay.demo.report import Counters, JobRow, Summary, job_states
 from relay.demo.view import View, open_view
 from relay.local.postgres import Postgres, unset_libpq_variables
 from relay.local.sandbox import Sandbox
-from relay.text.counts import counted
+from relay.text.counts import pluralize
 
 GRACE_S = 30.0
 TICK_S = 0.25
@@ -50,16 +50,16 @@ def run(seconds: int, json: bool, *, tenants: bool = False) -> int:  # noqa: FBT
             with Postgres(sandbox) as postgres, open_view(plain=json) as view:
                 summary: Summary | TenantsSummary
                 if tenants:
-                    summary = asyncio.run(Story(sandbox, postgres, view, seconds).run())
+                    summary = asyncio.run(TenantsDemo(sandbox, postgres, view, seconds).run())
                 else:
                     summary = asyncio.run(Demo(sandbox, postgres, view, seconds).run())
     except KeyboardInterrupt:
         print("interrupted; every process was stopped and every file removed", flush=True)
         return INTERRUPTED
-    print(f"\n{ending(summary)}", flush=True)
+    print(f"\n{format_report(summary)}", flush=True)
     if json:
         print(dumps(summary.as_json()), flush=True)
-    return 0 if summary.kept else 1
+    return 0 if summary.passed else 1
 
 
 @dataclass
@@ -70,7 +70,7 @@ class Demo:
     postgres: Postgres
     view: View
     seconds: int
-    tally: Tally = field(default_factory=Tally)
+    tally: Counters = field(default_factory=Counters)
     orphaned: int = 0
 
     async def run(self) -> Summary:
@@ -78,9 +78,9 @@ class Demo:
         dsn = self.postgres.create_database("demo")
         fleet = Fleet(self.sandbox, dsn)
         await fleet.start_receiver(configuration)
-        fleet.command("migrate")
-        fleet.command("sync")
-        await open_shop(dsn)
+        fleet.run_command("migrate")
+        fleet.run_command("sync")
+        await create_shop(dsn)
         async with await psycopg.AsyncConnection.connect(dsn, autocommit=True) as connection:
             await fleet.start_replicas(connection, VICTIM, "replica-2")
             start_s = time.monotonic()
@@ -103,7 +103,7 @@ class Demo:
         """Shows the progress, kills a replica half-way, and returns when every job is finished or the time is up."""
         killed = stopped = False
         while True:
-            fleet.check()
+            fleet.check_running()
             if writers.done() and not stopped:
                 writers.result()
                 stopped = True
@@ -123,7 +123,7 @@ class Demo:
     async def _kill_and_replace(self, fleet: Fleet, connection: Connection) -> None:
         fleet.kill_replica(VICTIM)
         self.orphaned = int(await _value(connection, RUNNING, VICTIM))
-        self.view.note(f"{VICTIM} was killed with {counted(self.orphaned, 'job')} in flight; replica-3 replaces it")
+        self.view.note(f"{VICTIM} was killed with {pluralize(self.orphaned, 'job')} in flight; replica-3 replaces it")
         if self.orphaned:
             self.view.note(f"waiting for its {LEASE_S} s lease to expire so that other replicas can take over its jobs")
         fleet.start_replica("replica-3")
@@ -134,21 +134,21 @@ class Demo:
         if self.orphaned:
             left = int(await _value(connection, RUNNING, VICTIM))
             if left == 0:
-                self.view.note(f"the other replicas have taken over {counted(self.orphaned, 'job')} from {VICTIM}")
+                self.view.note(f"the other replicas have taken over {pluralize(self.orphaned, 'job')} from {VICTIM}")
                 self.orphaned = 0
         self.view.show(elapsed_s, self.tally, jobs)
 
     def _collect(self, fleet: Fleet) -> None:
-        for arrival in fleet.arrivals():
-            self.tally.arrive(arrival)
+        for arrival in fleet.read_requests():
+            self.tally.record_request(arrival)
 
     async def _finished(self, connection: Connection) -> bool:
         return "unfinished" not in job_states(await _rows(connection)).values()
 
 
-async def _rows(connection: Connection) -> list[Row]:
+async def _rows(connection: Connection) -> list[JobRow]:
     cursor = await connection.execute(ROWS.encode())
-    return [Row(*row) for row in await cursor.fetchall()]
+    return [JobRow(*row) for row in await cursor.fetchall()]
 
 
 async def _value(connection: Connection, query: str, *parameters: str) -> str:

@@ -9,14 +9,14 @@ import uuid
 import psycopg
 from psycopg.rows import TupleRow
 
-from relay.demo.report import POISONED_DESTINATION, Event, Tally
+from relay.demo.report import POISONED_DESTINATION, Counters, Event
 
 ORDERS = 300
 WRITERS = 4
 EVENTS_PER_S = 120
-ROLLED_BACK_SHARE = 0.05
+ROLLBACK_FRACTION = 0.05
 POISONED_ORDER = 7
-POISONED_SHARE = 0.01
+POISONED_FRACTION = 0.01
 STEPS = ("order.created", "order.paid", "order.shipped")
 
 Connection = psycopg.AsyncConnection[TupleRow]
@@ -35,7 +35,7 @@ class RolledBackError(Exception):
     """Rolls back a transaction on purpose: neither the order's change nor its job may be seen."""
 
 
-async def open_shop(dsn: str) -> None:
+async def create_shop(dsn: str) -> None:
     """Creates the shop's table and its role, which may only insert jobs."""
     async with await psycopg.AsyncConnection.connect(dsn, autocommit=True) as connection:
         await connection.execute(SHOP.format(orders=ORDERS).encode())
@@ -44,7 +44,7 @@ async def open_shop(dsn: str) -> None:
 class Producer:
     """Changes orders until `deadline_s` on the monotonic clock, and counts the committed events in `tally`."""
 
-    def __init__(self, dsn: str, tally: Tally, deadline_s: float) -> None:
+    def __init__(self, dsn: str, tally: Counters, deadline_s: float) -> None:
         self._dsn = dsn
         self._tally = tally
         self._deadline_s = deadline_s
@@ -62,7 +62,7 @@ class Producer:
         async with await self._connect() as connection:
             due_s = time.monotonic()
             while due_s < self._deadline_s:
-                poisoned = self._rng.random() < POISONED_SHARE
+                poisoned = self._rng.random() < POISONED_FRACTION
                 await self._change(connection, POISONED_ORDER if poisoned else self._rng.randint(1, ORDERS))
                 due_s += self._rng.expovariate(EVENTS_PER_S / WRITERS)
                 await asyncio.sleep(due_s - time.monotonic())
@@ -75,13 +75,13 @@ class Producer:
         try:
             async with connection.transaction():
                 topic, poisoned = await self._advance(connection, order, key)
-                if not poisoned and self._rng.random() < ROLLED_BACK_SHARE:
+                if not poisoned and self._rng.random() < ROLLBACK_FRACTION:
                     raise RolledBackError
                 event = Event(key, topic, time.time(), poisoned)
         except RolledBackError:
             self._tally.rolled_back += 1
         else:
-            self._tally.commit(event)
+            self._tally.record_commit(event)
 
     async def _advance(self, connection: Connection, order: int, key: str) -> tuple[str, bool]:
         """Changes an order's status and inserts its job. The row lock makes ids follow the order of commits."""

@@ -31,7 +31,7 @@ class Event:
 
 
 @dataclass(frozen=True, slots=True)
-class Arrival:
+class ReceivedRequest:
     """One request at the receiver, with the times of its start and its response in seconds since 1970.
 
     A request is `abandoned` if its replica was killed, or reached its deadline, before the response.
@@ -66,7 +66,7 @@ class Arrival:
 
 
 @dataclass(frozen=True, slots=True)
-class Row:
+class JobRow:
     """One row of `outbox.job`."""
 
     id: int
@@ -112,14 +112,14 @@ class Summary:
     postgres: str
 
     @property
-    def kept(self) -> bool:
+    def passed(self) -> bool:
         """Whether every promise was kept and only the poisoned jobs are dead."""
         broken = self.lost + self.unfinished + self.inversions + self.phantoms + self.unverified
         return broken == 0 and self.dead == self.poisoned and self.committed > 0
 
     def as_json(self) -> dict[str, object]:
         """Returns the fields by name, for `json.dumps`."""
-        return {**asdict(self), "kept": self.kept}
+        return {**asdict(self), "kept": self.passed}
 
 
 @dataclass(slots=True)
@@ -133,7 +133,7 @@ class _LastRequest:
 
 
 @dataclass(slots=True)
-class Tally:
+class Counters:
     """Counts events and requests; requests are added in the order of their responses."""
 
     events: dict[str, Event] = field(default_factory=dict)
@@ -149,7 +149,7 @@ class Tally:
     unverified: int = 0
     _lanes: dict[Lane, _LastRequest] = field(default_factory=lambda: defaultdict(_LastRequest))
 
-    def commit(self, event: Event) -> None:
+    def record_commit(self, event: Event) -> None:
         """Counts a committed event: each destination that subscribes to its topic must get it."""
         self.events[event.key] = event
         for destination, topics in SUBSCRIPTIONS.items():
@@ -157,7 +157,7 @@ class Tally:
             if destination == POISONED_DESTINATION if event.poisoned else subscribed:
                 self.expected.add((destination, event.key))
 
-    def arrive(self, arrival: Arrival) -> None:
+    def record_request(self, arrival: ReceivedRequest) -> None:
         """Counts a request."""
         delivery = (arrival.destination, arrival.key)
         self.requests[arrival.destination] += 1
@@ -170,7 +170,7 @@ class Tally:
         if arrival.accepted:
             self.delivered.add(delivery)
 
-    def _out_of_order(self, arrival: Arrival) -> bool:
+    def _out_of_order(self, arrival: ReceivedRequest) -> bool:
         """Whether the lane went back to an earlier job, started one too early, or had two requests at once.
 
         A receiver may work on an abandoned request for any length of time, so such a request can only be too early.
@@ -196,7 +196,7 @@ class Tally:
         )
         return Latency(percentile(waits, 0.50), percentile(waits, 0.99))
 
-    def summary(self, rows: Iterable[Row], *, killed_replicas: int, postgres: str) -> Summary:
+    def summary(self, rows: Iterable[JobRow], *, killed_replicas: int, postgres: str) -> Summary:
         """Returns the result, given every row of `outbox.job` at the end."""
         states = job_states(rows)
         missing = Counter(states.get(delivery, "lost") for delivery in self.expected - self.delivered)
@@ -221,7 +221,7 @@ class Tally:
         )
 
 
-def job_states(rows: Iterable[Row]) -> dict[Delivery, str]:
+def job_states(rows: Iterable[JobRow]) -> dict[Delivery, str]:
     """Returns the state of each job in the table: `done`, `dead`, `waiting_behind_dead` or `unfinished`."""
     rows = list(rows)
     first_dead: dict[Lane, int] = {}
@@ -239,8 +239,8 @@ def job_states(rows: Iterable[Row]) -> dict[Delivery, str]:
     return states
 
 
-def percentile(ordered: Sequence[float], share: float) -> float | None:
+def percentile(ordered: Sequence[float], fraction: float) -> float | None:
     """Returns the nearest-rank percentile of sorted values, rounded to 0.01; None without values."""
     if not ordered:
         return None
-    return round(ordered[min(int(share * len(ordered)), len(ordered) - 1)], 2)
+    return round(ordered[min(int(fraction * len(ordered)), len(ordered) - 1)], 2)

@@ -11,14 +11,14 @@ from rich.live import Live
 from rich.table import Table
 from rich.text import Text
 
-from relay.demo.report import SUBSCRIPTIONS, Tally
-from relay.text.counts import counted
+from relay.demo.report import SUBSCRIPTIONS, Counters
+from relay.text.counts import pluralize
 
 
 class View(Protocol):
     """Shows the demo's progress."""
 
-    def show(self, elapsed_s: float, tally: Tally, jobs: Mapping[str, int]) -> None:
+    def show(self, elapsed_s: float, tally: Counters, jobs: Mapping[str, int]) -> None:
         """Shows the state after `elapsed_s` seconds; `jobs` has the number of jobs by status."""
 
     def draw(self, elapsed_s: float, headline: str, *details: RenderableType) -> None:
@@ -28,13 +28,13 @@ class View(Protocol):
         """Reports an event."""
 
 
-class Lines:
+class PlainView:
     """Prints a line per second."""
 
     def __init__(self) -> None:
         self._next_s = 1.0
 
-    def show(self, elapsed_s: float, tally: Tally, jobs: Mapping[str, int]) -> None:
+    def show(self, elapsed_s: float, tally: Counters, jobs: Mapping[str, int]) -> None:
         """Prints the state if a second has passed since the last line."""
         self.draw(elapsed_s, _headline(tally, jobs))
 
@@ -49,7 +49,7 @@ class Lines:
         print(f"        {text}", flush=True)
 
 
-class Screen:
+class LiveView:
     """Updates a table in place."""
 
     def __init__(self, live: Live) -> None:
@@ -59,7 +59,7 @@ class Screen:
         self._accepted = Counter[str]()
         self._rates = dict.fromkeys(SUBSCRIPTIONS, 0.0)
 
-    def show(self, elapsed_s: float, tally: Tally, jobs: Mapping[str, int]) -> None:
+    def show(self, elapsed_s: float, tally: Counters, jobs: Mapping[str, int]) -> None:
         """Draws the state, with the rates of the last second."""
         if (passed_s := elapsed_s - self._measured_s) >= 1.0:
             self._rates = {name: (tally.accepted[name] - self._accepted[name]) / passed_s for name in SUBSCRIPTIONS}
@@ -70,7 +70,9 @@ class Screen:
             refused = tally.requests[name] - accepted
             table.add_row(name, " ".join(topics), f"{accepted}", f"{refused}", f"{self._rates[name]:.0f}")
         order = (
-            "ordering preserved" if tally.inversions == 0 else f"ORDERING VIOLATED {counted(tally.inversions, 'time')}"
+            "ordering preserved"
+            if tally.inversions == 0
+            else f"ORDERING VIOLATED {pluralize(tally.inversions, 'time')}"
         )
         style = "green" if tally.inversions == 0 else "bold red"
         self.draw(elapsed_s, _headline(tally, jobs), table, Text(order, style=style))
@@ -89,13 +91,13 @@ class Screen:
 def open_view(*, plain: bool) -> Iterator[View]:
     """Opens the live table, or prints lines if `plain` or if standard output is not a terminal."""
     if plain or not sys.stdout.isatty():
-        yield Lines()
+        yield PlainView()
         return
     with Live(refresh_per_second=4) as live:
-        yield Screen(live)
+        yield LiveView(live)
 
 
-def _headline(tally: Tally, jobs: Mapping[str, int]) -> str:
+def _headline(tally: Counters, jobs: Mapping[str, int]) -> str:
     latency_ms = tally.latency_ms()
     p50, p99 = latency_ms.p50, latency_ms.p99
     latency = f"  latency p50 {p50:.1f} ms, p99 {p99:.1f} ms" if p50 is not None and p99 is not None else ""

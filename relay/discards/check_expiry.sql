@@ -1,4 +1,4 @@
--- Takes the next `width` rows of outbox.expiry whose time has come, and checks their jobs. Returns a row for each:
+-- Takes the next `batch_size` rows of outbox.expiry whose time has come, and checks their jobs. Returns a row for each:
 -- `expired` says that the job waits and is past its `expires_at`.
 --
 -- A job that may still wait gets another row: for its `expires_at`, but in an hour at the latest. If it has expired,
@@ -12,7 +12,7 @@ WITH due AS MATERIALIZED (
       FROM outbox.expiry e
      WHERE e.check_at <= now()
      ORDER BY e.check_at, e.job_id
-     LIMIT %(width)s
+     LIMIT %(batch_size)s
        FOR UPDATE SKIP LOCKED
 ),
 found AS MATERIALIZED (

@@ -7,12 +7,12 @@ import time
 from collections.abc import AsyncIterator, Callable, Mapping
 
 from relay.config.sections import RetentionSection
-from relay.discards.store import Discards
+from relay.discards.store import DiscardStore
 from relay.model.destination import Destination
 from relay.rules.cooldown import Cooldown
 
 # How many jobs one step reads.
-_WIDTH = 1_000
+_BATCH_SIZE = 1_000
 # A scan of each destination begins at least this often, so that an expired job ends within a minute.
 _LONGEST_PAUSE_S = 25.0
 
@@ -25,7 +25,7 @@ class Discarder:
 
     def __init__(
         self,
-        discards: Discards,
+        discards: DiscardStore,
         destinations: Mapping[str, Destination],
         retention: Callable[[], RetentionSection],
         *,
@@ -47,7 +47,7 @@ class Discarder:
 
         Its loop sleeps until a heartbeat finds that a job has one.
         """
-        return 0.0 if await self._discards.check_expiry(width=_WIDTH) else math.inf
+        return 0.0 if await self._discards.check_expiry(batch_size=_BATCH_SIZE) else math.inf
 
     async def scan(self) -> float:
         """Takes one step through the waiting jobs of a destination that has `max_age_s` or `latest_only`.
@@ -67,11 +67,11 @@ class Discarder:
                 self._scans[name] = destination, steps
         if self._scans:
             return 0.0
-        pause_s = max(self._retention().sweep_s, self._cooldown.after(time.monotonic() - self._began_s))
+        pause_s = max(self._retention().sweep_s, self._cooldown.pause_s(time.monotonic() - self._began_s))
         return min(_LONGEST_PAUSE_S, pause_s) * self._rng.uniform(0.8, 1.0)
 
     def _begin_scans(self) -> None:
         self._began_s = time.monotonic()
         for name, each in self._destinations.items():
             if (each.max_age_s is not None or each.latest_only) and name not in self._scans:
-                self._scans[name] = each, self._discards.scan(each, width=_WIDTH)
+                self._scans[name] = each, self._discards.scan(each, batch_size=_BATCH_SIZE)

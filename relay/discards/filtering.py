@@ -6,14 +6,14 @@ from relay.database.connection.pool import Database
 from relay.model.filter import Filter
 from relay.rules.matching.filters import evaluate
 
-_BYTES_AT_ONCE = 4 << 20
+_MAX_BATCH_BYTES = 4 << 20
 
 
-async def verdicts(database: Database, payload_filter: Filter, ids: Sequence[int]) -> dict[int, bool | None]:
+async def evaluate_filter(database: Database, payload_filter: Filter, ids: Sequence[int]) -> dict[int, bool | None]:
     """Returns for each job whether it passes the filter; None if its payload cannot be evaluated, or is gone."""
     found: dict[int, bool | None] = {}
     while ids:
-        [rows] = await database.transact(("payloads", {"ids": list(ids), "max_bytes": _BYTES_AT_ONCE}))
+        [rows] = await database.transact(("payloads", {"ids": list(ids), "max_bytes": _MAX_BATCH_BYTES}))
         found |= {job_id: evaluate(payload_filter, body or b"") for job_id, body in rows}
         ids = ids[len(rows) :]
     return found

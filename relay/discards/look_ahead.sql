@@ -1,4 +1,4 @@
--- Claimed jobs of one destination that have not been sent yet, each with the next `width` jobs of its lane from the id
+-- Claimed jobs of one destination that have not been sent yet, each with the next `batch_size` jobs of its lane from the id
 -- `from_id` on. The columns are those of LaneJob in relay/model/discard.py; the claimed job counts as one that waits.
 --
 -- Times are subtracted as numbers, since PostgreSQL before 17 cannot subtract an infinite timestamp.
@@ -7,7 +7,7 @@
 -- index   job_pkey for the claimed job; job_lane for the others, which a row comparison can only read from that index.
 -- order   the claimed jobs as given; id within a lane.
 SELECT c.ordinal, j.id, j.entity_key, j.topic, j.status IN ('pending', 'blocked') OR j.id = c.id AS waits,
-       j.run_at <= now() AND j.has_payload AS due, j.revived IS TRUE AS revived, false AS keeps_turn,
+       j.run_at <= now() AND j.has_payload AS due, j.revived IS TRUE AS revived, false AS holds_position,
        coalesce(date_part('epoch', j.expires_at) - date_part('epoch', now()), 'infinity') AS expires_in_s,
        date_part('epoch', now()) - date_part('epoch', j.since) AS age_s, j.tenant
   FROM unnest(%(ids)s::bigint[], %(entity_keys)s::text[], %(from_ids)s::bigint[])
@@ -24,6 +24,6 @@ SELECT c.ordinal, j.id, j.entity_key, j.topic, j.status IN ('pending', 'blocked'
          WHERE k.holds_lane AND k.entity_key IS NOT NULL AND k.destination = %(destination)s::text
            AND (k.entity_key, k.id) >= (c.entity_key, c.from_id) AND k.entity_key <= c.entity_key
          ORDER BY k.destination, k.entity_key, k.id
-         LIMIT %(width)s)
+         LIMIT %(batch_size)s)
        ) j
  ORDER BY c.ordinal, j.id

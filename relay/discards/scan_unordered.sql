@@ -1,4 +1,4 @@
--- Scans `width` pending jobs of one destination after a position. Returns the ids of those that have no entity key and
+-- Scans `batch_size` pending jobs of one destination after a position. Returns the ids of those that have no entity key and
 -- are older than `max_age_s`, whether there may be `more` jobs, and the position of the last one. Without a job it
 -- returns no row. scan_lanes.sql finds the jobs with an entity key.
 --
@@ -14,9 +14,9 @@ WITH scanned AS MATERIALIZED (
        AND (j.priority, (j.attempts > 0), j.run_at, j.id)
            > (%(after_priority)s::smallint, %(after_retry)s::boolean, %(after_run_at)s::timestamptz, %(after_id)s::bigint)
      ORDER BY j.destination, j.priority, (j.attempts > 0), j.run_at, j.id
-     LIMIT %(width)s
+     LIMIT %(batch_size)s
 )
-SELECT ARRAY(SELECT e.id FROM scanned e WHERE e.expired) AS ids, (SELECT count(*) FROM scanned) = %(width)s AS more,
+SELECT ARRAY(SELECT e.id FROM scanned e WHERE e.expired) AS ids, (SELECT count(*) FROM scanned) = %(batch_size)s AS more,
        s.priority AS after_priority, s.retry AS after_retry, to_json(s.run_at) #>> '{}' AS after_run_at, s.id AS after_id
   FROM scanned s
  ORDER BY s.priority DESC, s.retry DESC, s.run_at DESC, s.id DESC

@@ -4,14 +4,14 @@ import math
 from collections import deque
 from collections.abc import Callable
 
-from relay.discards.store import Discards, LaneRead, Seen
+from relay.discards.store import DiscardStore, LaneRead, LaneReadResult
 from relay.model.delivery import Job
 from relay.model.destination import Destination
 from relay.model.discard import Discard
 
 # One step reads about this many jobs, of at most this many lanes.
-_JOBS_AT_ONCE = 2_000
-_LANES_AT_ONCE = 200
+_JOBS_PER_BATCH = 2_000
+_LANES_PER_BATCH = 200
 
 
 class Superseder:
@@ -21,9 +21,9 @@ class Superseder:
     request however long it is. Destinations take turns, and so do the lanes of each.
     """
 
-    def __init__(self, discards: Discards, *, on_seen: Callable[[Job, Discard | None], None]) -> None:
+    def __init__(self, discards: DiscardStore, *, on_checked: Callable[[Job, Discard | None], None]) -> None:
         self._discards = discards
-        self._on_seen = on_seen
+        self._on_seen = on_checked
         self._waiting: dict[str, tuple[Destination, deque[LaneRead]]] = {}
 
     def put(self, job: Job, destination: Destination) -> None:
@@ -40,13 +40,13 @@ class Superseder:
         if not self._waiting:
             return math.inf
         destination, reads = self._waiting.pop(next(iter(self._waiting)))
-        batch = [reads.popleft() for _ in range(min(_LANES_AT_ONCE, len(reads)))]
+        batch = [reads.popleft() for _ in range(min(_LANES_PER_BATCH, len(reads)))]
         if reads:
             self._waiting[destination.name] = destination, reads
         # If the read fails, the jobs are sent: an outdated version does less harm than a lane that stands still.
-        seen = [Seen(None, None)] * len(batch)
+        seen = [LaneReadResult(None, None)] * len(batch)
         try:
-            seen = await self._discards.look_ahead(destination, batch, width=_JOBS_AT_ONCE // len(batch))
+            seen = await self._discards.look_ahead(destination, batch, batch_size=_JOBS_PER_BATCH // len(batch))
         finally:
             for (job, _), (discard, from_id) in zip(batch, seen, strict=True):
                 if from_id is None:

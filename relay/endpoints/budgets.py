@@ -4,7 +4,7 @@ import math
 
 from relay.endpoints.tenant_slots import TenantSlots
 from relay.engine.dispatch.budgets import PayloadBudget, SharedSlots
-from relay.engine.flow.fair_slots import CROWD_ABOVE
+from relay.engine.flow.fair_slots import MASS_FAILURE_THRESHOLD
 
 # A crowd is so many failing endpoints that none of them sifts, which means to get first attempts between its probes.
 # Its endpoints leave the cache, so without this delay the crowd would seem to have ended at once.
@@ -19,8 +19,8 @@ class EndpointBudgets:
         self.payloads = PayloadBudget(payload_bytes)
         self._crowd_until_s = -math.inf
 
-    def in_crowd(self, now_s: float, sifting: int = 0) -> bool:
+    def in_mass_failure(self, now_s: float, sifting: int = 0) -> bool:
         """Whether this replica's failing endpoints, or the `sifting` ones of a database, are a crowd or lately were."""
-        if self.slots.rule.crowded or sifting > CROWD_ABOVE:
+        if self.slots.allocator.is_mass_failure or sifting > MASS_FAILURE_THRESHOLD:
             self._crowd_until_s = now_s + _CROWD_LASTS_S
         return now_s < self._crowd_until_s

@@ -10,14 +10,14 @@ from dataclasses import replace
 from typing import NamedTuple
 
 from relay.config.endpoints.keyring import Keyring
-from relay.endpoints.destination import as_destination
-from relay.endpoints.input import checked_filter
-from relay.endpoints.pins import Pins
+from relay.endpoints.destination import to_destination
+from relay.endpoints.pins import CachePins
+from relay.endpoints.validation import validate_filter
 from relay.errors import InvalidFieldError, UnreadableCredentialsError
 from relay.model.delivery import Job, Settlement
-from relay.model.destination import Destination, Tenancy
+from relay.model.destination import Destination, EndpointContext
 from relay.model.discard import Discard
-from relay.model.endpoints import FORBIDDEN, EndpointPolicy, StoredEndpoint
+from relay.model.endpoints import FORBIDDEN_VERSION, EndpointPolicy, StoredEndpoint
 from relay.model.served import ServedDestinations
 from relay.telemetry import event
 
@@ -33,21 +33,21 @@ _LOGGED_EVERY_S = 60.0
 # reported.
 _UNUSABLE_S = 60.0
 
-_filter = functools.lru_cache(maxsize=256)(functools.partial(checked_filter, in_force=True))
+_filter = functools.lru_cache(maxsize=256)(functools.partial(validate_filter, stored=True))
 
 
-class Screened(NamedTuple):
+class ScreenedJobs(NamedTuple):
     """The claimed jobs that may be sent, and the settlements of the others."""
 
     jobs: list[Job]
-    refused: list[Settlement]
+    rejected: list[Settlement]
 
 
 class EndpointCache:
     """Keeps the loaded endpoints in `served`.
 
-    Beside those without work, it holds at most `most_busy` endpoints for which `is_busy` is true, those for which
-    `is_new` is true because they still wait for their first turn, and the pinned ones until `has_served_all` is true.
+    Beside those without work, it holds at most `max_busy` endpoints for which `is_busy` is true, those for which
+    `is_new` is true because they still wait for their first turn, and the pinned ones until `has_served_all_ranges` is true.
     """
 
     def __init__(
@@ -58,8 +58,8 @@ class EndpointCache:
         *,
         is_busy: Callable[[str], bool],
         is_new: Callable[[str], bool],
-        has_served_all: Callable[[str], bool],
-        most_busy: int,
+        has_served_all_ranges: Callable[[str], bool],
+        max_busy: int,
         epoch_s: Callable[[], float],
     ) -> None:
         self._served = served
@@ -67,8 +67,8 @@ class EndpointCache:
         self._keyring = keyring
         self._is_busy = is_busy
         self._is_new = is_new
-        self.pins = Pins(lambda name: name in self._used_s and is_busy(name) and not has_served_all(name))
-        self._most_busy = most_busy
+        self.pins = CachePins(lambda name: name in self._used_s and is_busy(name) and not has_served_all_ranges(name))
+        self._most_busy = max_busy
         self._epoch_s = epoch_s
         # When each endpoint last had work, the earliest first.
         self._used_s: OrderedDict[str, float] = OrderedDict()
@@ -79,7 +79,7 @@ class EndpointCache:
         self._logged_s = -math.inf
         self._last_unusable = -math.inf, ""
         #: How often an endpoint had due jobs and could not be used, since the start.
-        self.unusable = 0
+        self.unusable_count = 0
 
     def __contains__(self, name: str) -> bool:
         return name in self._used_s
@@ -88,12 +88,12 @@ class EndpointCache:
         return len(self._used_s)
 
     @property
-    def probes(self) -> int:
+    def active_probes(self) -> int:
         """How many endpoints wait for their probe here, or for its answer."""
         return sum(map(self._is_busy, self._probing))
 
     @property
-    def unusable_why(self) -> str | None:
+    def unusable_reason(self) -> str | None:
         """Why an endpoint with due jobs could not be used lately."""
         at_s, why = self._last_unusable
         return why if time.monotonic() - at_s < _UNUSABLE_S else None
@@ -113,21 +113,25 @@ class EndpointCache:
         self._served.update(usable, removed=())
         return [each.name for each in usable]
 
-    def screen(self, jobs: Iterable[Job]) -> Screened:
+    def screen(self, jobs: Iterable[Job]) -> ScreenedJobs:
         """Compares each job with its endpoint as it is cached, and drops an endpoint that has changed.
 
         The jobs of a changed endpoint are released, and the poller then finds them again like any due job.
         """
         now_s, now_epoch_s = time.monotonic(), self._epoch_s()
-        screened, outdated = Screened([], []), set[str]()
+        screened, outdated = ScreenedJobs([], []), set[str]()
         for job in jobs:
             tenancy = self._tenancy(job.destination)
-            if job.endpoint_version == FORBIDDEN or (tenancy is not None and tenancy.tenant != job.tenant):
+            if job.endpoint_version == FORBIDDEN_VERSION or (tenancy is not None and tenancy.tenant != job.tenant):
                 discard = Discard(job.id, job.destination, job.entity_key, "forbidden")
-                screened.refused.append(Settlement(job, "discarded", charged=False, discard=discard))
-            elif tenancy is None or tenancy.version != job.endpoint_version or tenancy.until_epoch_s <= now_epoch_s:
+                screened.rejected.append(Settlement(job, "discarded", counts_as_attempt=False, discard=discard))
+            elif (
+                tenancy is None
+                or tenancy.version != job.endpoint_version
+                or tenancy.secret_expiry_epoch_s <= now_epoch_s
+            ):
                 outdated.add(job.destination)
-                screened.refused.append(Settlement(job, "pending", charged=False, keeps_run_at=True))
+                screened.rejected.append(Settlement(job, "pending", counts_as_attempt=False, keeps_run_at=True))
             else:
                 self._use(job.destination, now_s)
                 screened.jobs.append(job)
@@ -140,7 +144,7 @@ class EndpointCache:
         if name in self._probing and (tenancy := self._tenancy(name)) is not None:
             self._probing.remove(name)
             answering = replace(tenancy, failures=0, probing=False, has_probe=False, sifts=False)
-            self._served.update([replace(self._served[name], tenancy=answering)], removed=())
+            self._served.update([replace(self._served[name], endpoint_context=answering)], removed=())
 
     def drop(self, names: Sequence[str]) -> None:
         """Removes these endpoints from the cache. Their waiting jobs are released, and their open requests finish."""
@@ -167,24 +171,24 @@ class EndpointCache:
         self.drop(dropped)
 
     def _must_stay(self, name: str) -> bool:
-        return self._is_new(name) or self.pins.holds(name)
+        return self._is_new(name) or self.pins.is_pinned(name)
 
     def _destination(self, endpoint: StoredEndpoint, now_epoch_s: float) -> Destination:
         credentials = self._keyring.open(endpoint.name, endpoint.tenant, endpoint.key_id, endpoint.sealed)
         if credentials.url.startswith("http:") and not self._policy.insecure_http:
             raise InvalidFieldError("url", "plain http is no longer allowed; see endpoints.insecure_http")
         payload_filter = None if endpoint.filter is None else _filter(endpoint.filter)
-        return as_destination(endpoint, credentials, payload_filter, self._policy, now_epoch_s)
+        return to_destination(endpoint, credentials, payload_filter, self._policy, now_epoch_s)
 
-    def _tenancy(self, name: str) -> Tenancy | None:
-        return self._served[name].tenancy if name in self._used_s else None
+    def _tenancy(self, name: str) -> EndpointContext | None:
+        return self._served[name].endpoint_context if name in self._used_s else None
 
     def _use(self, name: str, now_s: float) -> None:
         self._used_s[name] = now_s
         self._used_s.move_to_end(name)
 
     def _report(self, name: str, error: Exception, now_s: float) -> None:
-        self.unusable += 1
+        self.unusable_count += 1
         self._last_unusable = now_s, f"{name}: {error}"
         if now_s - self._logged_s >= _LOGGED_EVERY_S:
             self._logged_s = now_s

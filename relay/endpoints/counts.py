@@ -4,13 +4,13 @@ from collections.abc import Sequence
 from dataclasses import astuple, dataclass
 from typing import Any, NamedTuple
 
-from relay.text.copy_advice import unless_copy
-from relay.text.counts import counted
-from relay.text.sentences import Advice
+from relay.text.copy_advice import with_copy_warning
+from relay.text.counts import pluralize
+from relay.text.messages import Advice
 
 # Fewer tenants can fail together by chance. The alert RelayEndpointsFailing has the same rule as `outage`.
 _FEWEST_TENANTS = 5
-_ADVICE = unless_copy(
+_ADVICE = with_copy_warning(
     "see the errors with `relay endpoint list --state failing`; if the endpoints respond, compare the rejected jobs "
     "with earlier jobs; if not, check the replicas' DNS, firewall, proxy and certificates"
 )
@@ -48,41 +48,41 @@ class Census:
         return self.pending + self.blocked
 
 
-def summed(several: Sequence[Census]) -> Census:
+def sum_counts(several: Sequence[Census]) -> Census:
     """Returns the endpoints of several databases together."""
     columns = zip(*map(astuple, several), strict=True)
     values: list[Any] = [any(each) if isinstance(each[0], bool) else sum(each) for each in columns]
     return Census(*values)
 
 
-class Part(NamedTuple):
+class SummaryPart(NamedTuple):
     """A part of the summary line, and the field of the census that it counts."""
 
     field: str
     text: str
 
 
-def parts(census: Census) -> list[Part]:
+def summary_parts(census: Census) -> list[SummaryPart]:
     """Returns the parts of the line, the total first. Paused endpoints and dead jobs appear only if there are any."""
     plus = "+" if census.more else ""
     found = [
-        Part("total", _counted(census.total, "endpoint", more=census.more)),
-        Part("failing", f"{census.failing:,}{plus} failing"),
-        Part("paused", f"{census.paused:,}{plus} paused"),
-        Part("disabled", f"{census.disabled:,}{plus} disabled"),
-        Part("waiting", f"{_counted(census.waiting, 'job', more=census.waiting_more)} waiting"),
-        Part("dead", _counted(census.dead, "dead letter", more=census.dead_more)),
+        SummaryPart("total", _counted(census.total, "endpoint", more=census.more)),
+        SummaryPart("failing", f"{census.failing:,}{plus} failing"),
+        SummaryPart("paused", f"{census.paused:,}{plus} paused"),
+        SummaryPart("disabled", f"{census.disabled:,}{plus} disabled"),
+        SummaryPart("waiting", f"{_counted(census.waiting, 'job', more=census.waiting_more)} waiting"),
+        SummaryPart("dead", _counted(census.dead, "dead letter", more=census.dead_more)),
     ]
     return [each for each in found if each.field not in {"paused", "dead"} or getattr(census, each.field)]
 
 
-def line(census: Census, *, with_jobs: bool = True) -> str:
+def format_summary(census: Census, *, with_jobs: bool = True) -> str:
     """Returns a line such as `3 endpoints: 1 failing, 1 disabled, 5 jobs waiting`."""
-    total, *others = (each.text for each in parts(census) if with_jobs or each.field not in {"waiting", "dead"})
+    total, *others = (each.text for each in summary_parts(census) if with_jobs or each.field not in {"waiting", "dead"})
     return f"{total}: {', '.join(others)}"
 
 
-def outage(census: Census, delivered_per_h: float) -> Advice | None:
+def detect_outage(census: Census, delivered_per_h: float) -> Advice | None:
     """Returns a sentence if so many endpoints fail at once that their tenants are unlikely to be the cause.
 
     An endpoint without jobs cannot fail. So where most endpoints rarely get one, an outage shows in another way: more
@@ -92,11 +92,11 @@ def outage(census: Census, delivered_per_h: float) -> Advice | None:
         cause = f"{census.failing:,} of {census.failing + census.healthy:,} active endpoints are failing"
         return Advice(cause, _ADVICE, "; ")
     if census.newly_failing_tenants >= _FEWEST_TENANTS and census.newly_failing_tenants > delivered_per_h:
-        tenants = counted(census.newly_failing_tenants, "tenant")
+        tenants = pluralize(census.newly_failing_tenants, "tenant")
         cause = f"endpoints of {tenants} started failing within the last hour, and almost no jobs are being delivered"
         return Advice(cause, _ADVICE, "; ")
     return None
 
 
 def _counted(number: int, noun: str, *, more: bool) -> str:
-    return counted(number, noun, cap=0 if more else None)
+    return pluralize(number, noun, cap=0 if more else None)

@@ -3,13 +3,13 @@
 import math
 from dataclasses import replace
 
-from relay.model.destination import Destination, Signature, Tenancy
+from relay.model.destination import Destination, EndpointContext, Signature
 from relay.model.endpoints import Credentials, EndpointPolicy, SignatureScheme, StoredEndpoint
 from relay.model.filter import Filter
 from relay.rules.requests.signing import endpoint_key
 
 
-def as_destination(
+def to_destination(
     endpoint: StoredEndpoint,
     credentials: Credentials,
     payload_filter: Filter | None,
@@ -18,7 +18,7 @@ def as_destination(
 ) -> Destination:
     """Returns the destination, with the secrets that sign at `now_epoch_s`."""
     secrets = [each for each in credentials.secrets if (each.until_epoch_s or math.inf) > now_epoch_s]
-    tenancy = Tenancy(
+    tenancy = EndpointContext(
         endpoint.tenant,
         endpoint.version,
         failures=endpoint.failures,
@@ -27,7 +27,7 @@ def as_destination(
         sifts=endpoint.sifts,
         reveal=policy.reveal,
         secret_texts=tuple(each.text for each in secrets),
-        until_epoch_s=min(each.until_epoch_s or math.inf for each in secrets),
+        secret_expiry_epoch_s=min(each.until_epoch_s or math.inf for each in secrets),
     )
     return replace(
         policy.template,
@@ -38,7 +38,7 @@ def as_destination(
         signatures=tuple(_signature(each, tenancy.secret_texts) for each in policy.signatures),
         on_dead=endpoint.on_dead,
         filter=payload_filter,
-        tenancy=tenancy,
+        endpoint_context=tenancy,
     )
 
 
@@ -47,7 +47,7 @@ def _signature(scheme: SignatureScheme, secret_texts: tuple[str, ...]) -> Signat
 
     A header without a separator has room for one HMAC. It gets that of the oldest secret, which the receiver has.
     """
-    keys = [endpoint_key(text) if scheme.decoded else text.encode() for text in secret_texts]
+    keys = [endpoint_key(text) if scheme.decodes_secret else text.encode() for text in secret_texts]
     if not scheme.template.separator:
         return replace(scheme.template, secret=keys[-1])
-    return replace(scheme.template, secret=keys[0], further_secrets=tuple(keys[1:]))
+    return replace(scheme.template, secret=keys[0], extra_secrets=tuple(keys[1:]))

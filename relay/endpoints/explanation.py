@@ -6,9 +6,9 @@ from datetime import datetime
 
 from relay.model.destination import Learned
 from relay.model.endpoints import EndpointState
-from relay.rules.diagnosis.destination_condition import allowance
-from relay.text.counts import named_topics
-from relay.text.times import instant
+from relay.rules.diagnosis.destination_condition import format_learned_limit
+from relay.text.counts import format_topics
+from relay.text.times import format_time
 
 _BRIEF_S = 10.0
 
@@ -50,16 +50,16 @@ def next_try_at(endpoint: EndpointCondition) -> datetime | None:
     return max(endpoint.first_run_at, probe_at or endpoint.now, endpoint.now)
 
 
-def obstacle(endpoint: EndpointCondition) -> str | None:
+def blocked_reason(endpoint: EndpointCondition) -> str | None:
     """Returns what holds back all jobs of the endpoint, as a phrase that follows "the endpoint"; None if nothing."""
-    since, reason = instant(endpoint.state_since), f" ({endpoint.state_why})" if endpoint.state_why else ""
+    since, reason = format_time(endpoint.state_since), f" ({endpoint.state_why})" if endpoint.state_why else ""
     if endpoint.state == "paused":
         return f"was paused at {since}{reason}; its jobs wait until it is resumed"
     if endpoint.state == "disabled":
         who = " by the operator" if endpoint.state_by == "operator" else ""
         until = "the operator enables it" if who else "it is enabled"
         collects = endpoint.collects_until is not None and endpoint.collects_until > endpoint.now
-        gets = f"queues new jobs until {instant(endpoint.collects_until)}" if collects else "receives no new jobs"
+        gets = f"queues new jobs until {format_time(endpoint.collects_until)}" if collects else "receives no new jobs"
         return f"was disabled{who} at {since}{reason}; it {gets}, and its jobs wait until {until}"
     if not endpoint.sealed:
         return "is waiting for a replica to encrypt its settings"
@@ -68,18 +68,18 @@ def obstacle(endpoint: EndpointCondition) -> str | None:
     return _failing(endpoint) if endpoint.probing else None
 
 
-def is_full(endpoint: EndpointCondition) -> bool:
+def is_at_capacity(endpoint: EndpointCondition) -> bool:
     """Whether jobs wait for a learned limit. Requests that test a higher limit may fail, which is no outage."""
     sends = endpoint.state == "active" and endpoint.sealed and not endpoint.fault and not endpoint.sifts
     is_brief = endpoint.failing_since is None or (endpoint.now - endpoint.failing_since).total_seconds() < _BRIEF_S
     return sends and is_brief and endpoint.learned is not None and endpoint.first_run_at is not None
 
 
-def why(endpoint: EndpointCondition) -> str:
+def explain_wait(endpoint: EndpointCondition) -> str:
     """Returns one sentence that says what the endpoint's deliveries wait for."""
-    if is_full(endpoint) and endpoint.learned:
-        return f"the endpoint is at capacity, so each replica sends it {allowance(endpoint.learned)}"
-    if phrase := obstacle(endpoint):
+    if is_at_capacity(endpoint) and endpoint.learned:
+        return f"the endpoint is at capacity, so each replica sends it {format_learned_limit(endpoint.learned)}"
+    if phrase := blocked_reason(endpoint):
         return f"the endpoint {phrase}"
     if endpoint.failing_since is not None:
         return f"the endpoint {_failing(endpoint)}"
@@ -92,18 +92,18 @@ def _next_jobs(endpoint: EndpointCondition) -> str:
     at = next_try_at(endpoint)
     if at is None:
         return "no jobs are waiting"
-    due = "jobs are due and queued for delivery" if at <= endpoint.now else f"the next job is due at {instant(at)}"
+    due = "jobs are due and queued for delivery" if at <= endpoint.now else f"the next job is due at {format_time(at)}"
     if topics := endpoint.retried_topics:
-        return f"{due}; jobs with {named_topics(topics)} have failed, but they do not block other entities"
+        return f"{due}; jobs with {format_topics(topics)} have failed, but they do not block other entities"
     return due
 
 
 def _failing(endpoint: EndpointCondition) -> str:
-    since = f" since {instant(endpoint.failing_since)}" if endpoint.failing_since else ""
+    since = f" since {format_time(endpoint.failing_since)}" if endpoint.failing_since else ""
     reason = f" ({endpoint.failing_why})" if endpoint.failing_why else ""
     at = next_try_at(endpoint)
-    when = "with the next job" if at is None else "due now" if at <= endpoint.now else f"at {instant(at)}"
+    when = "with the next job" if at is None else "due now" if at <= endpoint.now else f"at {format_time(at)}"
     untried = ", and untried jobs may be sent sooner" if endpoint.sifts else ""
     retried = endpoint.retried_topics
-    topics = f", so far for {named_topics(retried)}" if endpoint.sifts and retried else ""
+    topics = f", so far for {format_topics(retried)}" if endpoint.sifts and retried else ""
     return f"has been failing{since}{reason}{topics}; the next try is {when}{untried}"

@@ -23,7 +23,7 @@ class _Listed(Protocol):
 _Row = TypeVar("_Row", bound=_Listed)
 
 
-async def labelled(database: Database, rows: Sequence[_Row]) -> list[_Row]:
+async def add_endpoint_labels(database: Database, rows: Sequence[_Row]) -> list[_Row]:
     """Returns the rows with their `endpoint`. It stays None for a configured destination and a deleted endpoint."""
     names = sorted({row.destination for row in rows if row.destination and is_endpoint(row.destination)})
     [found] = await database.transact(("endpoint_labels", {"names": names})) if names else [[]]

@@ -8,7 +8,7 @@ from collections.abc import Mapping
 from itertools import islice
 
 #: While so many endpoints wait for their claim, a load follows only after as many turns.
-AT_ONCE = 200
+LOAD_BATCH_SIZE = 200
 # To load and claim for 200 endpoints stops the event loop for tens of milliseconds. That gains nothing while requests
 # already wait for handshakes, and one event for all tenants would do it many times in a row.
 _AT_ONCE_IF_CONGESTED = 20
@@ -30,15 +30,15 @@ class LoadQueue:
         return len(self._by_first) + len(self._walked)
 
     @property
-    def has_walked(self) -> bool:
+    def has_scan_results(self) -> bool:
         """Whether endpoints of the walk's last step are left. Its next step has to wait for them."""
         return bool(self._walked)
 
-    def add_walked(self, overdue: Mapping[str, bool]) -> None:
+    def add_scan_results(self, overdue: Mapping[str, bool]) -> None:
         """Adds the endpoints of a step of the walk, each with whether a job is overdue."""
         self._walked |= overdue
 
-    def want(self, name: str) -> bool:
+    def add(self, name: str) -> bool:
         """Adds an endpoint with a new job. Returns True if that has displaced others, which the walk has to find."""
         self._by_first[name] = self._by_last[name] = self._by_last.pop(name, None)
         if len(self._by_last) <= _MOST_WANTED:
@@ -46,20 +46,20 @@ class LoadQueue:
         self._remove(list(islice(self._by_last, _MOST_WANTED // 2)))
         return True
 
-    def take(self, *, due: int, turns: int, congested: bool) -> dict[str, bool]:
+    def take(self, *, due: int, candidates_served: int, congested: bool) -> dict[str, bool]:
         """Removes and returns the endpoints to load now, each with whether the walk has found an overdue job.
 
         `due` endpoints wait for their claim, and all endpoints together have had `turns` so far.
         """
-        at_once = _AT_ONCE_IF_CONGESTED if congested else AT_ONCE
+        at_once = _AT_ONCE_IF_CONGESTED if congested else LOAD_BATCH_SIZE
         room = at_once - due
         # Endpoints with backlogs are due again after each turn, so they would never make room.
-        if turns - self._turns_at_load >= at_once:
+        if candidates_served - self._turns_at_load >= at_once:
             room = max(room, at_once // 2)
         # Waiting for more room gives larger batches.
         if not 0 < min(len(self), at_once // 2) <= room:
             return {}
-        self._turns_at_load = turns
+        self._turns_at_load = candidates_served
         wanted = min(len(self._by_first), max(room // 2, room - len(self._walked)))
         oldest = self._remove(list(islice(self._by_first, wanted // 2)))
         latest = self._remove(list(islice(reversed(self._by_last), wanted - len(oldest))))

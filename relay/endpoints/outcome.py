@@ -15,7 +15,7 @@ from collections.abc import Iterable
 from typing import NamedTuple
 
 from relay.engine.flow.breaker import FAILURES_TO_OPEN
-from relay.model.delivery import ErrorClass, Fault, Result, Settlement
+from relay.model.delivery import ErrorClass, RequestError, RequestResult, Settlement
 from relay.model.destination import Learned
 
 
@@ -30,24 +30,24 @@ class EndpointOutcome(NamedTuple):
     name: str
     version: int
     delivered: bool = False
-    answered: bool = False
+    responded: bool = False
     gone: bool = False
     failures: int = 0
     error: str | None = None
     wait_s: float | None = None
     retry_s: float = 0.0
-    erred: bool = False
+    job_failed: bool = False
     learned: Learned | None = None
 
 
-def concealed(result: Result) -> Result:
+def redact_address(result: RequestResult) -> RequestResult:
     """Returns the result without the address to which a refused name has resolved."""
-    if isinstance(result, Fault) and result.error_class is ErrorClass.EGRESS:
-        return Fault(ErrorClass.EGRESS, "the host is at an address to which webhooks may not be sent")
+    if isinstance(result, RequestError) and result.error_class is ErrorClass.EGRESS:
+        return RequestError(ErrorClass.EGRESS, "the host is at an address to which webhooks may not be sent")
     return result
 
 
-def outcomes(settlements: Iterable[Settlement]) -> list[EndpointOutcome]:
+def aggregate_outcomes(settlements: Iterable[Settlement]) -> list[EndpointOutcome]:
     """Adds up the attempts of each version of an endpoint, in the order in which they ended."""
     found: dict[tuple[str, int], EndpointOutcome] = {}
     for each in settlements:
@@ -58,13 +58,13 @@ def outcomes(settlements: Iterable[Settlement]) -> list[EndpointOutcome]:
         found[key] = EndpointOutcome(
             *key,
             delivered=before.delivered or each.status == "done",
-            answered=before.answered or health.answered,
+            responded=before.responded or health.responded,
             gone=before.gone or health.gone,
-            failures=0 if health.answered else max(before.failures + 1, FAILURES_TO_OPEN * health.opens),
+            failures=0 if health.responded else max(before.failures + 1, FAILURES_TO_OPEN * health.opens_breaker),
             error=each.failure.detail if each.failure else None,
             wait_s=max(before.wait_s or 0.0, health.wait_s or 0.0) or None,
             retry_s=each.delay_s,
-            erred=health.erred,
+            job_failed=health.job_failed,
             learned=health.learned,
         )
     return list(found.values())

@@ -7,10 +7,10 @@ ranges has been served. Pinning all would stop the walk behind thousands of rece
 
 from collections.abc import Callable, Iterable
 
-MOST_PINNED = 256
+MAX_PINNED = 256
 
 
-class Pins:
+class CachePins:
     """The pinned endpoints. `waits` returns whether an endpoint is in the cache, and has a range to be served."""
 
     def __init__(self, waits: Callable[[str], bool]) -> None:
@@ -20,18 +20,18 @@ class Pins:
         self._last = ""
         self._next: list[tuple[bool, str]] = []
 
-    def holds(self, name: str) -> bool:
+    def is_pinned(self, name: str) -> bool:
         """Whether the cache must keep an endpoint."""
         return name in self._pinned and self._waits(name)
 
-    def on_walked(self, names: Iterable[str]) -> None:
+    def on_scanned(self, names: Iterable[str]) -> None:
         """Records the endpoints with due jobs that a step of the walk has found."""
-        self._next = sorted([*self._next, *[(name <= self._last, name) for name in names]])[:MOST_PINNED]
+        self._next = sorted([*self._next, *[(name <= self._last, name) for name in names]])[:MAX_PINNED]
 
-    def on_new_walk(self) -> None:
+    def on_new_scan(self) -> None:
         """Passes on the pins that are no longer needed. The endpoints of the last walk must have been loaded."""
         self._pinned = set(filter(self._waits, self._pinned))
-        for _, name in self._next[: MOST_PINNED - len(self._pinned)]:
+        for _, name in self._next[: MAX_PINNED - len(self._pinned)]:
             self._pinned.add(name)
             self._last = name
         self._next = []

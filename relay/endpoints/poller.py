@@ -16,11 +16,11 @@ from typing import Protocol
 
 from relay.config.sections import ReplicaSection
 from relay.endpoints.cache import EndpointCache
-from relay.endpoints.load_queue import AT_ONCE, LoadQueue
-from relay.endpoints.store import FIRST, EndpointStore
-from relay.engine.claim.search import Overlap
+from relay.endpoints.load_queue import LOAD_BATCH_SIZE, LoadQueue
+from relay.endpoints.store import SCAN_START, EndpointStore
+from relay.engine.claim.search import Lookback
 from relay.model.endpoints import NAME_LENGTH
-from relay.rules.backoff import doubled_s
+from relay.rules.backoff import next_backoff_s
 from relay.rules.cooldown import Cooldown
 
 _SHORTEST_PAUSE_S = 0.025
@@ -41,23 +41,23 @@ class Claims(Protocol):
     """The part of the claim stage that the poller uses; see `relay.engine.claim.policy`."""
 
     @property
-    def announced(self) -> bool: ...
+    def notifies_all_jobs(self) -> bool: ...
 
     @property
-    def turns(self) -> int: ...
+    def candidates_served(self) -> int: ...
 
-    def due(self, *, most: int) -> int: ...
+    def count_due(self, *, limit: int) -> int: ...
 
     def wake(self, name: str) -> None: ...
 
-    def expect(self, name: str, *, only_usual: bool) -> None: ...
+    def set_search_hint(self, name: str, *, default_range_only: bool) -> None: ...
 
 
 class EndpointPoller:
     """The loop "endpoint_scout": it loads the endpoints that it finds into `cache`, and wakes their `claims`.
 
     `seal` encrypts endpoints that were written in SQL, and `on_maintenance` is called when an endpoint has a
-    maintenance task. `congested` returns whether requests wait for their turn to open a connection. `in_crowd` returns
+    maintenance task. `congested` returns whether requests wait for their turn to open a connection. `in_mass_failure` returns
     whether too many endpoints fail for any to sift, given how many a load has counted.
     """
 
@@ -71,7 +71,7 @@ class EndpointPoller:
         seal: Callable[[Sequence[str]], Awaitable[int]],
         on_maintenance: Callable[[], None],
         congested: Callable[[], bool],
-        in_crowd: Callable[[int], bool],
+        in_mass_failure: Callable[[int], bool],
     ) -> None:
         self._store = store
         self._cache = cache
@@ -81,25 +81,25 @@ class EndpointPoller:
         self._seal = seal
         self._on_maintenance = on_maintenance
         self._congested = congested
-        self._in_crowd = in_crowd
+        self._in_crowd = in_mass_failure
         self._next_reload_s = math.inf
         self._found = LoadQueue()
-        self._overlap = Overlap(long_every_s=_LONG_OVERLAP_EVERY_S, now_s=time.monotonic())
+        self._overlap = Lookback(long_every_s=_LONG_OVERLAP_EVERY_S, now_s=time.monotonic())
         self._pause_s = self._next_poll_s = self._earliest_poll_s = self._next_walk_s = 0.0
-        self._walked_to = FIRST
+        self._walked_to = SCAN_START
         # The walk hurries until it has come to its end so many times.
         self._hurried_ends = 1
         self._poll_cooldown, self._walk_cooldown = Cooldown(), Cooldown()
 
-    def want(self, name: str) -> bool:
+    def request_claim(self, name: str) -> bool:
         """Claims for an endpoint that may have due jobs. Returns True if the next step has to load it first."""
         if name in self._cache:
-            self._claims.expect(name, only_usual=False)
+            self._claims.set_search_hint(name, default_range_only=False)
             self._claims.wake(name)
             return False
         # Any session can send a NOTIFY with any payload.
-        if len(name) == NAME_LENGTH and self._found.want(name):
-            self.hurry()
+        if len(name) == NAME_LENGTH and self._found.add(name):
+            self.expedite_scan()
         return True
 
     def poll_in(self, wait_s: float) -> bool:
@@ -107,7 +107,7 @@ class EndpointPoller:
         planned_s, self._next_poll_s = self._next_poll_s, min(self._next_poll_s, time.monotonic() + wait_s)
         return self._next_poll_s < planned_s
 
-    def hurry(self) -> None:
+    def expedite_scan(self) -> None:
         """Walks through all endpoints without the usual pauses, since due jobs have been missed."""
         if not self._hurried_ends:
             self._next_walk_s = 0.0
@@ -117,7 +117,7 @@ class EndpointPoller:
         """Polls, walks and loads, as far as each is due; returns the seconds until the next step."""
         if time.monotonic() >= max(self._next_poll_s, self._earliest_poll_s):
             await self._poll_and_plan()
-        if time.monotonic() >= self._next_walk_s and not self._found.has_walked:
+        if time.monotonic() >= self._next_walk_s and not self._found.has_scan_results:
             await self._walk()
         if self._found:
             await self._load_found()
@@ -150,16 +150,16 @@ class EndpointPoller:
     async def _poll(self) -> float:
         """Returns the seconds until the next poll."""
         began_s = time.monotonic()
-        reach = self._overlap.reach(began_s)
+        reach = self._overlap.next_window(began_s)
         polled = await self._store.poll(lookback_s=began_s - reach.since_s, limit=_POLLED_JOBS)
         took_s = time.monotonic() - began_s
         self._overlap.record(reach)
-        pause_s = max(_SHORTEST_PAUSE_S, self._poll_cooldown.times(_PAUSE_FACTOR, took_s))
+        pause_s = max(_SHORTEST_PAUSE_S, self._poll_cooldown.scaled_pause_s(_PAUSE_FACTOR, took_s))
         self._earliest_poll_s = time.monotonic() + pause_s
         self._want_all(polled.names)
         if polled.more:
-            self.hurry()
-        if polled.chores:
+            self.expedite_scan()
+        if polled.has_maintenance:
             self._on_maintenance()
         more = polled.changed and await self._take_changed()
         probe_in_s = polled.probe_in_s if polled.probe_in_s > 0 else await self._take_probes()
@@ -167,58 +167,62 @@ class EndpointPoller:
 
     def _next_pause_s(self, *, found: bool) -> float:
         """The pause doubles up to `poll_s` while polls find nothing, unless a NOTIFY announces every job."""
-        if self._claims.announced:
+        if self._claims.notifies_all_jobs:
             return self._idle_poll_s
-        self._pause_s = doubled_s(0.0 if found else self._pause_s, _SHORTEST_PAUSE_S, self._poll_s)
+        self._pause_s = next_backoff_s(0.0 if found else self._pause_s, _SHORTEST_PAUSE_S, self._poll_s)
         return self._pause_s
 
     async def _take_changed(self) -> bool:
         """Seals and loads endpoints that were added or changed; returns whether the next poll may find more."""
-        changed = await self._store.changed(limit=AT_ONCE)
+        changed = await self._store.take_changed(limit=LOAD_BATCH_SIZE)
         self._want_all(changed.due)
         sealed = await self._seal(changed.unsealed) if changed.unsealed else 0
-        return sealed > 0 or changed.endpoints == AT_ONCE
+        return sealed > 0 or changed.endpoints == LOAD_BATCH_SIZE
 
     async def _take_probes(self) -> float:
         """Loads endpoints whose probe is due; returns the seconds until it should be called again."""
-        room = _MOST_PROBES - self._cache.probes
+        room = _MOST_PROBES - self._cache.active_probes
         return 0.0 if room > 0 and await self._load([], probes=room) else self._poll_s
 
     async def _walk(self) -> None:
         began_s = time.monotonic()
-        walked = await self._store.walk(self._walked_to, limit=_WALKED, wanted=AT_ONCE, sifts=not self._in_crowd(0))
+        walked = await self._store.scan(
+            self._walked_to, limit=_WALKED, wanted=LOAD_BATCH_SIZE, sifts=not self._in_crowd(0)
+        )
         took_s = time.monotonic() - began_s
-        if self._walked_to == FIRST:
-            self._cache.pins.on_new_walk()
-        self._cache.pins.on_walked(walked.due)
+        if self._walked_to == SCAN_START:
+            self._cache.pins.on_new_scan()
+        self._cache.pins.on_scanned(walked.due)
         overdue = set(walked.overdue)
-        self._found.add_walked({name: name in overdue for name in walked.due if name not in self._cache})
+        self._found.add_scan_results({name: name in overdue for name in walked.due if name not in self._cache})
         self._want_all(name for name in overdue if name in self._cache)
         self._walked_to = walked.after
-        if walked.after == FIRST:
+        if walked.after == SCAN_START:
             self._hurried_ends = max(0, self._hurried_ends - 1)
         if self._hurried_ends:
-            pause_s = self._walk_cooldown.times(_PAUSE_FACTOR, took_s)
+            pause_s = self._walk_cooldown.scaled_pause_s(_PAUSE_FACTOR, took_s)
         else:
-            usual_s = self._idle_poll_s if self._claims.announced else self._poll_s
-            pause_s = max(usual_s, self._walk_cooldown.after(took_s))
+            usual_s = self._idle_poll_s if self._claims.notifies_all_jobs else self._poll_s
+            pause_s = max(usual_s, self._walk_cooldown.pause_s(took_s))
         self._next_walk_s = time.monotonic() + pause_s
 
     async def _load_found(self) -> None:
         # The names are removed first, since a NOTIFY during the statement needs another load. If the statement fails,
         # the walk finds these endpoints.
-        due = self._claims.due(most=AT_ONCE)
-        overdue = self._found.take(due=due, turns=self._claims.turns, congested=self._congested())
+        due = self._claims.count_due(limit=LOAD_BATCH_SIZE)
+        overdue = self._found.take(
+            due=due, candidates_served=self._claims.candidates_served, congested=self._congested()
+        )
         if overdue and any(map(overdue.get, await self._load(list(overdue)))):
-            self.hurry()
+            self.expedite_scan()
 
     async def _load(self, names: Sequence[str], *, probes: int = 0) -> list[str]:
         found = await self._store.load(names, probes=probes)
         if self._in_crowd(max((each.sifting for each in found), default=0)):
             found = [each._replace(sifts=False) for each in found if each.has_probe or not each.sifts]
-        loaded, usual = self._cache.add(found), {each.name for each in found if each.usual}
+        loaded, usual = self._cache.add(found), {each.name for each in found if each.default_range_only}
         for name in loaded:
-            self._claims.expect(name, only_usual=name in usual)
+            self._claims.set_search_hint(name, default_range_only=name in usual)
             self._claims.wake(name)
         return loaded
 
@@ -231,4 +235,4 @@ class EndpointPoller:
             if name in self._cache:
                 self._claims.wake(name)
             else:
-                self.want(name)
+                self.request_claim(name)

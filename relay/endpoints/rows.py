@@ -22,7 +22,7 @@ class EndpointRow(NamedTuple):
         return row.into(EndpointCondition, sealed=(self.private or row).sealed, learned=learned)
 
 
-async def endpoint_rows(
+async def fetch_endpoint_rows(
     database: Database, tenant: str | None, name: str | None, *, cap: int, needs_credentials: bool = False
 ) -> list[EndpointRow]:
     """Returns all endpoints of the tenant, or the one with `name`. The counts of their jobs stop at `cap`."""

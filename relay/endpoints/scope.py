@@ -1,4 +1,4 @@
-"""The tenant for which somebody acts. A function that takes a `Scope` finds no endpoint or job of another tenant."""
+"""The tenant for which somebody acts. A function that takes a `TenantScope` finds no endpoint or job of another tenant."""
 
 import contextlib
 import re
@@ -7,17 +7,17 @@ from dataclasses import dataclass
 from functools import cached_property
 
 from relay.config.endpoints.keyring import Keyring
+from relay.database.connection.lock_wait import lock_retry_transaction
 from relay.database.connection.pool import Database, Transaction
-from relay.database.connection.yielding import yielding_transaction
 from relay.database.row import Row
-from relay.database.schema.endpoints import translated
+from relay.database.schema.endpoints import translate_endpoint_errors
 from relay.database.statements import as_jsonb
 from relay.endpoints import sealing
 from relay.errors import InvalidFieldError, NotFoundError, UnreadableCredentialsError
-from relay.model.delivery import LARGEST_ID
+from relay.model.delivery import MAX_ID
 from relay.model.endpoints import Credentials, EndpointPolicy
 
-LONGEST_TENANT = 255
+MAX_TENANT_BYTES = 255
 _NAME = re.compile(r"ep\.[0-9a-f]{20}")
 _UNSTORABLE = re.compile("[\0\ud800-\udfff]")
 
@@ -32,11 +32,11 @@ def check_text(**fields: str | None) -> None:
 def check_tenant(tenant: str) -> None:
     """Raises InvalidFieldError for a text that cannot be a tenant."""
     check_text(tenant=tenant)
-    if not 1 <= len(tenant.encode()) <= LONGEST_TENANT:
-        raise InvalidFieldError("tenant", f"expected 1 to {LONGEST_TENANT} bytes")
+    if not 1 <= len(tenant.encode()) <= MAX_TENANT_BYTES:
+        raise InvalidFieldError("tenant", f"expected 1 to {MAX_TENANT_BYTES} bytes")
 
 
-def is_name(text: str) -> bool:
+def is_endpoint_name(text: str) -> bool:
     """Whether an endpoint can have this name."""
     return _NAME.fullmatch(text) is not None
 
@@ -47,7 +47,7 @@ def no_such_endpoint() -> NotFoundError:
 
 
 @dataclass(frozen=True)
-class Scope:
+class TenantScope:
     """One tenant. The audit log names `actor` and `why` for each change. Raises InvalidFieldError."""
 
     database: Database
@@ -76,17 +76,17 @@ class Scope:
 
         Its first statement must lock the tenant's rows, so that waiting for them delays no other tenant.
         """
-        with translated():
-            async with yielding_transaction(self.database) as transaction:
+        with translate_endpoint_errors():
+            async with lock_retry_transaction(self.database) as transaction:
                 yield transaction
 
-    async def lock(self, transaction: Transaction, name: str) -> Row:
+    async def lock_endpoint(self, transaction: Transaction, name: str) -> Row:
         """Locks an endpoint, seals what SQL has left in clear, and returns a row of endpoint_lock.sql.
 
         Raises NotFoundError.
         """
         which = {"tenant": self.tenant, "name": name}
-        found = await transaction.fetch("endpoint_lock", which) if is_name(name) else []
+        found = await transaction.fetch("endpoint_lock", which) if is_endpoint_name(name) else []
         if not found:
             raise no_such_endpoint()
         if found[0].unsealed:
@@ -102,17 +102,17 @@ class Scope:
             )
         return self.keyring.open(row.name, self.tenant, row.key_id, row.sealed)
 
-    async def record(self, transaction: Transaction, verb: str, name: str | None, **detail: object) -> None:
+    async def audit(self, transaction: Transaction, verb: str, name: str | None, **detail: object) -> None:
         """Writes an entry of the audit log. `detail` must not contain a credential."""
         detail = {"tenant": self.tenant, **detail, **({"why": self.why} if self.why else {})}
         entry = {"actor": self.actor, "verb": verb, "job_id": None, "destination": name, "detail": as_jsonb(detail)}
         await transaction.fetch("operation", entry)
 
 
-def position(cursor: str | None, start: int) -> int:
+def parse_id_cursor(cursor: str | None, start: int) -> int:
     """Returns the job's id in a cursor, or `start` without one. Raises InvalidFieldError."""
     if cursor is None:
         return start
-    if not (cursor.isascii() and cursor.isdecimal() and len(cursor) < 20 and int(cursor) <= LARGEST_ID):
+    if not (cursor.isascii() and cursor.isdecimal() and len(cursor) < 20 and int(cursor) <= MAX_ID):
         raise InvalidFieldError("cursor", "expected the cursor of the previous response")
     return int(cursor)

@@ -8,20 +8,20 @@ from typing import Any, NamedTuple
 
 from relay.config.endpoints.keyring import Keyring
 from relay.database.connection.pool import Transaction
-from relay.endpoints.input import checked_filter, checked_headers, checked_secret, checked_url
+from relay.endpoints.validation import validate_filter, validate_headers, validate_secret, validate_url
 from relay.errors import InvalidFieldError, UnreadableCredentialsError
-from relay.model.endpoints import Credentials, EndpointPolicy, SigningSecret, origin_of
+from relay.model.endpoints import Credentials, EndpointPolicy, SigningSecret, url_origin
 
 _FIELDS = ("url", "headers", "secret", "filter")
 
 
-class Change(NamedTuple):
+class CredentialsUpdate(NamedTuple):
     """The credentials to store for an endpoint. With a `fault`, nothing is sent to it."""
 
     name: str
     tenant: str
     credentials: Credentials
-    fault: str | None = None
+    error: str | None = None
 
 
 def new_secret() -> SigningSecret:
@@ -29,13 +29,13 @@ def new_secret() -> SigningSecret:
     return SigningSecret("whsec_" + base64.b64encode(secrets.token_bytes(32)).decode())
 
 
-async def store(transaction: Transaction, keyring: Keyring, changes: Sequence[Change]) -> None:
+async def store(transaction: Transaction, keyring: Keyring, changes: Sequence[CredentialsUpdate]) -> None:
     """Encrypts and writes credentials. The transaction has locked the rows, and has read them since."""
     sealed = [keyring.seal(each.name, each.tenant, each.credentials) for each in changes]
     parameters = {
         "names": [each.name for each in changes],
-        "origins": [None if each.fault else origin_of(each.credentials.url) for each in changes],
-        "faults": [each.fault for each in changes],
+        "origins": [None if each.error else url_origin(each.credentials.url) for each in changes],
+        "faults": [each.error for each in changes],
         "key_ids": [each.key_id for each in sealed],
         "sealed": [each.sealed for each in sealed],
     }
@@ -53,13 +53,13 @@ async def seal(transaction: Transaction, keyring: Keyring, policy: EndpointPolic
         try:
             before = keyring.open(row.name, row.tenant, row.key_id, row.sealed) if row.sealed else None
         except UnreadableCredentialsError as error:
-            await transaction.fetch("endpoint_fault", {"name": row.name, "fault": str(error)})
+            await transaction.fetch("endpoint_set_error", {"name": row.name, "fault": str(error)})
             continue
         # Up to schema 51, a change of the filter alone left an empty object.
         changed = _FIELDS if before is None else row.unsealed.keys() or {"filter"}
-        merged = Change(row.name, row.tenant, _merged(before, row.unsealed), row.fault)
-        changes.append(judged(merged, row.filter, policy, changed))
-        if before is not None and may_repair(before, changes[-1]):
+        merged = CredentialsUpdate(row.name, row.tenant, _merged(before, row.unsealed), row.fault)
+        changes.append(validate_update(merged, row.filter, policy, changed))
+        if before is not None and may_fix_delivery(before, changes[-1]):
             repaired.append(row.name)
     if changes:
         await store(transaction, keyring, changes)
@@ -68,31 +68,33 @@ async def seal(transaction: Transaction, keyring: Keyring, policy: EndpointPolic
     return len(changes)
 
 
-def may_repair(before: Credentials, change: Change) -> bool:
+def may_fix_delivery(before: Credentials, change: CredentialsUpdate) -> bool:
     """Whether requests go to another URL or have other headers, so that a job which has failed may now succeed."""
     after = change.credentials
-    return change.fault is None and (after.url, dict(after.headers)) != (before.url, dict(before.headers))
+    return change.error is None and (after.url, dict(after.headers)) != (before.url, dict(before.headers))
 
 
-def judged(change: Change, filter_text: str | None, policy: EndpointPolicy, changed: Collection[str]) -> Change:
+def validate_update(
+    change: CredentialsUpdate, filter_text: str | None, policy: EndpointPolicy, changed: Collection[str]
+) -> CredentialsUpdate:
     """Returns what to store, with the first fault of the `changed` values: url, headers, secret and filter.
 
     The other values were accepted when they were stored, and a rule that has become stricter since must not stop their
     endpoint. But `change.fault`, the one that the endpoint had before, may lie in any value, so all are checked then.
     """
-    credentials, fields = change.credentials, _FIELDS if change.fault else changed
+    credentials, fields = change.credentials, _FIELDS if change.error else changed
     try:
-        url = checked_url(credentials.url, policy) if "url" in fields else credentials.url
+        url = validate_url(credentials.url, policy) if "url" in fields else credentials.url
         if "headers" in fields:
-            checked_headers(dict(credentials.headers), policy)
+            validate_headers(dict(credentials.headers), policy)
         for each in credentials.secrets if "secret" in fields else ():
-            checked_secret(each.text)
+            validate_secret(each.text)
         if filter_text is not None:
-            checked_filter(filter_text, in_force="filter" not in fields)
+            validate_filter(filter_text, stored="filter" not in fields)
     except InvalidFieldError as error:
         # Stored all the same, so that nothing stays in clear and a later change has to correct only this field.
-        return change._replace(fault=str(error))
-    return change._replace(credentials=replace(credentials, url=url), fault=None)
+        return change._replace(error=str(error))
+    return change._replace(credentials=replace(credentials, url=url), error=None)
 
 
 def _merged(before: Credentials | None, unsealed: Mapping[str, Any]) -> Credentials:

@@ -5,16 +5,16 @@ from dataclasses import dataclass, replace
 
 from relay.database.connection.pool import Database
 from relay.database.statements import Parameters
-from relay.endpoints.counts import Census, outage
+from relay.endpoints.counts import Census, detect_outage
 from relay.model.endpoints import ALL_ENDPOINTS
 from relay.model.traffic import LastDelivery, Traffic
-from relay.rules.diagnosis.backlog import Count, Outlook
-from relay.text.counts import counted
+from relay.rules.diagnosis.backlog import BacklogCount, Outlook
+from relay.text.counts import pluralize
 
 #: How many endpoints are counted at most.
-MOST = 200_000
+MAX_ENDPOINTS = 200_000
 # Where the counts of their jobs stop, outside of the gauges.
-_COUNTED = 2_000
+_JOB_COUNT_CAP = 2_000
 
 
 @dataclass(frozen=True, slots=True)
@@ -35,16 +35,16 @@ class EndpointSummary:
     last_delivery: LastDelivery | None = None
 
 
-def census_statement(cap: int) -> tuple[str, Parameters]:
+def counts_statement(cap: int) -> tuple[str, Parameters]:
     """Returns the statement whose row is a `Census`. Its counts of jobs stop at `cap`."""
-    return "endpoint_census", {"most": MOST, "cap": cap}
+    return "endpoint_counts", {"limit": MAX_ENDPOINTS, "cap": cap}
 
 
-def corrected_census(census: Census, count: Count | None) -> Census:
+def merge_full_count(census: Census, count: BacklogCount | None) -> Census:
     """Returns the census with the jobs of a full count in place of those that are capped, unless it has fewer."""
     if count is None:
         return census
-    own, more = count.of(ALL_ENDPOINTS), not count.complete
+    own, more = count.for_destination(ALL_ENDPOINTS), not count.complete
     if census.waiting_more and own.unfinished >= census.waiting:
         census = replace(census, pending=own.due + own.later, blocked=own.blocked, waiting_more=more)
     if census.dead_more and own.dead >= census.dead:
@@ -52,10 +52,12 @@ def corrected_census(census: Census, count: Count | None) -> Census:
     return census
 
 
-async def summary(database: Database, traffic: Mapping[tuple[str, int], Traffic]) -> EndpointSummary:
+async def load_summary(database: Database, traffic: Mapping[tuple[str, int], Traffic]) -> EndpointSummary:
     """Counts the endpoints and their jobs. `traffic` is the result of `relay.operator.status.traffic.recent`."""
-    [row], faults = await database.transact(census_statement(_COUNTED), ("proxy_faults", {}))
+    [row], faults = await database.transact(counts_statement(_JOB_COUNT_CAP), ("proxy_errors", {}))
     counts, lately = row.into(Census), traffic.get((ALL_ENDPOINTS, 5))
     delivered_per_h = 12 * lately.attempts * lately.success_ratio if lately else 0.0
-    down = f"endpoints.proxy does not work on {counted(len(faults), 'replica')}: {faults[0].why}" if faults else None
-    return EndpointSummary(counts, lately, traffic.get((ALL_ENDPOINTS, 60)), outage(counts, delivered_per_h), down)
+    down = f"endpoints.proxy does not work on {pluralize(len(faults), 'replica')}: {faults[0].why}" if faults else None
+    return EndpointSummary(
+        counts, lately, traffic.get((ALL_ENDPOINTS, 60)), detect_outage(counts, delivered_per_h), down
+    )

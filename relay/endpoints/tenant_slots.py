@@ -12,16 +12,16 @@ in that position, and get no further slots meanwhile. Its failing endpoints have
 third, since their queues move slowly.
 """
 
-from relay.engine.flow.fair_slots import Account, FairSlots
+from relay.engine.flow.fair_slots import FairSlots, SlotAllocation
 
 # The probes of a crowd (very many failing endpoints) become due together. At the same rate, larger rounds let them
 # share more claims and settles.
 _ROUNDS_AT_ONCE = 10
 
 
-def _position(account: Account) -> tuple[bool, bool]:
+def _position(account: SlotAllocation) -> tuple[bool, bool]:
     """Returns which of its tenant's positions in the wait queues an endpoint needs."""
-    return account.fails, account.slow
+    return account.is_failing, account.is_slow
 
 
 class _Tenant:
@@ -32,42 +32,42 @@ class _Tenant:
         # How many of these slots its slow and failing endpoints hold.
         self.taken_slowly = 0
         # The endpoints that have the tenant's positions in the shared wait queues, by `_position`.
-        self.queued: dict[tuple[bool, bool], Account] = {}
+        self.queued: dict[tuple[bool, bool], SlotAllocation] = {}
         # The endpoints that wait for such a position, or for the tenant to be below its limit.
-        self.behind: dict[Account, None] = {}
+        self.behind: dict[SlotAllocation, None] = {}
 
 
 class TenantSlots(FairSlots):
     """Shares `size` slots among endpoints, with at most `limit` for each tenant."""
 
     def __init__(self, size: int, limit: int) -> None:
-        super().__init__(size, rounds_at_once=_ROUNDS_AT_ONCE)
+        super().__init__(size, round_scale=_ROUNDS_AT_ONCE)
         self._limit = limit
         self._tenants: dict[str, _Tenant] = {}
         # The tenants of which an endpoint may be able to move from `behind` to a wait queue.
         self._moving: dict[_Tenant, None] = {}
 
-    def available(self, account: Account, now_s: float) -> int:
+    def available(self, account: SlotAllocation, now_s: float) -> int:
         """How many more slots the endpoint would get now."""
         return min(super().available(account, now_s), self._room(account))
 
-    def take(self, account: Account, wanted: int, now_s: float) -> int:
+    def take(self, account: SlotAllocation, wanted: int, now_s: float) -> int:
         """Gives the endpoint up to `wanted` more slots, and returns how many. Without any slot it has to wait."""
-        if account.waits or not wanted:
+        if account.is_waiting or not wanted:
             return 0
         if room := self._room(account):
             granted = super().take(account, min(wanted, room), now_s)
-            if account.waits:
+            if account.is_waiting:
                 self._tenant(account).queued[_position(account)] = account
             return granted
         if not account.taken:
-            account.waits, self._tenant(account).behind[account] = True, None
+            account.is_waiting, self._tenant(account).behind[account] = True, None
             self.waiting += 1
         return 0
 
-    def admit(self, now_s: float) -> list[Account]:
+    def admit(self, now_s: float) -> list[SlotAllocation]:
         """Gives free slots to the waiting endpoints, one to each, and returns these endpoints."""
-        admitted: list[Account] = []
+        admitted: list[SlotAllocation] = []
         while True:
             self._move_up()
             if not (some := super().admit(now_s)):
@@ -80,43 +80,43 @@ class TenantSlots(FairSlots):
                 if self._room(account):
                     del tenant.behind[account]
                     tenant.queued[_position(account)] = account
-                    self._wait_queues[account.standing][account] = None
+                    self._wait_queues[account.health_class][account] = None
         self._moving.clear()
 
-    def _room(self, account: Account) -> int:
+    def _room(self, account: SlotAllocation) -> int:
         """How many more slots the tenant may take for this endpoint. A position in a wait queue counts as a slot."""
         most = self._limit
         if self.taken > self._three_quarters:
-            most = min(most, max(1, self._most // len(self._tenants), self._share_beside_slow(account)))
+            most = min(most, max(1, self._max_per_destination // len(self._tenants), self._share_beside_slow(account)))
         if (tenant := self._tenants.get(account.owner)) is None:
             return most
         if _position(account) in tenant.queued:
             return 0
         used = tenant.taken + len(tenant.queued)
         only_quick = tenant.taken > 0 and not tenant.taken_slowly
-        is_owed = only_quick and (account.slow or account.fails) and used < self._limit
+        is_owed = only_quick and (account.is_slow or account.is_failing) and used < self._limit
         return max(int(is_owed), most - used)
 
-    def _count(self, account: Account, change: int) -> None:
+    def _count(self, account: SlotAllocation, change: int) -> None:
         super()._count(account, change)
         tenant = self._tenant(account)
         tenant.taken += change
-        if account.slow or account.fails:
+        if account.is_slow or account.is_failing:
             tenant.taken_slowly += change
         self._review(account.owner, tenant)
 
-    def _leave_wait_queue(self, account: Account) -> None:
+    def _leave_wait_queue(self, account: SlotAllocation) -> None:
         tenant = self._tenant(account)
         if account in tenant.behind:
             del tenant.behind[account]
-            account.waits = False
+            account.is_waiting = False
             self.waiting -= 1
         else:
             del tenant.queued[_position(account)]
             super()._leave_wait_queue(account)
         self._review(account.owner, tenant)
 
-    def _tenant(self, account: Account) -> _Tenant:
+    def _tenant(self, account: SlotAllocation) -> _Tenant:
         return self._tenants.get(account.owner) or self._tenants.setdefault(account.owner, _Tenant())
 
     def _review(self, name: str, tenant: _Tenant) -> None:

@@ -3,7 +3,7 @@
 from collections.abc import Mapping
 from typing import Protocol
 
-from relay.model.marks import Listing
+from relay.model.watermarks import UnfinishedListing
 
 
 class Host(Protocol):
@@ -15,7 +15,7 @@ class Host(Protocol):
     def unremovable_rows(self) -> float | None:
         """Returns the number of dead rows that vacuum cannot remove, or None before the first sample."""
 
-    async def list_unfinished(self, older_than_s: float) -> Listing | None:
+    async def list_unfinished(self, older_than_s: float) -> UnfinishedListing | None:
         """Lists unfinished jobs without reading dead index entries. Returns None unless vacuum is blocked.
 
         Jobs committed in the last `older_than_s` seconds may be missing.

@@ -7,11 +7,11 @@ from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass
 from typing import Any
 
-from relay.database.connection.faults import lacks_memory
+from relay.database.connection.errors import is_out_of_memory
 from relay.database.connection.pool import Database
 from relay.database.row import Row
 from relay.database.statements import Parameters
-from relay.model.delivery import Failing, Job, Token
+from relay.model.delivery import FencingToken, Job, RetryState
 
 # One series for the process, since a source that is removed and added again gets a new owner.
 _SERIALS = itertools.count(1)
@@ -27,10 +27,10 @@ class LeaseOwner:
     #: How long a claim is valid.
     lease_s: float
     #: The name of the source; empty if the replica has only one.
-    source: str = ""
+    database_name: str = ""
     #: Is called with the `locked_by` of a statement that may have started jobs, if the replica ran out of memory while
     #: it read the result.
-    on_unread: Callable[[str], None] = lambda _locked_by: None
+    on_unacked_claim: Callable[[str], None] = lambda _locked_by: None
 
     @contextlib.contextmanager
     def new_lease(self) -> Iterator[str]:
@@ -43,12 +43,12 @@ class LeaseOwner:
         try:
             yield locked_by
         except Exception as error:
-            if lacks_memory(error):
-                self.on_unread(locked_by)
+            if is_out_of_memory(error):
+                self.on_unacked_claim(locked_by)
             raise
 
 
-def leased_job(row: Row, locked_by: str, sent_s: float, source: str, chained: int = 0) -> Job:
+def job_from_row(row: Row, locked_by: str, sent_s: float, database_name: str, chained: int = 0) -> Job:
     """Returns the job in a row with the columns of started_job.sql, whose statement was sent at `sent_s`."""
     # This runs for every job, and `Row.into` or keyword arguments would take several times as long.
     return Job(
@@ -73,16 +73,16 @@ def leased_job(row: Row, locked_by: str, sent_s: float, source: str, chained: in
         row.revived,
         row.tenant,
         row.endpoint_version,
-        source,
+        database_name,
         row.priority,
-        row.failing and _failing(row.failing, sent_s),
+        row.failing and _parse_retry_state(row.failing, sent_s),
     )
 
 
-def _failing(state: Sequence[Any], sent_s: float) -> Failing:
+def _parse_retry_state(state: Sequence[Any], sent_s: float) -> RetryState:
     """Converts the result of outbox.failure_state, whose times are in seconds from the statement's start."""
     planned_in_s, since_s, kind, is_brought_along, delivered_s = state
-    return Failing(
+    return RetryState(
         sent_s + planned_in_s,
         planned_in_s > 0,
         sent_s + (since_s or 0.0),
@@ -92,7 +92,7 @@ def _failing(state: Sequence[Any], sent_s: float) -> Failing:
     )
 
 
-def token_parameters(tokens: Sequence[Token]) -> Parameters:
+def token_parameters(tokens: Sequence[FencingToken]) -> Parameters:
     """Returns fencing tokens as parameters. A statement changes a job only if its row still has that token."""
     return {
         "ids": [id_ for id_, _, _ in tokens],

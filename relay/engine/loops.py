@@ -8,20 +8,20 @@ import time
 from collections.abc import Awaitable, Callable, Collection, Iterator, Mapping
 from typing import Literal
 
-from relay.database.connection.faults import (
-    CONFLICTS,
-    LOGIN_REFUSED,
-    PRIVILEGE_MISSING,
-    SCHEMA_MISSING,
-    UNAVAILABLE,
+from relay.database.connection.errors import (
+    CONFLICT_ERRORS,
+    LOGIN_ERRORS,
+    PRIVILEGE_ERRORS,
+    SCHEMA_ERRORS,
+    UNAVAILABLE_ERRORS,
     grant_advice,
-    lacks_memory,
+    is_out_of_memory,
 )
 from relay.errors import ShortageError
-from relay.http.resources.shortage import shortage
+from relay.http.resources.exhaustion import as_exhaustion_error
 from relay.model.loop import LoopName
-from relay.rules.backoff import doubled_s
-from relay.telemetry import event, shortages
+from relay.rules.backoff import next_backoff_s
+from relay.telemetry import event, exhaustion
 
 _BUG_PAUSE_S = _SHORTAGE_PAUSE_S = 1.0
 _LONGEST_PAUSE_S = 5.0
@@ -30,7 +30,7 @@ _LASTING_S = 10.0
 _CLAIMS = frozenset({LoopName.CLAIM, LoopName.ENDPOINT_CLAIM})
 
 Step = Callable[[], Awaitable[float]]
-Fault = Literal["login_refused", "database_away", "schema_missing", "privilege_missing"]
+LoopError = Literal["login_refused", "database_away", "schema_missing", "privilege_missing"]
 
 
 class Loop:
@@ -39,9 +39,9 @@ class Loop:
     def __init__(self, name: str, step: Step, rng: random.Random) -> None:
         self.name = name
         #: When a step last succeeded, on the monotonic clock.
-        self.succeeded_s = -math.inf
+        self.last_success_s = -math.inf
         #: Why the loop cannot use the database; None after a success. A lock or a bug does not change it.
-        self.fault: Fault | None = None
+        self.database_error: LoopError | None = None
         #: Since when all steps have failed, for whatever reason, and the last message; None after a success.
         self.failure: tuple[float, str] | None = None
         self._is_conflict = False
@@ -52,28 +52,28 @@ class Loop:
         self._stopping = False
         self._pause_s = 0.0
         #: For how long the loop has chosen to wait; 0 during a step and before the first.
-        self.waits_s = 0.0
+        self.planned_wait_s = 0.0
         # When the next step should begin, and when the next successful step should begin. The two times differ
         # only after a step has failed.
         self._next_s = self._next_success_s = time.monotonic()
 
     @property
-    def behind_s(self) -> float:
+    def success_overdue_s(self) -> float:
         """For how many seconds a successful step has been overdue; 0 while the loop waits as planned or is stopped."""
         return 0.0 if self._stopping else max(0.0, time.monotonic() - self._next_success_s)
 
     @property
-    def stuck_s(self) -> float:
+    def step_overdue_s(self) -> float:
         """For how many seconds a step has been overdue or running, whether it succeeds or not."""
         return 0.0 if self._stopping else max(0.0, time.monotonic() - self._next_s)
 
     @property
-    def undone(self) -> str | None:
+    def failure_reason(self) -> str | None:
         """Why the loop cannot do its work, also after it has ended; None unless its last step failed or hangs."""
         now_s = time.monotonic()
         # This decides the exit code of `relay run --until-idle`. Maintenance can wait for the next such run, but one in
         # which no claim has succeeded has done nothing.
-        may_pass = self._is_conflict and (self.succeeded_s > -math.inf or self.name not in _CLAIMS)
+        may_pass = self._is_conflict and (self.last_success_s > -math.inf or self.name not in _CLAIMS)
         if self.failure is not None and not (may_pass and now_s - self.failure[0] < _LASTING_S):
             return self.failure[1]
         return "its last step did not end" if now_s - self._step_began_s >= _LASTING_S else None
@@ -100,12 +100,12 @@ class Loop:
             pause_s = await self._try_step()
             self._step_began_s = math.inf
             self._next_s = time.monotonic() + (0.0 if self._woken.is_set() else pause_s)
-            if self.succeeded_s >= began_s:
+            if self.last_success_s >= began_s:
                 self._next_success_s = self._next_s
             if pause_s > 0:
-                self.waits_s = pause_s
+                self.planned_wait_s = pause_s
                 await self._wait(pause_s)
-                self.waits_s = 0.0
+                self.planned_wait_s = 0.0
             self._woken.clear()
 
     async def _wait(self, pause_s: float) -> None:
@@ -120,43 +120,43 @@ class Loop:
         """Calls the step and returns the seconds until the next one, whether it succeeds or not."""
         try:
             pause_s = await self._step()
-        except CONFLICTS as conflict:
+        except CONFLICT_ERRORS as conflict:
             self._note_failure(conflict)
             event(logging.INFO, "conflict", loop=self.name, why=_first_line(conflict))
             return self._rng.uniform(0.05, 0.15)
         except Exception as error:  # noqa: BLE001 - a bug in one loop must not end the replica
             return self._failed(error)
-        if self.fault is not None:
-            event(logging.INFO, "database_back", loop=self.name, after=self.fault)
-            self.fault = None
-        self.succeeded_s, self.failure = time.monotonic(), None
+        if self.database_error is not None:
+            event(logging.INFO, "database_back", loop=self.name, after=self.database_error)
+            self.database_error = None
+        self.last_success_s, self.failure = time.monotonic(), None
         return pause_s
 
     def _note_failure(self, error: Exception) -> bool:
         """Records a failed step. Returns False if the previous step failed with the same message."""
         before, why = self.failure, _first_line(error)
         self.failure = before[0] if before else time.monotonic(), why
-        self._is_conflict = isinstance(error, CONFLICTS)
+        self._is_conflict = isinstance(error, CONFLICT_ERRORS)
         return before is None or before[1] != why
 
     def _failed(self, error: Exception) -> float:
         """Logs why a step failed; returns the seconds until the next try."""
         why, differs = _first_line(error), self._note_failure(error)
-        if lack := ShortageError("memory") if lacks_memory(error) else shortage(error):
-            shortages.report(lack)
+        if lack := ShortageError("memory") if is_out_of_memory(error) else as_exhaustion_error(error):
+            exhaustion.report(lack)
             return _SHORTAGE_PAUSE_S
-        if isinstance(error, LOGIN_REFUSED):
+        if isinstance(error, LOGIN_ERRORS):
             if self._is_new("login_refused"):
                 advice = "correct this database's password or dsn, or database.identity; a file is read again each time"
                 event(logging.ERROR, "login_refused", loop=self.name, why=why, advice=advice)
-        elif isinstance(error, UNAVAILABLE):
+        elif isinstance(error, UNAVAILABLE_ERRORS):
             if self._is_new("database_away"):
                 event(logging.WARNING, "database_away", loop=self.name, why=why)
-        elif isinstance(error, SCHEMA_MISSING):
+        elif isinstance(error, SCHEMA_ERRORS):
             if self._is_new("schema_missing"):
                 advice = "run `relay check --schema`, then `relay migrate`"
                 event(logging.ERROR, "schema_missing", loop=self.name, why=why, advice=advice)
-        elif isinstance(error, PRIVILEGE_MISSING):
+        elif isinstance(error, PRIVILEGE_ERRORS):
             if self._is_new("privilege_missing"):
                 event(logging.ERROR, "privilege_missing", loop=self.name, why=why, advice=grant_advice(error))
         else:
@@ -165,19 +165,19 @@ class Loop:
 
     def _crashed(self, error: Exception, *, logs: bool) -> float:
         if logs:
-            event(logging.ERROR, "loop_crashed", loop=self.name, fault=error)
+            event(logging.ERROR, "loop_crashed", loop=self.name, exc_info=error)
         return _BUG_PAUSE_S
 
-    def _is_new(self, fault: Fault) -> bool:
+    def _is_new(self, fault: LoopError) -> bool:
         """Records a fault, and returns whether it is new since the last step. Only a new fault is logged."""
-        is_new, self.fault = self.fault != fault, fault
+        is_new, self.database_error = self.database_error != fault, fault
         if is_new:
             self._pause_s = 0.0
         return is_new
 
     def _next_pause_s(self) -> float:
         """Returns the seconds until the next try: twice the last pause, with jitter."""
-        self._pause_s = doubled_s(self._pause_s, 0.1, _LONGEST_PAUSE_S)
+        self._pause_s = next_backoff_s(self._pause_s, 0.1, _LONGEST_PAUSE_S)
         return self._pause_s * self._rng.uniform(0.5, 1.5)
 
 
@@ -206,15 +206,19 @@ class Loops:
         self._by_name[name].wake()
 
     def start(
-        self, group: asyncio.TaskGroup, *, but: Collection[LoopName] = (), after_s: Mapping[str, float] | None = None
+        self,
+        group: asyncio.TaskGroup,
+        *,
+        exclude: Collection[LoopName] = (),
+        after_s: Mapping[str, float] | None = None,
     ) -> list[asyncio.Task[None]]:
         """Runs each loop in a task of `group`, and returns the tasks. `after_s` delays the first step of some."""
         delays_s = after_s or {}
-        started = [each for each in self if each.name not in but]
+        started = [each for each in self if each.name not in exclude]
         return [group.create_task(each.run(delays_s.get(each.name, 0.0)), name=each.name) for each in started]
 
-    def stop(self, *, but: Collection[LoopName] = ()) -> None:
+    def stop(self, *, exclude: Collection[LoopName] = ()) -> None:
         """Lets each loop end after its current step."""
         for each in self:
-            if each.name not in but:
+            if each.name not in exclude:
                 each.stop()

@@ -1,4 +1,4 @@
--- The RETURNING list of every statement that starts a job `j`; `owner.leased_job` reads it. This is no statement of its
+-- The RETURNING list of every statement that starts a job `j`; `owner.job_from_row` reads it. This is no statement of its
 -- own: `relay.database.statements` puts it where another file includes it.
 j.id, j.destination, j.topic, j.entity_key, j.idempotency_key, j.headers, j.tenant, j.priority,
 j.attempts, j.claims, j.max_attempts, j.redrive, j.revived IS TRUE AS revived,

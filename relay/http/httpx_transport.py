@@ -5,14 +5,14 @@ import ssl
 
 import httpx
 
-from relay.http.connections.dial import Dialler, authority
+from relay.http.connections.dial import Dialer, authority
 from relay.http.connections.pool import Pool
 from relay.http.connections.resolver import Resolver
-from relay.http.connections.response_parser import READ_BYTES
-from relay.http.resources.cpu_wait import Wait
-from relay.http.tls.handshakes import Handshakes
-from relay.http.transport import Transport, opening
-from relay.model.delivery import Answer, ErrorClass, Fault, Result
+from relay.http.connections.response_parser import MAX_READ_BYTES
+from relay.http.resources.cpu_wait import CpuWait
+from relay.http.tls.handshakes import HandshakeScheduler
+from relay.http.transport import Transport, request_preamble
+from relay.model.delivery import ErrorClass, RequestError, RequestResult, Response
 from relay.model.destination import Destination
 
 _ERRORS = {
@@ -38,7 +38,7 @@ class ClientTransport(httpx.AsyncBaseTransport):
         context: ssl.SSLContext,
         resolver: Resolver,
         pool: Pool,
-        handshakes: Handshakes,
+        handshakes: HandshakeScheduler,
     ) -> None:
         self._destination = destination
         self._proxy = None if destination.proxy is None else httpx.URL(destination.proxy)
@@ -47,7 +47,7 @@ class ClientTransport(httpx.AsyncBaseTransport):
         self._pool = pool
         self._handshakes = handshakes
         self._transports: dict[tuple[str, str], Transport] = {}
-        self._waits: set[Wait] = set()
+        self._waits: set[CpuWait] = set()
         self._waited_s = 0.0
 
     @property
@@ -59,7 +59,7 @@ class ClientTransport(httpx.AsyncBaseTransport):
         """Send one request. Raises ShortageError, or httpx.TransportError with no part of the URL but its host."""
         destination = self._destination
         until_s = asyncio.get_running_loop().time() + destination.deadline_s
-        wait = Wait(destination)
+        wait = CpuWait(destination)
         self._waits.add(wait)
         try:
             result = await self.send(request, until_s, wait)
@@ -69,17 +69,17 @@ class ClientTransport(httpx.AsyncBaseTransport):
         finally:
             self._waits.remove(wait)
             self._waited_s += wait.spent_s
-        if isinstance(result, Fault):
+        if isinstance(result, RequestError):
             raise _ERRORS.get(result.error_class, httpx.ConnectError)(result.detail, request=request)
-        return response_of(result)
+        return to_httpx_response(result)
 
-    async def send(self, request: httpx.Request, until_s: float, wait: Wait) -> Result:
+    async def send(self, request: httpx.Request, until_s: float, wait: CpuWait) -> RequestResult:
         """Send one request as `Transport.post` does. Also raises httpx.LocalProtocolError if it cannot be written."""
         body = await request.aread()
         lines = [b"%b: %b\r\n" % pair for pair in request.headers.raw if pair[0].lower() not in _NOT_SENT]
         if any(line.count(b"\n") > 1 for line in lines) or request.method == "HEAD":
             raise httpx.LocalProtocolError("a header has a line break, or the method is HEAD", request=request)
-        head = opening(request.method, request.url, self._proxy).encode("ascii") + b"".join(lines)
+        head = request_preamble(request.method, request.url, self._proxy).encode("ascii") + b"".join(lines)
         return await self._transport(request.url).post(
             head + b"Content-Length: %d\r\n\r\n" % len(body),
             body,
@@ -100,7 +100,7 @@ class ClientTransport(httpx.AsyncBaseTransport):
     def _transport(self, url: httpx.URL) -> Transport:
         origin = url.scheme, authority(url)
         if origin not in self._transports:
-            dialler = Dialler(
+            dialler = Dialer(
                 url,
                 self._proxy,
                 context=self._context,
@@ -108,7 +108,7 @@ class ClientTransport(httpx.AsyncBaseTransport):
                 resolver=self._resolver,
                 pool=self._pool,
                 handshakes=self._handshakes,
-                body_bytes=READ_BYTES,
+                body_bytes=MAX_READ_BYTES,
             )
             max_age_s = self._destination.connection_max_age_s
             self._transports[origin] = Transport(dialler, self._pool, self._handshakes, max_age_s)
@@ -122,10 +122,10 @@ class _Response(httpx.Response):
         return False
 
 
-def response_of(answer: Answer) -> httpx.Response:
+def to_httpx_response(answer: Response) -> httpx.Response:
     """Return an answer as httpx's response, whose body is already decoded."""
     # Cookies and challenges have commas of their own, so httpx needs the values of a repeated header apart.
-    repeated = answer.repeated or {}
+    repeated = answer.repeated_headers or {}
     pairs = [(name, value) for name, joined in answer.headers.items() for value in repeated.get(name, (joined,))]
     # The reader decoded them as Latin-1; httpx would encode text as ASCII.
     raw = [(name.encode("latin-1"), value.encode("latin-1")) for name, value in pairs]

@@ -14,29 +14,29 @@ import httpx
 from relay.errors import ConfigError, ShortageError
 from relay.http.auth.authentication import Authenticators
 from relay.http.auth.authenticator import Authenticator, Headers, Request
-from relay.http.connections.dial import Dialler, uses_tls
-from relay.http.connections.full_reader import FullReader
+from relay.http.connections.dial import Dialer, uses_tls
+from relay.http.connections.full_reader import FullBodyReader
 from relay.http.connections.pool import Pool
 from relay.http.connections.resolver import Resolver
-from relay.http.connections.response_parser import BODY_BYTES, READ_BYTES, Reader
+from relay.http.connections.response_parser import MAX_BODY_BYTES, MAX_READ_BYTES, ResponseReader
 from relay.http.httpx_transport import ClientTransport
-from relay.http.resources.cpu_wait import Wait
-from relay.http.resources.shortage import raise_if_short, require_descriptor
-from relay.http.tls.handshakes import Handshakes
-from relay.http.tls_context import tls_context, why_unusable
-from relay.http.transport import Transport, opening
-from relay.model.codes import timed_out
-from relay.model.delivery import ErrorClass, Fault, Result
-from relay.model.destination import Destination, Httpx, RequestForm, Tls
-from relay.rules.connection_budget import MOST
-from relay.rules.requests.method_and_path import PLAIN, with_path
+from relay.http.resources.cpu_wait import CpuWait
+from relay.http.resources.exhaustion import raise_if_exhausted, require_descriptor
+from relay.http.tls.handshakes import HandshakeScheduler
+from relay.http.tls_context import describe_tls_error, tls_context
+from relay.http.transport import Transport, request_preamble
+from relay.model.delivery import ErrorClass, RequestError, RequestResult
+from relay.model.destination import Destination, HttpxAuth, RequestTemplate, Tls
+from relay.model.error_codes import format_timeout
+from relay.rules.connection_budget import MAX_CONNECTIONS
+from relay.rules.requests.method_and_path import DEFAULT_TEMPLATE, append_path
 
-_Login = tuple[str, str, Httpx]
+_Login = tuple[str, str, HttpxAuth]
 Route = tuple[str, Tls, str | None, str | tuple[str, ...], float, _Login | None, bool]
 
 
 @dataclass(frozen=True, slots=True)
-class Prepared:
+class PreparedDestination:
     """What all attempts of a destination have in common. `head` has the request line, Host and proxy credentials."""
 
     destination: Destination
@@ -45,14 +45,14 @@ class Prepared:
     authenticator: Authenticator | None = None
     origin: str = ""
 
-    def head_as(self, form: RequestForm) -> str:
+    def head_for(self, form: RequestTemplate) -> str:
         """Returns `head` with another method and path. No URL is parsed, since a parser may change the path."""
         _, target, rest = self.head.split(" ", 2)
-        return f"{form.method} {with_path(target, form.path)} {rest}"
+        return f"{form.method} {append_path(target, form.path)} {rest}"
 
     def post(
-        self, opened: str, headers: Headers, body: bytes, until_s: float, wait: Wait, expires_s: float
-    ) -> Awaitable[Result]:
+        self, opened: str, headers: Headers, body: bytes, until_s: float, wait: CpuWait, expires_s: float
+    ) -> Awaitable[RequestResult]:
         """Serialises the request whose first lines are `opened`, and sends it."""
         lines = "".join([f"{name}: {value}\r\n" for name, value in headers])
         head = f"{opened}{lines}Content-Length: {len(body)}\r\n\r\n".encode("ascii")
@@ -61,22 +61,22 @@ class Prepared:
             head, body, connect_timeout_s=timeout_s, until_s=until_s, wait=wait, expires_s=expires_s
         )
 
-    def post_by(
+    def post_with_auth(
         self,
         authenticator: Authenticator,
         opened: str,
         headers: Headers,
         body: bytes,
         until_s: float,
-        wait: Wait,
+        wait: CpuWait,
         expires_s: float,
-    ) -> Awaitable[Result]:
+    ) -> Awaitable[RequestResult]:
         """Like `post`, but the authenticator sees and completes the request first."""
         method, written, rest = opened.split(" ", 2)
         # A request to a proxy has the origin in its first line.
         before = "" if written.startswith("/") else self.origin
 
-        def post(target: str, complete: Headers) -> Awaitable[Result]:
+        def post(target: str, complete: Headers) -> Awaitable[RequestResult]:
             return self.post(f"{method} {before}{target} {rest}", complete, body, until_s, wait, expires_s)
 
         request = Request(method, self.origin, written.removeprefix(before), headers, body)
@@ -92,15 +92,15 @@ class Sender:
     destination has a different `Tls` and gets new connections.
     """
 
-    def __init__(self, budget: int = MOST) -> None:
+    def __init__(self, budget: int = MAX_CONNECTIONS) -> None:
         #: The counts of its connections. Other threads may read them.
         self.pool = Pool(budget)
-        self.handshakes = Handshakes(sessions=budget)
+        self.handshakes = HandshakeScheduler(sessions=budget)
         self.authenticators = Authenticators(self.client_transport)
         self._resolver = Resolver(budget)
         self._contexts: dict[Tls, ssl.SSLContext] = {}
         self._transports: dict[Route, Transport] = {}
-        self._prepared: dict[str, Prepared] = {}
+        self._prepared: dict[str, PreparedDestination] = {}
 
     async def __aenter__(self) -> Self:
         return self
@@ -110,7 +110,7 @@ class Sender:
     ) -> None:
         self.configure([])
 
-    def read(self, destinations: Iterable[Destination]) -> None:
+    def load_tls_files(self, destinations: Iterable[Destination]) -> None:
         """Reads the TLS files of these destinations unless they were read before. May be called from any thread.
 
         Raises ConfigError with one line for each destination whose files cannot be used.
@@ -155,15 +155,15 @@ class Sender:
         headers: list[tuple[str, str]],
         body: bytes,
         expires_s: float = math.inf,
-        wait: Wait | None = None,
-        form: RequestForm = PLAIN,
-    ) -> Result:
+        wait: CpuWait | None = None,
+        form: RequestTemplate = DEFAULT_TEMPLATE,
+    ) -> RequestResult:
         """Sends `body`, byte for byte, with `headers` (ASCII), `Host` and `Content-Length`; follows no redirects.
 
         `form` has the method, and the path with the job's values in it.
 
         Returns an `Answer` when the response headers are complete and the body has ended, was cut off, or has reached
-        its limit or the deadline. Returns a `Fault` if the network, the receiver or a policy prevented that. The
+        its limit or the deadline. Returns a `RequestError` if the network, the receiver or a policy prevented that. The
         deadline is `destination.deadline_s` seconds and covers everything from DNS to the last byte read, except for
         the time that the request waits for this process's CPU. `wait` counts and limits that time.
 
@@ -175,46 +175,50 @@ class Sender:
         try:
             prepared = self._prepared_for(destination)
         except httpx.InvalidURL:
-            return Fault(ErrorClass.EGRESS, "the host in the URL is not a canonical address")
+            return RequestError(ErrorClass.EGRESS, "the host in the URL is not a canonical address")
         except ConfigError as error:
-            return Fault(ErrorClass.TOKEN, f"httpx.auth: {error}")
+            return RequestError(ErrorClass.TOKEN, f"httpx.auth: {error}")
         except OSError as error:
-            raise_if_short(error)
+            raise_if_exhausted(error)
             return _unusable(destination.tls, error)
-        opened = prepared.head if form is PLAIN else prepared.head_as(form)
-        wait = wait or Wait(destination)
+        opened = prepared.head if form is DEFAULT_TEMPLATE else prepared.head_for(form)
+        wait = wait or CpuWait(destination)
         try:
             if prepared.authenticator is None:
                 return await prepared.post(opened, headers, body, until_s, wait, expires_s)
-            return await prepared.post_by(prepared.authenticator, opened, headers, body, until_s, wait, expires_s)
+            return await prepared.post_with_auth(
+                prepared.authenticator, opened, headers, body, until_s, wait, expires_s
+            )
         except TimeoutError as phase:
-            return Fault(ErrorClass.DEADLINE, timed_out(destination.deadline_s, str(phase)))
+            return RequestError(ErrorClass.DEADLINE, format_timeout(destination.deadline_s, str(phase)))
         except ShortageError as lack:
             if lack.resource in {"file descriptors", "memory"}:
                 self.pool.close_idle()
             raise
 
-    def _prepared_for(self, destination: Destination) -> Prepared:
+    def _prepared_for(self, destination: Destination) -> PreparedDestination:
         prepared = self._prepared.get(destination.name)
         if prepared is None or prepared.destination is not destination:
             prepared = self._prepared[destination.name] = self._prepare(destination)
         return prepared
 
-    def _prepare(self, destination: Destination) -> Prepared:
+    def _prepare(self, destination: Destination) -> PreparedDestination:
         url = httpx.URL(destination.url)
         proxy = None if destination.proxy is None else httpx.URL(destination.proxy)
-        transport, opened = self._transport(destination, url, proxy), opening("POST", url, proxy)
-        return Prepared(destination, transport, opened, self.authenticators.of(destination), _origin(url))
+        transport, opened = self._transport(destination, url, proxy), request_preamble("POST", url, proxy)
+        return PreparedDestination(
+            destination, transport, opened, self.authenticators.for_destination(destination), _origin(url)
+        )
 
     def _transport(self, destination: Destination, url: httpx.URL, proxy: httpx.URL | None) -> Transport:
         route = _route(destination, url)
         if route not in self._transports:
-            dialler = self._dialler(destination, url, proxy)
+            dialler = self._create_dialer(destination, url, proxy)
             self._transports[route] = Transport(dialler, self.pool, self.handshakes, destination.connection_max_age_s)
         return self._transports[route]
 
-    def _dialler(self, destination: Destination, url: httpx.URL, proxy: httpx.URL | None) -> Dialler:
-        return Dialler(
+    def _create_dialer(self, destination: Destination, url: httpx.URL, proxy: httpx.URL | None) -> Dialer:
+        return Dialer(
             url,
             proxy,
             context=self._context(destination.tls) if uses_tls(url, proxy) else None,
@@ -222,11 +226,11 @@ class Sender:
             resolver=self._resolver,
             pool=self.pool,
             handshakes=self.handshakes,
-            body_bytes=READ_BYTES if _login(destination) else BODY_BYTES,  # a flow may parse the response
-            reader=FullReader if destination.checks_responses else Reader,
+            body_bytes=MAX_READ_BYTES if _login(destination) else MAX_BODY_BYTES,  # a flow may parse the response
+            reader=FullBodyReader if destination.checks_responses else ResponseReader,
         )
 
-    async def load_authorities(self, tls: Tls) -> None:
+    async def preload_tls_context(self, tls: Tls) -> None:
         """Read the certificate authorities in a thread, so that the first request does not stall the event loop.
 
         A fault is left to that request, which reports it.
@@ -247,10 +251,10 @@ def _origin(url: httpx.URL) -> str:
 
 
 def _route(destination: Destination, url: httpx.URL) -> Route:
-    return route_of(destination, _origin(url))
+    return route_key(destination, _origin(url))
 
 
-def route_of(destination: Destination, origin: str) -> Route:
+def route_key(destination: Destination, origin: str) -> Route:
     """Return what destinations that share connections have in common."""
     max_age_s, checks = destination.connection_max_age_s, destination.checks_responses
     return origin, destination.tls, destination.proxy, destination.egress, max_age_s, _login(destination), checks
@@ -259,8 +263,8 @@ def route_of(destination: Destination, origin: str) -> Route:
 def _login(destination: Destination) -> _Login | None:
     """Return what identifies the destination's `httpx.Auth`. A receiver may bind its login to the connection."""
     auth = destination.auth
-    return (destination.name, destination.url, auth) if isinstance(auth, Httpx) and auth.factory else None
+    return (destination.name, destination.url, auth) if isinstance(auth, HttpxAuth) and auth.factory else None
 
 
-def _unusable(tls: Tls, error: OSError) -> Fault:
-    return Fault(ErrorClass.TLS, why_unusable(tls, error))
+def _unusable(tls: Tls, error: OSError) -> RequestError:
+    return RequestError(ErrorClass.TLS, describe_tls_error(tls, error))

@@ -5,17 +5,17 @@ import ssl
 from pathlib import Path
 from typing import NoReturn
 
-from relay.http.connections.connection import reason
-from relay.http.tls.sessions import SUPPORTED
-from relay.identity.authorities import file_for_python
+from relay.http.connections.connection import describe_error
+from relay.http.tls.sessions import RESUMPTION_SUPPORTED
+from relay.identity.ca_certificates import fallback_ca_file
 from relay.model.destination import Tls
-from relay.text.pem import MAX_FILE_BYTES, pem_fault
+from relay.text.pem import MAX_FILE_BYTES, pem_error
 
 
 def tls_context(tls: Tls) -> ssl.SSLContext:
     """Return the context for connections with these settings. Raises OSError."""
     context = ssl.create_default_context(cafile=tls.ca_file)
-    if tls.ca_file is None and (known := file_for_python()):
+    if tls.ca_file is None and (known := fallback_ca_file()):
         context.load_verify_locations(known)
     # Python's defaults differ: before 3.13 it refuses an intermediate authority without its root, and since then an
     # authority without the extension keyUsage, as `openssl req -x509` makes it.
@@ -29,13 +29,15 @@ def tls_context(tls: Tls) -> ssl.SSLContext:
     return context
 
 
-def why_unusable(tls: Tls, error: OSError) -> str:
+def describe_tls_error(tls: Tls, error: OSError) -> str:
     """Return a sentence about the error of `tls_context`, with the file and the remedy if they can be found."""
     files = ", ".join(filter(None, (tls.ca_file, tls.client_certificate_file, tls.client_key_file)))
-    return f"cannot use the TLS files {files}: {_file_fault(tls) or reason(error)}"
+    return f"cannot use the TLS files {files}: {_file_fault(tls) or describe_error(error)}"
 
 
-def why_slow(openssl: tuple[int, int] = ssl.OPENSSL_VERSION_INFO[:2], *, resumes: bool = SUPPORTED) -> str | None:
+def slow_tls_warning(
+    openssl: tuple[int, int] = ssl.OPENSSL_VERSION_INFO[:2], *, resumes: bool = RESUMPTION_SUPPORTED
+) -> str | None:
     """Return what makes new connections costly with this version of OpenSSL and this Python, if anything does."""
     causes = []
     if (3, 0) <= openssl < (3, 2):
@@ -48,7 +50,7 @@ def why_slow(openssl: tuple[int, int] = ssl.OPENSSL_VERSION_INFO[:2], *, resumes
 def _file_fault(tls: Tls) -> str | None:
     for file, kind in tls.files():
         with contextlib.suppress(OSError), Path(file).open("rb") as stream:
-            if fault := pem_fault(stream.read(MAX_FILE_BYTES), kind):
+            if fault := pem_error(stream.read(MAX_FILE_BYTES), kind):
                 return f"{file} {fault}"
     return None
 

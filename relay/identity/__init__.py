@@ -1,5 +1,5 @@
 """The identity that a cloud gives this process, through the vendors' libraries, which are imported at the first use.
 
-Every call blocks, except `Signer.sign`, so callers run them in a thread. `authorities` finds whom this
+Every call blocks, except `Signer.sign`, so callers run them in a thread. `ca_certificates` finds whom this
 machine trusts.
 """

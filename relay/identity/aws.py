@@ -9,15 +9,15 @@ from collections.abc import Mapping
 from typing import Any
 
 from relay.identity.errors import IdentityError
-from relay.identity.library import TIMEOUT_S, alone, calling
-from relay.identity.token import Token, checked
+from relay.identity.sdk import TIMEOUT_S, hold_lock, sdk_call
+from relay.identity.token import Token, validate_token
 
 SESSION_NAME = "outbox-relay"  # of an assumed role, as CloudTrail shows it
 DATABASE_TOKEN_S = 900  # RDS accepts no token that is older
-LONGEST_S = 43_200  # the longest session of a role, and the lifetime of keys that state none
+MAX_LIFETIME_S = 43_200  # the longest session of a role, and the lifetime of keys that state none
 # After a failed renewal, botocore hides the error and pauses for minutes, even beyond the expiry. So credentials with
 # less time left than this are looked for afresh, which reports the cause and notices a recovery at once.
-AFRESH_S = 300
+RELOAD_MARGIN_S = 300
 
 # These services sign a path as the object's key. All others normalise it, and encode it a second time.
 _S3 = frozenset({"s3", "s3-object-lambda", "s3-outposts"})
@@ -74,13 +74,13 @@ class Aws:
 
     def signer(self, service: str) -> Signer:
         """Returns a signer, for which it fetches or renews the credentials if necessary. Raises IdentityError."""
-        with calling("aws", _explain):
+        with sdk_call("aws", _explain):
             credentials, lifetime_s = self._current()
             return Signer(credentials, service, self._region, lifetime_s)
 
     def database_token(self, host: str, port: int, user: str) -> Token:
         """Returns the password of `user` at that instance of RDS or Aurora. Raises IdentityError."""
-        with calling("aws", _explain):
+        with sdk_call("aws", _explain):
             from botocore.auth import SigV4QueryAuth
             from botocore.awsrequest import AWSRequest
 
@@ -89,16 +89,16 @@ class Aws:
             request = AWSRequest("GET", f"https://{host}:{port}/", params={"Action": "connect", "DBUser": user})
             request.url, request.params = request.prepare().url, {}
             SigV4QueryAuth(credentials, "rds-db", self._region, expires=DATABASE_TOKEN_S).add_auth(request)
-            return checked("AWS", request.url.removeprefix("https://"), min(DATABASE_TOKEN_S, lifetime_s))
+            return validate_token("AWS", request.url.removeprefix("https://"), min(DATABASE_TOKEN_S, lifetime_s))
 
     def _current(self) -> tuple[Any, float]:
         """Returns frozen credentials, and the seconds for which they are valid."""
-        with alone(self._lock, "AWS"):
-            if self._credentials is None or _lifetime_s(self._credentials) < AFRESH_S:
+        with hold_lock(self._lock, "AWS"):
+            if self._credentials is None or _lifetime_s(self._credentials) < RELOAD_MARGIN_S:
                 self._credentials = self._find()
             frozen = self._credentials.get_frozen_credentials()
             lifetime_s = _lifetime_s(self._credentials)
-        checked("AWS", frozen.access_key + (frozen.token or ""), lifetime_s)
+        validate_token("AWS", frozen.access_key + (frozen.token or ""), lifetime_s)
         return frozen, lifetime_s
 
     def _find(self) -> Any:
@@ -133,9 +133,9 @@ class Aws:
 
 def _lifetime_s(credentials: Any) -> int:
     if not hasattr(credentials, "refresh_needed"):
-        return LONGEST_S
+        return MAX_LIFETIME_S
     # botocore keeps the expiry private, and only says whether it lies within so many seconds.
-    return bisect.bisect_left(range(1, LONGEST_S + 1), 1, key=credentials.refresh_needed)
+    return bisect.bisect_left(range(1, MAX_LIFETIME_S + 1), 1, key=credentials.refresh_needed)
 
 
 def _explain(error: Exception) -> str:

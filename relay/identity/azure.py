@@ -5,8 +5,8 @@ import threading
 import time
 from typing import Any
 
-from relay.identity.library import TIMEOUT_S, alone, calling
-from relay.identity.token import Token, checked
+from relay.identity.sdk import TIMEOUT_S, hold_lock, sdk_call
+from relay.identity.token import Token, validate_token
 
 _FEDERATE = "give the identity a federated credential with the cluster's issuer and this ServiceAccount as its subject"
 _SCOPE = "the scope must be the application ID URI of an application in this tenant, followed by /.default"
@@ -38,10 +38,10 @@ class Azure:
 
     def token(self, scope: str) -> Token:
         """Returns an access token, which is the last one until that is about to expire. Raises IdentityError."""
-        with calling("azure", _explain), alone(self._lock, "Microsoft Entra"):
+        with sdk_call("azure", _explain), hold_lock(self._lock, "Microsoft Entra"):
             self._credential = self._credential or self._find()
             issued = self._credential.get_token(scope)
-            return checked("Microsoft Entra", issued.token, issued.expires_on - time.time())
+            return validate_token("Microsoft Entra", issued.token, issued.expires_on - time.time())
 
     def _find(self) -> Any:
         from azure.identity import DefaultAzureCredential

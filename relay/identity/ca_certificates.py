@@ -24,7 +24,7 @@ _VARIABLES = ("SSL_CERT_FILE", "SSL_CERT_DIR")
 _HASHED = re.compile(r"[0-9a-f]{8}\.[0-9]+")
 
 
-def known_file() -> str | None:
+def find_ca_file() -> str | None:
     """Returns Python's file of authorities, the system's, or else certifi's; or None if a variable chooses them."""
     if _chosen():
         return None
@@ -32,14 +32,14 @@ def known_file() -> str | None:
     return next((each for each in files if each and _has_content(each)), None)
 
 
-def file_for_python() -> str | None:
+def fallback_ca_file() -> str | None:
     """Returns the file of authorities to load if Python has none by default."""
-    return None if _python_has_some() else known_file()
+    return None if _python_has_some() else find_ca_file()
 
 
-def why_none() -> str | None:
+def missing_ca_error() -> str | None:
     """Returns the cause and the remedy if a connection without a file of its own would trust nobody."""
-    if _python_has_some() or known_file():
+    if _python_has_some() or find_ca_file():
         return None
     if chosen := " and ".join(f"{name}={os.environ[name]}" for name in _chosen()):
         return f"there is no certificate authority at {chosen}: correct or unset that"

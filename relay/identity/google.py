@@ -7,8 +7,8 @@ from collections.abc import Callable
 from typing import Any
 
 from relay.identity.errors import IdentityError
-from relay.identity.library import PATIENCE_S, TIMEOUT_S, calling
-from relay.identity.token import Token, checked
+from relay.identity.sdk import CALL_DEADLINE_S, TIMEOUT_S, sdk_call
+from relay.identity.token import Token, validate_token
 
 DATABASE_SCOPE = "https://www.googleapis.com/auth/sqlservice.login"
 
@@ -53,7 +53,7 @@ class _Call:
 
         self._send: Any = Request()
         self.session = self._send.session  # google-auth configures it for a metadata server with TLS
-        self._until_s = time.monotonic() + PATIENCE_S
+        self._until_s = time.monotonic() + CALL_DEADLINE_S
         self.status: int | None = None
 
     def __call__(self, *arguments: Any, **options: Any) -> Any:
@@ -67,13 +67,13 @@ class _Call:
 
 
 def _fetch(find: Callable[[_Call], Any]) -> Token:
-    with calling("google", lambda error: _explain(error, None)):
+    with sdk_call("google", lambda error: _explain(error, None)):
         call = _Call()
-    with calling("google", lambda error: _explain(error, call.status)), call.session:
+    with sdk_call("google", lambda error: _explain(error, call.status)), call.session:
         credentials = find(call)
         credentials.refresh(call)
         lifetime = credentials.expiry.replace(tzinfo=dt.UTC) - dt.datetime.now(dt.UTC)
-        return checked("Google", credentials.token, lifetime.total_seconds())
+        return validate_token("Google", credentials.token, lifetime.total_seconds())
 
 
 def _explain(error: Exception, status: int | None) -> str:

@@ -7,12 +7,12 @@ import threading
 from collections.abc import Callable, Iterator
 
 from relay.identity.errors import IdentityError
-from relay.identity.extras import how_to_install
+from relay.identity.extras import install_hint
 
 #: Seconds for a connection to a token server, and for each read from it.
 TIMEOUT_S = 5.0
 #: Seconds after which a call starts no further request, and for which it waits for another thread's call.
-PATIENCE_S = 10.0
+CALL_DEADLINE_S = 10.0
 
 _LOGGERS = ("botocore", "google.auth", "google.oauth2", "azure", "msal")
 _MODULES = {
@@ -24,7 +24,7 @@ _importing = threading.Lock()
 
 
 @contextlib.contextmanager
-def calling(extra: str, explain: Callable[[Exception], str]) -> Iterator[None]:
+def sdk_call(extra: str, explain: Callable[[Exception], str]) -> Iterator[None]:
     """Turns whatever the library of `extra` raises into an IdentityError with the sentence that `explain` returns.
 
     The libraries quote a server's response in their errors and warnings, and it may contain a token. So `explain` must
@@ -44,15 +44,15 @@ def calling(extra: str, explain: Callable[[Exception], str]) -> Iterator[None]:
     except IdentityError:
         raise
     except ImportError:
-        raise IdentityError(how_to_install(extra), missing_extra=True) from None
+        raise IdentityError(install_hint(extra), missing_extra=True) from None
     except Exception as error:  # noqa: BLE001 - a malformed response or file raises KeyError, ValueError and others
         raise IdentityError(explain(error)) from None
 
 
 @contextlib.contextmanager
-def alone(lock: threading.Lock, issuer: str) -> Iterator[None]:
+def hold_lock(lock: threading.Lock, issuer: str) -> Iterator[None]:
     """Holds `lock`. Raises IdentityError if it stays taken, so that threads do not pile up behind a slow server."""
-    if not lock.acquire(timeout=PATIENCE_S):
+    if not lock.acquire(timeout=CALL_DEADLINE_S):
         raise IdentityError(f"{issuer} has not answered an earlier request: check that this process can reach it")
     try:
         yield

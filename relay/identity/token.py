@@ -16,7 +16,7 @@ class Token:
     lifetime_s: float
 
 
-def checked(issuer: str, value: object, lifetime_s: float) -> Token:
+def validate_token(issuer: str, value: object, lifetime_s: float) -> Token:
     """Returns the token. Raises IdentityError if it has expired, or if it would not fit into a header."""
     if not isinstance(value, str) or not _PRINTABLE.fullmatch(value):
         raise IdentityError(f"the token from {issuer} is not printable ASCII: check which server this process asks")

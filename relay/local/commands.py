@@ -11,7 +11,7 @@ from relay.errors import RelayError
 from relay.local.sandbox import Sandbox
 
 
-def environment(sandbox: Sandbox, **variables: str) -> dict[str, str]:
+def relay_environment(sandbox: Sandbox, **variables: str) -> dict[str, str]:
     """Returns the environment of relay processes whose configuration is `relay.yaml` in the sandbox."""
     return {
         **{name: value for name, value in os.environ.items() if not name.startswith("RELAY_")},

@@ -1,8 +1,8 @@
 """`make stand`: runs a PostgreSQL and a receiver at fixed addresses until Ctrl-C, to try the relay with.
 
-A second database has a replica and a dashboard of its own, which show an incident; see `stand_incident.py`.
+A second database has a replica and a dashboard of its own, which show an incident; see `devenv_incident.py`.
 
-`python -m relay.local.stand psql [ARGUMENT...]` (`make psql`) runs psql with that PostgreSQL.
+`python -m relay.local.devenv psql [ARGUMENT...]` (`make psql`) runs psql with that PostgreSQL.
 """
 
 import os
@@ -14,23 +14,23 @@ from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager
 
 from relay.errors import RelayError
-from relay.local.forward import forwarding
-from relay.local.listen import Behaviour, Listener
+from relay.local.devenv_incident import run_incident
+from relay.local.forward import forward_port
+from relay.local.listen import Behavior, Listener
 from relay.local.postgres import Postgres, find_binaries, unset_libpq_variables
 from relay.local.sandbox import Sandbox
-from relay.local.stand_incident import incident
 
 #: Below 32768, since the system may give any higher port to an outgoing connection.
 POSTGRES_PORT = 24320
 #: Users' scripts may still name this port, so it also leads to PostgreSQL if it is free.
-FORMER_PORT = 54320
+LEGACY_PORT = 54320
 RECEIVER_PORT = 8099
 DATABASE = "shop"
 INCIDENT_DATABASE = "incident"
 DSN = f"postgresql://postgres@127.0.0.1:{POSTGRES_PORT}/{DATABASE}"
 
 
-def stand() -> int:
+def run_devenv() -> int:
     """Runs both until SIGINT or SIGTERM, and returns the exit code."""
     for number in (signal.SIGINT, signal.SIGTERM):
         signal.signal(number, signal.default_int_handler)
@@ -38,15 +38,15 @@ def stand() -> int:
         _require_free(POSTGRES_PORT)
         _require_free(RECEIVER_PORT)
         with (
-            Listener(RECEIVER_PORT, Behaviour(refuse=b'"refuse"')) as receiver,
+            Listener(RECEIVER_PORT, Behavior(refuse=b'"refuse"')) as receiver,
             Sandbox() as sandbox,
             Postgres(sandbox, port=POSTGRES_PORT) as postgres,
             ExitStack() as optional,
         ):
             try:
-                optional.enter_context(forwarding(FORMER_PORT, to=POSTGRES_PORT))
+                optional.enter_context(forward_port(LEGACY_PORT, to=POSTGRES_PORT))
             except OSError:
-                print(f"port {FORMER_PORT} is in use, so PostgreSQL is available only on port {POSTGRES_PORT}")
+                print(f"port {LEGACY_PORT} is in use, so PostgreSQL is available only on port {POSTGRES_PORT}")
             postgres.create_database(DATABASE)
             print(f"PostgreSQL {DSN}\nreceiver   {receiver.url}\npress Ctrl-C to stop both", flush=True)
             with _serving(receiver):
@@ -72,7 +72,7 @@ def _serving(receiver: Listener) -> Iterator[None]:
 def _start_incident(sandbox: Sandbox, postgres: Postgres, stack: ExitStack) -> str:
     """Returns where to look at it, or why it is missing."""
     try:
-        shown = stack.enter_context(incident(sandbox, postgres.create_database(INCIDENT_DATABASE)))
+        shown = stack.enter_context(run_incident(sandbox, postgres.create_database(INCIDENT_DATABASE)))
     except RelayError as error:
         return f"skipped the example incident: {error}"
     return f"example    {shown.url}\n           log in with the token {shown.token}"
@@ -99,7 +99,7 @@ def main() -> None:
     unset_libpq_variables()
     if sys.argv[1:2] == ["psql"]:
         psql(*sys.argv[2:])
-    sys.exit(stand())
+    sys.exit(run_devenv())
 
 
 if __name__ == "__main__":

@@ -20,8 +20,8 @@ from typing import NamedTuple
 import psycopg
 
 from relay.errors import RelayError
-from relay.local.commands import environment, run_command
-from relay.local.sandbox import Sandbox, last_lines
+from relay.local.commands import relay_environment, run_command
+from relay.local.sandbox import Sandbox, log_tail
 
 #: For how long billing fails, from the first payment on.
 OUTAGE_S = 90.0
@@ -36,7 +36,7 @@ _INSERT = "INSERT INTO outbox.job (topic, entity_key, payload) VALUES (%s, %s, %
 _REMINDER = "SELECT outbox.schedule('order.reminder', %(key)s, now() + interval '2 d', '{}', entity_key => %(key)s)"
 
 
-class Shown(NamedTuple):
+class DashboardAccess(NamedTuple):
     """The address of the entity's page, and the dashboard's admin token."""
 
     url: str
@@ -75,7 +75,7 @@ class _Handler(BaseHTTPRequestHandler):
 
 
 @contextmanager
-def incident(sandbox: Sandbox, dsn: str) -> Iterator[Shown]:
+def run_incident(sandbox: Sandbox, dsn: str) -> Iterator[DashboardAccess]:
     """Plays the incident in an empty database, and serves its dashboard. Raises RelayError if that cannot start."""
     token, stop = secrets.token_hex(12), threading.Event()
     with socket.create_server(("127.0.0.1", 0)) as free:
@@ -84,7 +84,7 @@ def incident(sandbox: Sandbox, dsn: str) -> Iterator[Shown]:
         config = sandbox.path / "relay.yaml"
         config.touch(mode=0o600)
         config.write_text(json.dumps(_configuration(dsn, receivers.server_address[1], port)))
-        variables = environment(
+        variables = relay_environment(
             sandbox, TOKEN=token, SECRET=f"whsec_{base64.b64encode(secrets.token_bytes(32)).decode()}"
         )
         for command in (["migrate"], ["sync"], ["pause", "shipping", "--for", "45s", "--why", "their maintenance"]):
@@ -94,14 +94,14 @@ def incident(sandbox: Sandbox, dsn: str) -> Iterator[Shown]:
         threading.Thread(target=receivers.serve_forever, daemon=True).start()
         try:
             if not _listens(replica, port):
-                raise RelayError(f"its replica did not start: {last_lines(log)}")
+                raise RelayError(f"its replica did not start: {log_tail(log)}")
             threading.Thread(target=_shop, args=(dsn, stop), daemon=True).start()
-            yield Shown(f"http://127.0.0.1:{port}/admin/entity?key={ENTITY}", token)
+            yield DashboardAccess(f"http://127.0.0.1:{port}/admin/entity?key={ENTITY}", token)
         finally:
             stop.set()
             replica.kill()  # its database is deleted anyway
             replica.wait()
-            sandbox.forget(replica)
+            sandbox.untrack(replica)
             receivers.shutdown()
 
 

@@ -14,7 +14,7 @@ class _Server(socketserver.ThreadingTCPServer):
 
 
 @contextmanager
-def forwarding(port: int, *, to: int) -> Iterator[None]:
+def forward_port(port: int, *, to: int) -> Iterator[None]:
     """Passes each connection to `port` on to the port `to`. Raises OSError if `port` is taken."""
 
     class Handler(socketserver.BaseRequestHandler):

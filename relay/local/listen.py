@@ -21,9 +21,9 @@ from typing import Any
 from urllib.parse import SplitResult, unquote
 
 from relay.errors import ConfigError, RelayError
-from relay.identity.authorities import file_for_python
-from relay.local.received import VALID, Received, check_signature, number, text_or_base64
-from relay.model.delivery import Answer
+from relay.identity.ca_certificates import fallback_ca_file
+from relay.local.received import VALID, Received, check_signature, parse_int_header, text_or_base64
+from relay.model.delivery import Response
 
 FORWARD_TIMEOUT_S = 60.0
 RESPONSE_CHARACTERS = 500
@@ -46,7 +46,7 @@ _NOT_FORWARDED = frozenset(
 
 
 @dataclass(frozen=True, slots=True)
-class Behaviour:
+class Behavior:
     """How the receiver answers. `fail` and `duplicate` are shares from 0 to 1."""
 
     secrets: tuple[bytes, ...] = ()
@@ -56,22 +56,22 @@ class Behaviour:
     duplicate: float = 0.0
     delay_s: float = 0.0
 
-    def answer(self, method: str, path: str, headers: Message, body: bytes, signature: str) -> Answer:
+    def respond(self, method: str, path: str, headers: Message, body: bytes, signature: str) -> Response:
         """Returns the answer to a request. Its body says why the receiver refused it."""
         if self.secrets and signature != VALID:
-            return refusal(401, f"signature {signature}")
+            return error_response(401, f"signature {signature}")
         if self.refuse and self.refuse in body:
-            return refusal(422, f"the body contains {self.refuse.decode(errors='replace')}")
+            return error_response(422, f"the body contains {self.refuse.decode(errors='replace')}")
         if random.random() < self.fail:
-            return refusal(500, "injected by --fail")
+            return error_response(500, "injected by --fail")
         if self.forward is None:
-            return Answer(204, {}, b"")
-        request = self.forward, method, self.target(self.forward, path), headers, body
+            return Response(204, {}, b"")
+        request = self.forward, method, self.forward_path(self.forward, path), headers, body
         answer = _forward(*request)
         # As after a lost response: the program gets the same request again, and the relay sees the second answer.
         return _forward(*request) if random.random() < self.duplicate else answer
 
-    def target(self, url: SplitResult, path: str) -> str:
+    def forward_path(self, url: SplitResult, path: str) -> str:
         """Returns the path and query with which a request for `path` is forwarded to `url`."""
         return f"{url.path}{url.query and '?'}{url.query}" or path
 
@@ -84,14 +84,16 @@ class Listener(ThreadingHTTPServer):
 
     request_queue_size = 128
 
-    def __init__(self, port: int, behaviour: Behaviour, show: Callable[[Received], str] = Received.as_text) -> None:
+    def __init__(
+        self, port: int, behavior: Behavior, format_request: Callable[[Received], str] = Received.as_text
+    ) -> None:
         try:
             super().__init__(("127.0.0.1", port), _Handler)
         except OSError as error:
             why = os.strerror(error.errno or 0)
             raise ConfigError(f"cannot listen on 127.0.0.1:{port}: {why}; choose another --port") from error
-        self.behaviour = behaviour
-        self._show = show
+        self.behavior = behavior
+        self._show = format_request
         self._lock = threading.Lock()
         self._accepted: set[tuple[str, str | None]] = set()
         self._newest: dict[tuple[str, str | None, str | None], int] = {}
@@ -116,11 +118,11 @@ class Listener(ThreadingHTTPServer):
         if self._error is not None:
             raise self._error
 
-    def record(self, handler: "_Handler", body: bytes, signature: str, answer: Answer) -> Received:
+    def record(self, handler: "_Handler", body: bytes, signature: str, answer: Response) -> Received:
         """Prints and returns a request before it is answered, and remembers it to recognise duplicates and order."""
         path, headers = handler.path, handler.headers
         entity_key, key = headers.get("Relay-Entity-Key"), headers.get("Idempotency-Key")
-        sequence = number(headers.get("Relay-Sequence"))
+        sequence = parse_int_header(headers.get("Relay-Sequence"))
         lane = path, headers.get("Relay-Database"), entity_key
         text, encoded = text_or_base64(body)
         with self._lock:
@@ -135,7 +137,7 @@ class Listener(ThreadingHTTPServer):
                 entity_key=_decoded(entity_key),
                 key=key,
                 sequence=sequence,
-                attempt=number(headers.get("Relay-Attempt")),
+                attempt=parse_int_header(headers.get("Relay-Attempt")),
                 signature=signature,
                 duplicate=(path, key) in self._accepted,
                 out_of_order=sequence is not None and sequence < newest,
@@ -154,7 +156,7 @@ class Listener(ThreadingHTTPServer):
             print(self._show(received), flush=True)
         return received
 
-    def forget(self) -> None:
+    def reset(self) -> None:
         """Forgets earlier requests, so that no later one counts as their duplicate or as out of order."""
         with self._lock:
             self._accepted.clear()
@@ -182,14 +184,14 @@ class _Handler(BaseHTTPRequestHandler):
         """Answers a delivery."""
         self.received_at, self.started_s = datetime.now(UTC), time.monotonic()
         has_no_body = self.command in {"DELETE", "OPTIONS"} and "Transfer-Encoding" not in self.headers
-        length = number(self.headers.get("Content-Length", "0" if has_no_body else None))
+        length = parse_int_header(self.headers.get("Content-Length", "0" if has_no_body else None))
         if length is None:
             self.send_error(411)
             return
         body = self.rfile.read(length)
-        behaviour = self.server.behaviour
+        behaviour = self.server.behavior
         signature = check_signature(self.headers, body, behaviour.secrets, time.time())
-        answer = behaviour.answer(self.command, self.path, self.headers, body, signature)
+        answer = behaviour.respond(self.command, self.path, self.headers, body, signature)
         time.sleep(behaviour.delay_s)
         if self.server.record(self, body, signature, answer).status is not None:
             self._send(answer)
@@ -205,7 +207,7 @@ class _Handler(BaseHTTPRequestHandler):
         except ConnectionError:
             return True
 
-    def _send(self, answer: Answer) -> None:
+    def _send(self, answer: Response) -> None:
         self.send_response_only(answer.status)
         for name, value in answer.headers.items():
             self.send_header(name, value)
@@ -218,28 +220,28 @@ class _Handler(BaseHTTPRequestHandler):
         """Suppresses the default log line."""
 
 
-def refusal(status: int, why: str) -> Answer:
+def error_response(status: int, why: str) -> Response:
     """Returns an answer that says why the request failed."""
-    return Answer(status, {"Content-Type": "text/plain; charset=utf-8"}, why.encode())
+    return Response(status, {"Content-Type": "text/plain; charset=utf-8"}, why.encode())
 
 
 def _connection(url: SplitResult) -> HTTPConnection:
     if url.scheme != "https":
         return HTTPConnection(url.hostname or "", url.port, timeout=FORWARD_TIMEOUT_S)
-    context = ssl.create_default_context(cafile=file_for_python())
+    context = ssl.create_default_context(cafile=fallback_ca_file())
     return HTTPSConnection(url.hostname or "", url.port, timeout=FORWARD_TIMEOUT_S, context=context)
 
 
-def _forward(url: SplitResult, method: str, target: str, headers: Message, body: bytes) -> Answer:
+def _forward(url: SplitResult, method: str, target: str, headers: Message, body: bytes) -> Response:
     """Sends the request to the program under development, and returns its answer, or 502 if there is none."""
     connection = _connection(url)
     try:
         connection.request(method, target, body, _end_to_end(headers))
         response = connection.getresponse()
-        return Answer(response.status, _end_to_end(response.headers), response.read())
+        return Response(response.status, _end_to_end(response.headers), response.read())
     except (OSError, HTTPException, UnicodeError) as error:
         why = getattr(error, "strerror", None) or str(error) or type(error).__name__
-        return refusal(502, f"no response from {url.scheme}://{url.netloc.rpartition('@')[2]}: {why}")
+        return error_response(502, f"no response from {url.scheme}://{url.netloc.rpartition('@')[2]}: {why}")
     finally:
         connection.close()
 

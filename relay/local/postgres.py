@@ -15,7 +15,7 @@ import psycopg
 from psycopg import sql
 
 from relay.errors import RelayError
-from relay.local.sandbox import NOBODY, Sandbox, is_root, last_lines, nobody_can_reach
+from relay.local.sandbox import NOBODY, Sandbox, is_root, log_tail, nobody_user_can_access
 
 START_TIMEOUT_S = 60.0
 POLL_S = 0.01
@@ -62,7 +62,7 @@ class Postgres:
         #: Settings for `postgres -c`.
         self.options: dict[str, str] = {}
         #: The data directory.
-        self.home = sandbox.path / "postgres"
+        self.data_dir = sandbox.path / "postgres"
         self._sandbox = sandbox
         self._tcp = port is not None
         self._log = sandbox.path / "postgres.log"
@@ -77,7 +77,7 @@ class Postgres:
         """Returns the superuser's URI of `database`: over TCP if that is enabled, else over the Unix socket."""
         if self._tcp:
             return f"postgresql://postgres@127.0.0.1:{self.port}/{database}"
-        return f"postgresql://postgres@/{database}?host={quote(str(self.home), safe='')}"
+        return f"postgresql://postgres@/{database}?host={quote(str(self.data_dir), safe='')}"
 
     def create_database(self, name: str) -> str:
         """Creates a database and returns its DSN."""
@@ -87,10 +87,10 @@ class Postgres:
 
     def start(self) -> None:
         """Starts the server, after `initdb` the first time, and returns when it accepts connections."""
-        if not self.home.exists():
-            self._initialise()
+        if not self.data_dir.exists():
+            self._initialize()
         options = {
-            "unix_socket_directories": str(self.home),
+            "unix_socket_directories": str(self.data_dir),
             "listen_addresses": "127.0.0.1" if self._tcp else "",
             "port": str(self.port),
             **self.options,
@@ -101,25 +101,25 @@ class Postgres:
         give_up = time.monotonic() + START_TIMEOUT_S
         while not self._ready():
             if self._server.poll() is not None or time.monotonic() > give_up:
-                raise RelayError(f"PostgreSQL from {self.binaries} did not start: {last_lines(self._log)}")
+                raise RelayError(f"PostgreSQL from {self.binaries} did not start: {log_tail(self._log)}")
             time.sleep(POLL_S)
 
     def stop(self) -> None:
         """Stops the server: a fast shutdown, which ends all sessions. May be called twice."""
-        self._end(signal.SIGINT)
+        self._stop_with_signal(signal.SIGINT)
 
-    def _initialise(self) -> None:
-        if is_root() and not nobody_can_reach(self.binaries):
+    def _initialize(self) -> None:
+        if is_root() and not nobody_user_can_access(self.binaries):
             self.binaries = self._copy_binaries()
-        self.home.mkdir(mode=0o700)
+        self.data_dir.mkdir(mode=0o700)
         if is_root():
-            os.chown(self.home, NOBODY, NOBODY)
+            os.chown(self.data_dir, NOBODY, NOBODY)
         # --no-sync: a temporary cluster need not survive a crash of the machine.
         child = self._run("initdb", "--username=postgres", "--auth=trust", "--encoding=UTF8", "--locale=C", "--no-sync")
         code = child.wait()
-        self._sandbox.forget(child)
+        self._sandbox.untrack(child)
         if code != 0:
-            raise RelayError(f"initdb from {self.binaries} failed: {last_lines(self._log)}")
+            raise RelayError(f"initdb from {self.binaries} failed: {log_tail(self._log)}")
 
     def _copy_binaries(self) -> Path:
         """Copies the binaries to where the user that runs the server can read them, unlike a .venv below /root."""
@@ -136,24 +136,24 @@ class Postgres:
 
     def _run(self, program: str, *arguments: str, end: signal.Signals = signal.SIGKILL) -> subprocess.Popen[bytes]:
         environment = {
-            "PGDATA": str(self.home),
+            "PGDATA": str(self.data_dir),
             "LC_ALL": "C",
             "TZ": "UTC",
             "PATH": os.environ.get("PATH", ""),
         }
         argv = [str(self.binaries / program), *arguments]
-        return self._sandbox.start(argv, log=self._log, env=environment, nobody=True, end=end)
+        return self._sandbox.start(argv, log=self._log, env=environment, as_nobody=True, stop_signal=end)
 
     def _ready(self) -> bool:
         try:
-            lines = (self.home / "postmaster.pid").read_text().splitlines()
+            lines = (self.data_dir / "postmaster.pid").read_text().splitlines()
         except FileNotFoundError:
             return False
         return len(lines) > STATUS_LINE and lines[0] == str(self.pid) and lines[STATUS_LINE].strip() == "ready"
 
-    def _end(self, number: signal.Signals) -> None:
+    def _stop_with_signal(self, number: signal.Signals) -> None:
         if self._server is not None:
-            self._sandbox.stop(self._server, number, then=signal.SIGQUIT)
+            self._sandbox.stop(self._server, number, fallback=signal.SIGQUIT)
             self._server = None
 
     def __enter__(self) -> Self:

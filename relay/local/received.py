@@ -11,7 +11,7 @@ from email.message import Message
 from typing import Any
 
 from relay.rules.requests.signing import signature
-from relay.text.escaping import escaped, printable_json
+from relay.text.escaping import printable, printable_json
 
 # Deep nesting would make a payload a thousand times as long.
 _MOST_INDENTED = 8 << 20
@@ -69,7 +69,7 @@ class Received:
             lines.append("out of order: a job for this entity with a higher Relay-Sequence arrived earlier")
         answer = f"returned {self.status}" if self.status else "no response sent: the client closed the connection"
         lines.append(f"{answer}, after {self.duration_s:.3f} s{self.response and ': '}{self.response}")
-        return "\n".join(map(escaped, lines)) + "\n"
+        return "\n".join(map(printable, lines)) + "\n"
 
     def _payload(self) -> Iterator[str]:
         if self.body is None:
@@ -91,7 +91,7 @@ def _indented(text: str) -> str:
     return "".join(pieces)
 
 
-def number(text: str | None) -> int | None:
+def parse_int_header(text: str | None) -> int | None:
     """Returns the value of a header that is a whole number, else None."""
     return int(text) if text and re.fullmatch(r"[0-9]{1,19}", text) else None
 
@@ -110,7 +110,7 @@ def check_signature(headers: Message, body: bytes, secrets: Sequence[bytes], now
         return "not checked; --secret names a secret to check it with"
     if not (signatures := headers.get("webhook-signature", "").encode().split()):
         return "missing: the destination has no secrets"
-    if (signed_s := number(headers.get("webhook-timestamp"))) is None:
+    if (signed_s := parse_int_header(headers.get("webhook-timestamp"))) is None:
         return "invalid: webhook-timestamp is not a number of seconds"
     if abs(age_s := now_epoch_s - signed_s) > TOLERANCE_S:
         return f"invalid: webhook-timestamp is {age_s:.0f} s old, and receivers accept {TOLERANCE_S} s"

@@ -26,12 +26,12 @@ def is_root() -> bool:
     return os.geteuid() == 0
 
 
-def nobody_can_reach(path: Path) -> bool:
+def nobody_user_can_access(path: Path) -> bool:
     """Whether the user `nobody` may enter `path` and every folder above it."""
     return all(folder.stat().st_mode & 0o001 for folder in (path, *path.parents))
 
 
-def last_lines(log: Path) -> str:
+def log_tail(log: Path) -> str:
     """Returns the end of a log on one line, for an error message."""
     return " | ".join(log.read_text(errors="replace").splitlines()[-5:]) or "its log is empty"
 
@@ -65,15 +65,15 @@ class Sandbox:
         *,
         log: Path,
         env: Mapping[str, str] | None = None,
-        nobody: bool = False,
-        end: signal.Signals | None = None,
+        as_nobody: bool = False,
+        stop_signal: signal.Signals | None = None,
     ) -> subprocess.Popen[bytes]:
         """Starts a child whose output is appended to `log`.
 
         With `nobody`, it runs as the user `nobody` if this process is root. `end` is the signal that ends it with the
         sandbox, by default SIGKILL. It has a session of its own, so that Ctrl-C reaches only this process.
         """
-        drop = nobody and is_root()
+        drop = as_nobody and is_root()
         with log.open("ab") as output, _uninterrupted():
             child = subprocess.Popen(
                 argv,
@@ -88,22 +88,22 @@ class Sandbox:
                 extra_groups=[] if drop else None,
             )
             # Windows lacks the name, and the pytest plugin imports this module there too.
-            self._children[child] = end or signal.SIGKILL
+            self._children[child] = stop_signal or signal.SIGKILL
             self._update_guard()
         return child
 
-    def stop(self, child: subprocess.Popen[bytes], number: signal.Signals, *, then: signal.Signals) -> int:
+    def stop(self, child: subprocess.Popen[bytes], number: signal.Signals, *, fallback: signal.Signals) -> int:
         """Sends a signal to a child, after 15 s also the signal `then`, and returns the exit code."""
         child.send_signal(number)
         try:
             code = child.wait(STOP_TIMEOUT_S)
         except subprocess.TimeoutExpired:
-            child.send_signal(then)
+            child.send_signal(fallback)
             code = child.wait()
-        self.forget(child)
+        self.untrack(child)
         return code
 
-    def forget(self, child: subprocess.Popen[bytes]) -> None:
+    def untrack(self, child: subprocess.Popen[bytes]) -> None:
         """Removes an exited child from the list, so that another process with its id is never signalled."""
         if self._children.pop(child, None) is not None:
             self._update_guard()
@@ -112,7 +112,7 @@ class Sandbox:
         """Ends every child and removes the folder. May be called twice."""
         with _uninterrupted():
             for child, end in list(self._children.items()):
-                self.stop(child, end, then=signal.SIGKILL)
+                self.stop(child, end, fallback=signal.SIGKILL)
             if self._guard.stdin is not None:
                 self._guard.stdin.close()
             self._guard.wait()
@@ -153,5 +153,5 @@ def _uninterrupted() -> Iterator[None]:
 def _temporary_folder() -> Path:
     """Returns the default one, or /tmp if PostgreSQL cannot use it: it is too long, or hidden from `nobody`."""
     default = Path(tempfile.gettempdir()).resolve()
-    is_usable = len(bytes(default)) <= _MOST_FOLDER_BYTES and (not is_root() or nobody_can_reach(default))
+    is_usable = len(bytes(default)) <= _MOST_FOLDER_BYTES and (not is_root() or nobody_user_can_access(default))
     return default if is_usable else Path("/tmp")  # noqa: S108 - only for mkdtemp

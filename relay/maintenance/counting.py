@@ -3,14 +3,14 @@
 import time
 from dataclasses import replace
 
-from relay.database.connection.faults import TOO_SLOW
+from relay.database.connection.errors import STATEMENT_TIMEOUT_ERRORS
 from relay.database.connection.pool import Database, Transaction
 from relay.operator.status import backlog
-from relay.operator.status.full_count import FullCount
-from relay.rules.diagnosis.backlog import Count, renewed
+from relay.operator.status.full_count import FullCounter
+from relay.rules.diagnosis.backlog import BacklogCount, extrapolate_count
 
 #: A count of fewer jobs is cheap, so it is repeated even if their stamp has not changed.
-STAMPED_FROM = 500
+MIN_JOBS_TO_REUSE = 500
 # Other replicas leave the count to one that has stored its progress within this time.
 _COUNTING_S = 60.0
 # Other loops rely on the count for so long after it was read, so that a sampler that fails does not stop them.
@@ -25,15 +25,15 @@ class SharedCount:
 
     def __init__(self, database: Database) -> None:
         self._database = database
-        self._counting: FullCount | None = None
+        self._counting: FullCounter | None = None
         self._stamp: str | None = None
-        self._stored: Count | None = None
+        self._stored: BacklogCount | None = None
         self._read_s = 0.0
         #: Whether the last `refresh` has found that no job is due, and that none has changed since the count.
         self.is_unchanged = False
 
     @property
-    def count(self) -> Count | None:
+    def count(self) -> BacklogCount | None:
         """The count as of the last `refresh`; None if there was no recent one."""
         return self._stored if self._stored and self._stored.is_recent else None
 
@@ -51,13 +51,13 @@ class SharedCount:
         """Whether all waiting jobs of a destination are known to be scheduled for later."""
         if not (self.count and self.is_unchanged and self._was_read(_TRUSTED_S)):
             return False
-        own = self.count.of(name)
+        own = self.count.for_destination(name)
         return own.unfinished == own.scheduled and not own.postponed
 
     def _was_read(self, within_s: float) -> bool:
         return time.monotonic() - self._read_s < within_s
 
-    def forget(self) -> None:
+    def clear(self) -> None:
         """Drops the count, since no job is left."""
         self._counting, self._stored, self.is_unchanged = None, None, False
 
@@ -73,7 +73,7 @@ class SharedCount:
                     await self._begin(transaction, every_s)
             if self._counting is not None:
                 await self._continue(self._counting, until_s)
-        except TOO_SLOW:
+        except STATEMENT_TIMEOUT_ERRORS:
             if self._counting is None:
                 raise
             # The steps so far give a lower bound, and have used their time.
@@ -83,52 +83,52 @@ class SharedCount:
     async def _begin(self, transaction: Transaction, every_s: float) -> None:
         """Reads the count. If that is due, renews it or takes the first step of the next, under the lock."""
         [(locked, self._stamp)] = await transaction.fetch("backlog_lock", {})
-        last = self._stored = backlog.loaded(await transaction.fetch("backlog", {}))
+        last = self._stored = backlog.deserialize(await transaction.fetch("backlog", {}))
         self._read_s = time.monotonic()
         # Keep the previous value until here: a discard scan would start if it saw False during the queries above.
-        stamp_at_rest = last.stamp if last and last.is_at_rest and last.jobs >= STAMPED_FROM else None
+        stamp_at_rest = last.stamp if last and last.is_idle and last.jobs >= MIN_JOBS_TO_REUSE else None
         self.is_unchanged = self._stamp is not None and self._stamp == stamp_at_rest
         if not locked or (last and not _is_due(last, every_s)):
             return
         if last and self.is_unchanged:
-            self._stored = renewed(last)
-            await transaction.fetch("backlog_write", backlog.stored(self._stored))
+            self._stored = extrapolate_count(last)
+            await transaction.fetch("backlog_write", backlog.serialize(self._stored))
             return
-        counting = self._counting = FullCount(last, most=backlog.MOST)
+        counting = self._counting = FullCounter(last, max_jobs=backlog.MAX_COUNTED_JOBS)
         await counting.step(transaction)
-        await self._store(transaction, counting, has_ended=counting.has_ended)
+        await self._store(transaction, counting, has_ended=counting.is_done)
 
-    async def _continue(self, counting: FullCount, until_s: float) -> None:
+    async def _continue(self, counting: FullCounter, until_s: float) -> None:
         while True:
             async with self._database.transaction() as transaction:
-                if not counting.has_ended:
+                if not counting.is_done:
                     await counting.step(transaction)
-                if counting.has_ended or time.monotonic() >= until_s:
-                    await self._store(transaction, counting, has_ended=counting.has_ended)
+                if counting.is_done or time.monotonic() >= until_s:
+                    await self._store(transaction, counting, has_ended=counting.is_done)
                     return
 
-    async def _store(self, transaction: Transaction, counting: FullCount, *, has_ended: bool) -> None:
+    async def _store(self, transaction: Transaction, counting: FullCounter, *, has_ended: bool) -> None:
         """Stores the result. While the count goes on, that tells other replicas not to begin one."""
-        last = None if has_ended else backlog.loaded(await transaction.fetch("backlog", {}))
+        last = None if has_ended else backlog.deserialize(await transaction.fetch("backlog", {}))
         found = counting.result()
         if found is not None:
             found = replace(found, stamp=self._stamp)
             shown = found if has_ended else _shown(found, last)
             self._stored = replace(shown, counting_at_s=None if has_ended else found.now_s)
-            await transaction.fetch("backlog_write", backlog.stored(self._stored))
+            await transaction.fetch("backlog_write", backlog.serialize(self._stored))
             self._read_s = time.monotonic()
         if has_ended:
             self._counting = None
 
 
-def _shown(so_far: Count, last: Count | None) -> Count:
+def _shown(so_far: BacklogCount, last: BacklogCount | None) -> BacklogCount:
     """Returns what is shown during a count. Alerts need a complete one, so that stays unless it is far too low."""
     if last is None or not last.is_recent:
         return so_far
     return so_far if so_far.jobs > (2 if last.complete else 1) * last.jobs else last
 
 
-def _is_due(last: Count, every_s: float) -> bool:
+def _is_due(last: BacklogCount, every_s: float) -> bool:
     if last.counting_at_s is not None and abs(last.now_s - last.counting_at_s) < _COUNTING_S:
         return False
     return not 0 <= last.age_s < max(every_s, last.period_s)

@@ -7,8 +7,8 @@ from collections.abc import Awaitable, Callable, Sequence
 
 from relay.maintenance.findings import SAMPLES_PER_READ
 from relay.model.finding import Finding
-from relay.operator.findings.of_destination import SEVERAL
-from relay.telemetry.tally import Gauge
+from relay.operator.findings.destination_rules import MIN_FAILURES
+from relay.telemetry.counters import Gauge
 
 
 class TopicGauges:
@@ -39,4 +39,4 @@ def _has_failures(sample: Sequence[Gauge]) -> bool:
         if each.name in {"relay.backlog.retrying", "relay.backlog.due"}:
             jobs[each.destination] += int(each.value)
     signs = {"relay.backlog.retrying", "relay.destination.failing"}
-    return any(each.name in signs and jobs[each.destination] >= SEVERAL for each in sample)
+    return any(each.name in signs and jobs[each.destination] >= MIN_FAILURES for each in sample)

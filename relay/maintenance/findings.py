@@ -6,14 +6,14 @@ import time
 from collections.abc import Sequence
 from dataclasses import dataclass
 
-from relay.database.connection.faults import ERRORS
+from relay.database.connection.errors import DATABASE_ERRORS
 from relay.database.connection.pool import Database
 from relay.maintenance.incidents.observations import has_symptoms
 from relay.maintenance.incidents.tracker import IncidentTracker
 from relay.model.finding import Finding
-from relay.operator.findings.facts import Expected
-from relay.operator.findings.reading import examine
-from relay.telemetry.tally import Gauge
+from relay.operator.findings.diagnosis import diagnose
+from relay.operator.findings.facts import ExpectedConfig
+from relay.telemetry.counters import Gauge
 
 #: The findings cost as much as the dashboard's overview, so they are read only for every third sample.
 SAMPLES_PER_READ = 3
@@ -24,7 +24,7 @@ class IncidentHints:
     """The columns of sample_scope.sql that say whether the incidents need a check."""
 
     subscribed: bool
-    follows_incidents: bool
+    has_next_check: bool
     incidents_due: bool
     incidents_age_s: float
     has_broken_capture: bool
@@ -39,9 +39,9 @@ class FindingsReader:
         self._hints: IncidentHints | None = None
         self._failed_s = -math.inf
 
-    def note(self, hints: IncidentHints) -> None:
+    def set_hints(self, hints: IncidentHints) -> None:
         """Keeps the hints of a sample that this replica is taking, until `check_incidents`."""
-        self._hints, self._is_tracking = hints, hints.subscribed or hints.follows_incidents
+        self._hints, self._is_tracking = hints, hints.subscribed or hints.has_next_check
 
     async def read(self) -> Sequence[Finding] | None:
         """Returns the findings, or None after a database error. Also updates the incidents, if they are tracked."""
@@ -50,8 +50,8 @@ class FindingsReader:
             self._failed_s = -math.inf if status else time.monotonic()
             return status.findings if status else None
         # The other gauges must not be lost. The sample itself reports a database that is unavailable.
-        with contextlib.suppress(*ERRORS):
-            return (await examine(self._database, Expected({}, 0))).findings
+        with contextlib.suppress(*DATABASE_ERRORS):
+            return (await diagnose(self._database, ExpectedConfig({}, 0))).findings
         return None
 
     async def check_incidents(self, sample: Sequence[Gauge], *, every_s: float, before_sleep: bool) -> None:
@@ -61,7 +61,7 @@ class FindingsReader:
         if not (hints and self._tracker and self._is_tracking) or time.monotonic() - self._failed_s < period_s:
             return
         is_stale = hints.incidents_age_s >= period_s
-        if hints.follows_incidents:
+        if hints.has_next_check:
             is_due = is_stale or hints.incidents_due
         else:
             may_read = is_stale or before_sleep

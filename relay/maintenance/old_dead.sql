@@ -8,7 +8,7 @@
 -- reads that many without reaching `limit`, it adds a row whose `continue_after` is the next value for `after`. The
 -- CTEs are evaluated lazily, so the scan stops as soon as it reaches `limit`.
 --
--- locks   none; retain_dead.sql checks again.
+-- locks   none; prune_dead.sql checks again.
 -- index   job_died. outbox.destination is scanned once.
 -- order   oldest first.
 WITH scanned AS MATERIALIZED (

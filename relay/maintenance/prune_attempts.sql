@@ -1,5 +1,5 @@
 -- Deletes failed attempts past their retention, at most `limit`, and returns where the next batch starts; see
--- retain_jobs.sql. The last attempt of a dead letter is its reason: that stays, and loses only the response.
+-- prune_jobs.sql. The last attempt of a dead letter is its reason: that stays, and loses only the response.
 --
 -- Last attempts that have already lost their response are passed over, among `scanned` attempts. They do not count for
 -- `limit`, since a replica starts at the oldest row, and one that lives briefly would never get past them. `rows` is

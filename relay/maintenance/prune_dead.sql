@@ -5,7 +5,7 @@
 -- `holding_ids` are locked, the jobs that blocked their lane. The others do not affect a lane.
 --
 -- locks   the rows, after their lanes' holders. Their status is checked again.
--- index   job_pkey. Without IS TRUE a planner may choose an index of dead letters; see unblock_lanes.sql.
+-- index   job_pkey. Without IS TRUE a planner may choose an index of dead letters; see skip_dead_holders.sql.
 -- order   none needed: the holders are locked already.
 DELETE FROM outbox.job j
  WHERE j.id = ANY (%(ids)s::bigint[]) AND (j.status = 'dead') IS TRUE

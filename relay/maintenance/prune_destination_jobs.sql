@@ -1,8 +1,8 @@
 -- Deletes finished jobs of some destinations, which keep them for a shorter time than the others. Scans `limit` finished
 -- jobs of any destination after the time `after`, and those that finished at the same time as the last one. Returns the
--- number scanned, at most `limit`, and where the next batch starts. It keeps what retain_jobs.sql keeps.
+-- number scanned, at most `limit`, and where the next batch starts. It keeps what prune_jobs.sql keeps.
 --
--- locks   SKIP LOCKED, as in retain_jobs.sql.
+-- locks   SKIP LOCKED, as in prune_jobs.sql.
 -- index   job_finished, then job_pkey.
 -- order   oldest first.
 WITH scanned AS MATERIALIZED (

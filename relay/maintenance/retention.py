@@ -15,8 +15,8 @@ from typing import Protocol
 from relay.config.sections import RetentionSection
 from relay.database import orphaned_responses
 from relay.database.connection.pool import Database
-from relay.maintenance.deletion import delete_dead, find_old_dead, retain_attempts, retain_jobs
-from relay.model.claim import Deleted
+from relay.maintenance.deletion import delete_dead, find_old_dead, prune_attempts, prune_jobs
+from relay.model.claim import DeletedBatch
 from relay.model.served import ServedDestinations
 from relay.rules.cooldown import deletion_pause_s
 from relay.telemetry import event
@@ -31,7 +31,7 @@ _ORPHAN_SCAN_S = 3_600.0
 
 
 class _Delete(Protocol):
-    def __call__(self, age_s: float, *, limit: int, after: datetime | None) -> Awaitable[Deleted]: ...
+    def __call__(self, age_s: float, *, limit: int, after: datetime | None) -> Awaitable[DeletedBatch]: ...
 
 
 class _Deletion:
@@ -87,7 +87,7 @@ class _OrphanScan:
         return self._cursor is not None
 
 
-class Retainer:
+class Pruner:
     """Deletes one batch of each kind per step: finished jobs, failed attempts, and dead letters if they have an age."""
 
     def __init__(
@@ -127,10 +127,10 @@ class Retainer:
         for each in self._destinations.values():
             if each.retention.done_s is not None and each.retention.done_s < retention.done_s:
                 shorter.setdefault(each.retention.done_s, []).append(each.name)
-        delete_jobs = partial(retain_jobs, self._database)
+        delete_jobs = partial(prune_jobs, self._database)
         self._deletions = (
             _Deletion(delete_jobs, retention.done_s, retention.batch),
-            _Deletion(partial(retain_attempts, self._database), retention.attempt_s, retention.batch),
+            _Deletion(partial(prune_attempts, self._database), retention.attempt_s, retention.batch),
             # These deletions also read the jobs that other destinations keep, so they never restart.
             *(
                 _Deletion(partial(delete_jobs, destinations=names), age_s, retention.batch, restarts=False)

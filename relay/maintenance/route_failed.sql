@@ -1,4 +1,4 @@
--- Routes the first `width` jobs of outbox.routing_failure, and records the operations. Returns one row: how many jobs
+-- Routes the first `batch_size` jobs of outbox.routing_failure, and records the operations. Returns one row: how many jobs
 -- were found, how many of them are resolved, and the ids and the destinations of those that were routed.
 --
 -- A job is resolved, and its row in routing_failure deleted, once it is routed, has no subscriber, or was routed or
@@ -17,7 +17,7 @@ WITH failure AS MATERIALIZED (
       FROM outbox.routing_failure f
      WHERE NOT EXISTS (SELECT FROM outbox.job j WHERE j.status = 'pending' AND j.destination IS NULL)
      ORDER BY f.job_id
-     LIMIT %(width)s
+     LIMIT %(batch_size)s
 ),
 held AS MATERIALIZED (
     SELECT f.job_id, f.entity_key

@@ -5,11 +5,11 @@ import math
 import time
 
 from relay.database.connection.pool import Database
-from relay.database.wake import wake
+from relay.database.wake import notify_replicas
 from relay.telemetry import event
 
 # Each job can become one row for each subscriber of its topic.
-_WIDTH = 200
+_BATCH_SIZE = 200
 # An open transaction may have inserted another job behind one that was just routed. The entity's jobs are routed by
 # their INSERT again only when none waits any more, so the loop keeps looking for this long, and this often.
 _WATCH_S = 5.0
@@ -29,9 +29,10 @@ class Router:
     async def step(self) -> float:
         """Routes the oldest of these jobs; returns the seconds until the next step."""
         [(skipped,)], [(found, resolved, routed, destinations)] = await self._database.transact(
-            ("route_skipped", {"width": _WIDTH}), ("route_failed", {"width": _WIDTH, "actor": self._actor})
+            ("route_skipped", {"batch_size": _BATCH_SIZE}),
+            ("route_failed", {"batch_size": _BATCH_SIZE, "actor": self._actor}),
         )
-        await wake(self._database, destinations)
+        await notify_replicas(self._database, destinations)
         if routed:
             event(logging.WARNING, "jobs_routed_late", jobs=len(routed), first=routed[0], last=routed[-1])
         if found or skipped:

@@ -20,7 +20,7 @@ SELECT (SELECT count(*) FROM outbox.destination)::integer AS registered,
           FROM (SELECT FROM outbox.timer t WHERE t.failed_at IS NOT NULL ORDER BY t.failed_at LIMIT %(cap)s) f
        ) AS timers_set_aside,
        e.subscribed,
-       i.next_check_at IS NOT NULL AS follows_incidents,
+       i.next_check_at IS NOT NULL AS has_next_check,
        (i.next_check_at <= now()) IS TRUE AS incidents_due,
        coalesce(abs(date_part('epoch', now() - i.checked_at)), 'infinity') AS incidents_age_s,
        CASE WHEN e.subscribed AND to_regnamespace('outbox_capture') IS NOT NULL

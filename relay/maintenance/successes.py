@@ -7,19 +7,19 @@ had the last plain success, and a run of `--until-idle` starts without any memor
 import math
 import time
 
-from relay.database.clock import Clock
+from relay.cooperative import iter_batches
+from relay.database.clock import DatabaseClock
 from relay.database.connection.pool import Transaction
 from relay.database.statements import as_jsonb
-from relay.slices import slices
-from relay.telemetry.tally import Tally
+from relay.telemetry.counters import Counters
 
 
-async def write_successes(transaction: Transaction, tally: Tally, clock: Clock) -> None:
+async def write_successes(transaction: Transaction, tally: Counters, clock: DatabaseClock) -> None:
     """Writes the times in `tally` that have changed since the last call. Those of endpoints are not kept."""
     changed: dict[tuple[str, str], float] = {}
-    async for some in slices(tally.of.items()):
+    async for some in iter_batches(tally.by_destination.items()):
         for name, counts in some:
-            for kind, at_s in (("plain", counts.plain_s), ("page", counts.page_s)):
+            for kind, at_s in (("plain", counts.last_plain_success_s), ("page", counts.last_web_page_s)):
                 if at_s > tally.written_successes.get((name, kind), -math.inf):
                     changed[name, kind] = at_s
     if changed:

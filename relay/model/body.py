@@ -3,7 +3,7 @@
 from dataclasses import dataclass, field
 from typing import Any
 
-from relay.model.filter import Path
+from relay.model.filter import JsonPath
 
 #: Paths as a tree: each name or index has the tree of those that follow it. Pydantic cannot read a recursive alias.
 PathTree = dict[str | int, Any]
@@ -13,13 +13,13 @@ PathTree = dict[str | int, Any]
 class BodyField:
     """A placeholder for a value of the job. `name` is as written; if it begins with `$`, the value is at `path`.
 
-    `default` is JSON text. A field `in_text` stands between the quotes of a string, and any other for a whole value.
+    `default` is JSON text. A field `in_string` stands between the quotes of a string, and any other for a whole value.
     """
 
     name: str
-    path: Path | None
+    path: JsonPath | None
     default: str | None
-    in_text: bool
+    in_string: bool
 
 
 @dataclass(frozen=True, slots=True)
@@ -30,7 +30,7 @@ class BodySecret:
 
 
 @dataclass(frozen=True, slots=True)
-class Body:
+class BodyTemplate:
     """JSON in UTF-8, cut into `parts` at its fields and secrets. `text` is how it was written, without the secrets."""
 
     parts: tuple[bytes | BodyField | BodySecret, ...]
@@ -39,4 +39,4 @@ class Body:
 
 
 #: The body of an entry with `send_body: false`.
-NO_BODY = Body((), "")
+NO_BODY = BodyTemplate((), "")

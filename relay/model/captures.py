@@ -5,7 +5,7 @@ from datetime import datetime
 from typing import Literal
 
 #: Nobody serves this destination. It gets the jobs whose key or tenant is unusable; schema/capture.sql has the name.
-FAULT_DESTINATION = "capture-fault"
+ERROR_DESTINATION = "capture-fault"
 SHAPES = ("change", "row", "key", "supabase")
 #: What follows a capture's topic and a dot.
 EVENTS = ("created", "updated", "deleted")
@@ -58,8 +58,8 @@ class CaptureSnapshot:
 
 
 @dataclass(frozen=True, slots=True)
-class CaptureCautions:
-    """A row of capture_cautions.sql."""
+class CaptureWarnings:
+    """A row of capture_warnings.sql."""
 
     size_warning: str | None
     renamed: bool

@@ -5,8 +5,8 @@ from dataclasses import dataclass, field
 from datetime import datetime
 from typing import Literal, NamedTuple
 
-from relay.model.delivery import Job, Token
-from relay.model.discard import Discarded
+from relay.model.delivery import FencingToken, Job
+from relay.model.discard import DiscardedJob
 
 
 class Capacity(NamedTuple):
@@ -17,12 +17,12 @@ class Capacity(NamedTuple):
 
     jobs: int
     retries: int
-    newest_s: float = 0.0
+    newest_within_s: float = 0.0
 
 
 #: A limit for which due jobs wait, other than `max_in_flight`: a rate, `payload_budget_bytes` or `max_in_flight_total`.
 #: Or what the replica itself is short of: slots of its `connection_budget`, or resources such as file descriptors.
-Limit = Literal["rate", "payload", "total", "connections", "resources"]
+LimitKind = Literal["rate", "payload", "total", "connections", "resources"]
 
 
 class Cursor(NamedTuple):
@@ -36,7 +36,7 @@ START = Cursor()
 
 
 @dataclass(frozen=True, slots=True)
-class Range:
+class ClaimRange:
     """A part of the due index that a claim scans: at most `width` rows of one destination and priority, after `after`.
 
     The rows are either first attempts or `retries`. The limits are those of the destination, the same in each of its
@@ -47,7 +47,7 @@ class Range:
     destination: str
     priority: int
     free: int
-    width: int
+    batch_size: int
     after: Cursor = START
     payload_bytes: int = 1 << 40
     retries: bool = False
@@ -55,7 +55,7 @@ class Range:
 
 
 @dataclass(frozen=True, slots=True)
-class Scanned:
+class ScannedRange:
     """How many due rows a claim locked in one range, and the last of them."""
 
     destination: str
@@ -74,7 +74,7 @@ class FirstDue(NamedTuple):
     before: Cursor
 
 
-class Polled(NamedTuple):
+class PollResult(NamedTuple):
     """What a poll has found: the ranges with due rows, and the seconds until the next job becomes due.
 
     The seconds are infinite if no job is scheduled. `retrying` has the destinations with retries, whether due or not.
@@ -86,7 +86,7 @@ class Polled(NamedTuple):
 
 
 @dataclass(frozen=True, slots=True)
-class Claimed:
+class ClaimResult:
     """The jobs that a claim started, and the ranges that it scanned.
 
     `left` is how many jobs the whole fleet could still start before this claim, for each destination with such a limit;
@@ -94,12 +94,12 @@ class Claimed:
     """
 
     jobs: list[Job]
-    scanned: list[Scanned]
-    left: Mapping[str, int | None] = field(default_factory=dict)
+    scanned: list[ScannedRange]
+    fleet_slots: Mapping[str, int | None] = field(default_factory=dict)
 
 
 @dataclass(frozen=True, slots=True)
-class Settled:
+class SettleResult:
     """The result of a settle: the settled claims, the next jobs that it started, and the destinations of those now due.
 
     A batch may have two outcomes of one job: a late one of a claim whose lease has expired, and one of the next claim.
@@ -107,16 +107,16 @@ class Settled:
     `recovered_s` has the endpoints that have taken a job after failures, and for how long they had failed.
     """
 
-    tokens: frozenset[Token]
+    tokens: frozenset[FencingToken]
     started: list[Job]
     due: list[str]
-    discarded: list[Discarded] = field(default_factory=list)
+    discarded: list[DiscardedJob] = field(default_factory=list)
     probe_in_s: float | None = None
     recovered_s: Mapping[str, float] = field(default_factory=dict)
 
 
 @dataclass(frozen=True, slots=True)
-class Reclaimed:
+class ReclaimedJob:
     """A reclaimed job, and the replica `locked_by` whose lease had expired."""
 
     id: int
@@ -126,7 +126,7 @@ class Reclaimed:
     locked_by: str
 
 
-class Deleted(NamedTuple):
+class DeletedBatch(NamedTuple):
     """How many rows a batch of retention deleted, and the time of the newest one, where the next batch starts."""
 
     rows: int

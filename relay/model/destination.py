@@ -4,17 +4,17 @@ import math
 from dataclasses import dataclass, field
 from typing import ClassVar, Literal
 
-from relay.model.body import Body
+from relay.model.body import BodyTemplate
 from relay.model.filter import Filter, ResponseCheck
-from relay.text.pem import Kind
+from relay.text.pem import PemKind
 
 OnDead = Literal["block", "skip"]
 Role = Literal["viewer", "admin", "endpoints"]
-KeyForm = Literal["plain", "structured"]
+KeyFormat = Literal["plain", "structured"]
 AuthStyle = Literal["header", "header_unencoded", "body"]
 Method = Literal["POST", "PUT", "PATCH", "DELETE"]
 Cloud = Literal["aws", "google", "azure"]
-Revealed = Literal["trace_context", "headers", "sequence"]
+RevealOption = Literal["trace_context", "headers", "sequence"]
 
 #: In a `key_suffix` or a path, it stands for the name of the job's database.
 DATABASE_FIELD = "{database}"
@@ -38,22 +38,22 @@ class RetryPolicy:
 
 
 @dataclass(frozen=True, slots=True)
-class Statuses:
+class StatusRules:
     """The settings `success_statuses` and `rate_limit_statuses`. Without any in `success`, every 2xx is one."""
 
     success: frozenset[int] = frozenset()
     rate_limit: frozenset[int] = frozenset()
 
-    def counts_as(self, status: int) -> int:
+    def effective_status(self, status: int) -> int:
         """Returns the status whose meaning a failure with this one has."""
         return 429 if status in self.rate_limit else status
 
 
-USUAL_STATUSES = Statuses()
+DEFAULT_STATUS_RULES = StatusRules()
 
 
 @dataclass(frozen=True, slots=True)
-class Keep:
+class DestinationRetention:
     """How long a destination keeps finished jobs. None, or a time above the general one, means the general one."""
 
     done_s: float | None = None
@@ -72,9 +72,9 @@ class Tls:
     minimum_version: Literal["1.2", "1.3"] = "1.2"
     contents: tuple[tuple[str, bytes], ...] = field(default=(), repr=False)
 
-    def files(self) -> list[tuple[str, Kind]]:
+    def files(self) -> list[tuple[str, PemKind]]:
         """Returns each file with what it must contain. Without a key's file, the certificate's has both."""
-        wanted: list[tuple[str | None, Kind]] = [
+        wanted: list[tuple[str | None, PemKind]] = [
             (self.ca_file, "certificate"),
             (self.client_certificate_file, "certificate"),
             (self.client_key_file or self.client_certificate_file, "private key"),
@@ -97,7 +97,7 @@ class Signature:
     `content` is what is signed, a template with the fields `{body}`, `{timestamp}` and `{id}`. `prefix` is written
     before the HMAC and may have the last two. The timestamp also gets a header of its own if `timestamp_header` is set.
     `default_headers` are sent unless the destination or the row has them; a value may be `{topic}` or `{id}`.
-    The HMACs of `further_secrets` follow that of `secret`, each after `separator`.
+    The HMACs of `extra_secrets` follow that of `secret`, each after `separator`.
     Without `header`, only the `default_headers` are sent.
     """
 
@@ -109,12 +109,12 @@ class Signature:
     content: str = "{body}"
     timestamp_header: str | None = None
     default_headers: tuple[tuple[str, str], ...] = ()
-    further_secrets: tuple[bytes, ...] = field(default=(), repr=False)
+    extra_secrets: tuple[bytes, ...] = field(default=(), repr=False)
     separator: str = ""
 
 
 @dataclass(frozen=True, slots=True)
-class FixedAuth:
+class StaticAuth:
     """An Authorization header that changes only with the configuration, such as `Bearer` and a token."""
 
     scheme: Literal["Bearer", "Basic"]
@@ -163,7 +163,7 @@ class AzureIdentity:
 
 
 @dataclass(frozen=True, slots=True)
-class Httpx:
+class HttpxAuth:
     """Requests go through httpx's client, with the `httpx.Auth` that the callable `factory` returns, if there is one.
 
     `factory` is `MODULE:NAME`, and `arguments` are its keyword arguments as JSON, secrets included. With
@@ -176,11 +176,11 @@ class Httpx:
 
 
 Identity = AwsIdentity | GoogleIdentity | AzureIdentity
-Auth = FixedAuth | OAuth2 | Identity | Httpx
+Auth = StaticAuth | OAuth2 | Identity | HttpxAuth
 
 
 @dataclass(frozen=True, slots=True)
-class RequestForm:
+class RequestTemplate:
     """How the jobs are sent whose topic matches `topic`: an entry of the setting `requests`.
 
     `path` follows that of the destination's URL. The statuses `also_delivered` count like 2xx. Without `body` the
@@ -193,14 +193,14 @@ class RequestForm:
     method: Method | Literal["OPTIONS"] = "POST"
     path: str = ""
     also_delivered: tuple[int, ...] = ()
-    body: Body | None = None
+    body: BodyTemplate | None = None
     content_type: str | None = None
     success_when: ResponseCheck | None = None
     when: Filter | None = None
-    otherwise: "RequestForm | None" = None
+    otherwise: "RequestTemplate | None" = None
 
     @property
-    def branches(self) -> dict[str, "RequestForm"]:
+    def branches(self) -> dict[str, "RequestTemplate"]:
         """Every request that this entry can send, by its configuration key under `requests`."""
         return {self.topic: self} | ({f"{self.topic}.otherwise": self.otherwise} if self.otherwise else {})
 
@@ -215,7 +215,7 @@ class RequestForm:
         return self.when is not None or "?" in self.path
 
     @property
-    def is_shaped(self) -> bool:
+    def overrides_content(self) -> bool:
         """Whether the body or the content type is not the job's own."""
         return bool(self.body or self.content_type)
 
@@ -229,12 +229,12 @@ class Learned:
 
 
 @dataclass(frozen=True, slots=True)
-class Tenancy:
+class EndpointContext:
     """What a destination has in addition if it is a tenant's endpoint, as of this `version` of its row.
 
     Its last `failures` attempts have failed. While it is `probing`, it gets a request only if this replica
     `has_probe`, or if it `sifts`, which means that untried jobs are still sent. It gets only those headers about the
-    operator that are in `reveal`. One of its secrets stops signing at `until_epoch_s`.
+    operator that are in `reveal`. One of its secrets stops signing at `secret_expiry_epoch_s`.
     """
 
     tenant: str
@@ -243,9 +243,9 @@ class Tenancy:
     probing: bool = False
     has_probe: bool = False
     sifts: bool = False
-    reveal: frozenset[Revealed] = frozenset()
+    reveal: frozenset[RevealOption] = frozenset()
     secret_texts: tuple[str, ...] = field(default=(), repr=False)
-    until_epoch_s: float = math.inf
+    secret_expiry_epoch_s: float = math.inf
 
 
 @dataclass(frozen=True, slots=True)
@@ -265,7 +265,7 @@ class Destination:
     signatures: tuple[Signature, ...] = ()
     headers: tuple[tuple[str, str], ...] = field(default=(), repr=False)
     auth: Auth | None = None
-    withheld: tuple[str, ...] = field(default=(), repr=False)
+    redactions: tuple[str, ...] = field(default=(), repr=False)
     deadline_s: float = DEFAULT_DEADLINE_S
     connect_timeout_s: float = 5.0
     connection_max_age_s: float = 60.0
@@ -274,14 +274,14 @@ class Destination:
     max_in_flight_total: int | None = None
     rate_per_s_total: float | None = None
     retry: RetryPolicy = RetryPolicy()
-    retention: Keep = Keep()
+    retention: DestinationRetention = DestinationRetention()
     permanent_statuses: frozenset[int] = frozenset()
-    statuses: Statuses = USUAL_STATUSES
+    statuses: StatusRules = DEFAULT_STATUS_RULES
     on_dead: OnDead = "block"
     failing_after_s: float = 300.0
     pause_after_s: float | None = None
     blocked_after_s: float = 300.0
-    key_form: KeyForm = "plain"
+    key_form: KeyFormat = "plain"
     key_suffix: str = ""
     egress: str | tuple[str, ...] = "any"
     tls: Tls = Tls()
@@ -289,10 +289,10 @@ class Destination:
     max_age_s: float | None = None
     latest_only: tuple[str, ...] = ()
     filter: Filter | None = None
-    requests: tuple[RequestForm, ...] = ()
+    requests: tuple[RequestTemplate, ...] = ()
     success_when: ResponseCheck | None = None
     store_responses: bool = False
-    tenancy: Tenancy | None = None
+    endpoint_context: EndpointContext | None = None
     #: The keys of `retry` that have turned early tries off.
     early_off_by: tuple[str, ...] = field(default=(), compare=False)
 

@@ -8,13 +8,13 @@ from collections.abc import Mapping
 from dataclasses import asdict, dataclass, fields
 from typing import Any, Literal, NamedTuple, Self
 
-from relay.model.claim import Limit
+from relay.model.claim import LimitKind
 from relay.model.destination import Learned
-from relay.model.flow import STORED_WAIT_S
+from relay.model.flow import LONG_HOLD_S
 
-Breaker = Literal["closed", "half_open", "open", "held"]
+BreakerStatus = Literal["closed", "half_open", "open", "held"]
 #: The states of a breaker, from the best to the worst.
-BREAKERS: tuple[Breaker, ...] = ("closed", "half_open", "open", "held")
+BREAKER_STATUSES: tuple[BreakerStatus, ...] = ("closed", "half_open", "open", "held")
 
 
 class PublishedError(NamedTuple):
@@ -35,7 +35,7 @@ class DestinationState:
     """What is not normal at one destination. Each field is named as its key. Times are the database's epoch seconds."""
 
     #: The circuit breaker, or `held` during a Retry-After, and when its wait ends.
-    breaker: Breaker = "closed"
+    breaker: BreakerStatus = "closed"
     until: float | None = None
     #: When the Retry-After was asked for, and a hash of the server that has asked.
     since: float | None = None
@@ -50,16 +50,16 @@ class DestinationState:
     #: Whether more replicas would not deliver its due jobs sooner.
     limited: bool = False
     #: The limit for which due jobs wait, if it is not `max_in_flight`.
-    limit: Limit | None = None
+    limit: LimitKind | None = None
     #: The replica's own shortage. It is not a `limit`, since earlier commands fail on one that they do not know.
-    short_of: Limit | None = None
+    short_of: LimitKind | None = None
     error: PublishedError | None = None
     #: Only a run that has ended stores these, for the next one; see `relay.model.flow.FlowState`.
     probes: int = 0
     window: int | None = None
 
     @classmethod
-    def loaded(cls, stored: Mapping[str, Any]) -> Self:
+    def from_json(cls, stored: Mapping[str, Any]) -> Self:
         """Converts the JSON that any release has written."""
         known = {each.name: stored[each.name] for each in fields(cls) if stored.get(each.name) is not None}
         if "learned" in known:
@@ -68,7 +68,7 @@ class DestinationState:
             known["error"] = PublishedError(*map(known["error"].get, _ERROR_KEYS))
         return cls(**known)
 
-    def stored(self) -> dict[str, object]:
+    def to_json(self) -> dict[str, object]:
         """Returns the JSON, which is empty if all is normal."""
         found = {each.name: value for each in fields(self) if (value := getattr(self, each.name)) != each.default}
         if self.learned is not None:
@@ -80,7 +80,7 @@ class DestinationState:
     @property
     def outlasts_replica(self) -> bool:
         """Whether it has a Retry-After so long that a replica which starts later has to find it."""
-        return self.breaker == "held" and (self.until or 0.0) - (self.since or 0.0) > STORED_WAIT_S
+        return self.breaker == "held" and (self.until or 0.0) - (self.since or 0.0) > LONG_HOLD_S
 
 
 #: The breaker is closed, only `max_in_flight` limits the claims, and no attempt has failed lately.

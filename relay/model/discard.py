@@ -6,18 +6,18 @@ from typing import Literal, NamedTuple, get_args
 RuleReason = Literal["expired", "superseded", "filtered"]
 #: The reasons of the rules, and those that only the jobs of tenants can have.
 DiscardReason = RuleReason | Literal["no subscriber", "endpoint deleted", "forbidden"]
-DISCARD_REASONS: tuple[RuleReason, ...] = get_args(RuleReason)
+RULE_REASONS: tuple[RuleReason, ...] = get_args(RuleReason)
 #: The reasons of the jobs that a redrive can send after all.
-REVOCABLE_REASONS: tuple[DiscardReason, ...] = (*DISCARD_REASONS, "forbidden")
+REDRIVABLE_REASONS: tuple[DiscardReason, ...] = (*RULE_REASONS, "forbidden")
 #: The reasons by which jobs can be listed.
-ALL_REASONS: tuple[DiscardReason, ...] = (*REVOCABLE_REASONS, "no subscriber", "endpoint deleted")
+ALL_REASONS: tuple[DiscardReason, ...] = (*REDRIVABLE_REASONS, "no subscriber", "endpoint deleted")
 
 
 class LaneJob(NamedTuple):
     """A job that counts for the order of its lane, as the rules see it. Times are by the database's clock.
 
     A job `waits` if it is neither dead nor being sent. It is `due` if it could be sent as the lane's holder. A
-    `revived` job was replayed or redriven. A job that `keeps_turn` holds the lane's position among the due jobs of its
+    `revived` job was replayed or redriven. A job that `holds_position` holds the lane's position among the due jobs of its
     destination. `expires_in_s` is infinite without `expires_at`.
     """
 
@@ -27,7 +27,7 @@ class LaneJob(NamedTuple):
     waits: bool
     due: bool
     revived: bool
-    keeps_turn: bool
+    holds_position: bool
     expires_in_s: float
     age_s: float
     tenant: str | None = None
@@ -45,7 +45,7 @@ class Discard(NamedTuple):
 
 
 @dataclass(frozen=True, slots=True)
-class Discarded:
+class DiscardedJob:
     """A job that a rule has discarded."""
 
     id: int

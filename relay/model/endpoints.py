@@ -3,7 +3,7 @@
 from dataclasses import dataclass, field
 from typing import Literal, NamedTuple
 
-from relay.model.destination import Destination, Revealed, Signature
+from relay.model.destination import Destination, RevealOption, Signature
 
 #: The start of every endpoint's name. No configured destination can have a dot in its name.
 PREFIX = "ep."
@@ -11,7 +11,7 @@ NAME_LENGTH = len(PREFIX) + 20
 #: As the destination of a list, a report or outbox.traffic: every endpoint.
 ALL_ENDPOINTS = f"{PREFIX}*"
 #: The `endpoint_version` of a job that has another tenant than its endpoint, or a topic outside the catalogue.
-FORBIDDEN = 0
+FORBIDDEN_VERSION = 0
 
 EndpointState = Literal["active", "paused", "disabled"]
 
@@ -83,10 +83,10 @@ class StoredEndpoint(NamedTuple):
     has_probe: bool = False
     sifts: bool = False
     sifting: int = 0
-    usual: bool = False
+    default_range_only: bool = False
 
 
-class CatalogueTopic(NamedTuple):
+class CatalogTopic(NamedTuple):
     """A topic that endpoints can receive. `example` is JSON text."""
 
     name: str
@@ -98,7 +98,7 @@ class SignatureScheme(NamedTuple):
     """A signature that lacks its secrets. Its key is a secret's text, or with `decoded` that of Standard Webhooks."""
 
     template: Signature
-    decoded: bool
+    decodes_secret: bool
 
 
 @dataclass(frozen=True, slots=True)
@@ -113,14 +113,14 @@ class EndpointProxy:
     enforces_egress: bool = False
 
 
-class ProxyFault(NamedTuple):
+class ProxyFailure(NamedTuple):
     """Why the proxy has failed a test. With the cause `limits` or `test_url`, it may still work for endpoints."""
 
     cause: Literal["connection", "credentials", "limits", "test_url"]
     why: str
 
     @property
-    def is_certain(self) -> bool:
+    def is_total_outage(self) -> bool:
         """Whether no endpoint can be reached through the proxy."""
         return self.cause in {"connection", "credentials"}
 
@@ -138,10 +138,10 @@ class EndpointPolicy:
     """
 
     keys: tuple[bytes, ...] = field(repr=False)
-    topics: tuple[CatalogueTopic, ...]
+    topics: tuple[CatalogTopic, ...]
     template: Destination
     signatures: tuple[SignatureScheme, ...]
-    reveal: frozenset[Revealed]
+    reveal: frozenset[RevealOption]
     enabled: bool
     insecure_http: bool
     max_per_tenant: int
@@ -164,6 +164,6 @@ class EndpointWarning:
     text: str
 
 
-def origin_of(url: str) -> str:
+def url_origin(url: str) -> str:
     """Returns the scheme, host and port of a stored URL, which are no secret."""
     return url[: url.index("/", len("https://"))]

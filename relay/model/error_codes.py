@@ -27,7 +27,7 @@ class FailureCode(enum.Enum):
     UNKNOWN = enum.auto()
 
 
-class CodedFailure(NamedTuple):
+class ParsedFailure(NamedTuple):
     """A code, with the `detail` if that tells only about the receiver. Others may name a file, a proxy or a replica."""
 
     code: FailureCode
@@ -35,7 +35,7 @@ class CodedFailure(NamedTuple):
 
 
 class DisabledCode(enum.Enum):
-    """Why the relay has disabled an endpoint. endpoint_outcomes.sql and endpoint_lapse.sql write these values."""
+    """Why the relay has disabled an endpoint. endpoint_outcomes.sql and endpoint_expire.sql write these values."""
 
     GONE = "it has answered 410 Gone"
     FAILED_TOO_LONG = "it has failed for too long"
@@ -57,51 +57,51 @@ _BY_CLASS: dict[str, FailureCode] = {
 _TENANTS_FIELDS = frozenset({"url", "headers", "filter", "secret"})
 
 
-def timed_out(seconds: float, phase: str) -> str:
+def format_timeout(seconds: float, phase: str) -> str:
     """Returns the detail for `FailureCode.TIMED_OUT`."""
     return f"{_TIMED_OUT}{seconds} s {phase}"
 
 
-def unresolved(host: str, reason: str) -> str:
+def format_unresolved(host: str, reason: str) -> str:
     """Returns the detail for `FailureCode.UNRESOLVED`."""
     return f"{host} {_UNRESOLVED}{reason}"
 
 
-def untrusted(peer: str, reason: str) -> str:
+def format_untrusted(peer: str, reason: str) -> str:
     """Returns the detail for `FailureCode.UNTRUSTED`."""
     return f"{_UNTRUSTED}{peer} not trusted: {reason}"
 
 
-def coded_detail(detail: str) -> CodedFailure:
+def parse_detail(detail: str) -> ParsedFailure:
     """Returns the code of a detail without its class, as `outbox.endpoint.failing_why` has it."""
     first, _, rest = detail.partition(" ")
     if first.removesuffix(",") in _STATUSES:
-        return CodedFailure(FailureCode.STATUS, detail)
+        return ParsedFailure(FailureCode.STATUS, detail)
     if detail.startswith(_TIMED_OUT):
-        return CodedFailure(FailureCode.TIMED_OUT, detail)
+        return ParsedFailure(FailureCode.TIMED_OUT, detail)
     if rest.startswith(_UNRESOLVED):
-        return CodedFailure(FailureCode.UNRESOLVED, detail)
+        return ParsedFailure(FailureCode.UNRESOLVED, detail)
     if detail.startswith(_UNTRUSTED):
-        return CodedFailure(FailureCode.UNTRUSTED, detail)
-    return CodedFailure(FailureCode.UNKNOWN)
+        return ParsedFailure(FailureCode.UNTRUSTED, detail)
+    return ParsedFailure(FailureCode.UNKNOWN)
 
 
-def coded_error(error: str) -> CodedFailure:
+def parse_error(error: str) -> ParsedFailure:
     """Returns the code of a class with its detail, such as `status: 503 Service Unavailable`."""
     error_class, _, detail = error.partition(": ")
-    coded = coded_detail(detail)
+    coded = parse_detail(detail)
     if coded.code is FailureCode.UNKNOWN:
-        return CodedFailure(_BY_CLASS.get(error_class, FailureCode.INTERRUPTED))
+        return ParsedFailure(_BY_CLASS.get(error_class, FailureCode.INTERRUPTED))
     return coded
 
 
-def disabled_code(state_why: str) -> DisabledCode | None:
+def parse_disabled_code(state_why: str) -> DisabledCode | None:
     """Returns the code of the reason that the relay has stored, which a colon and the last error may follow."""
     reason, _, _ = state_why.partition(":")
     return next((code for code in DisabledCode if code.value == reason), None)
 
 
-def faulty_field(fault: str) -> str | None:
+def parse_invalid_field(fault: str) -> str | None:
     """Returns the field of the InvalidFieldError in `outbox.endpoint.fault`; None if the operator must repair it."""
     field, _, _ = fault.partition(": ")
     return field if field in _TENANTS_FIELDS else None

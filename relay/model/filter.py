@@ -5,14 +5,14 @@ from decimal import Decimal
 from typing import Literal
 
 #: The names and indexes that lead from the top of a payload to one value.
-Path = tuple[str | int, ...]
+JsonPath = tuple[str | int, ...]
 
 
 @dataclass(frozen=True, slots=True)
 class Exists:
     """Tests whether the payload has a value at `path`, null included. It passes if the answer is `wanted`."""
 
-    path: Path
+    path: JsonPath
     wanted: bool
 
 
@@ -20,7 +20,7 @@ class Exists:
 class OneOf:
     """The value is one of these. Numbers are apart from the `others`, since Python takes `True` for 1."""
 
-    path: Path
+    path: JsonPath
     numbers: frozenset[Decimal]
     others: frozenset[str | bool | None]
 
@@ -29,7 +29,7 @@ class OneOf:
 class Comparison:
     """The value is less or greater than a number, or than a text."""
 
-    path: Path
+    path: JsonPath
     operator: Literal["lt", "lte", "gt", "gte"]
     bound: Decimal | str
 
@@ -38,7 +38,7 @@ class Comparison:
 class Prefix:
     """The value is a text that begins with `start`."""
 
-    path: Path
+    path: JsonPath
     start: str
 
 

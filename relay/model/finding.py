@@ -5,10 +5,10 @@ from dataclasses import dataclass, replace
 from datetime import datetime
 from typing import Literal, Self, get_args
 
-from relay.text.commands import on_database
-from relay.text.sentences import Advice
+from relay.text.commands import scope_to_database
+from relay.text.messages import Advice
 
-# Findings are shown in the order of `Code`, so that a cause stands before its effects.
+# Findings are shown in the order of `FindingCode`, so that a cause stands before its effects.
 _CriticalOfDestination = Literal[
     "destination_failing", "destination_unregistered", "destination_unserved", "replicas_disagree"
 ]
@@ -48,22 +48,22 @@ _Warning = Literal[
     "vacuum_held_back",
     "table_aged",
 ]
-Code = Literal[_Critical, _Warning]
+FindingCode = Literal[_Critical, _Warning]
 Level = Literal["critical", "warning"]
 
-LEVELS: Mapping[Code, Level] = {
-    code: "critical" if code in get_args(_Critical) else "warning" for code in get_args(Code)
+LEVELS: Mapping[FindingCode, Level] = {
+    code: "critical" if code in get_args(_Critical) else "warning" for code in get_args(FindingCode)
 }
 #: The codes whose subject is a destination.
-OF_DESTINATION: frozenset[Code] = frozenset(get_args(Literal[_CriticalOfDestination, _WarningOfDestination]))
+DESTINATION_CODES: frozenset[FindingCode] = frozenset(get_args(Literal[_CriticalOfDestination, _WarningOfDestination]))
 #: The codes that stop the deliveries to all destinations of a database.
-STOP_ALL: frozenset[Code] = frozenset({"tables_unusable", "no_replica", "replica_failing"})
+OUTAGE_CODES: frozenset[FindingCode] = frozenset({"tables_unusable", "no_replica", "replica_failing"})
 #: The codes that replicas report about themselves, in each database that they serve.
-OF_REPLICAS: frozenset[Code] = frozenset({"configuration_refused", "database_list_faulty"})
+REPLICA_CODES: frozenset[FindingCode] = frozenset({"configuration_refused", "database_list_faulty"})
 #: How many topics a finding names at most.
-MOST_TOPICS = 5
+MAX_TOPICS = 5
 # What is wrong, in a few words. `{}` is the subject.
-_HEADLINES: Mapping[Code, str] = {
+_HEADLINES: Mapping[FindingCode, str] = {
     "database_unavailable": "{} is unavailable",
     "database_list_faulty": "the database list has errors",
     "tables_unusable": "the relay's tables cannot be used",
@@ -111,7 +111,7 @@ class Finding:
     one. `advice` is the remedy without the commands for which the dashboard has buttons; None if that leaves nothing.
     """
 
-    code: Code
+    code: FindingCode
     subject: str
     level: Level
     since: datetime | None
@@ -122,35 +122,43 @@ class Finding:
     topics: tuple[str, ...] = ()
 
     @property
-    def sentence(self) -> str:
+    def message(self) -> str:
         """The cause and the remedy."""
         return Advice(self.cause, self.remedy)
 
     @property
     def destination(self) -> str | None:
         """The subject, if that is a destination."""
-        return self.subject if self.code in OF_DESTINATION else None
+        return self.subject if self.code in DESTINATION_CODES else None
 
     def in_database(self, name: str) -> Self:
         """Returns the finding with `--database name` in the commands of its remedy."""
-        if self.code in OF_REPLICAS:
+        if self.code in REPLICA_CODES:
             return self
         return replace(
-            self, remedy=on_database(self.remedy, name), advice=self.advice and on_database(self.advice, name)
+            self,
+            remedy=scope_to_database(self.remedy, name),
+            advice=self.advice and scope_to_database(self.advice, name),
         )
 
-    def sized(self, size: str | None) -> Self:
+    def with_size(self, size: str | None) -> Self:
         """Returns the finding with a size such as `183 jobs waiting` in its headline, if there is one."""
         return replace(self, headline=f"{self.headline}: {size}") if size else self
 
 
-def finding(
-    code: Code, subject: str, cause: str, remedy: str, since: datetime | None = None, *, advice: str | None = None
+def make_finding(
+    code: FindingCode,
+    subject: str,
+    cause: str,
+    remedy: str,
+    since: datetime | None = None,
+    *,
+    advice: str | None = None,
 ) -> Finding:
-    """Returns a finding with the level of its code. A user's text in a remedy needs `worded` or `shell_word`."""
+    """Returns a finding with the level of its code. A user's text in a remedy needs `worded` or `shell_quote`."""
     return Finding(code, subject, LEVELS[code], since, cause, remedy, _HEADLINES[code].format(subject), advice)
 
 
-def worst_first(findings: Iterable[Finding]) -> list[Finding]:
+def sort_by_severity(findings: Iterable[Finding]) -> list[Finding]:
     """Returns the findings in the order of `LEVELS`, and then by subject."""
     return sorted(findings, key=lambda each: (_POSITIONS[each.code], each.subject))

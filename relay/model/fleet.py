@@ -8,7 +8,7 @@ from typing import Literal
 HEARTBEAT_S = 5.0
 #: For how long a replica counts after its last heartbeat, in seconds. Statements get it as the parameter `alive`.
 #: Replicas of all releases must agree on it, and so must the schema's functions, which run without the relay.
-ALIVE_S = 3 * HEARTBEAT_S
+HEARTBEAT_TTL_S = 3 * HEARTBEAT_S
 
 
 @dataclass(frozen=True, slots=True)
@@ -21,7 +21,7 @@ class Peer:
     """
 
     name: str
-    knows: bool
+    has_seen_us: bool
     rate_totals: Mapping[str, float]
     started_us: int = 0
     unserved: frozenset[str] = frozenset()

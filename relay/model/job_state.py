@@ -6,7 +6,7 @@ from datetime import datetime
 
 from relay.model.delivery import JobStatus
 from relay.model.discard import DiscardReason
-from relay.model.story import Story
+from relay.model.timeline import Story
 
 
 @dataclass(frozen=True, slots=True)

@@ -8,11 +8,11 @@ from typing import NamedTuple
 from relay.model.finding import Finding
 
 #: The name of a database. The configuration uses the same pattern for destinations.
-NAME = re.compile(r"[a-z0-9][a-z0-9_-]{0,62}")
+NAME_PATTERN = re.compile(r"[a-z0-9][a-z0-9_-]{0,62}")
 
 
 @dataclass(frozen=True, slots=True)
-class Rest:
+class SleepState:
     """Whether a database sleeps, when the replica last visited it, and when it will next."""
 
     asleep: bool
@@ -33,28 +33,28 @@ class CachedFindings(NamedTuple):
     duplicate_of: str | None = None
 
 
-class Visited(NamedTuple):
+class VisitRow(NamedTuple):
     """Whether and when a visited database has work for this replica; visit_work.sql explains the fields."""
 
     due_in_s: float | None
     held: Sequence[tuple[str, bool, float]] | None
     resumed: Mapping[str, float] | None
     paused: Sequence[str] | None
-    untidy: bool
-    attended: bool
+    needs_maintenance: bool
+    has_active_peer: bool
     identity: str
     schema: int | None
     #: Whether row-level security may hide jobs from the replica.
-    guarded: bool
+    has_row_security: bool
     generation: int
     subscribed: bool
-    has_catalogue: bool
+    has_catalog: bool
 
 
 #: Marks the requests of the relay itself. A stopping replica refuses them: if it passed them on, they could circle.
-OWN_HEADER = "Relay-Wake"
+WAKE_HEADER = "Relay-Wake"
 #: How the answer begins if the token is right and the name is not known.
-UNKNOWN = "no such database"
+UNKNOWN_DATABASE = "no such database"
 
 
 @dataclass(frozen=True, slots=True)

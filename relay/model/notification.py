@@ -4,7 +4,7 @@ import enum
 from typing import NamedTuple
 
 
-class Command(enum.StrEnum):
+class NotifyCommand(enum.StrEnum):
     """The payloads that name no destination. Each is empty or has a space, so no destination can have it as its name.
 
     Triggers and the replicas of other releases send and read these texts too, so they never change. Pass `value` to a
@@ -18,18 +18,18 @@ class Command(enum.StrEnum):
     #: A replay was started or stopped.
     REPLAY = "replay now"
     #: A replica has lowered the idle flag. idle.sql sends it.
-    LOWERED = "flag lowered"
+    IDLE_CLEARED = "flag lowered"
 
 
-class CommitTime(NamedTuple):
+class CommitLatency(NamedTuple):
     """How many `seconds` a commit took that waited for the disk. All databases of a server have the same `server`."""
 
     server: float
     seconds: float
 
 
-class Producers(NamedTuple):
-    """What the producers of a database have done lately; producers.sql explains the fields."""
+class ProducerActivity(NamedTuple):
+    """What the producers of a database have done lately; producer_activity.sql explains the fields."""
 
     commits: float
     last_id: int

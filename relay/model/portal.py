@@ -14,14 +14,14 @@ class Logo(NamedTuple):
     media_type: str
 
 
-class Look(NamedTuple):
+class Appearance(NamedTuple):
     """How the application wants the pages of one link to look. It grants nothing, so it travels in their URLs."""
 
     theme: str = "auto"
     hide_header: bool = False
 
     @classmethod
-    def read(cls, text: str) -> Self:
+    def parse(cls, text: str) -> Self:
         """Parses the form that the property `text` returns. Unknown words are ignored."""
         words = text.split("-")
         return cls(next((each for each in words if each in THEMES), "auto"), "bare" in words)
@@ -31,7 +31,7 @@ class Look(NamedTuple):
         """The look for a URL, such as `dark-bare`; empty for the default."""
         return "-".join(filter(None, ("" if self.theme == "auto" else self.theme, "bare" if self.hide_header else "")))
 
-    def segment(self, session: str) -> str:
+    def path_segment(self, session: str) -> str:
         """Returns the part of the path that names a session with this look."""
         return f"{session}-{self.text}" if self.text else session
 

@@ -5,7 +5,9 @@ from dataclasses import dataclass
 from datetime import datetime
 from typing import Literal
 
-Reason = Literal["failures", "earlier_job", "scheduled", "paused", "dead", "redrive", "replay", "unrouted", "unknown"]
+WaitReason = Literal[
+    "failures", "earlier_job", "scheduled", "paused", "dead", "redrive", "replay", "unrouted", "unknown"
+]
 
 
 @dataclass(frozen=True, slots=True)
@@ -35,7 +37,7 @@ class Wait:
     `job_id` is the earlier job that was first in line for longest. `text` is for people, and its words may change.
     """
 
-    reason: Reason
+    reason: WaitReason
     since: datetime
     until: datetime
     duration_s: float

@@ -7,8 +7,8 @@ from typing import NamedTuple
 from relay.model.claim import FirstDue
 
 
-class Sessions(NamedTuple):
-    """What a reader learns just before it reads jobs: the database's time, its era (era.sql), and who may write.
+class TransactionSnapshot(NamedTuple):
+    """What a reader learns just before it reads jobs: the database's time, its era (watermark_epoch.sql), and who may write.
 
     `transactions` has the open transactions, each with whether it is prepared.
     """
@@ -19,7 +19,7 @@ class Sessions(NamedTuple):
 
 
 @dataclass(frozen=True, slots=True)
-class Mark:
+class Watermark:
     """How far a reader has come. A position is a `run_at` in seconds since the epoch, or a job id.
 
     Transactions that begin later write only after `position`. `open` has those that were open already, each with a
@@ -43,7 +43,7 @@ class FirstPending(NamedTuple):
     paused: bool
 
 
-class Unfinished(NamedTuple):
+class UnfinishedJob(NamedTuple):
     """A job that waits, runs or blocks its lane. `expired` refers to its lease; `due_for_s` is None unless due."""
 
     id: int
@@ -55,8 +55,8 @@ class Unfinished(NamedTuple):
     has_attempts: bool
 
 
-class Listing(NamedTuple):
-    """The unfinished jobs, in the order of their ids. It has none of the destinations that are `left_out`."""
+class UnfinishedListing(NamedTuple):
+    """The unfinished jobs, in the order of their ids. It has none of the destinations that are `excluded`."""
 
-    jobs: Sequence[Unfinished]
-    left_out: Sequence[str]
+    jobs: Sequence[UnfinishedJob]
+    excluded: Sequence[str]

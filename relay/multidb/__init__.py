@@ -1,7 +1,7 @@
 """Several databases, and sleep: one replica serves many outboxes, and disconnects from those that have no work.
 
-The feature enters the engine in two places: `intake.DatabaseIntake` stands between each database and the shared
-dispatcher, and `queue.SharedQueue` is that dispatcher's queue. `relay.runtime.databases` does the I/O of `lifecycle`.
+The feature enters the engine in two places: `intake.DatabaseDispatcherPort` stands between each database and the shared
+dispatcher, and `queue.SharedQueue` is that dispatcher's queue. `relay.runtime.multidb` does the I/O of `lifecycle`.
 
 | files                                            | for                                                           |
 |--------------------------------------------------|---------------------------------------------------------------|

@@ -15,12 +15,12 @@ class ClaimOrder:
     `now_s` is any monotonic clock in seconds.
     """
 
-    def __init__(self, lapse_s: float) -> None:
-        self._lapse_s = lapse_s
+    def __init__(self, turn_s: float) -> None:
+        self._lapse_s = turn_s
         self._queue: dict[str, None] = {}
         self._holder: str | None = None
         #: When the current turn lapses.
-        self.lapses_s = -math.inf
+        self.turn_expires_s = -math.inf
 
     def __len__(self) -> int:
         """How many databases wait for a turn."""
@@ -32,7 +32,7 @@ class ClaimOrder:
 
     def waiting(self, now_s: float) -> list[str]:
         """The databases that wait for a turn, or have one that has not lapsed."""
-        return [*self._queue, *([self._holder] if self._holder is not None and now_s < self.lapses_s else [])]
+        return [*self._queue, *([self._holder] if self._holder is not None and now_s < self.turn_expires_s else [])]
 
     def has_turn(self, database: str) -> bool:
         """Whether a database got the last turn and has not ended it."""
@@ -40,9 +40,9 @@ class ClaimOrder:
 
     def next_turn(self, now_s: float) -> str | None:
         """Gives the turn to the first database and returns it; None if nobody waits, or a turn is still running."""
-        if not self._queue or now_s < self.lapses_s:
+        if not self._queue or now_s < self.turn_expires_s:
             return None
-        self._holder, self.lapses_s = next(iter(self._queue)), now_s + self._lapse_s
+        self._holder, self.turn_expires_s = next(iter(self._queue)), now_s + self._lapse_s
         del self._queue[self._holder]
         return self._holder
 
@@ -63,4 +63,4 @@ class ClaimOrder:
 
     def _end_turn(self, database: str) -> None:
         if database == self._holder:
-            self._holder, self.lapses_s = None, -math.inf
+            self._holder, self.turn_expires_s = None, -math.inf

@@ -11,7 +11,7 @@ from relay.errors import ConfigError
 from relay.tasks import cancel
 
 if TYPE_CHECKING:
-    from relay.databases.wake_client import Unwoken
+    from relay.multidb.wake_client import WakeFailure
 
 # A long command makes jobs due step by step, and a snapshot even waits for their delivery.
 _EVERY_S = 1.0
@@ -26,7 +26,7 @@ class WakeFailures:
 
     warn: Callable[[str], None]
     declined: type[Exception]
-    is_told: bool = False
+    has_warned: bool = False
     # Ends the final requests. Otherwise an address that does not answer would cost its timeout for each of a thousand
     # databases.
     has_given_up: bool = False
@@ -53,7 +53,7 @@ async def wake_during(settings: Settings, failures: WakeFailures, *, changes: bo
     finally:
         await cancel([repeating])
         if may_have_changed and not failures.has_given_up and (unwoken := await _wake(settings, failures)):
-            failures.has_given_up |= not unwoken.is_unknown
+            failures.has_given_up |= not unwoken.is_unknown_database
 
 
 async def _repeat(settings: Settings, failures: WakeFailures) -> None:
@@ -62,20 +62,20 @@ async def _repeat(settings: Settings, failures: WakeFailures) -> None:
         await _wake(settings, failures)
 
 
-async def _wake(settings: Settings, failures: WakeFailures) -> "Unwoken | None":
-    if (unwoken := await _send(settings)) and not failures.is_told:
-        failures.is_told = True
-        failures.warn(f"warning: the wake request failed, so the change may wait for the next visit: {unwoken.why}")
+async def _wake(settings: Settings, failures: WakeFailures) -> "WakeFailure | None":
+    if (unwoken := await _send(settings)) and not failures.has_warned:
+        failures.has_warned = True
+        failures.warn(f"warning: the wake request failed, so the change may wait for the next visit: {unwoken.reason}")
     return unwoken
 
 
-async def _send(settings: Settings) -> "Unwoken | None":
-    from relay.databases.wake_client import Unwoken, WakeClient  # noqa: PLC0415 - most commands send no request
+async def _send(settings: Settings) -> "WakeFailure | None":
+    from relay.multidb.wake_client import WakeClient, WakeFailure  # noqa: PLC0415 - most commands send no request
 
     try:
         address = settings.resolved_wake_address()
     except ConfigError as error:
-        return Unwoken(str(error).splitlines()[0])
+        return WakeFailure(str(error).splitlines()[0])
     if address is None:
         return None
     with contextlib.closing(WakeClient(address)) as client:

@@ -1,35 +1,35 @@
 """Decides how many jobs one database may claim for a destination, and which of them are kept.
 
 A database is *quiet* for a destination until a claim leaves due jobs behind. It then has a *backlog*, and claims in its
-turn (`relay.databases.claim_order`). A quiet database claims at once, even while a backlog fills the slots, and
+turn (`relay.multidb.claim_order`). A quiet database claims at once, even while a backlog fills the slots, and
 its jobs get every second slot that becomes free.
 
 No claim keeps capacity from another. So claims that run at the same time may bring more jobs than the slots can start
 soon. The destination's queue accepts a surplus of at most one claim's size, and the other jobs are released.
 
-A database that may not claim at all (`Backlogs.bars`) waits on the destination's waitlist instead
-(`relay.databases.waitlist`).
+A database that may not claim at all (`DestinationBacklogs.bars`) waits on the destination's waitlist instead
+(`relay.multidb.waitlist`).
 """
 
 import math
 import time
 from collections.abc import Callable, Sequence
 
-from relay.databases.backlogs import QUICK_S, Backlogs
-from relay.databases.claim_order import ClaimOrder
-from relay.databases.scheduler import DatabaseScheduler
-from relay.model.claim import Capacity, Limit
+from relay.model.claim import Capacity, LimitKind
 from relay.model.delivery import Job, Settlement
+from relay.multidb.backlogs import FAST_CLAIM_S, DestinationBacklogs
+from relay.multidb.claim_order import ClaimOrder
+from relay.multidb.scheduler import DatabaseScheduler
 
 _NOTHING = Capacity(0, 0)
 
 
-class DatabaseIntake:
+class DatabaseDispatcherPort:
     """One database's access to the shared dispatcher, while it is awake. `wake` makes the database claim."""
 
     def __init__(self, scheduler: DatabaseScheduler, database: str, *, wake: Callable[[str], None]) -> None:
         #: When the database last claimed a job that no destination holds back, on the monotonic clock.
-        self.advanced_s = -math.inf
+        self.last_progress_s = -math.inf
         self._scheduler = scheduler
         self._dispatcher = scheduler.dispatcher
         self._database = database
@@ -48,18 +48,18 @@ class DatabaseIntake:
             return _NOTHING
         now_s, database = time.monotonic(), self._database
         backlogs = self._scheduler.backlogs(name)
-        if backlogs.bars(database, now_s):
+        if backlogs.is_barred(database, now_s):
             self._scheduler.leave_turns(database, backlogs)
             backlogs.waitlist.join(database)
-            backlogs.call_later()
+            backlogs.schedule_wake()
             return _NOTHING
-        order = backlogs.order_of(database)
+        order = backlogs.order_for(database)
         if order is not None and not order.has_turn(database):
             if backlogs.queue.wants_claim(now_s):
-                backlogs.invite(asking=database)
+                backlogs.grant_turns(requester=database)
             if not order.has_turn(database):
                 return _NOTHING
-        capacity = backlogs.queue.for_database(database, self._dispatcher.capacity(name), now_s)
+        capacity = backlogs.queue.adjust_probe_capacity(database, self._dispatcher.capacity(name), now_s)
         ahead = order is None and self._shares_dispatcher and bool(backlogs.queue.waiting)
         if ahead:
             capacity = backlogs.queue.capacity_ahead(now_s, capacity)
@@ -83,18 +83,18 @@ class DatabaseIntake:
         else:
             self._dispatcher.accept(jobs)
         for name, retry in {(job.destination, job.is_retry) for job in jobs}:
-            if name in queues and not queues[name].holds_back(now_s, retry=retry):
-                self.advanced_s = now_s
+            if name in queues and not queues[name].would_block(now_s, retry=retry):
+                self.last_progress_s = now_s
 
     def _accept_what_fits(self, jobs: Sequence[Job], now_s: float) -> None:
         queues = self._dispatcher.queues
 
         def bars(name: str) -> bool:
-            return self._scheduler.backlogs(name).bars(self._database, now_s)
+            return self._scheduler.backlogs(name).is_barred(self._database, now_s)
 
         claimed = {job.destination for job in jobs if not job.chained}
         room = {
-            name: 0 if bars(name) else self._claims[name][0] + queues[name].room(now_s)
+            name: 0 if bars(name) else self._claims[name][0] + queues[name].free_capacity(now_s)
             for name in claimed
             if name in self._claims and name in queues
         }
@@ -108,36 +108,36 @@ class DatabaseIntake:
                 (ahead if self._claims[name][1] else behind).append(job)
             else:
                 self._overbooked.add(name)
-                self._dispatcher.sources[self._database].settle(Settlement(job, "pending", charged=False))
-        self._dispatcher.accept(ahead, ahead=True)
+                self._dispatcher.sources[self._database].settle(Settlement(job, "pending", counts_as_attempt=False))
+        self._dispatcher.accept(ahead, prioritize=True)
         self._dispatcher.accept(behind)
 
-    def report_backlog(self, name: str, *, more: bool, retries: bool, limit: Limit | None) -> None:
+    def report_backlog(self, name: str, *, has_more: bool, has_retries: bool, limit: LimitKind | None) -> None:
         """Ends this database's claim, and passes its turn on. See `Dispatcher.report_backlog`."""
         now_s, database = time.monotonic(), self._database
         backlogs = self._scheduler.backlogs(name)
-        more = more or name in self._overbooked
+        has_more = has_more or name in self._overbooked
         self._overbooked.discard(name)
         self._claims.pop(name, None)
-        self._slow = now_s - self._began_s > QUICK_S
+        self._slow = now_s - self._began_s > FAST_CLAIM_S
         backlogs.leave(database)
-        if more and not self._stopping:
+        if has_more and not self._stopping:
             self._order(backlogs).join(database)
-        elif retries and not self._stopping:
+        elif has_retries and not self._stopping:
             backlogs.retries[database] = None
-        self._dispatcher.report_backlog(name, more=more, retries=retries, limit=limit)
+        self._dispatcher.report_backlog(name, has_more=has_more, has_retries=has_retries, limit=limit)
         backlogs.publish()
         # Without free payload bytes, the next database could claim nothing either. While the fleet is at its limit,
         # only a slot that has become free meanwhile is worth another claim.
         queue = backlogs.queue
         in_vain = queue.destination.max_in_flight_total is not None and queue.flow.last_progress_s < self._began_s
         if limit != "payload" and not in_vain and queue.wants_claim(now_s):
-            backlogs.invite()
-        if not retries:
-            backlogs.invite_retries()
+            backlogs.grant_turns()
+        if not has_retries:
+            backlogs.grant_retry_turn()
         if database in backlogs.waitlist.databases:
             backlogs.waitlist.leave(database)
-            backlogs.call()
+            backlogs.wake_waitlisted()
 
     def will_wake(self, name: str) -> bool:
         """Whether the database need not poll for this destination; see `Dispatcher.will_wake`.
@@ -152,9 +152,9 @@ class DatabaseIntake:
         """The payload bytes of a destination's jobs from all databases."""
         return self._dispatcher.bytes_in_use(name)
 
-    def bytes_left(self) -> int:
+    def bytes_available(self) -> int:
         """The payload bytes that may still be claimed for all destinations together."""
-        return self._dispatcher.bytes_left()
+        return self._dispatcher.bytes_available()
 
     def stop(self) -> None:
         """Starts no more jobs of this database and releases its waiting ones; its open requests go on."""
@@ -166,5 +166,5 @@ class DatabaseIntake:
         """Whether the claims of another database may overlap with this one's."""
         return len(self._dispatcher.sources) > 1
 
-    def _order(self, backlogs: Backlogs) -> ClaimOrder:
-        return backlogs.slow if self._slow else backlogs.quick
+    def _order(self, backlogs: DestinationBacklogs) -> ClaimOrder:
+        return backlogs.slow if self._slow else backlogs.fast

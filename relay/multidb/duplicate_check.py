@@ -1,4 +1,4 @@
-"""Detects two names for one database while a replica runs; `relay.databases.duplicates` has the rule.
+"""Detects two names for one database while a replica runs; `relay.multidb.duplicates` has the rule.
 
 The names answer at different times, and a name may later lead to another database.
 """
@@ -8,7 +8,7 @@ import contextlib
 import time
 from collections.abc import Callable
 
-from relay.databases.duplicates import Identities
+from relay.multidb.duplicates import Identities
 
 # How long a name waits for the identity of an earlier name in the list. If the earlier name answers later and is the
 # same database, the earlier name takes the database over.
@@ -28,23 +28,23 @@ class DuplicateCheck:
         """Records that this name's identity is being read. Later names wait for it, until `judge` or `miss`."""
         self._expected.setdefault(name, (time.monotonic(), asyncio.Event()))
 
-    def miss(self, name: str) -> None:
+    def cancel_expected(self, name: str) -> None:
         """Ends the wait of later names for this name's identity."""
         if expected := self._expected.pop(name, None):
             expected[1].set()
 
-    async def judge(self, name: str, identity: str) -> str | None:
+    async def find_duplicate(self, name: str, identity: str) -> str | None:
         """Records the identity of a name's database. Returns the other name that serves it instead, if any."""
         identities = self.identities
-        is_new = identity != identities.of.get(name)
+        is_new = identity != identities.by_name.get(name)
         if is_new:
             # After a restart of the server, its former aliases have a new identity too.
             former = identities.aliases(name)
-            identities.note(name, identity)
+            identities.record(name, identity)
             for each in former | {each for each in identities.aliases(name) if identities.precedes(name, each)}:
                 self.expect(each)
                 self._recheck(each)
-        self.miss(name)
+        self.cancel_expected(name)
         if is_new:
             await self._earlier_answers(name)
         duplicate_of = identities.duplicate_of(name)
@@ -55,12 +55,12 @@ class DuplicateCheck:
     def release(self, name: str, *, forget: bool = False) -> None:
         """Records that a name has disconnected, and has the first other name of that database checked again."""
         identities = self.identities
-        identity = identities.of.get(name)
+        identity = identities.by_name.get(name)
         identities.release(name)
         if forget:
-            identities.note(name, None)
-            self.miss(name)
-        if identity is not None and (first := identities.first(identity)) not in {None, name}:
+            identities.record(name, None)
+            self.cancel_expected(name)
+        if identity is not None and (first := identities.first_name(identity)) not in {None, name}:
             self._recheck(str(first))
 
     async def _earlier_answers(self, name: str) -> None:

@@ -7,18 +7,18 @@ from dataclasses import dataclass
 from typing import Generic, TypeVar
 
 from relay.config.sections import DatabaseSection
-from relay.database.connection.faults import ERRORS, explained
-from relay.database.connection.probe import SilentError, UnreachableError, probe
-from relay.databases.duplicates import Identities
+from relay.database.connection.errors import DATABASE_ERRORS, to_relay_error
+from relay.database.connection.probe import NoResponseError, UnreachableError, probe_database
 from relay.errors import DatabaseUnavailableError, OutputError, RelayError
+from relay.multidb.duplicates import Identities
 from relay.tasks import cancel, race
-from relay.text.sentences import Advice
+from relay.text.messages import Advice
 
 T = TypeVar("T")
 
 #: How many databases are worked on at a time. Each takes up to three connections, and all may be on one server.
-AT_ONCE = 8
-# A probe that has no answer by then stops counting against AT_ONCE, so the timeouts of silent databases overlap.
+MAX_CONCURRENT_DATABASES = 8
+# A probe that has no answer by then stops counting against MAX_CONCURRENT_DATABASES, so the timeouts of silent databases overlap.
 _LAPSE_S = 1.0
 # How long a database that has answered waits for the earlier names in the list, one of which may be its duplicate.
 _PRECEDENCE_S = 3.0
@@ -34,7 +34,7 @@ class Done(Generic[T]):
 
 
 @dataclass(frozen=True, slots=True)
-class Missed:
+class Failed:
     """The work was not done, or not finished."""
 
     error: RelayError
@@ -49,16 +49,16 @@ class Missed:
 class Duplicate:
     """The work was left to another name of the same database."""
 
-    of: str
+    original: str
 
     @property
-    def sentence(self) -> Advice:
+    def message(self) -> Advice:
         """A message that names the database that this one duplicates, and says how to correct the list."""
-        cause = f"the same database as {self.of}, so only that name is used"
+        cause = f"the same database as {self.original}, so only that name is used"
         return Advice(cause, "fix or remove one of the two entries", "; ")
 
 
-Outcome = Done[T] | Missed | Duplicate
+Outcome = Done[T] | Failed | Duplicate
 
 
 class FanOut(Generic[T]):
@@ -69,11 +69,11 @@ class FanOut(Generic[T]):
         members: Mapping[str, DatabaseSection],
         work: Callable[[DatabaseSection], Awaitable[T]],
         *,
-        at_once: int = AT_ONCE,
-        ended: Callable[[str, Outcome[T]], None] | None = None,
+        concurrency: int = MAX_CONCURRENT_DATABASES,
+        on_outcome: Callable[[str, Outcome[T]], None] | None = None,
     ) -> None:
-        self._members, self._work, self._ended = members, work, ended
-        self._probes, self._turns = asyncio.Semaphore(AT_ONCE), asyncio.Semaphore(at_once)
+        self._members, self._work, self._ended = members, work, on_outcome
+        self._probes, self._turns = asyncio.Semaphore(MAX_CONCURRENT_DATABASES), asyncio.Semaphore(concurrency)
         self._identities = Identities(members)
         self._outcomes: dict[str, Outcome[T]] = {}
 
@@ -104,16 +104,16 @@ class FanOut(Generic[T]):
         try:
             identity = await self._identity(section)
         except RelayError as error:
-            self._end(section.name, Missed(error))
+            self._end(section.name, Failed(error))
             await before.wait()
             named.set()
             return
         with contextlib.suppress(TimeoutError):
             async with asyncio.timeout(_PRECEDENCE_S):
                 await before.wait()
-        self._identities.note(section.name, identity)
+        self._identities.record(section.name, identity)
         if (duplicate_of := self._identities.duplicate_of(section.name)) is None:
-            self._identities.use(section.name)
+            self._identities.acquire(section.name)
         named.set()
         self._end(section.name, await self._turn(section) if duplicate_of is None else Duplicate(duplicate_of))
 
@@ -127,18 +127,18 @@ class FanOut(Generic[T]):
                 raise
         return await probing
 
-    async def _turn(self, section: DatabaseSection) -> Done[T] | Missed:
+    async def _turn(self, section: DatabaseSection) -> Done[T] | Failed:
         async with self._turns:
             try:
                 return Done(await _unless_silent(section, self._work(section)))
             except OutputError:
                 raise
-            except (RelayError, *ERRORS) as error:
+            except (RelayError, *DATABASE_ERRORS) as error:
                 failure = _explained(error)
         if isinstance(failure, DatabaseUnavailableError) and not isinstance(failure, UnreachableError):
             # Such an error may also be a missing privilege or a lock.
             failure = await _absence(section) or failure
-        return Missed(failure)
+        return Failed(failure)
 
     def _end(self, name: str, outcome: Outcome[T]) -> None:
         self._outcomes[name] = outcome
@@ -152,13 +152,13 @@ def _explained(error: Exception) -> RelayError:
     An error in one database must not stop the work on the others.
     """
     try:
-        return explained(error)
-    except ERRORS:
+        return to_relay_error(error)
+    except DATABASE_ERRORS:
         return RelayError(f"the database reports an error: {' '.join(str(error).split())}")
 
 
 async def _probe(section: DatabaseSection) -> str:
-    return await probe(section.current_dsn(), timeout_s=section.connect_timeout_s)
+    return await probe_database(section.current_dsn(), timeout_s=section.connect_timeout_s)
 
 
 async def _absence(section: DatabaseSection) -> UnreachableError | None:
@@ -170,18 +170,18 @@ async def _absence(section: DatabaseSection) -> UnreachableError | None:
 
 
 async def _unless_silent(section: DatabaseSection, work: Awaitable[T]) -> T:
-    """Returns the result of `work`. Raises SilentError if the database stops answering before that."""
+    """Returns the result of `work`. Raises NoResponseError if the database stops answering before that."""
     working, watching = await race(work, _silence(section))
     if not watching.cancelled() and (working.cancelled() or working.exception()):
         raise watching.result()
     return working.result()
 
 
-async def _silence(section: DatabaseSection) -> SilentError:
+async def _silence(section: DatabaseSection) -> NoResponseError:
     silent = 0
     while True:
         await asyncio.sleep(section.connect_timeout_s)
-        if not isinstance(error := await _absence(section), SilentError):
+        if not isinstance(error := await _absence(section), NoResponseError):
             silent = 0
         elif (silent := silent + 1) == _SILENT_PROBES:
             return error

@@ -9,7 +9,7 @@ from relay.database.connection.login import Connection, Dsn, Login
 from relay.database.statements import SQL
 
 
-async def read_list(dsn: Dsn, query: str, *, most: int, timeout_s: float) -> tuple[list[str], list[tuple[Any, ...]]]:
+async def read_list(dsn: Dsn, query: str, *, limit: int, timeout_s: float) -> tuple[list[str], list[tuple[Any, ...]]]:
     """Returns the names of the query's columns and at most `most` of its rows. Raises one of ERRORS."""
     options: dict[str, Any] = {"application_name": "relay list", "client_encoding": "utf8", "prepare_threshold": None}
     login = Login(dsn)
@@ -25,4 +25,4 @@ async def read_list(dsn: Dsn, query: str, *, most: int, timeout_s: float) -> tup
         # With a cursor, the server neither computes nor sends the rows beyond the limit.
         async with connection.cursor("databases") as cursor:
             await cursor.execute(query.encode())
-            return [each.name for each in cursor.description or ()], await cursor.fetchmany(most)
+            return [each.name for each in cursor.description or ()], await cursor.fetchmany(limit)

@@ -8,8 +8,8 @@ from dataclasses import dataclass, field
 
 from relay.config.sections import DatabaseSection
 from relay.database.connection.pool import Database
-from relay.databases.directory import Directory
-from relay.tasks import running
+from relay.multidb.directory import Directory
+from relay.tasks import background_task
 
 _PRUNE_S = 1.0
 # How long the pool of a database that may sleep outlasts its last request. A form and the page after it share one.
@@ -38,7 +38,7 @@ class _Entry:
         return self.section.sleeps and not self.users and time.monotonic() - self.used_s >= _LINGER_S
 
 
-class Pools:
+class DatabasePools:
     """A pool for each database of `directory` that was asked for. `create` returns one that is not open yet.
 
     If a database may sleep, its pool is closed soon after the tasks that asked for it have ended. Each request has a
@@ -53,7 +53,7 @@ class Pools:
     async def get(self, name: str) -> Database:
         """Returns the pool of a database; the single one has the name "". Raises NotFoundError."""
         section = self.directory.members.get(name) or self.directory.member(name)
-        if name in self._pools and self._pools[name].section.place != section.place:
+        if name in self._pools and self._pools[name].section.connection_key != section.connection_key:
             await self._close(name)
         if name not in self._pools:
             self._pools[name] = _Entry(section, self._create(section))
@@ -62,13 +62,13 @@ class Pools:
         return await self._pools[name].pool.__aenter__()
 
     @contextlib.asynccontextmanager
-    async def opened(self) -> AsyncIterator[None]:
+    async def open(self) -> AsyncIterator[None]:
         """A context that closes all pools at its end, and earlier the pool of a database that leaves the list.
 
         That database can then be dropped.
         """
         try:
-            async with running(self._prune(), "pools"):
+            async with background_task(self._prune(), "pools"):
                 yield
         finally:
             await asyncio.gather(*map(self._close, list(self._pools)))

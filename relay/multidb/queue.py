@@ -9,9 +9,9 @@ from relay.engine.dispatch.queue import BreakerLog, DestinationQueue
 from relay.engine.flow.breaker import FAILURES_TO_OPEN
 from relay.engine.flow.flow_control import FlowControl
 from relay.model.claim import Capacity
-from relay.model.delivery import AttemptResult, Failure, Job
+from relay.model.delivery import AttemptError, AttemptResult, Job
 from relay.model.destination import Destination
-from relay.model.flow import STORED_WAIT_S
+from relay.model.flow import LONG_HOLD_S
 from relay.telemetry import event
 
 
@@ -29,7 +29,7 @@ class _DatabaseLog(BreakerLog):
     def record(self, flow: FlowControl, result: AttemptResult, now_s: float) -> None:
         """Logs what has changed with an attempt that `flow` has just finished."""
         super().record(flow, result, now_s)
-        database = result.settlement.job.source
+        database = result.settlement.job.database_name
         if result.signal == "healthy":
             self._on_success(database)
         elif result.signal == "server_error":
@@ -48,7 +48,7 @@ class _DatabaseLog(BreakerLog):
         self.forget(database)
         self._passed.update(self._errors)
 
-    def _on_error(self, database: str, failure: Failure | None) -> None:
+    def _on_error(self, database: str, failure: AttemptError | None) -> None:
         errors = self._errors[database] = self._errors.get(database, 0) + 1
         if errors >= FAILURES_TO_OPEN and database in self._passed and database not in self._logged:
             self._logged.add(database)
@@ -69,19 +69,19 @@ class SharedQueue(DestinationQueue):
     `on_wait` is called with the database whose job has got a Retry-After that has to be stored.
     """
 
-    def __init__(self, destination: Destination, *, on_wait: Callable[[str], None] = lambda _database: None) -> None:
-        self._on_wait = on_wait
+    def __init__(self, destination: Destination, *, on_hold: Callable[[str], None] = lambda _database: None) -> None:
+        self._on_wait = on_hold
         self._probes = Counter[str]()
         self._database_log = _DatabaseLog(destination.name)
-        super().__init__(destination, log=self._database_log)
+        super().__init__(destination, breaker_log=self._database_log)
 
     def on_probe(self, job: Job, now_s: float) -> None:
         """Counts the probes of each database since the last success."""
         if self.flow.save(now_s).probes == 1:
             self._probes.clear()
-        self._probes[job.source] += 1
+        self._probes[job.database_name] += 1
 
-    def for_database(self, database: str, capacity: Capacity, now_s: float) -> Capacity:
+    def adjust_probe_capacity(self, database: str, capacity: Capacity, now_s: float) -> Capacity:
         """Lets the probes of each database alternate between its newest and its oldest job.
 
         The databases take turns too, so with an even number of them, each would otherwise always send the same kind.
@@ -91,54 +91,54 @@ class SharedQueue(DestinationQueue):
         saved, of_others = self.flow.save(now_s), self._probes.total() - self._probes[database]
         if not (saved.has_opened and saved.probes):
             return capacity
-        return capacity._replace(newest_s=0.0 if (saved.probes - of_others) % 2 else math.inf)
+        return capacity._replace(newest_within_s=0.0 if (saved.probes - of_others) % 2 else math.inf)
 
-    def is_probed_by_others(self, source: str) -> bool:
+    def is_probed_by_others(self, database_name: str) -> bool:
         """Whether other databases have sent probes since the breaker opened."""
-        return self._probes.total() > self._probes[source]
+        return self._probes.total() > self._probes[database_name]
 
     def on_retry_after(self, job: Job, wait_s: float) -> None:
         """Has a long wait stored at once, since the replica may be killed before its next heartbeat."""
-        if wait_s > STORED_WAIT_S:
-            self._on_wait(job.source)
+        if wait_s > LONG_HOLD_S:
+            self._on_wait(job.database_name)
 
     def has_waiting(self, database: str) -> bool:
         """Whether a claimed job of a database has not started yet."""
-        return any(job.source == database for job in (*self.waiting, *self.undecided.values()))
+        return any(job.database_name == database for job in (*self.waiting, *self.awaiting_check.values()))
 
     @property
     def databases(self) -> set[str]:
         """The databases that have an open request, or a job that waits for one."""
-        return {database for _, _, database in self.open_requests} | {job.source for job in self.waiting}
+        return {database for _, _, database in self.open_requests} | {job.database_name for job in self.waiting}
 
     def forget(self, database: str) -> None:
         """Forgets the attempts of a database that has left the list."""
-        self.health.of.pop(database, None)
+        self.failure_detector.by_database.pop(database, None)
         self._database_log.forget(database)
 
-    def holds_back(self, now_s: float, *, retry: bool) -> bool:
+    def would_block(self, now_s: float, *, retry: bool) -> bool:
         """Whether a further job would have to wait for long, for flow control or for the connection budget."""
-        backlog = self.backlog or (retry and self.retry_backlog)
-        return self.account.waits or self.flow.would_block(now_s, retry=retry, backlog=backlog)
+        backlog = self.has_backlog or (retry and self.has_retry_backlog)
+        return self.allocation.is_waiting or self.flow.would_block(now_s, retry=retry, backlog=backlog)
 
     def capacity_ahead(self, now_s: float, usual: Capacity) -> Capacity:
-        """How many jobs may be claimed for `put_ahead`: up to a second prefetch, and at least `usual`."""
+        """How many jobs may be claimed for `put_prioritized`: up to a second prefetch, and at least `usual`."""
         prefetch = self._prefetch(now_s)
-        jobs = max(usual.jobs, min(prefetch, prefetch + self.room(now_s)))
+        jobs = max(usual.jobs, min(prefetch, prefetch + self.free_capacity(now_s)))
         return Capacity(jobs, max(usual.retries, min(jobs, self._retry_capacity(now_s, prefetch))))
 
-    def room(self, now_s: float) -> int:
+    def free_capacity(self, now_s: float) -> int:
         """How many more jobs may wait or start; negative if too many were claimed."""
         return self.flow.free(now_s) + self._prefetch(now_s) - self._queued(now_s)
 
-    def has_room_for_retries(self, now_s: float) -> bool:
+    def has_retry_capacity(self, now_s: float) -> bool:
         """Whether a retry may be claimed."""
-        return self.room(now_s) > 0 and self._retry_capacity(now_s, self._prefetch(now_s)) > 0
+        return self.free_capacity(now_s) > 0 and self._retry_capacity(now_s, self._prefetch(now_s)) > 0
 
     def wants_claim(self, now_s: float) -> bool:
         """Whether a claim is worth its statement: it may bring jobs, and half of those claimed ahead have started."""
-        return self.room(now_s) > self._prefetch(now_s) // 2
+        return self.free_capacity(now_s) > self._prefetch(now_s) // 2
 
-    def expect(self, *, backlog: bool, retry_backlog: bool) -> None:
-        """Records whether any database has more due jobs, and lets `ask_for_claim` ask again."""
-        self.backlog, self.retry_backlog, self._claim_asked = backlog, retry_backlog, False
+    def set_backlog(self, *, backlog: bool, retry_backlog: bool) -> None:
+        """Records whether any database has more due jobs, and lets `request_claim` ask again."""
+        self.has_backlog, self.has_retry_backlog, self._claim_asked = backlog, retry_backlog, False

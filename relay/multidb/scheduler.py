@@ -9,19 +9,19 @@ import time
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from functools import partial
 
-from relay.databases.backlogs import Backlogs
-from relay.databases.queue import SharedQueue
-from relay.databases.server_limits import Permits
 from relay.engine.dispatch.budgets import PayloadBudget, SharedSlots
 from relay.engine.dispatch.dispatcher import Dispatcher
-from relay.engine.dispatch.queue import apply_resumes, apply_waits
+from relay.engine.dispatch.queue import apply_holds, apply_resumes
 from relay.engine.flow.flow_control import State
-from relay.model.flow import FlowState, StoredWait
+from relay.model.flow import FlowState, StoredHold
 from relay.model.served import ServedDestinations
+from relay.multidb.backlogs import DestinationBacklogs
+from relay.multidb.queue import SharedQueue
+from relay.multidb.server_limits import Permits
 
 
 class DatabaseScheduler:
-    """The dispatcher of the configured destinations. Each database that is awake uses it through a `DatabaseIntake`."""
+    """The dispatcher of the configured destinations. Each database that is awake uses it through a `DatabaseDispatcherPort`."""
 
     def __init__(
         self,
@@ -34,33 +34,33 @@ class DatabaseScheduler:
     ) -> None:
         self.dispatcher = Dispatcher(
             destinations,
-            group=group,
+            task_group=group,
             wake=self._on_capacity,
             slots=slots,
             payloads=payloads,
             rng=rng,
-            new_queue=partial(SharedQueue, on_wait=self._on_wait),
+            new_queue=partial(SharedQueue, on_hold=self._on_wait),
         )
         #: For each database in the list, until `forget`: the callback that wakes it when a destination has room for its
         #: jobs.
-        self.on_call: dict[str, Callable[[], None]] = {}
+        self.wake_callbacks: dict[str, Callable[[], None]] = {}
         #: For each of them: the callback that stores a long Retry-After which one of its jobs has got.
-        self.on_wait: dict[str, Callable[[], None]] = {}
+        self.hold_callbacks: dict[str, Callable[[], None]] = {}
         #: For each of them that may sleep: the limit on the awake databases at its server.
         self.permits: dict[str, Permits] = {}
         # For each database that is awake: the callback that makes it claim for a destination.
         self._wakes: dict[str, Callable[[str], None]] = {}
-        self._backlogs: dict[str, Backlogs] = {}
+        self._backlogs: dict[str, DestinationBacklogs] = {}
         destinations.watch(self._on_replaced)
 
-    def backlogs(self, name: str) -> Backlogs:
+    def backlogs(self, name: str) -> DestinationBacklogs:
         """The databases that wait to claim for a destination."""
         if (found := self._backlogs.get(name)) is None:
-            found = self._backlogs[name] = Backlogs(
+            found = self._backlogs[name] = DestinationBacklogs(
                 self.dispatcher.queues[name],
                 self.permits,
                 wake=lambda database: self._wake(database, name),
-                call=lambda database: self._call(database, name),
+                wake_waiter=lambda database: self._call(database, name),
             )
         return found
 
@@ -70,13 +70,13 @@ class DatabaseScheduler:
         """Lets a database take turns at the destinations, until `stop`. `wake` makes it claim for one of them."""
         self._wakes[database] = wake
 
-    def leave_turns(self, database: str, backlogs: Backlogs) -> None:
+    def leave_turns(self, database: str, backlogs: DestinationBacklogs) -> None:
         """Removes a database from a destination's claim orders. If it had the turn, the next database gets it."""
-        had_turn = backlogs.quick.has_turn(database) or backlogs.slow.has_turn(database)
+        had_turn = backlogs.fast.has_turn(database) or backlogs.slow.has_turn(database)
         backlogs.leave(database)
         backlogs.publish()
         if had_turn:
-            backlogs.invite()
+            backlogs.grant_turns()
 
     def stop(self, database: str) -> None:
         """Removes a database from the claim orders of all destinations, and releases its waiting jobs."""
@@ -91,7 +91,7 @@ class DatabaseScheduler:
 
     # A database that may sleep
 
-    def held(self, database: str, *, retry: bool, waking: bool = False) -> list[str]:
+    def blocked_destinations(self, database: str, *, retry: bool, waking: bool = False) -> list[str]:
         """Returns the destinations that cannot start a first attempt of this database soon, or with `retry` a retry.
 
         While the database is `waking`, the destinations that have woken it are left out. Otherwise a database that is
@@ -101,7 +101,7 @@ class DatabaseScheduler:
         return [
             name
             for name, each in self._backlogs.items()
-            if not (waking and database in each.waitlist.called) and each.holds_back(database, now_s, retry=retry)
+            if not (waking and database in each.waitlist.woken) and each.would_block(database, now_s, retry=retry)
         ]
 
     def set_waitlists(self, database: str, held: Mapping[str, bool]) -> None:
@@ -112,26 +112,26 @@ class DatabaseScheduler:
         for name, each in self._backlogs.items():
             if name in held:
                 each.waitlist.join(database, retries=held[name])
-                each.call()
+                each.wake_waitlisted()
             elif database in each.waitlist.databases:
                 each.waitlist.leave(database)
-                each.call()
+                each.wake_waitlisted()
 
     def resume(self, ages_s: Mapping[str, float], asked_s: float) -> None:
         """Lets the destinations send again that an operator has resumed; see `apply_resumes`."""
         for name in apply_resumes(self.dispatcher.queues, ages_s, asked_s):
-            self.dispatcher.reconsider(name)
+            self.dispatcher.reschedule(name)
 
     def breakers(self) -> dict[str, tuple[State, float, bool]]:
         """Returns each breaker that is not closed: its state, the remaining seconds, and whether it is excused."""
         now_s, found = time.monotonic(), dict[str, tuple[State, float, bool]]()
         for name, each in self._backlogs.items():
             flow = each.queue.flow
-            if (state := each.queue.shown_state(now_s)) != "closed":
+            if (state := each.queue.reported_state(now_s)) != "closed":
                 # The probe may be for another database, and the one that records this may sleep through its failure.
                 has_opened = flow.save(now_s).has_opened
                 state = "open" if state == "half_open" and has_opened else state
-                found[name] = state, flow.wait_s(now_s), each.queue.health.is_excused(now_s)
+                found[name] = state, flow.wait_s(now_s), each.queue.failure_detector.only_poison_failures(now_s)
         return found
 
     def awaiting_delivery(self, database: str) -> list[str]:
@@ -139,10 +139,10 @@ class DatabaseScheduler:
         now_s = time.monotonic()
         return [name for name, each in self._backlogs.items() if each.queue.awaits_delivery(database, now_s)]
 
-    def expects_call(self) -> bool:
-        """Whether any destination will soon wake a database on its waitlist; see `Waitlist.expects_call`."""
+    def expects_wake(self) -> bool:
+        """Whether any destination will soon wake a database on its waitlist; see `Waitlist.expects_wake`."""
         now_s = time.monotonic()
-        return any(each.waitlist.expects_call(now_s) for each in self._backlogs.values())
+        return any(each.waitlist.expects_wake(now_s) for each in self._backlogs.values())
 
     def restore(self, saved: Iterable[tuple[str, FlowState]]) -> None:
         """Restores what earlier runs have recorded of each destination in a database."""
@@ -152,21 +152,21 @@ class DatabaseScheduler:
                 queues[name].flow.restore(state, time.monotonic())
                 self._reconsider(name)
 
-    def hold(self, waits: Iterable[StoredWait], now_epoch_s: float) -> None:
-        """Respects each Retry-After that is stored in a database; see `apply_waits`."""
-        for name in apply_waits(self.dispatcher.queues, waits, now_epoch_s):
+    def apply_holds(self, waits: Iterable[StoredHold], now_epoch_s: float) -> None:
+        """Respects each Retry-After that is stored in a database; see `apply_holds`."""
+        for name in apply_holds(self.dispatcher.queues, waits, now_epoch_s):
             self._reconsider(name)
 
     def _reconsider(self, name: str) -> None:
-        # `held` reports only destinations that have `Backlogs`, so this creates them.
+        # `held` reports only destinations that have `DestinationBacklogs`, so this creates them.
         self.backlogs(name)
-        self.dispatcher.reconsider(name)
+        self.dispatcher.reschedule(name)
 
     def forget(self, database: str) -> None:
         """Forgets a database that has left the list."""
         self.set_waitlists(database, {})
-        del self.on_call[database]
-        self.on_wait.pop(database, None)
+        del self.wake_callbacks[database]
+        self.hold_callbacks.pop(database, None)
         self.permits.pop(database, None)
         for queue in self.dispatcher.queues.values():
             queue.forget(database)
@@ -179,16 +179,16 @@ class DatabaseScheduler:
         if wake := self._wakes.get(database):
             wake(name)
         else:
-            self.on_call[database]()
+            self.wake_callbacks[database]()
 
     def _on_wait(self, database: str) -> None:
-        if store := self.on_wait.get(database):
+        if store := self.hold_callbacks.get(database):
             store()
 
     def _on_capacity(self, name: str) -> None:
         if backlogs := self._backlogs.get(name):
-            backlogs.invite()
-            backlogs.invite_retries()
+            backlogs.grant_turns()
+            backlogs.grant_retry_turn()
 
     def _on_replaced(self, names: Sequence[str]) -> None:
         for name in names:

@@ -6,24 +6,24 @@ from collections.abc import Callable
 # A database with work gives up its permit only if no permit has been passed on for STALLED_S, and it has had its own
 # for TURN_S.
 STALLED_S = 1.0
-TURN_S = 5.0
+MIN_AWAKE_S = 5.0
 # A holder that has not left after so long may be locked or silent, so the waiters no longer count on its permit.
 _LEAVING_S = 5.0
 # The wait queue of Need.SPARE gets one permit after the other two queues have been preferred for this many seconds.
-PASSED_S = 1.0
+MAX_STARVATION_S = 1.0
 
 Shuffle = Callable[[list[str]], None]
 
 
-class Need(enum.IntEnum):
+class WakeReason(enum.IntEnum):
     """Why a database needs a connection; the most urgent reason has the lowest value."""
 
     #: A wake request has come.
-    ASKED = 0
+    REQUESTED = 0
     #: A job is due.
     DUE = 1
     #: Maintenance is due, or a destination that has held its jobs back has room for one.
-    SPARE = 2
+    BACKGROUND = 2
     NONE = 3
 
 
@@ -39,9 +39,13 @@ class Permits:
         self.size = size
         self._on_permit = on_permit
         self._shuffle = shuffle
-        self._queues: dict[Need, list[str]] = {Need.ASKED: [], Need.DUE: [], Need.SPARE: []}
+        self._queues: dict[WakeReason, list[str]] = {
+            WakeReason.REQUESTED: [],
+            WakeReason.DUE: [],
+            WakeReason.BACKGROUND: [],
+        }
         self._left_in_round = dict.fromkeys(self._queues, 0)
-        self._needs: dict[str, Need] = {}
+        self._needs: dict[str, WakeReason] = {}
         self._asked_next = True
         self._passed_s: float | None = None
         # Since when each holder has its permit, the earliest first. One that has agreed to leave is in `_leaving`.
@@ -49,7 +53,7 @@ class Permits:
         self._leaving: dict[str, float] = {}
         self._moved_s = 0.0
 
-    def request(self, name: str, need: Need, now_s: float) -> bool:
+    def request(self, name: str, need: WakeReason, now_s: float) -> bool:
         """Returns whether the database has a permit. If not, it waits in the queue of its most urgent need so far."""
         if name in self._since_s:
             return True
@@ -58,7 +62,7 @@ class Permits:
             return True
         if not self._needs:
             self._moved_s = now_s
-        if need < self._needs.get(name, Need.NONE):
+        if need < self._needs.get(name, WakeReason.NONE):
             self._leave_queue(name)
             self._needs[name] = need
             self._queues[need].append(name)
@@ -74,26 +78,26 @@ class Permits:
             self._since_s[following] = self._moved_s = now_s
             self._on_permit(following)
 
-    def wanted(self, now_s: float) -> bool:
+    def has_waiters(self, now_s: float) -> bool:
         """Whether more databases wait for a permit than are about to give one up."""
         return len(self._needs) > self._soon_free(now_s)
 
-    def pressed(self, now_s: float) -> bool:
+    def has_urgent_waiters(self, now_s: float) -> bool:
         """Like `wanted`, but counts only the databases that have a due job or a wake request."""
-        return len(self._needs) - len(self._queues[Need.SPARE]) > self._soon_free(now_s)
+        return len(self._needs) - len(self._queues[WakeReason.BACKGROUND]) > self._soon_free(now_s)
 
-    def is_over(self, name: str, now_s: float, *, respite_s: float = 0.0) -> bool:
+    def should_preempt(self, name: str, now_s: float, *, extension_s: float = 0.0) -> bool:
         """Whether a database must give up its permit although it has work, because the wait queues have stalled.
 
         The queues may stall for `respite_s` seconds longer. The holders are asked one after another, the earliest
         first, since one of them may be unable to leave.
         """
-        if not self.wanted(now_s) or now_s - self._since_s[name] < TURN_S:
+        if not self.has_waiters(now_s) or now_s - self._since_s[name] < MIN_AWAKE_S:
             return False
         earlier = list(self._since_s).index(name)
-        return now_s - self._moved_s >= (1 + earlier) * STALLED_S + respite_s
+        return now_s - self._moved_s >= (1 + earlier) * STALLED_S + extension_s
 
-    def leave_soon(self, name: str, now_s: float) -> None:
+    def mark_leaving(self, name: str, now_s: float) -> None:
         """Records that a holder is leaving, so that no second one leaves for the same waiter."""
         if self._since_s.pop(name, None) is not None:
             self._leaving[name] = self._moved_s = now_s
@@ -105,22 +109,22 @@ class Permits:
         if (need := self._needs.pop(name, None)) is not None:
             self._queues[need].remove(name)
 
-    def _next_queue(self, now_s: float) -> Need:
+    def _next_queue(self, now_s: float) -> WakeReason:
         asked, due, spare = self._queues.values()
         if not spare:
             self._passed_s = None
         elif self._passed_s is None and (asked or due):
             self._passed_s = now_s
-        elif self._passed_s is None or not (asked or due) or now_s - self._passed_s >= PASSED_S:
+        elif self._passed_s is None or not (asked or due) or now_s - self._passed_s >= MAX_STARVATION_S:
             self._passed_s = None
-            return Need.SPARE
+            return WakeReason.BACKGROUND
         takes_asked = bool(asked) and (self._asked_next or not due)
         self._asked_next = not takes_asked
-        return Need.ASKED if takes_asked else Need.DUE
+        return WakeReason.REQUESTED if takes_asked else WakeReason.DUE
 
-    def _next(self, need: Need) -> str:
+    def _next(self, need: WakeReason) -> str:
         queue = self._queues[need]
-        if need is not Need.ASKED and self._shuffle is not None:
+        if need is not WakeReason.REQUESTED and self._shuffle is not None:
             if not self._left_in_round[need]:
                 self._shuffle(queue)
                 self._left_in_round[need] = len(queue)
@@ -130,7 +134,7 @@ class Permits:
         return name
 
 
-class Server:
+class ServerPermits:
     """The permits of one server. Visits after a failure have separate ones, `retries`, since each may time out."""
 
     def __init__(

@@ -6,7 +6,7 @@ from datetime import datetime
 
 from relay.database.row import Row
 from relay.model.endpoints import ALL_ENDPOINTS
-from relay.rules.diagnosis.destination_condition import Condition, summarise
+from relay.rules.diagnosis.destination_condition import Condition, summarize
 
 
 @dataclass(frozen=True, slots=True)
@@ -26,7 +26,7 @@ class Asleep:
     endpoints: bool
 
 
-def asleep(visits: Sequence[Row], replicas: Sequence[Row]) -> Asleep | None:
+def sleep_status(visits: Sequence[Row], replicas: Sequence[Row]) -> Asleep | None:
     """Returns the last visit of a sleeping database, from the rows of last_visit.sql and replicas.sql.
 
     Returns None if a replica is connected, or if none visits.
@@ -34,7 +34,7 @@ def asleep(visits: Sequence[Row], replicas: Sequence[Row]) -> Asleep | None:
     return None if replicas else next((row.into(Asleep) for row in visits), None)
 
 
-def visited_every_s(visits: Sequence[Row]) -> dict[str, float]:
+def visit_intervals_s(visits: Sequence[Row]) -> dict[str, float]:
     """Returns the time between two visits or runs for each destination that has any; `ep.*` stands for the endpoints.
 
     The result also applies while a visiting replica is connected, since the jobs have waited for its visit.
@@ -60,7 +60,7 @@ def is_visited(name: str, visits: Sequence[Row], replicas: Sequence[Row]) -> boo
     )
 
 
-def unpublished(name: str, visits: Sequence[Row], replicas: Sequence[Row]) -> Condition | None:
+def fallback_condition(name: str, visits: Sequence[Row], replicas: Sequence[Row]) -> Condition | None:
     """Returns the condition of a destination that conditions.sql has not found; None if nobody serves the database."""
     if replicas:
         # A replica may have left since `replicas` was read, as happens whenever the database falls asleep.
@@ -70,4 +70,4 @@ def unpublished(name: str, visits: Sequence[Row], replicas: Sequence[Row]) -> Co
         return None
     [visit] = visits
     states = [visit.breakers[name]] if name in visit.breakers else []
-    return replace(summarise(0, states, visit.now_epoch_s), asleep=is_visited(name, visits, replicas))
+    return replace(summarize(0, states, visit.now_epoch_s), asleep=is_visited(name, visits, replicas))

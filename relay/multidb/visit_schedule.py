@@ -5,8 +5,8 @@ import math
 import re
 from collections.abc import Iterable, Sequence
 
-from relay.model.databases import Visited
 from relay.model.destination import Destination
+from relay.model.multidb import VisitRow
 
 _LONGEST_MAINTENANCE_INTERVAL_S = 3_600.0
 # Replicas visit a database within this many seconds of each other, and within a tenth of the interval.
@@ -26,22 +26,22 @@ class Activity:
         self.sleep_after_s = sleep_after_s
         self._first_s = self._last_s = -math.inf
 
-    def note(self, at_s: float) -> None:
+    def record(self, at_s: float) -> None:
         """Records that the database had work at this time."""
         if at_s - self._last_s > _LONGEST_YIELD_S:
             self._first_s = at_s
         self._last_s = max(self._last_s, at_s)
 
-    def quiet_s(self, now_s: float) -> float:
+    def idle_s(self, now_s: float) -> float:
         """The seconds since it last had work."""
         return now_s - self._last_s
 
-    def has_ended(self, now_s: float, *, wanted: bool) -> bool:
+    def is_idle(self, now_s: float, *, has_waiters: bool) -> bool:
         """Whether the database may fall asleep. `wanted` says that other databases wait for its permit.
 
         A database with steady work keeps its permit through short pauses, since it would have to wake again at once.
         """
-        yield_s = min(_LONGEST_YIELD_S, _YIELD_S + self._last_s - self._first_s) if wanted else math.inf
+        yield_s = min(_LONGEST_YIELD_S, _YIELD_S + self._last_s - self._first_s) if has_waiters else math.inf
         return now_s - self._last_s >= min(self.sleep_after_s, yield_s)
 
 
@@ -68,10 +68,10 @@ def maintenance_interval_s(ages_s: Iterable[float | None]) -> float:
     return min([_LONGEST_MAINTENANCE_INTERVAL_S, *filter(None, ages_s)])
 
 
-def lacks_sync(found: Visited, destinations: Sequence[Destination], *, endpoints: bool, generation: int) -> bool:
+def needs_sync(found: VisitRow, destinations: Sequence[Destination], *, endpoints: bool, generation: int) -> bool:
     """Whether `relay sync` has missed the database, so that its new jobs are not routed as they should be."""
     if generation > found.generation:
         return endpoints or bool(destinations)
     if endpoints:
-        return not found.has_catalogue and generation == found.generation
-    return not (found.subscribed or found.has_catalogue or found.generation) and any(d.topics for d in destinations)
+        return not found.has_catalog and generation == found.generation
+    return not (found.subscribed or found.has_catalog or found.generation) and any(d.topics for d in destinations)

@@ -7,14 +7,14 @@ from http import HTTPStatus
 from relay import __version__
 from relay.errors import ShortageError
 from relay.http.sender import Sender
-from relay.model.databases import OWN_HEADER, UNKNOWN, WakeAddress
-from relay.model.delivery import Answer, Fault
+from relay.model.delivery import RequestError, Response
 from relay.model.destination import Destination
-from relay.rules.outcomes.firewalls import challenger
+from relay.model.multidb import UNKNOWN_DATABASE, WAKE_HEADER, WakeAddress
+from relay.rules.outcomes.firewalls import detect_firewall
 from relay.rules.requests.headers import ACCEPT
 
 #: How many requests a client may have open.
-AT_ONCE = 16
+MAX_CONCURRENT_WAKES = 16
 # For all tries of a request together.
 _DEADLINE_S = 2.0
 # A load balancer that has not yet learnt of a stop may choose the stopping replica several times in a row.
@@ -28,11 +28,11 @@ _MEANINGS: dict[int, str] = {
 
 
 @dataclass(frozen=True, slots=True)
-class Unwoken:
-    """Why no replica has accepted a request. With `is_unknown`, only the name of the database was wrong."""
+class WakeFailure:
+    """Why no replica has accepted a request. With `is_unknown_database`, only the name of the database was wrong."""
 
-    why: str
-    is_unknown: bool = False
+    reason: str
+    is_unknown_database: bool = False
 
 
 class WakeClient:
@@ -44,11 +44,11 @@ class WakeClient:
             ("Authorization", f"Bearer {address.token}"),
             ("User-Agent", f"outbox-relay/{__version__}"),
             ACCEPT,
-            (OWN_HEADER, "1"),
+            (WAKE_HEADER, "1"),
         ]
-        self._sender = Sender(AT_ONCE)
+        self._sender = Sender(MAX_CONCURRENT_WAKES)
 
-    async def wake(self, name: str) -> Unwoken | None:
+    async def wake(self, name: str) -> WakeFailure | None:
         """Asks a replica to check a database for work. Takes at most 2 s, and raises nothing.
 
         A single database has the name "".
@@ -57,30 +57,32 @@ class WakeClient:
             async with asyncio.timeout(_DEADLINE_S):
                 result = await self._send(Destination("wake", f"{self._url}/wake/{name}".removesuffix("/")))
         except TimeoutError:
-            return Unwoken(f"{self._url} did not accept the request within {_DEADLINE_S:g} s")
+            return WakeFailure(f"{self._url} did not accept the request within {_DEADLINE_S:g} s")
         except ShortageError as lack:
-            return Unwoken(str(lack))
-        if isinstance(result, Fault):
-            return Unwoken(f"{self._url}: {result.detail}")
-        if firewall := challenger(result.headers):
-            return Unwoken(f"{self._url} returned a challenge from {firewall}: exempt /wake from firewall challenges")
+            return WakeFailure(str(lack))
+        if isinstance(result, RequestError):
+            return WakeFailure(f"{self._url}: {result.detail}")
+        if firewall := detect_firewall(result.headers):
+            return WakeFailure(
+                f"{self._url} returned a challenge from {firewall}: exempt /wake from firewall challenges"
+            )
         return None if result.status == HTTPStatus.ACCEPTED else self._refused(result)
 
     def close(self) -> None:
         self._sender.configure([])
 
-    async def _send(self, destination: Destination) -> Answer | Fault:
+    async def _send(self, destination: Destination) -> Response | RequestError:
         for _ in range(_TRIES - 1):
             result = await self._sender.send(destination, self._headers, b"")
-            if isinstance(result, Answer) and result.status not in _WORTH_A_RETRY:
+            if isinstance(result, Response) and result.status not in _WORTH_A_RETRY:
                 return result
             await asyncio.sleep(_PAUSE_S)
             # Only a new connection can lead to another replica.
             self._sender.pool.close_idle()
         return await self._sender.send(destination, self._headers, b"")
 
-    def _refused(self, answer: Answer) -> Unwoken:
+    def _refused(self, answer: Response) -> WakeFailure:
         """Returns why the replica refused the request. It quotes nothing of the answer, which may repeat the token."""
-        is_unknown = answer.status == HTTPStatus.NOT_FOUND and answer.body.startswith(UNKNOWN.encode())
+        is_unknown = answer.status == HTTPStatus.NOT_FOUND and answer.body.startswith(UNKNOWN_DATABASE.encode())
         meaning = "the replica has no such database" if is_unknown else _MEANINGS.get(answer.status, "expected 202")
-        return Unwoken(f"{self._url} returned {answer.status}: {meaning}", is_unknown)
+        return WakeFailure(f"{self._url} returned {answer.status}: {meaning}", is_unknown)

@@ -22,13 +22,13 @@ MAINTENANCE_LOOPS = (
 _FIRST_JOB_S = 0.3
 #: The maintenance loops start one by one, because several waiting statements would make the pool open a second
 #: connection. A database that is awake only briefly takes no sample of the gauges until it falls asleep.
-LOOPS_AFTER_S: dict[str, float] = {
+LOOP_DELAYS_S: dict[str, float] = {
     **{name: _FIRST_JOB_S + 0.02 * position for position, name in enumerate(MAINTENANCE_LOOPS)},
     LoopName.SAMPLE: 5.0,
 }
 #: The delay of LISTEN, which needs a second connection. A database that wakes for one job while others wait to wake is
 #: asleep again by then.
-LISTEN_AFTER_S = 1.0
+LISTEN_DELAY_S = 1.0
 #: The delay of the fingerprints, by which replicas compare their configurations. They cost more than the rest of a
 #: waking, and a disagreement is only reported after ten minutes.
-FINGERPRINT_AFTER_S = 60.0
+FINGERPRINT_DELAY_S = 60.0

@@ -6,14 +6,14 @@ import math
 import time
 
 from relay.config import Settings
-from relay.databases.wake_client import AT_ONCE, WakeClient
+from relay.multidb.wake_client import MAX_CONCURRENT_WAKES, WakeClient
 from relay.telemetry import event
 
 _CLOSE_S = 1.0
 _WARN_EVERY_S = 60.0
 
 
-class Handover:
+class WakeForwarder:
     """Sends wake requests to `web.wake_url` in the background; without that setting it does nothing.
 
     Raises ConfigError if the token cannot be used.
@@ -26,7 +26,7 @@ class Handover:
         self._workers: set[asyncio.Task[None]] = set()
         self._warned_s = -math.inf
 
-    def pass_on(self, name: str) -> None:
+    def forward(self, name: str) -> None:
         """Sends a wake request for a database in the background. A single database has the name "".
 
         The request always begins after the call. Further calls for the same name add no request until it has begun.
@@ -35,11 +35,11 @@ class Handover:
             return
         self._waiting[name] = None
         self._workers = {each for each in self._workers if not each.done()}
-        if len(self._workers) < AT_ONCE:
+        if len(self._workers) < MAX_CONCURRENT_WAKES:
             self._workers.add(asyncio.create_task(self._work(self._client), name="handover"))
 
     async def close(self) -> None:
-        """Gives the remaining requests a second. Later calls of `pass_on` do nothing."""
+        """Gives the remaining requests a second. Later calls of `forward` do nothing."""
         client, self._client = self._client, None
         if client is None:
             return
@@ -61,7 +61,7 @@ class Handover:
             name = next(iter(self._waiting))
             del self._waiting[name]
             if unwoken := await client.wake(name):
-                self._warn(name, unwoken.why)
+                self._warn(name, unwoken.reason)
 
     def _warn(self, name: str, why: str) -> None:
         """Logs a failed wake request, at most once a minute: one cause usually fails the requests for all databases."""

@@ -7,7 +7,7 @@ from relay.model.finding import Finding
 
 
 @dataclass(frozen=True, slots=True)
-class Verdict:
+class CheckResult:
     """A sentence that says what was found and what to do about it. `findings` are those that it reports, if any."""
 
     subject: str

@@ -10,9 +10,9 @@ from relay.config import Settings
 from relay.config.library_files import database_files, file_content
 from relay.http.tls.certificate import validity_epoch_s
 from relay.model.destination import Destination
-from relay.operator.verdict import Verdict
-from relay.text.counts import some_of
-from relay.text.times import instant
+from relay.operator.check_result import CheckResult
+from relay.text.counts import join_names
+from relay.text.times import format_time
 
 _CERTIFICATE = re.compile(rb"-----BEGIN CERTIFICATE-----([^-]+)-----END")
 _WARNING_S = 30 * 86_400
@@ -20,35 +20,37 @@ _WARNING_S = 30 * 86_400
 _WARNING_FRACTION = 0.25
 
 
-def check_destination_certificates(destinations: Iterable[Destination], now_epoch_s: float) -> Iterator[Verdict]:
+def check_destination_certificates(destinations: Iterable[Destination], now_epoch_s: float) -> Iterator[CheckResult]:
     """Yields a fault for each client certificate that is not valid now, and a warning if it expires soon."""
     users: dict[str, list[str]] = {}
     for each in destinations:
         if each.tls.client_certificate_file and each.url.lower().startswith("https:"):
             users.setdefault(each.tls.client_certificate_file, []).append(each.name)
     for file, names in users.items():
-        yield from _check(file, some_of(names), "tls.client_certificate_file", now_epoch_s)
+        yield from _check(file, join_names(names), "tls.client_certificate_file", now_epoch_s)
 
 
-def check_database_certificates(settings: Settings, now_epoch_s: float) -> Iterator[Verdict]:
+def check_database_certificates(settings: Settings, now_epoch_s: float) -> Iterator[CheckResult]:
     """Yields only warnings, because the connection check shows whether the server needs the certificate."""
     for file in sorted({file for key, file, _ in database_files(settings) if key == "sslcert"}):
         for verdict in _check(file, "the database", "sslcert", now_epoch_s):
             yield replace(verdict, level="warning")
 
 
-def _check(file: str, users: str, setting: str, now_epoch_s: float) -> Iterator[Verdict]:
+def _check(file: str, users: str, setting: str, now_epoch_s: float) -> Iterator[CheckResult]:
     # Only the first certificate is the relay's own. A server may verify it without the rest of the chain.
     block = _CERTIFICATE.search(file_content(file))
     try:
         start_s, end_s = validity_epoch_s(base64.b64decode(block[1] if block else b""))
     except ValueError:  # other checks report unreadable files
         return
-    start, end = (instant(datetime.fromtimestamp(each, UTC)) for each in (start_s, end_s))
+    start, end = (format_time(datetime.fromtimestamp(each, UTC)) for each in (start_s, end_s))
     subject, renew = f"the relay's client certificate for {users}", f"renew {file} (`{setting}`)"
     if now_epoch_s > end_s:
-        yield Verdict("tls", "fault", f"{subject} expired at {end}: {renew}")
+        yield CheckResult("tls", "fault", f"{subject} expired at {end}: {renew}")
     elif now_epoch_s < start_s:
-        yield Verdict("tls", "fault", f"{subject} is not valid until {start}: check this machine's clock, or {renew}")
+        yield CheckResult(
+            "tls", "fault", f"{subject} is not valid until {start}: check this machine's clock, or {renew}"
+        )
     elif end_s - now_epoch_s < min(_WARNING_S, (end_s - start_s) * _WARNING_FRACTION):
-        yield Verdict("tls", "warning", f"{subject} expires at {end}: {renew}")
+        yield CheckResult("tls", "warning", f"{subject} expires at {end}: {renew}")

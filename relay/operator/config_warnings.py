@@ -4,19 +4,19 @@ from collections.abc import Iterator, Sequence
 
 from relay.model.captures import EVENTS, CaptureDefinition
 from relay.model.destination import Destination
-from relay.operator.verdict import Verdict
+from relay.operator.check_result import CheckResult
 from relay.rules.matching.filters import may_pass
 from relay.rules.matching.topics import EVENT_TOPICS, matches
-from relay.rules.requests.body_syntax import doubled_fields, payload_fields
-from relay.rules.requests.method_and_path import fields_of, form_of
-from relay.text.counts import some_of
-from relay.text.escaping import escaped
+from relay.rules.requests.body_syntax import double_braced_fields, payload_fields
+from relay.rules.requests.method_and_path import field_names, find_template
+from relay.text.counts import join_names
+from relay.text.escaping import printable
 
 # The keys of an event whose values differ from event to event (schema/events.sql).
 _VARYING = frozenset({"timestamp", "destination", "data"})
 
 
-def filtered_events(each: Destination) -> Iterator[Verdict]:
+def check_filtered_events(each: Destination) -> Iterator[CheckResult]:
     """Warns if a destination subscribes to events about the relay, and its filter can pass none of them."""
     topics = [topic for topic in EVENT_TOPICS if matches(each.topics, topic)]
     if each.filter is None or not topics:
@@ -27,10 +27,10 @@ def filtered_events(each: Destination) -> Iterator[Verdict]:
             f'{topics[0]}: change the filter to accept a `type` with the prefix "relay.", or send these events to '
             "another destination"
         )
-        yield Verdict("configuration", "warning", sentence)
+        yield CheckResult("configuration", "warning", sentence)
 
 
-def filtered_deletes(each: Destination) -> Iterator[Verdict]:
+def check_filtered_deletes(each: Destination) -> Iterator[CheckResult]:
     """Warns if a destination that keeps a copy of rows discards the changes that should remove a row from the copy."""
     if each.filter is not None and any(form.may_delete for form in each.requests):
         sentence = (
@@ -38,26 +38,26 @@ def filtered_deletes(each: Destination) -> Iterator[Verdict]:
             "stops matching the filter stays at the receiver: move the condition to `when` in the requests entry, "
             "and set `otherwise` to the DELETE"
         )
-        yield Verdict("configuration", "warning", sentence)
+        yield CheckResult("configuration", "warning", sentence)
 
 
-def deletes_without_path(each: Destination) -> Iterator[Verdict]:
+def check_delete_paths(each: Destination) -> Iterator[CheckResult]:
     """Warns of a DELETE whose path, query and body template identify no document. In `otherwise`, it is an error."""
     for form in each.requests:
-        has_target = form.path.startswith("/") or fields_of(form.path) or (form.body and form.body.text)
+        has_target = form.path.startswith("/") or field_names(form.path) or (form.body and form.body.text)
         if form.method == "DELETE" and not has_target:
             sentence = (
                 f"destinations.{each.name}.requests.{form.topic} has no path and does not inherit one, so this DELETE "
                 'could delete the whole collection: set path, such as "/{entity_id}"'
             )
-            yield Verdict("configuration", "warning", sentence)
+            yield CheckResult("configuration", "warning", sentence)
 
 
-def conditions_on_deleted_rows(each: Destination, captures: Sequence[CaptureDefinition]) -> Iterator[Verdict]:
+def check_deleted_row_conditions(each: Destination, captures: Sequence[CaptureDefinition]) -> Iterator[CheckResult]:
     """Warns if `when` applies to a deleted row, whose event has the row's last values or an empty payload."""
     for capture in captures:
         topic = f"{capture.topic}.deleted"
-        form = form_of(each.requests, topic)
+        form = find_template(each.requests, topic)
         if form.when is None or not matches(each.topics, topic):
             continue
         if capture.shape == "row":
@@ -70,10 +70,10 @@ def conditions_on_deleted_rows(each: Destination, captures: Sequence[CaptureDefi
             f"destinations.{each.name}.requests.{form.topic}.when applies to {topic}, {result}: give that topic its "
             "own entry without `when`"
         )
-        yield Verdict("configuration", "warning", sentence)
+        yield CheckResult("configuration", "warning", sentence)
 
 
-def unused_requests(each: Destination, captures: Sequence[CaptureDefinition]) -> Iterator[Verdict]:
+def check_unused_requests(each: Destination, captures: Sequence[CaptureDefinition]) -> Iterator[CheckResult]:
     """Warns of an entry of `requests` that looks like a topic of a captured table, but is none."""
     captured = [f"{capture.topic}.{event}" for capture in captures for event in EVENTS]
     named = {form.topic for form in each.requests}
@@ -84,36 +84,36 @@ def unused_requests(each: Destination, captures: Sequence[CaptureDefinition]) ->
         unnamed = [topic for topic in unnamed if matches(each.topics, topic)]
         for entry in sorted(named):
             if unnamed and entry.startswith(prefix) and not any(matches([entry], topic) for topic in captured):
-                sent = some_of([f"{topic} as {form_of(each.requests, topic).method}" for topic in unnamed])
+                sent = join_names([f"{topic} as {find_template(each.requests, topic).method}" for topic in unnamed])
                 sentence = (
                     f"destinations.{each.name}.requests.{entry} matches no topic of the captured table "
                     f"{capture.table}, so it sends {sent}: correct the entry's topic"
                 )
-                yield Verdict("configuration", "warning", sentence)
+                yield CheckResult("configuration", "warning", sentence)
 
 
-def doubled_braces(each: Destination) -> Iterator[Verdict]:
+def check_doubled_braces(each: Destination) -> Iterator[CheckResult]:
     """Warns of a field in the form of Jinja or Handlebars."""
     for key, form in (branch for entry in each.requests for branch in entry.branches.items()):
-        if form.body and (names := doubled_fields(form.body)):
-            field = f"{{{escaped(names[0])}}}"
+        if form.body and (names := double_braced_fields(form.body)):
+            field = f"{{{printable(names[0])}}}"
             sentence = (
                 f"destinations.{each.name}.requests.{key}.body has {{{field}}}, which sends the text {field}: "
                 "write single braces to send the value"
             )
-            yield Verdict("configuration", "warning", sentence)
+            yield CheckResult("configuration", "warning", sentence)
 
 
-def bodies_of_deleted_rows(each: Destination, captures: Sequence[CaptureDefinition]) -> Iterator[Verdict]:
+def check_deleted_row_bodies(each: Destination, captures: Sequence[CaptureDefinition]) -> Iterator[CheckResult]:
     """Warns if a body reads the payload of a deleted row, which is empty in the shape `row`."""
     for capture in captures:
         topic = f"{capture.topic}.deleted"
-        form = form_of(each.requests, topic)
+        form = find_template(each.requests, topic)
         fields = payload_fields(form.body) if form.body else []
         if fields and capture.shape == "row" and matches(each.topics, topic):
             sentence = (
-                f"destinations.{each.name}.requests.{form.topic}.body uses {{{escaped(fields[0])}}}, but the table "
+                f"destinations.{each.name}.requests.{form.topic}.body uses {{{printable(fields[0])}}}, but the table "
                 f'{capture.table} is captured with shape "row", so {topic} has an empty payload: give that topic an '
                 'entry that does not read the payload, or use shape "change"'
             )
-            yield Verdict("configuration", "warning", sentence)
+            yield CheckResult("configuration", "warning", sentence)

@@ -6,16 +6,16 @@ from dataclasses import dataclass
 from relay.database.connection.pool import Database
 
 #: Gets what is counted, such as `jobs examined`, the number so far, and the expected total if that is known.
-Progress = Callable[[str, int, int | None], None]
+ProgressCallback = Callable[[str, int, int | None], None]
 
 
-def unobserved(_what: str, _done: int, _total: int | None) -> None:
-    """The `Progress` of work that nobody watches."""
+def no_progress(_what: str, _done: int, _total: int | None) -> None:
+    """The `ProgressCallback` of work that nobody watches."""
 
 
 @dataclass(slots=True)
 class LastProgress:
-    """A `Progress` that keeps what it was last told."""
+    """A `ProgressCallback` that keeps what it was last told."""
 
     what: str = ""
     done: int = 0
@@ -25,7 +25,7 @@ class LastProgress:
         self.what, self.done, self.total = what, done, total
 
 
-async def estimated_jobs(database: Database) -> int | None:
+async def estimate_job_count(database: Database) -> int | None:
     """Returns about how many jobs a walk through the whole table examines."""
     [(jobs,)] = await database.fetch("job_estimate", {})
     return None if jobs is None else int(jobs)

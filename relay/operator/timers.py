@@ -8,12 +8,12 @@ from typing import Literal
 
 from relay.database.connection.pool import Database
 from relay.errors import StoppedError
-from relay.operator.progress import Progress, unobserved
-from relay.text.commands import shell_word
-from relay.text.counts import counted
+from relay.operator.progress import ProgressCallback, no_progress
+from relay.text.commands import shell_quote
+from relay.text.counts import pluralize
 
 #: How many timers one statement examines, and how many one transaction deletes.
-WIDTH = 5_000
+SCAN_SIZE = 5_000
 _BATCH = 100
 
 
@@ -60,26 +60,26 @@ class DeletedTimers:
     def reasons(self) -> list[str]:
         """The sentence that explains `left`, if there are any."""
         why = "locked, just scheduled or already fired; try again"
-        return [f"{counted(self.left, 'timer')} skipped: {why}"] if self.left else []
+        return [f"{pluralize(self.left, 'timer')} skipped: {why}"] if self.left else []
 
 
 class Timers:
     """The timers of a database that `selection` matches. `progress` is told how far a search has come."""
 
-    def __init__(self, database: Database, selection: TimerSelection, progress: Progress = unobserved) -> None:
+    def __init__(self, database: Database, selection: TimerSelection, progress: ProgressCallback = no_progress) -> None:
         self._database = database
         self._selection = selection
         self._progress = progress
 
-    async def first(self, most: int) -> list[Timer]:
+    async def first(self, limit: int) -> list[Timer]:
         """Returns the timers that are set aside, and then those that fire next."""
         set_aside = self._selection.set_aside
         if self._selection == TimerSelection(set_aside=set_aside):
-            rows = await self._database.fetch("timer_next", {"most": most, "set_aside": set_aside})
-            return sorted((row.into(Timer) for row in rows), key=_position)[:most]
+            rows = await self._database.fetch("timer_next", {"limit": limit, "set_aside": set_aside})
+            return sorted((row.into(Timer) for row in rows), key=_position)[:limit]
         found: list[Timer] = []
-        async for _, timers in self._pages(most):
-            found = sorted([*found, *timers], key=_position)[:most]
+        async for _, timers in self._pages(limit):
+            found = sorted([*found, *timers], key=_position)[:limit]
         return found
 
     async def delete(
@@ -96,7 +96,7 @@ class Timers:
 
         Timers that were scheduled after `scheduled_until` are skipped. Raises StoppedError once `stop` is set.
         """
-        async for matched, found in self._pages(0 if report.dry_run else WIDTH):
+        async for matched, found in self._pages(0 if report.dry_run else SCAN_SIZE):
             _raise_if_set(stop)
             report.matched += matched
             report.changed += matched if report.dry_run else 0
@@ -109,10 +109,10 @@ class Timers:
                 report.changed += deleted
                 report.left += len(batch) - deleted
 
-    async def _pages(self, most: int) -> AsyncIterator[tuple[int, list[Timer]]]:
-        """Yields for each step the number of matches, and the first `most` of them."""
+    async def _pages(self, limit: int) -> AsyncIterator[tuple[int, list[Timer]]]:
+        """Yields for each step the number of matches, and the first `limit` of them."""
         tenant = self._selection.tenant
-        scan = {**asdict(self._selection), "width": WIDTH, "most": most}
+        scan = {**asdict(self._selection), "batch_size": SCAN_SIZE, "limit": limit}
         after, examined = {"after_tenant": tenant or "", "after_topic": "", "after_name": ""}, 0
         while rows := await self._database.fetch("timer_scan", {**scan, **after}):
             yield rows[0].matched, [row.into(Timer) for row in rows if row.name is not None]
@@ -120,16 +120,16 @@ class Timers:
             # The key begins with the tenant, so its timers have ended.
             if tenant is not None and after["after_tenant"] != tenant:
                 return
-            examined += WIDTH
+            examined += SCAN_SIZE
             self._progress("timers examined", examined, None)
 
 
-async def timer_search(database: Database, *, entity_key: str | None, tenant: str | None) -> str | None:
+async def timer_list_command(database: Database, *, entity_key: str | None, tenant: str | None) -> str | None:
     """Returns the command that lists the timers of an entity or a tenant; None without either, or without any timer.
 
     A list of jobs only suggests that search, since it may read all timers.
     """
-    options = [f"--{name} {shell_word(text)}" for name, text in (("tenant", tenant), ("entity", entity_key)) if text]
+    options = [f"--{name} {shell_quote(text)}" for name, text in (("tenant", tenant), ("entity", entity_key)) if text]
     if options and await Timers(database, TimerSelection()).first(1):
         return " ".join(["relay timer list", *options])
     return None

@@ -42,12 +42,12 @@ class Backfill:
         )
 
 
-async def all_backfills(database: Database) -> list[Backfill]:
+async def list_backfills(database: Database) -> list[Backfill]:
     """Returns every backfill, also ended ones."""
     [rows] = await database.transact(("backfills", {}))
     return [row.into(Backfill) for row in rows]
 
 
-async def being_backfilled(database: Database) -> set[str]:
+async def backfilling_destinations(database: Database) -> set[str]:
     """Returns the destinations whose backfill has not ended."""
-    return {each.destination for each in await all_backfills(database) if not each.ended}
+    return {each.destination for each in await list_backfills(database) if not each.ended}

@@ -5,12 +5,12 @@ from dataclasses import dataclass
 from datetime import datetime
 from typing import NamedTuple
 
-from relay.database.bisect import bisect
-from relay.database.connection.faults import CONFLICTS
+from relay.database.bisect import apply_skipping_locked
+from relay.database.connection.errors import CONFLICT_ERRORS
 from relay.database.connection.pool import Database, Transaction
-from relay.database.wake import wake
+from relay.database.wake import notify_replicas
 from relay.engine.lanes import locking as lanes
-from relay.model.notification import Command
+from relay.model.notification import NotifyCommand
 from relay.replay.scan import scan_delivered
 
 # How often a replica looks for new replays. A NOTIFY reports one at once, and without NOTIFY the next heartbeat does.
@@ -18,10 +18,10 @@ _IDLE_S = 60.0
 # The pause between two steps of a replay, so that it leaves most of the database's time to deliveries.
 _PAUSE_S = 0.05
 # How many finished jobs one step reads to find those to send.
-_SCANNED_AT_ONCE = 5_000
+_SCAN_BATCH_SIZE = 5_000
 # How many jobs one step makes due, apart from the others of the last entity.
-_DUE_AT_ONCE = 1_000
-_CLOSED_AT_ONCE = 2_000
+_DUE_BATCH_SIZE = 1_000
+_CLOSE_BATCH_SIZE = 2_000
 # How far ahead jobs are scheduled.
 _AHEAD_S = 1.0
 # No more jobs are made due while this many are due: the receiver is slower than the replay's rate, or the destination
@@ -35,7 +35,7 @@ _HOLD_S = 60.0
 _START = ("", -(2**63))
 _NO_PROGRESS = {"jobs": 0, "delivered": 0, "dead": 0, "collected": False, "collected_up_to": None, "due_up_to": None}
 # The NOTIFY that makes all replicas poll, so that they learn when the next job becomes due.
-_POLL_NOW = [Command.POLL.value]
+_POLL_NOW = [NotifyCommand.POLL.value]
 
 
 class _Replay(NamedTuple):
@@ -107,13 +107,13 @@ class Replayer:
         """Takes one step of the next replay after an id; returns its id and the seconds until its next step."""
         replay: _Replay | None = None
         try:
-            async with self._database.transaction(patient=False) as transaction:
+            async with self._database.transaction(wait_for_locks=False) as transaction:
                 rows = await transaction.fetch("replay_next", {"after": after, "cap": _MOST_WAITING})
                 if not rows:
                     return None
                 replay = rows[0].into(_Replay)
                 step = await self._take_step(transaction, replay)
-        except CONFLICTS:
+        except CONFLICT_ERRORS:
             if replay is None:
                 raise
             # Another session keeps one of its jobs locked. That must not delay the other replays.
@@ -121,7 +121,7 @@ class Replayer:
         if held_ids := set(step.held_ids).difference(*(held.ids for held in self._held)):
             self._held.append(_Held(held_ids))
         if step.scheduled:
-            await wake(self._database, _POLL_NOW)
+            await notify_replicas(self._database, _POLL_NOW)
         await self._restore(replay, step.waiting)
         return replay.id, _PAUSE_S if step.busy else _AHEAD_S
 
@@ -147,12 +147,12 @@ class Replayer:
             "after": replay.collected_up_to,
             "until": replay.until,
             "left": replay.left,
-            "width": _SCANNED_AT_ONCE,
+            "batch_size": _SCAN_BATCH_SIZE,
             "max_age_s": None,
         }
         *added, summary = await scan_delivered(transaction, parameters)
         jobs = sum(row.jobs for row in added)
-        collected = summary.scanned < _SCANNED_AT_ONCE or jobs == replay.left
+        collected = summary.scanned < _SCAN_BATCH_SIZE or jobs == replay.left
         return {"jobs": jobs, "collected_up_to": summary.last_at, "collected": collected}
 
     async def _close(self, transaction: Transaction, replay: _Replay) -> tuple[dict[str, object], _Step]:
@@ -164,10 +164,10 @@ class Replayer:
             "after_due": not replay.stopping,
             "after_entity_key": entity_key,
             "after_id": job_id,
-            "width": _CLOSED_AT_ONCE,
+            "batch_size": _CLOSE_BATCH_SIZE,
         }
         [closed] = await transaction.fetch("replay_close", parameters)
-        more = closed.found == _CLOSED_AT_ONCE
+        more = closed.found == _CLOSE_BATCH_SIZE
         if more and not replay.stopping:
             self._closed_up_to[replay.id] = (closed.last_entity_key, closed.last_id)
         waiting = [_Waiting(*each) for each in zip(closed.entity_keys or (), closed.ids or (), strict=True)]
@@ -181,7 +181,7 @@ class Replayer:
             "rate_per_s": replay.rate_per_s,
             "ahead_s": max(0.0, replay.ahead_s),
             "hold_s": _HOLD_S,
-            "width": max(1, min(_DUE_AT_ONCE, round(replay.rate_per_s * _AHEAD_S))),
+            "batch_size": max(1, min(_DUE_BATCH_SIZE, round(replay.rate_per_s * _AHEAD_S))),
         }
         [(jobs, held_ids, due_up_to)] = await transaction.fetch("replay_due", parameters)
         return due_up_to, _Step(busy=jobs > 0, scheduled=jobs > 0, held_ids=held_ids)
@@ -200,20 +200,20 @@ class Replayer:
             await self._database.fetch("replay_release", {"ids": sorted(held.ids)})
             self._held.remove(held)
         if ready:
-            await wake(self._database, _POLL_NOW)
+            await notify_replicas(self._database, _POLL_NOW)
 
     async def _restore(self, replay: _Replay, waiting: Sequence[_Waiting]) -> None:
         """Returns jobs to what they were before the replay, and advances their lanes. Leaves out locked ones."""
 
-        async def restore(some: Sequence[_Waiting], *, patient: bool) -> Sequence[None]:
+        async def restore(some: Sequence[_Waiting], *, wait_for_locks: bool) -> Sequence[None]:
             touched = {(replay.destination, each.entity_key) for each in some if each.entity_key}
             parameters = {
                 "replay_id": replay.id,
                 "entity_keys": [each.entity_key for each in some],
                 "ids": [each.id for each in some],
             }
-            async with lanes.locked(self._database, touched, patient=patient) as transaction:
+            async with lanes.lock(self._database, touched, wait_for_locks=wait_for_locks) as transaction:
                 await transaction.fetch("replay_restore", parameters)
             return ()
 
-        await bisect(waiting, restore)
+        await apply_skipping_locked(waiting, restore)

@@ -10,5 +10,5 @@ async def scan_delivered(source: Database | Transaction, scan: Parameters) -> li
     ids = None
     if scan["entity_key"] is not None and await source.fetch("entity_index", {}) == [(True,)]:
         found = await source.fetch("replay_entity", scan)
-        ids = None if len(found) == scan["width"] else [row.id for row in found]
+        ids = None if len(found) == scan["batch_size"] else [row.id for row in found]
     return await source.fetch("replay_scan", {**scan, "ids": ids})

@@ -7,17 +7,19 @@ from relay.model.fleet import HEARTBEAT_S
 
 #: No early try comes sooner after a failure. One heartbeat publishes a Retry-After, and the next one of another
 #: replica reads it.
-AFTER_FAILURE_S = 2 * HEARTBEAT_S
+MIN_EARLY_DELAY_S = 2 * HEARTBEAT_S
 #: Nor does one come sooner after a timeout, since the receiver may be overloaded and still at work.
-AFTER_TIMEOUT_S = 55.0
+MIN_TIMEOUT_DELAY_S = 55.0
 
 
-def doubled_s(last_s: float, first_s: float, longest_s: float) -> float:
+def next_backoff_s(last_s: float, first_s: float, max_s: float) -> float:
     """Returns the pause that follows one of `last_s`, which is 0 if there was none. `longest_s` prevails."""
-    return min(longest_s, max(first_s, 2 * last_s))
+    return min(max_s, max(first_s, 2 * last_s))
 
 
-def delay_s(policy: RetryPolicy, attempt: int, rng: float, retry_after_s: float | None = None) -> float:
+def retry_delay_s(
+    policy: RetryPolicy, attempt: int, jitter_fraction: float, retry_after_s: float | None = None
+) -> float:
     """Seconds from the end of attempt number `attempt` (1 is the first) to the next one; finite for every number.
 
     The delay is `base_s * factor ** (attempt - 1)`, at most `cap_s`, or the receiver's Retry-After, at most
@@ -31,9 +33,9 @@ def delay_s(policy: RetryPolicy, attempt: int, rng: float, retry_after_s: float 
         growth = math.inf
     scheduled_s = min(policy.base_s * growth, policy.cap_s) if policy.base_s else 0.0
     asked_s = min(retry_after_s or 0.0, policy.retry_after_cap_s)
-    return max(scheduled_s, asked_s) * (1.0 + policy.jitter * rng)
+    return max(scheduled_s, asked_s) * (1.0 + policy.jitter * jitter_fraction)
 
 
-def schedule_s(policy: RetryPolicy, max_attempts: int) -> list[float]:
+def retry_schedule_s(policy: RetryPolicy, max_attempts: int) -> list[float]:
     """Returns the delays between a job's attempts, without jitter."""
-    return [delay_s(policy, attempt, 0.0) for attempt in range(1, max_attempts)]
+    return [retry_delay_s(policy, attempt, 0.0) for attempt in range(1, max_attempts)]

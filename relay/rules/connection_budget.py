@@ -6,9 +6,9 @@ from typing import Literal
 
 from relay.model.destination import Destination
 
-LEAST = 8
+MIN_CONNECTIONS = 8
 # Enough for the largest `max_in_flight`, and below the 28,232 local ports that Linux has by default.
-MOST = 16_384
+MAX_CONNECTIONS = 16_384
 # Connections may take a quarter of the memory. Each counts with its buffers for TLS, or the thread of its look-up.
 BYTES_PER_CONNECTION = 65_536
 _MEMORY_PARTS = 4
@@ -26,18 +26,18 @@ class ConnectionBudget:
     """
 
     size: int
-    bound: Literal["setting", "memory", "files", "most"]
+    limited_by: Literal["setting", "memory", "files", "most"]
     wanted: int
     files_wanted: int
     halved: bool
 
     @property
-    def part(self) -> int:
+    def group_size(self) -> int:
         """The connections of the configured destinations. If it is halved, the endpoints have as many."""
-        return max(LEAST, self.size // 2) if self.halved else self.size
+        return max(MIN_CONNECTIONS, self.size // 2) if self.halved else self.size
 
     @property
-    def sentence(self) -> str:
+    def description(self) -> str:
         """The size, its reason, and how to get more."""
         reason = {
             "setting": "set by replica.connection_budget",
@@ -47,27 +47,27 @@ class ConnectionBudget:
                 f"capped by the open file limit; {self.wanted} connections need a hard limit of {self.files_wanted} "
                 "(`ulimit -Hn`, or LimitNOFILE in systemd)"
             ),
-        }[self.bound]
-        halves = f"; destinations and endpoints have {self.part} each" if self.halved else ""
+        }[self.limited_by]
+        halves = f"; destinations and endpoints have {self.group_size} each" if self.halved else ""
         return f"a budget of {self.size} connections to receivers, {reason}{halves}"
 
     def warnings(
         self, setting: int | None, destinations: Iterable[Destination], *, endpoint_in_flight: int = 0
     ) -> list[str]:
         """A sentence for each kind of setting that cannot be kept with this budget."""
-        found, most = [], most_for_one(self.part)
+        found, most = [], max_per_destination(self.group_size)
         if setting is not None and self.size < setting:
-            found.append(f"replica.connection_budget is {setting}, but there is only {self.sentence}")
+            found.append(f"replica.connection_budget is {setting}, but there is only {self.description}")
         widest = max(destinations, key=lambda each: each.max_in_flight, default=None)
         if widest is not None and widest.max_in_flight > most:
             found.append(
                 f"{widest.name} has a max_in_flight of {widest.max_in_flight}, but one destination gets at most "
-                f"{most} of {self.sentence}"
+                f"{most} of {self.description}"
             )
         if self.halved and endpoint_in_flight > most:
             found.append(
                 f"endpoints.max_in_flight is {endpoint_in_flight}, but one endpoint gets at most {most} of "
-                f"{self.sentence}"
+                f"{self.description}"
             )
         return found
 
@@ -79,7 +79,7 @@ def extra_sockets(size: int) -> int:
 
 def default_connections(memory_bytes: int) -> int:
     """Returns the default budget for this much memory, provided that the open file limit allows it."""
-    return min(MOST, max(LEAST, memory_bytes // _MEMORY_PARTS // BYTES_PER_CONNECTION))
+    return min(MAX_CONNECTIONS, max(MIN_CONNECTIONS, memory_bytes // _MEMORY_PARTS // BYTES_PER_CONNECTION))
 
 
 def connection_budget(
@@ -94,12 +94,14 @@ def connection_budget(
         sockets = files - min(others, files // 2)
         size = sockets * _FOR_EACH_EXTRA_SOCKET // (_FOR_EACH_EXTRA_SOCKET + 1)
         if size < wanted:
-            return ConnectionBudget(max(LEAST, size), "files", wanted, files_wanted, endpoints)
+            return ConnectionBudget(max(MIN_CONNECTIONS, size), "files", wanted, files_wanted, endpoints)
     if setting:
         return ConnectionBudget(wanted, "setting", wanted, files_wanted, endpoints)
-    return ConnectionBudget(wanted, "memory" if by_memory < MOST else "most", wanted, files_wanted, endpoints)
+    return ConnectionBudget(
+        wanted, "memory" if by_memory < MAX_CONNECTIONS else "most", wanted, files_wanted, endpoints
+    )
 
 
-def most_for_one(size: int) -> int:
+def max_per_destination(size: int) -> int:
     """The slots that a destination can hold of a budget of `size`, if no other needs any."""
     return size - size // 8

@@ -25,11 +25,11 @@ class Cooldown:
     def __init__(self, last_s: float = 0.0) -> None:
         self._last_s = last_s
 
-    def times(self, factor: float, took_s: float) -> float:
+    def scaled_pause_s(self, factor: float, took_s: float) -> float:
         """Returns the seconds to pause after a query: `factor` times the shorter of it and the one before."""
         shorter_s, self._last_s = min(took_s, self._last_s), took_s
         return factor * shorter_s
 
-    def after(self, took_s: float) -> float:
+    def pause_s(self, took_s: float) -> float:
         """Returns the usual pause after a query that scans dead index entries: twenty times as long, at most 30 s."""
-        return min(_LONGEST_S, self.times(_FACTOR, took_s))
+        return min(_LONGEST_S, self.scaled_pause_s(_FACTOR, took_s))

@@ -5,10 +5,10 @@ from collections import Counter
 from collections.abc import Collection
 from dataclasses import dataclass
 
-from relay.model.body import Body, BodyField
+from relay.model.body import BodyField, BodyTemplate
 from relay.model.destination import Destination
 from relay.rules.connection_budget import BYTES_PER_CONNECTION, default_connections
-from relay.rules.requests.body_syntax import LARGEST_BODY
+from relay.rules.requests.body_syntax import MAX_BODY_BYTES
 
 _MIB = 1 << 20
 DEFAULT_BYTES = 256 * _MIB
@@ -26,7 +26,7 @@ class PayloadPlan:
     """The effective payload budget in bytes, a sentence that explains it, and a warning if it may not fit in memory."""
 
     size: int
-    sentence: str
+    description: str
     warning: str | None
 
 
@@ -100,7 +100,7 @@ class _Bodies:
             forms = (branch for form in each.requests for branch in form.branches.values())
             copies = max((_payload_copies(form.body) for form in forms if form.body), default=0)
             max_copies = max(max_copies, copies)
-            max_bytes += _concurrency(each) * min(copies * _MIB, LARGEST_BODY)
+            max_bytes += _concurrency(each) * min(copies * _MIB, MAX_BODY_BYTES)
         return cls(max_copies, max_bytes)
 
     def memory_for(self, budget: int) -> int:
@@ -110,7 +110,7 @@ class _Bodies:
         return max(memory // (1 + self.copies), memory - self.max_bytes)
 
 
-def _payload_copies(body: Body) -> int:
+def _payload_copies(body: BodyTemplate) -> int:
     """Returns how often the template can insert the same part of a payload. Disjoint paths add up to one copy."""
     fields = [part for part in body.parts if isinstance(part, BodyField)]
     paths = Counter(tuple(each.path) for each in fields if each.path is not None)

@@ -27,7 +27,7 @@ class TokenBucket:
         self._rate_per_s, self._burst, self._until_s = rate_per_s, burst, until_s
         self._tokens = min(tokens, burst)
 
-    def whole(self, now_s: float) -> int:
+    def available(self, now_s: float) -> int:
         """How many tokens can be taken now; negative if too many were."""
         return math.floor(self._refill(now_s) + _ROUNDING)
 

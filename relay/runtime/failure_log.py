@@ -12,23 +12,23 @@ from relay.telemetry import event
 _REMIND_S = 300.0
 
 
-class FailureLog:
+class EndpointFailureLog:
     """Sees the attempts of all databases, and writes at most one line in `remind_s`."""
 
-    def __init__(self, *, remind_s: float = _REMIND_S) -> None:
-        self._remind_s = remind_s
+    def __init__(self, *, interval_s: float = _REMIND_S) -> None:
+        self._remind_s = interval_s
         self._logged_s = -math.inf
         # What has failed since the last line.
         self._attempts = 0
         self._endpoints: set[tuple[str, str]] = set()
 
-    def ended(self, settlement: Settlement) -> None:
+    def record(self, settlement: Settlement) -> None:
         """Records the outcome of an attempt."""
         job = settlement.job
         if settlement.failure is None or not is_endpoint(job.destination):
             return
         self._attempts += 1
-        self._endpoints.add((job.source, job.destination))
+        self._endpoints.add((job.database_name, job.destination))
         if self._attempts > 1:
             return
         if (wait_s := self._logged_s + self._remind_s - time.monotonic()) > 0:

@@ -6,44 +6,46 @@ from collections.abc import Callable, Mapping
 from typing import TypeVar, get_args
 
 from relay.engine.loops import Loops
-from relay.model.databases import Rest
 from relay.model.loop import LoopName
-from relay.runtime.databases.served import Condition, ServedDatabase
-from relay.runtime.databases.served_list import ServedDatabases
+from relay.model.multidb import SleepState
+from relay.runtime.multidb.runner import DatabaseRunner, DatabaseStatus
+from relay.runtime.multidb.supervisor import DatabaseSupervisor
 from relay.runtime.outbox import Outbox
 from relay.runtime.process import Process
-from relay.telemetry.sources import ListSources, OutboxSources, Sources
+from relay.telemetry.sources import DatabaseListSources, MetricSources, OutboxSources
 
 T = TypeVar("T")
 
 
-def sources(process: Process, databases: ServedDatabases, *, several: bool, outdated: Callable[[], bool]) -> Sources:
+def build_metric_sources(
+    process: Process, databases: DatabaseSupervisor, *, multidb: bool, outdated: Callable[[], bool]
+) -> MetricSources:
     """Returns the functions that read a replica's metrics. The list's metrics exist only with `several` databases."""
-    known: dict[ServedDatabase, OutboxSources] = {}
+    known: dict[DatabaseRunner, OutboxSources] = {}
 
-    def rests() -> Mapping[str, Rest]:
-        return {name: each.rest for name, each in databases.by_name.items()}
+    def rests() -> Mapping[str, SleepState]:
+        return {name: each.sleep_state for name, each in databases.by_name.items()}
 
     def outboxes() -> Mapping[str, OutboxSources]:
         nonlocal known
         served = databases.by_name.values()
-        known = found = {each: known.get(each) or _of_database(process, each, several=several) for each in served}
+        known = found = {each: known.get(each) or _of_database(process, each, several=multidb) for each in served}
         return {each.name: its for each, its in found.items()}
 
-    return Sources(
+    return MetricSources(
         outboxes=outboxes,
-        slots=lambda: [queue.slots() for queue in process.scheduler.dispatcher.queues.values()],
+        slots=lambda: [queue.slot_usage() for queue in process.scheduler.dispatcher.queues.values()],
         connections=lambda: process.senders.connections(waiting=process.scheduler.dispatcher.slots.waiting),
-        proxy_down=lambda: process.senders.proxy_fault() is not None,
-        behind_s=lambda: _behind_s(process.loops),
-        outdated=outdated,
+        proxy_down=lambda: process.senders.proxy_error() is not None,
+        loop_lag_s=lambda: _behind_s(process.loops),
+        config_outdated=outdated,
         events_lost=lambda: process.events_lost,
-        databases=_of_list(process, databases) if several else None,
-        rests=rests if process.settings.database.sleeps else None,
+        database_list=_of_list(process, databases) if multidb else None,
+        sleep_states=rests if process.settings.database.sleeps else None,
     )
 
 
-def _of_database(process: Process, served: ServedDatabase, *, several: bool) -> OutboxSources:
+def _of_database(process: Process, served: DatabaseRunner, *, several: bool) -> OutboxSources:
     """Returns the functions that read one database's metrics, whether it is awake or asleep."""
 
     def awake(read: Callable[[Outbox], T], otherwise: T) -> Callable[[], T]:
@@ -53,7 +55,7 @@ def _of_database(process: Process, served: ServedDatabase, *, several: bool) -> 
         return lambda: served.counts[name] + (outbox.counts()[name] if (outbox := served.outbox) else 0)
 
     def overdue_s() -> float:
-        return min(served.looked_age_s, time.monotonic() - served.joined_s)
+        return min(served.poll_age_s, time.monotonic() - served.joined_s)
 
     def sample_age_s() -> float:
         """The age of the sample. While the database sleeps, it is 0 until a visit is overdue."""
@@ -67,35 +69,37 @@ def _of_database(process: Process, served: ServedDatabase, *, several: bool) -> 
         return [] if several or served.section.sleeps else [(LoopName.POLL.value, overdue_s())]
 
     return OutboxSources(
-        tally=served.tally,
+        counters=served.counters,
         leases_lost=count("leases_lost"),
         lanes_healed=count("lanes_healed"),
-        behind_s=behind_s,
-        pool=awake(lambda each: each.database.pool(), {}),
+        loop_lag_s=behind_s,
+        pool=awake(lambda each: each.database.pool_stats(), {}),
         sample=lambda: served.gauges,
         sample_age_s=sample_age_s,
-        listening=awake(lambda each: each.listener.hears if process.settings.replica.notify else None, None),
+        listening=awake(lambda each: each.listener.is_listening if process.settings.replica.notify else None, None),
         listen_failures=count("listen_failures"),
-        flag_raised=awake(lambda each: each.engine.flag.raised if process.settings.replica.notify else None, None),
+        notify_enabled=awake(
+            lambda each: each.engine.idle_flag.is_set if process.settings.replica.notify else None, None
+        ),
         clock_offset_s=awake(lambda each: each.engine.clock.offset_s, None),
         endpoints_cached=awake(lambda each: len(its.cache) if (its := each.endpoints) else 0, 0),
-        endpoints_unusable=awake(lambda each: its.cache.unusable if (its := each.endpoints) else 0, 0),
+        endpoints_unusable=awake(lambda each: its.cache.unusable_count if (its := each.endpoints) else 0, 0),
     )
 
 
-def _of_list(process: Process, databases: ServedDatabases) -> ListSources:
+def _of_list(process: Process, databases: DatabaseSupervisor) -> DatabaseListSources:
     def states() -> Mapping[str, int]:
-        possible = [each for each in get_args(Condition) if each != "asleep" or process.settings.database.sleeps]
-        return {**dict.fromkeys(possible, 0), **Counter(each.condition for each in databases.by_name.values())}
+        possible = [each for each in get_args(DatabaseStatus) if each != "asleep" or process.settings.database.sleeps]
+        return {**dict.fromkeys(possible, 0), **Counter(each.status for each in databases.by_name.values())}
 
-    return ListSources(
+    return DatabaseListSources(
         states=states,
-        looked_age_s=lambda: {name: each.looked_age_s for name, each in databases.by_name.items()},
-        unusable=lambda: process.directory.list_fault is not None,
-        refused_rows=lambda: len(process.directory.row_faults),
+        poll_age_s=lambda: {name: each.poll_age_s for name, each in databases.by_name.items()},
+        unusable=lambda: process.directory.list_error is not None,
+        invalid_rows=lambda: len(process.directory.row_errors),
         abandoned=lambda: databases.left_unfinished,
     )
 
 
 def _behind_s(loops: Loops) -> list[tuple[str, float]]:
-    return [(each.name, each.behind_s) for each in loops]
+    return [(each.name, each.success_overdue_s) for each in loops]

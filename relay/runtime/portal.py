@@ -12,19 +12,19 @@ from functools import partial
 from relay.config import Settings
 from relay.config.endpoints.keyring import Keyring
 from relay.config.sections import DatabaseSection
-from relay.database.connection.faults import ERRORS
+from relay.database.connection.errors import DATABASE_ERRORS
 from relay.database.connection.pool import Database
-from relay.databases.directory import Directory
-from relay.databases.handover import Handover
-from relay.databases.list_faults import ListFaults
-from relay.databases.pools import Pools
 from relay.errors import ConfigError, RelayError
-from relay.operator.endpoints.portal_links import forget_sessions
-from relay.runtime.startup import log_token_faults, open_pool, usable_schema
-from relay.runtime.switchover import CheckedPools
-from relay.tasks import running
+from relay.multidb.directory import Directory
+from relay.multidb.list_errors import ListErrorLog
+from relay.multidb.pools import DatabasePools
+from relay.multidb.wake_forwarder import WakeForwarder
+from relay.operator.endpoints.portal_links import prune_sessions
+from relay.runtime.startup import create_pool, log_token_errors, wait_for_schema
+from relay.runtime.switchover import SwitchoverPools
+from relay.tasks import background_task
 from relay.telemetry import event
-from relay.web.portal.app import CONNECTIONS, Portal
+from relay.web.portal.app import MAX_CONNECTIONS, Portal
 from relay.web.portal.guard import Wake
 from relay.web.server import serve_portal
 
@@ -39,20 +39,25 @@ async def run(settings: Settings, *, host: str | None, port: int | None) -> None
         raise ConfigError("portal: this section is missing from the configuration; add it with at least portal.url")
     if not (port := port or settings.portal.port):
         raise ConfigError("portal.port: is not set; set it, or pass --port")
-    log_token_faults()
+    log_token_errors()
     if not settings.databases.is_present:
-        await usable_schema(settings)
+        await wait_for_schema(settings)
     directory = Directory(lambda: settings)
     await directory.refresh()
     stop = asyncio.Event()
     for number in (signal.SIGTERM, signal.SIGINT):
         asyncio.get_running_loop().add_signal_handler(number, stop.set)
-    handover = Handover(settings)
+    handover = WakeForwarder(settings)
     try:
         async with (
-            running(_follow(directory, settings.databases.listed.every_s), "portal"),
-            served(
-                settings, directory, host=host or settings.portal.host, port=port, wake=handover.pass_on, alone=True
+            background_task(_follow(directory, settings.databases.listed.every_s), "portal"),
+            serve(
+                settings,
+                directory,
+                host=host or settings.portal.host,
+                port=port,
+                wake=handover.forward,
+                standalone=True,
             ),
         ):
             await stop.wait()
@@ -61,8 +66,14 @@ async def run(settings: Settings, *, host: str | None, port: int | None) -> None
 
 
 @contextlib.asynccontextmanager
-async def served(
-    settings: Settings, directory: Directory, *, host: str, port: int, wake: Wake | None = None, alone: bool = False
+async def serve(
+    settings: Settings,
+    directory: Directory,
+    *,
+    host: str,
+    port: int,
+    wake: Wake | None = None,
+    standalone: bool = False,
 ) -> AsyncIterator[None]:
     """Serves the portal while the context is open. It has connections of its own, so it takes none from deliveries.
 
@@ -74,14 +85,14 @@ async def served(
         raise ConfigError("portal: requires portal.url and the endpoints section")
     Keyring(endpoints.keys)  # names the extra if it is not installed
     request_s = _REQUEST_S + endpoints.template.deadline_s
-    pools = Pools(directory, _pool)
+    pools = DatabasePools(directory, _pool)
     on_use = _ForgetOnUse(pools) if settings.database.sleeps else None
     get = on_use.get if on_use else pools.get
-    portal = Portal(CheckedPools(directory, get).get if alone else get, policy, endpoints, wake)
+    portal = Portal(SwitchoverPools(directory, get).get if standalone else get, policy, endpoints, wake)
     async with (
-        pools.opened(),
-        serve_portal(portal.application, host=host, port=port, connections=CONNECTIONS, request_s=request_s),
-        running(on_use.run() if on_use else _forget(pools), "portal"),
+        pools.open(),
+        serve_portal(portal.application, host=host, port=port, connections=MAX_CONNECTIONS, request_s=request_s),
+        background_task(on_use.run() if on_use else _forget(pools), "portal"),
     ):
         event(logging.INFO, "portal_started", host=host, port=port, url=policy.url)
         yield
@@ -89,7 +100,7 @@ async def served(
 
 def _pool(section: DatabaseSection) -> Database:
     report = partial(_report_lost_event, section.name)
-    return open_pool(section, "relay portal", on_warning=report, stays_connected=_stays_connected(section))
+    return create_pool(section, "relay portal", on_warning=report, stay_connected=_stays_connected(section))
 
 
 def _stays_connected(section: DatabaseSection) -> bool:
@@ -97,14 +108,14 @@ def _stays_connected(section: DatabaseSection) -> bool:
 
 
 async def _follow(directory: Directory, every_s: float) -> None:
-    faults = ListFaults()
+    faults = ListErrorLog()
     while True:
         faults.report(directory)
         await asyncio.sleep(every_s)
         await directory.refresh()
 
 
-async def _forget(pools: Pools) -> None:
+async def _forget(pools: DatabasePools) -> None:
     while True:
         for section in pools.directory.members.values():
             await _forget_in(pools, section)
@@ -114,7 +125,7 @@ async def _forget(pools: Pools) -> None:
 class _ForgetOnUse:
     """Deletes old sessions only when a customer uses their database, since a timer would keep it from sleeping."""
 
-    def __init__(self, pools: Pools) -> None:
+    def __init__(self, pools: DatabasePools) -> None:
         self._pools = pools
         self._asked_s: dict[str, float] = {}
         self._due = asyncio.Queue[str]()
@@ -133,15 +144,15 @@ class _ForgetOnUse:
                 await _forget_in(self._pools, section)
 
 
-async def _forget_in(pools: Pools, section: DatabaseSection) -> None:
+async def _forget_in(pools: DatabasePools, section: DatabaseSection) -> None:
     try:
         if _stays_connected(section):
-            await forget_sessions(await pools.get(section.name))
+            await prune_sessions(await pools.get(section.name))
         else:
             # The pool of the pages would stay connected to a database that no customer visits.
             async with _pool(section) as own:
-                await forget_sessions(own)
-    except (RelayError, *ERRORS) as error:
+                await prune_sessions(own)
+    except (RelayError, *DATABASE_ERRORS) as error:
         event(logging.WARNING, "portal_unavailable", database=section.name, why=str(error).partition("\n")[0])
 
 

@@ -10,18 +10,18 @@ from collections.abc import Sequence
 from relay.config import Settings
 from relay.config.memory import payload_plan
 from relay.config.sections import RetentionSection
-from relay.databases.directory import Directory
-from relay.databases.scheduler import DatabaseScheduler
 from relay.endpoints.budgets import EndpointBudgets
 from relay.engine.claim.idle_flag import NotifyLocks
 from relay.engine.dispatch.budgets import PayloadBudget, SharedSlots
-from relay.engine.engine import Context
+from relay.engine.engine import EngineContext
 from relay.engine.flow.fair_slots import FairSlots
 from relay.engine.loops import Loops
 from relay.model.destination import Destination
 from relay.model.served import ServedDestinations
-from relay.rules.diagnosis.replica_findings import OwnFindings
-from relay.runtime.failure_log import FailureLog
+from relay.multidb.directory import Directory
+from relay.multidb.scheduler import DatabaseScheduler
+from relay.rules.diagnosis.replica_findings import ReplicaFindings
+from relay.runtime.failure_log import EndpointFailureLog
 from relay.runtime.senders import Senders
 from relay.telemetry import event, otlp
 
@@ -45,7 +45,7 @@ class Process:
         self.until_idle = until_idle
         #: With `--until-idle`, set once the databases have reported their failing destinations. No database wakes
         #: before that.
-        self.outages_known = asyncio.Event()
+        self.outages_loaded = asyncio.Event()
         #: Names the replica in leases; unique to this process.
         self.locked_by = f"{settings.replica.name}-{secrets.token_hex(4)}"
         #: Names its connections to PostgreSQL.
@@ -57,14 +57,17 @@ class Process:
         #: The destinations that it serves. Every part of the replica asks this one object.
         self.destinations = ServedDestinations(destinations)
         #: What is wrong with this replica itself. The replica writes these findings to each database.
-        self.findings = OwnFindings()
-        self.failure_log = FailureLog()
+        self.findings = ReplicaFindings()
+        self.failure_log = EndpointFailureLog()
         self.senders = senders
         #: How many events about the relay could not be written, in all databases together.
         self.events_lost = 0
         tracing = settings.tracing
-        self.traces = otlp.traces(
-            self.locked_by, continued=tracing.attempts == "child", keys=tracing.keys, statements=tracing.statements
+        self.traces = otlp.start_traces(
+            self.locked_by,
+            continue_trace=tracing.attempts == "child",
+            include_keys=tracing.keys,
+            trace_statements=tracing.statements,
         )
         #: The section `endpoints` with its keys; None if it is absent.
         self.endpoint_policy = settings.resolved_endpoints()
@@ -76,14 +79,14 @@ class Process:
         #: The loops that belong to no database.
         self.loops = Loops(self.rng)
         self.destinations.watch(lambda _names: senders.configured.configure(self.destinations.values()))
-        self.context = Context(
-            locked_by=self.locked_by,
+        self.context = EngineContext(
+            replica_name=self.locked_by,
             replica=settings.replica,
             retention=self.retention,
             rng=self.rng,
             traces=self.traces,
             notify_locks=NotifyLocks(),
-            on_outcome=self.failure_log.ended,
+            on_outcome=self.failure_log.record,
             until_idle=until_idle,
         )
         self._memory_bytes = memory_bytes
@@ -124,12 +127,12 @@ class Process:
             event(logging.WARNING, "memory_limit_low", why=why)
 
     @property
-    def skipped(self) -> frozenset[str]:
+    def invalid_destinations(self) -> frozenset[str]:
         """The names of the destinations that are skipped, because their configuration is invalid."""
         return self.settings.destination_names() - self.destinations.keys()
 
     @property
-    def skipping(self) -> list[str]:
+    def skip_dead_destinations(self) -> list[str]:
         """The destinations with `on_dead: skip`."""
         return sorted(name for name, each in self.destinations.items() if each.on_dead == "skip")
 

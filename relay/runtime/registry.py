@@ -11,18 +11,18 @@ from collections.abc import Callable, Mapping, Sequence
 from collections.abc import Set as AbstractSet
 
 from relay.config import Settings
-from relay.config.resolve import with_synced_keys
+from relay.config.resolve import apply_synced_keys
 from relay.database.connection.pool import Database
 from relay.errors import RelayError
 from relay.model.destination import Destination
-from relay.operator.databases.missed_sync import catch_up
 from relay.operator.destinations.registry import Destinations
-from relay.operator.endpoints.catalogue import unserved
-from relay.rules.backoff import doubled_s
-from relay.rules.matching.topics import uncovered
+from relay.operator.endpoints.catalog import mismatch_remedy
+from relay.operator.multidb.missed_sync import catch_up
+from relay.rules.backoff import next_backoff_s
+from relay.rules.matching.topics import find_uncovered
 from relay.runtime.process import Process
 from relay.telemetry import event
-from relay.text.copy_advice import unless_copy
+from relay.text.copy_advice import with_copy_warning
 
 # A sync is refused while `relay migrate` builds the indexes for endpoints, which takes a moment in a new database.
 _FIRST_RETRY_S, _LONGEST_RETRY_S = 0.5, 15.0
@@ -31,7 +31,7 @@ _TOPICS_EVERY_S = 60.0
 _MOST_DESTINATIONS, _MOST_TOPICS = 50, 20
 
 
-class RegistryKeeper:
+class RegistryReconciler:
     """The loop "registry". It calls `on_synced` after it has changed the registry.
 
     `on_compared` gets the configured topics that each registered destination lacks, and the seconds for which each
@@ -46,16 +46,16 @@ class RegistryKeeper:
         *,
         on_synced: Callable[[], None],
         on_compared: Callable[[Mapping[str, Sequence[str]], Mapping[str, float]], None],
-        syncs: bool = True,
-        compared: Settings | None = None,
+        auto_sync: bool = True,
+        compared_settings: Settings | None = None,
     ) -> None:
-        self._syncs = syncs
+        self._syncs = auto_sync
         self._process = process
         self._database = database
         self._on_synced = on_synced
         self._on_compared = on_compared
         self._topics_due_s = time.monotonic() + _TOPICS_EVERY_S
-        self._compared = compared
+        self._compared = compared_settings
         self._refused_why: str | None = None
         self._retry_s = 0.0
         self._missing_since_s: dict[str, float] = {}
@@ -74,7 +74,7 @@ class RegistryKeeper:
         lacking = [
             (each.name, topics[:_MOST_TOPICS])
             for each in registered
-            if each.name in configured and (topics := uncovered(configured[each.name].topics, each.topics))
+            if each.name in configured and (topics := find_uncovered(configured[each.name].topics, each.topics))
         ]
         self._on_compared(dict(lacking[:_MOST_DESTINATIONS]), await self._compare_catalog())
 
@@ -94,15 +94,15 @@ class RegistryKeeper:
         if self._syncs:
             await self._catch_up(settings, destinations)
         if settings is not self._compared:
-            await report_differences(self._database, settings, destinations, self._process.skipped)
+            await report_differences(self._database, settings, destinations, self._process.invalid_destinations)
         self._compared = settings
-        self._retry_s = doubled_s(self._retry_s, _FIRST_RETRY_S, _LONGEST_RETRY_S) if self._refused_why else 0.0
+        self._retry_s = next_backoff_s(self._retry_s, _FIRST_RETRY_S, _LONGEST_RETRY_S) if self._refused_why else 0.0
         return self._retry_s or math.inf
 
     async def _catch_up(self, settings: Settings, destinations: Sequence[Destination]) -> None:
         generation, actor = settings.registry.generation, self._process.locked_by
         started_with = self._process.endpoint_policy
-        policy = None if started_with is None else with_synced_keys(started_with, settings.endpoints)
+        policy = None if started_with is None else apply_synced_keys(started_with, settings.endpoints)
         try:
             found = await catch_up(self._database, destinations, policy, generation=generation, actor=actor)
         except RelayError as error:
@@ -135,7 +135,7 @@ async def report_differences(
 ) -> None:
     """Logs where the registry differs from the configuration. Also logs if the configuration has no destination."""
     registered = {r.name: r for r in await Destinations(database).registered() if not r.retired}
-    if sentence := await unserved(database, configured=settings.endpoints.is_present):
+    if sentence := await mismatch_remedy(database, configured=settings.endpoints.is_present):
         event(logging.WARNING, "endpoints_differ", advice=sentence)
     if not destinations and not settings.endpoints.is_present:
         event(logging.ERROR, "no_destinations", advice="specify the configuration file with --config or RELAY_CONFIG")
@@ -148,5 +148,7 @@ async def report_differences(
         elif (set(known.topics), known.on_dead) != (set(destination.topics), destination.on_dead):
             event(logging.WARNING, "destination_differs", destination=destination.name, advice="run `relay sync`")
     for name in registered.keys() - {d.name for d in destinations} - skipped:
-        advice = unless_copy("configure the destination or run `relay sync --retire`, unless a rollout is in progress")
+        advice = with_copy_warning(
+            "configure the destination or run `relay sync --retire`, unless a rollout is in progress"
+        )
         event(logging.WARNING, "destination_not_configured", destination=name, advice=advice)

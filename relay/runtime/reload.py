@@ -13,8 +13,15 @@ from collections.abc import Mapping
 from functools import partial
 from pathlib import Path
 
-from relay.config import Settings, load, renewed
-from relay.config.changes import Configuration, difference, digest, is_current, live, needs_restart
+from relay.config import Settings, load, refresh_secrets
+from relay.config.changes import (
+    Configuration,
+    changed_keys,
+    digest_files,
+    is_current,
+    keys_needing_restart,
+    merge_reloadable,
+)
 from relay.errors import ConfigError
 from relay.model.loop import LoopName
 from relay.runtime.replica import Replica
@@ -49,7 +56,7 @@ class Reloader:
         self._requested = False
         self._refused_why: str | None = None
         self._skipped: Mapping[str, str] = configuration.settings.broken_destinations()
-        replica.note_configuration(None, self._skipped)
+        replica.set_config_status(None, self._skipped)
 
     def request(self) -> None:
         """Makes the next step reload the configuration even if it has not changed."""
@@ -61,7 +68,7 @@ class Reloader:
             return math.inf
         requested, self._requested = self._requested, False
         # Computed before the files are loaded, so that the next poll notices a change during the load.
-        polled = await asyncio.to_thread(digest, self._configuration.settings.files())
+        polled = await asyncio.to_thread(digest_files, self._configuration.settings.files())
         # Loading thousands of destinations takes seconds, in which this replica would hardly deliver.
         if not self._polled and not self._skipped and await asyncio.to_thread(is_current, self._configuration):
             self._reloaded = polled
@@ -78,17 +85,17 @@ class Reloader:
             self._refuse(str(error), requested=requested)
             await self._renew_secrets()
             return
-        changed = await asyncio.to_thread(difference, self._configuration, wanted)
+        changed = await asyncio.to_thread(changed_keys, self._configuration, wanted)
         # A skipped destination is no part of the difference.
         if changed or skipped != self._skipped:
             self._apply(wanted, usable)
         if changed or requested or self._refused_why:
-            restart = needs_restart(self._started_with, wanted.settings)
+            restart = keys_needing_restart(self._started_with, wanted.settings)
             event(logging.INFO, "configuration_read", changed=changed, needs_restart=restart)
             # The log level changes only after the event is logged, since a higher level would suppress the event.
             configure_logging(usable.log.level, usable.log.format)
         self._refused_why = None
-        self._replica.note_configuration(None, self._skipped)
+        self._replica.set_config_status(None, self._skipped)
 
     async def _renew_secrets(self) -> None:
         """Reads the secrets of the configuration in use again.
@@ -97,9 +104,9 @@ class Reloader:
         """
         settings, before = self._configuration.settings, self._configuration.destinations
         with contextlib.suppress(ConfigError):
-            after = await asyncio.to_thread(renewed, settings, before)
+            after = await asyncio.to_thread(refresh_secrets, settings, before)
             if names := [new.name for old, new in zip(before, after, strict=True) if old != new]:
-                self._apply(Configuration(settings, after), live(settings, self._started_with))
+                self._apply(Configuration(settings, after), merge_reloadable(settings, self._started_with))
                 event(logging.INFO, "secrets_renewed", destinations=names)
 
     def _load(self, loop: asyncio.AbstractEventLoop) -> tuple[Configuration, Settings, Mapping[str, str]]:
@@ -109,14 +116,14 @@ class Reloader:
         """
         file = self._started_with.origin.file
         sender = self._replica.process.senders.configured
-        settings = load(Path(file) if file else None).with_code(partial(sender.authenticators.load, loop=loop))
-        usable = live(settings, self._started_with)
+        settings = load(Path(file) if file else None).load_auth_code(partial(sender.authenticators.load, loop=loop))
+        usable = merge_reloadable(settings, self._started_with)
         in_use = {each.name for each in self._configuration.destinations}
         skipped = usable.broken_destinations()
         if broken := [why for name, why in skipped.items() if name in in_use]:
             raise ConfigError("\n".join(broken))
         destinations = usable.resolved_destinations()
-        sender.read(destinations)
+        sender.load_tls_files(destinations)
         return Configuration(settings, destinations), usable, skipped
 
     def _apply(self, wanted: Configuration, usable: Settings) -> None:
@@ -131,4 +138,4 @@ class Reloader:
         if requested or why != self._refused_why:
             event(logging.ERROR, "configuration_refused", why=why, advice="the previous configuration stays in use")
         self._refused_why = why
-        self._replica.note_configuration(why, self._skipped)
+        self._replica.set_config_status(why, self._skipped)

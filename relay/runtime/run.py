@@ -11,26 +11,26 @@ from typing import NoReturn
 from relay import __version__
 from relay.config import Settings
 from relay.config.changes import Configuration
-from relay.database.connection.faults import ERRORS, explained
+from relay.database.connection.errors import DATABASE_ERRORS, to_relay_error
 from relay.errors import RelayError
-from relay.http.resources.limits import memory_bytes, obtain_budget
+from relay.http.resources.limits import memory_limit_bytes, obtain_connection_budget
 from relay.runtime.process import Process
 from relay.runtime.reload import reload_on_change
 from relay.runtime.replica import Replica
 from relay.runtime.senders import Senders
-from relay.runtime.startup import STARTUP_S, log_token_faults
-from relay.runtime.until_idle import Summary, UntilIdle, for_one_run
+from relay.runtime.startup import STARTUP_TIMEOUT_S, log_token_errors
+from relay.runtime.until_idle import RunSummary, UntilIdle, until_idle_settings
 from relay.runtime.watchdog import Watchdog
 from relay.telemetry import event, otlp
-from relay.telemetry.databases import most_labelled
-from relay.telemetry.series import Series
+from relay.telemetry.multidb import max_labeled_databases
+from relay.telemetry.series import SeriesCollector
 
 
 async def run(
     settings: Settings,
     *,
-    fail: Callable[[RelayError], NoReturn],
-    conclude: Callable[[Summary], NoReturn],
+    on_error: Callable[[RelayError], NoReturn],
+    on_summary: Callable[[RunSummary], NoReturn],
     time_limit_s: float | None = None,
 ) -> None:
     """Runs a replica until SIGTERM or SIGINT; a second signal cuts off open requests. SIGHUP reloads the configuration.
@@ -40,30 +40,34 @@ async def run(
     If it cannot start, `fail` gets the reason. Both raise SystemExit, and are called here so that the watchdog knows
     the exit code.
     """
-    log_token_faults()
+    log_token_errors()
     with Watchdog(settings.replica.termination_grace_s, time_limit_s) as watchdog:
         try:
-            own = settings if time_limit_s is None else for_one_run(settings)
+            own = settings if time_limit_s is None else until_idle_settings(settings)
             if summary := await _run(own, watchdog, time_limit_s):
-                conclude(summary)
-        except (RelayError, *ERRORS) as error:
-            fail(explained(error))
+                on_summary(summary)
+        except (RelayError, *DATABASE_ERRORS) as error:
+            on_error(to_relay_error(error))
 
 
-async def _run(settings: Settings, watchdog: Watchdog, time_limit_s: float | None) -> Summary | None:
+async def _run(settings: Settings, watchdog: Watchdog, time_limit_s: float | None) -> RunSummary | None:
     setting, endpoints = settings.replica.connection_budget, settings.endpoints
-    budget = obtain_budget(setting, pool_size=settings.database_connections(), endpoints=endpoints.is_present)
-    senders = Senders.within(budget, settings.resolved_endpoints())
-    settings = settings.with_code(senders.configured.authenticators.load)
+    budget = obtain_connection_budget(
+        setting, pool_size=settings.database_connections(), endpoints=endpoints.is_present
+    )
+    senders = Senders.from_budget(budget, settings.resolved_endpoints())
+    settings = settings.load_auth_code(senders.configured.authenticators.load)
     destinations, skipped = settings.resolved_destinations(), settings.broken_destinations()
-    process = Process(settings, destinations, senders, until_idle=time_limit_s is not None, memory_bytes=memory_bytes())
+    process = Process(
+        settings, destinations, senders, until_idle=time_limit_s is not None, memory_bytes=memory_limit_bytes()
+    )
     replica = Replica(process)
     until_idle = None if time_limit_s is None else UntilIdle(replica, time_limit_s)
     summary = None
     most = settings.web.metrics_destinations
-    most_databases = most_labelled(settings.web.metrics_databases, min(most, len(destinations)))
-    series = Series(replica.sources(), most, most_databases)
-    metrics = otlp.metrics(series, process.locked_by)
+    most_databases = max_labeled_databases(settings.web.metrics_databases, min(most, len(destinations)))
+    series = SeriesCollector(replica.metric_sources(), most, most_databases)
+    metrics = otlp.start_metrics(series, process.locked_by)
 
     def on_started() -> None:
         event(
@@ -82,8 +86,8 @@ async def _run(settings: Settings, watchdog: Watchdog, time_limit_s: float | Non
 
     # Health and metrics are available even while the replica waits for the database or stops.
     async with _web(replica, series):
-        schema = await replica.check(min(STARTUP_S, time_limit_s or STARTUP_S))
-        async with process.senders.opened(), _portal(replica):
+        schema = await replica.check(min(STARTUP_TIMEOUT_S, time_limit_s or STARTUP_TIMEOUT_S))
+        async with process.senders.open(), _portal(replica):
             for name, why in skipped.items():
                 event(logging.ERROR, "destination_skipped", destination=name, why=why)
             for why in budget.warnings(setting, destinations, endpoint_in_flight=endpoints.max_in_flight):
@@ -97,27 +101,27 @@ async def _run(settings: Settings, watchdog: Watchdog, time_limit_s: float | Non
                 summary = await until_idle.run(on_started)
             await asyncio.gather(*(each.close() for each in (process.traces, metrics) if each is not None))
     # After the web server, whose last requests are passed on too.
-    await replica.handover.close()
+    await replica.wake_forwarder.close()
     event(logging.INFO, "replica_stopped", replica=process.locked_by)
     return summary
 
 
-def _web(replica: Replica, series: Series) -> contextlib.AbstractAsyncContextManager[None]:
+def _web(replica: Replica, series: SeriesCollector) -> contextlib.AbstractAsyncContextManager[None]:
     if not replica.process.settings.web.port:
         return contextlib.nullcontext()
-    from relay.runtime.web import served  # noqa: PLC0415 - a replica without a server does not load one
+    from relay.runtime.web import serve  # noqa: PLC0415 - a replica without a server does not load one
 
-    return served(replica, series)
+    return serve(replica, series)
 
 
 def _portal(replica: Replica) -> contextlib.AbstractAsyncContextManager[None]:
     settings = replica.process.settings
     if not settings.portal.port:
         return contextlib.nullcontext()
-    from relay.runtime.portal import served  # noqa: PLC0415 - as in `_web`
+    from relay.runtime.portal import serve  # noqa: PLC0415 - as in `_web`
 
     wake = replica.wake if settings.database.sleeps else None
-    return served(settings, replica.process.directory, host=settings.portal.host, port=settings.portal.port, wake=wake)
+    return serve(settings, replica.process.directory, host=settings.portal.host, port=settings.portal.port, wake=wake)
 
 
 def _on_signal(replica: Replica) -> Callable[[signal.Signals], None]:
@@ -130,7 +134,7 @@ def _on_signal(replica: Replica) -> Callable[[signal.Signals], None]:
     def stop(number: signal.Signals) -> None:
         nonlocal was_signalled
         event(logging.INFO, "stopping", signal=number.name, at_once=was_signalled)
-        replica.stop(cut_off=was_signalled)
+        replica.stop(abort=was_signalled)
         was_signalled = True
 
     return stop

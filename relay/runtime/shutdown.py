@@ -9,7 +9,7 @@ import logging
 import time
 from collections.abc import Collection
 
-from relay.database.connection.faults import ERRORS
+from relay.database.connection.errors import DATABASE_ERRORS
 from relay.engine.settle.settler import Settler
 from relay.runtime.outbox import Outbox
 from relay.runtime.process import Process
@@ -21,7 +21,7 @@ _SETTLE_S = 8.0
 _SAMPLE_S = 1.0
 
 
-async def end_loops(process: Process, outbox: Outbox, tasks: Collection[asyncio.Task[None]]) -> None:
+async def stop_outbox(process: Process, outbox: Outbox, tasks: Collection[asyncio.Task[None]]) -> None:
     """Stops an outbox and cancels its `tasks`. Open requests may finish within the drain; then they are cut off."""
     began_s = time.monotonic()
     drain_s, settle_s = process.settings.stop_times()
@@ -34,9 +34,9 @@ async def end_loops(process: Process, outbox: Outbox, tasks: Collection[asyncio.
 
 
 async def _write_last_outcomes(settler: Settler, deadline_s: float) -> None:
-    while not settler.empty and time.monotonic() < deadline_s:
+    while not settler.is_empty and time.monotonic() < deadline_s:
         await asyncio.sleep(0.01)
-    if not settler.empty:
+    if not settler.is_empty:
         advice = "the database was unreachable or locked; these jobs will be sent again when their leases expire"
         event(logging.ERROR, "outcomes_not_written", advice=advice)
 
@@ -45,10 +45,10 @@ async def write_last_reports(outbox: Outbox, *, until_idle: bool) -> None:
     """Writes the last attempts to outbox.traffic, and what they say about their destinations."""
 
     async def write() -> None:
-        with contextlib.suppress(*ERRORS):
-            await outbox.configured.heartbeat.leave_state(of_run=until_idle)
-            await outbox.sampler.leave()
-            await outbox.configured.heartbeat.report()
+        with contextlib.suppress(*DATABASE_ERRORS):
+            await outbox.configured.heartbeat.save_state(until_idle=until_idle)
+            await outbox.sampler.flush()
+            await outbox.configured.heartbeat.report_health()
             if until_idle:
                 # Runs that always reach a short time limit have no other opportunity.
                 await outbox.sampler.check_incidents(before_sleep=True)

@@ -13,10 +13,10 @@ import time
 from collections.abc import Awaitable, Callable
 
 from relay.config.sections import DatabaseSection
-from relay.database.connection.faults import ERRORS, raise_if_cancelled
+from relay.database.connection.errors import DATABASE_ERRORS, raise_if_cancelled
 from relay.database.connection.pool import Database
 from relay.database.connection.session import open_session
-from relay.databases.directory import Directory
+from relay.multidb.directory import Directory
 from relay.telemetry import event
 
 _PROBE_EVERY_S = 3.0
@@ -25,9 +25,9 @@ _PROBE_EVERY_S = 3.0
 class SwitchoverWatcher:
     """Waits for `on_read_only`, then probes for a writable server and calls `renew` when it finds one."""
 
-    def __init__(self, section: DatabaseSection, *, renew: Callable[[], None], rng: random.Random) -> None:
+    def __init__(self, section: DatabaseSection, *, reconnect: Callable[[], None], rng: random.Random) -> None:
         self._section = section
-        self._renew = renew
+        self._renew = reconnect
         self._rng = rng
         self._read_only = asyncio.Event()
 
@@ -53,7 +53,7 @@ class SwitchoverWatcher:
         await asyncio.sleep(_PROBE_EVERY_S * self._rng.uniform(0.75, 1.25))
 
 
-class CheckedPools:
+class SwitchoverPools:
     """Follows a switchover in a process without a heartbeat, by checking each pool when a request needs it."""
 
     def __init__(self, directory: Directory, get: Callable[[str], Awaitable[Database]]) -> None:
@@ -74,7 +74,7 @@ class CheckedPools:
         if name not in self._read_only:
             try:
                 [row] = await pool.fetch("read_only", {})
-            except ERRORS:
+            except DATABASE_ERRORS:
                 return  # The request's own statement reports an outage.
             if not row.read_only:
                 return
@@ -82,7 +82,7 @@ class CheckedPools:
             _log_read_only(name)
         if (section := self._directory.members.get(name)) and await _reaches_writable(section):
             self._read_only.discard(name)
-            pool.renew()
+            pool.recycle()
             event(logging.INFO, "database_writable", database=name)
 
 
@@ -94,7 +94,7 @@ async def _reaches_writable(section: DatabaseSection) -> bool:
             section.current_dsn, name="relay probe", connect_timeout_s=timeout_s, statement_timeout_s=timeout_s
         ) as session:
             [[row]] = await session.transact(("read_only", {}))
-    except (*ERRORS, OSError, MemoryError):
+    except (*DATABASE_ERRORS, OSError, MemoryError):
         raise_if_cancelled()
         return False
     return not row.read_only

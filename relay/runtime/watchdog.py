@@ -16,9 +16,9 @@ import time
 from collections.abc import Callable
 from typing import Self, cast
 
-from relay.rules.grace_period import SAME_SIGNAL_S
+from relay.rules.grace_period import SIGNAL_DEBOUNCE_S
 from relay.telemetry import event
-from relay.telemetry.log import STREAM
+from relay.telemetry.log import LOG_STREAM
 
 _SIGNALS = (signal.SIGTERM, signal.SIGINT)
 # The process ends this long before the grace period does, since the platform began to count before it sent the signal.
@@ -73,7 +73,7 @@ class Watchdog:
             number = signal.Signals(signal.sigwait(_SIGNALS))
             if first_s == -math.inf:
                 first_s = time.monotonic()
-            elif time.monotonic() - first_s < SAME_SIGNAL_S:
+            elif time.monotonic() - first_s < SIGNAL_DEBOUNCE_S:
                 continue
             self._signalled.set()
             with contextlib.suppress(RuntimeError):  # the event loop has been closed
@@ -110,7 +110,7 @@ class Watchdog:
         event(logging.WARNING, "stop_cut_off", termination_grace_s=self._grace_s)
         if self._exit_code == _UNFINISHED:
             event(logging.ERROR, "run_cut_off")
-        STREAM.wait()
+        LOG_STREAM.drain()
 
 
 def _exit_code(error: BaseException | None) -> int:

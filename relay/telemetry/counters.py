@@ -11,14 +11,14 @@ from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, field
 from typing import NamedTuple
 
-from relay.model.claim import Reclaimed, Settled
+from relay.model.claim import ReclaimedJob, SettleResult
 from relay.model.delivery import ErrorClass, Job, Settlement
-from relay.model.discard import DISCARD_REASONS, Discarded
+from relay.model.discard import RULE_REASONS, DiscardedJob
 from relay.model.endpoints import is_endpoint
 from relay.rules.requests.headers import valid_traceparent
 
 # outbox.traffic has the same buckets, and its statements depend on their number.
-ATTEMPT_S = (0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1.0, 2.5, 5.0, 10.0, 15.0, 30.0)
+ATTEMPT_BUCKETS_S = (0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1.0, 2.5, 5.0, 10.0, 15.0, 30.0)
 _LATENCY_S = (0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1.0, 2.5, 5.0, 10.0, 30.0, 60.0, 300.0, 1_800.0, 86_400.0)
 _STATEMENT_S = (0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1.0, 5.0, 30.0)
 _BATCH = (0.0, 1.0, 2.0, 5.0, 10.0, 20.0, 50.0, 100.0, 200.0, 500.0)
@@ -64,7 +64,7 @@ class Buckets:
         self.sum += value
 
     @staticmethod
-    def total(several: Sequence["Buckets"]) -> "Buckets":
+    def merge(several: Sequence["Buckets"]) -> "Buckets":
         """Returns the sum of histograms that have the same bounds."""
         if len(several) == 1:
             return several[0]
@@ -75,7 +75,7 @@ class Buckets:
 
 
 @dataclass(slots=True)
-class Counts:
+class JobCounters:
     """What this replica did with the jobs of one destination since it started."""
 
     claimed: int = 0
@@ -87,70 +87,73 @@ class Counts:
     malformed: int = 0
     web_pages: int = 0
     #: When the last request began whose success was plain, and the last whose success was a web page (monotonic).
-    plain_s: float = -math.inf
-    page_s: float = -math.inf
-    page_logged_s: float = -math.inf
+    last_plain_success_s: float = -math.inf
+    last_web_page_s: float = -math.inf
+    web_page_logged_s: float = -math.inf
     failed: dict[str, int] = field(default_factory=lambda: dict.fromkeys(ErrorClass, 0))
-    discarded: dict[str, int] = field(default_factory=lambda: dict.fromkeys(DISCARD_REASONS, 0))
-    attempt_s: Buckets = field(default_factory=lambda: Buckets(ATTEMPT_S))
+    discarded: dict[str, int] = field(default_factory=lambda: dict.fromkeys(RULE_REASONS, 0))
+    attempt_s: Buckets = field(default_factory=lambda: Buckets(ATTEMPT_BUCKETS_S))
     latency_s: Buckets = field(default_factory=lambda: Buckets(_LATENCY_S))
 
 
-class Tally:
+class Counters:
     """The counts of one replica. Only its event loop writes them; any thread may read them."""
 
     def __init__(self, destinations: Iterable[str]) -> None:
-        self.of: dict[str, Counts] = {}
-        self.add(destinations)
+        self.by_destination: dict[str, JobCounters] = {}
+        self.add_destinations(destinations)
         #: The counts of all endpoints together.
-        self.endpoints = Counts(discarded=Counter())
+        self.endpoints = JobCounters(discarded=Counter())
         self.claim_s = Buckets(_STATEMENT_S)
         self.claim_jobs = Buckets(_BATCH)
         self.settle_s = Buckets(_STATEMENT_S)
         self.settle_jobs = Buckets(_BATCH)
         #: When jobs were last settled, on the monotonic clock.
-        self.settled_s = -math.inf
+        self.last_settle_s = -math.inf
         #: The counts that are in outbox.traffic already, by destination.
-        self.written: dict[str, list[int]] = {}
+        self.written_traffic: dict[str, list[int]] = {}
         #: The values of `plain_s` and `page_s` that are in the database already, by destination and kind.
         self.written_successes: dict[tuple[str, str], float] = {}
 
-    def add(self, destinations: Iterable[str]) -> None:
+    def add_destinations(self, destinations: Iterable[str]) -> None:
         """Adds counts for new destinations. Those of removed ones stay, since their jobs may still be in flight."""
         # Replaced and not changed, since another thread may be reading it.
-        self.of = {name: self.of.get(name) or Counts() for name in dict.fromkeys([*self.of, *destinations])}
+        self.by_destination = {
+            name: self.by_destination.get(name) or JobCounters()
+            for name in dict.fromkeys([*self.by_destination, *destinations])
+        }
 
-    def claim(self, jobs: Sequence[Job], sent_s: float) -> None:
+    def record_claim(self, jobs: Sequence[Job], sent_s: float) -> None:
         """Counts a claim that was sent at `sent_s` (monotonic) and returned these jobs."""
         self.claim_s.add(time.monotonic() - sent_s)
         self.claim_jobs.add(len(jobs))
-        self.started(jobs)
+        self.record_started(jobs)
 
-    def started(self, jobs: Iterable[Job]) -> None:
+    def record_started(self, jobs: Iterable[Job]) -> None:
         """Adds newly claimed jobs to the `claimed` counts, and first attempts with a bad traceparent to `malformed`."""
         for job in jobs:
-            counts = self.of.get(job.destination, self.endpoints)
+            counts = self.by_destination.get(job.destination, self.endpoints)
             counts.claimed += 1
             if job.traceparent is not None and not job.is_retry and not valid_traceparent(job.traceparent):
                 counts.malformed += 1
 
-    def ended(self, settlement: Settlement) -> None:
+    def record_attempt(self, settlement: Settlement) -> None:
         """Counts an attempt that has ended. A job that is released unsent had none."""
         if settlement.duration_s is None:
             return
-        counts = self.of.get(settlement.job.destination, self.endpoints)
+        counts = self.by_destination.get(settlement.job.destination, self.endpoints)
         counts.attempt_s.add(settlement.duration_s)
         if settlement.status == "done":
             counts.latency_s.add(time.monotonic() - settlement.job.due_s)
 
-    def settle(self, batch: Sequence[Settlement], settled: Settled, sent_s: float) -> None:
+    def record_settle(self, batch: Sequence[Settlement], settled: SettleResult, sent_s: float) -> None:
         """Counts a settle that was sent at `sent_s` (monotonic), and the outcomes that it wrote or refused."""
-        self.settled_s = time.monotonic()
-        self.settle_s.add(self.settled_s - sent_s)
+        self.last_settle_s = time.monotonic()
+        self.settle_s.add(self.last_settle_s - sent_s)
         self.settle_jobs.add(len(batch))
         for settlement in batch:
             job = settlement.job
-            counts = self.of.get(job.destination, self.endpoints)
+            counts = self.by_destination.get(job.destination, self.endpoints)
             if job.token not in settled.tokens:
                 counts.fenced += 1
                 continue
@@ -160,21 +163,21 @@ class Tally:
                 counts.failed[settlement.failure.error_class] += 1
                 if settlement.status == "dead":
                     counts.dead += 1
-                elif settlement.charged:
+                elif settlement.counts_as_attempt:
                     counts.retried += 1
-        self.started(settled.started)
+        self.record_started(settled.started)
 
-    def discarded(self, jobs: Iterable[Discarded]) -> None:
+    def record_discarded(self, jobs: Iterable[DiscardedJob]) -> None:
         """Counts jobs that a rule has discarded. An expired one may belong to a destination of other replicas."""
         for job in jobs:
-            if job.destination not in self.of and not is_endpoint(job.destination):
-                self.add([job.destination])
-            self.of.get(job.destination, self.endpoints).discarded[job.discard_reason] += 1
+            if job.destination not in self.by_destination and not is_endpoint(job.destination):
+                self.add_destinations([job.destination])
+            self.by_destination.get(job.destination, self.endpoints).discarded[job.discard_reason] += 1
 
-    def reclaimed(self, jobs: Iterable[Reclaimed]) -> None:
+    def record_reclaimed(self, jobs: Iterable[ReclaimedJob]) -> None:
         """Counts jobs that were reclaimed after their lease expired."""
         for job in jobs:
-            counts = self.of.get(job.destination, self.endpoints)
+            counts = self.by_destination.get(job.destination, self.endpoints)
             counts.reclaimed += 1
             counts.failed[ErrorClass.LEASE_EXPIRED] += 1
             counts.dead += job.status == "dead"

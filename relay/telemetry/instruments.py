@@ -12,22 +12,22 @@ from dataclasses import dataclass, replace
 from typing import Literal
 
 from relay import __version__
-from relay.model.databases import Rest
-from relay.telemetry.log import STREAM
-from relay.telemetry.sources import Connections, ListSources, OutboxSources, Slots, Sources
-from relay.telemetry.tally import Buckets, Counts, Tally
+from relay.model.multidb import SleepState
+from relay.telemetry.counters import Buckets, Counters, JobCounters
+from relay.telemetry.log import LOG_STREAM
+from relay.telemetry.sources import ConnectionStats, DatabaseListSources, MetricSources, OutboxSources, SlotStats
 
 Values = Iterable[tuple[tuple[str, ...], float]]
-Distributions = Iterable[tuple[tuple[str, ...], Buckets]]
+HistogramValues = Iterable[tuple[tuple[str, ...], Buckets]]
 
 
 @dataclass(frozen=True, slots=True)
 class Instrument:
     """A counter or a gauge. `unit` is a UCUM unit; `values` returns each value with the values of its `labels`.
 
-    `of_outbox` returns those of one database, without the first label, which is its name. `of_others` replaces it for a
+    `outbox_values` returns those of one database, without the first label, which is its name. `others_values` replaces it for a
     database that shares its label. `combine` makes one value out of those of two destinations or databases.
-    `of_rest` returns the value from the sleep state of a database. A gauge that is `awake_only` has none while it
+    `sleep_value` returns the value from the sleep state of a database. A gauge that is `awake_only` has none while it
     sleeps.
     """
 
@@ -35,24 +35,24 @@ class Instrument:
     name: str
     unit: str
     labels: tuple[str, ...]
-    meaning: str
-    values: Callable[[Sources], Values] = lambda _sources: ()
+    description: str
+    values: Callable[[MetricSources], Values] = lambda _sources: ()
     combine: Callable[[float, float], float] = operator.add
-    of_outbox: Callable[[OutboxSources], Values] | None = None
-    of_others: Callable[[OutboxSources], Values] | None = None
-    of_rest: Callable[[Rest], float] | None = None
+    outbox_values: Callable[[OutboxSources], Values] | None = None
+    others_values: Callable[[OutboxSources], Values] | None = None
+    sleep_value: Callable[[SleepState], float] | None = None
     awake_only: bool = False
 
 
 @dataclass(frozen=True, slots=True)
-class Distribution:
+class HistogramInstrument:
     """A histogram. Since each has so many series, it adds up all databases."""
 
     name: str
     unit: str
     labels: tuple[str, ...]
-    meaning: str
-    values: Callable[[Tally], Distributions]
+    description: str
+    values: Callable[[Counters], HistogramValues]
     kind: Literal["histogram"] = "histogram"
 
 
@@ -60,28 +60,28 @@ _DATABASE = ("database",)
 _DESTINATION = ("destination",)
 _REASON = ("destination", "reason")
 #: Why a lane is blocked.
-REASONS = ("backoff", "dead", "paused", "scheduled")
+LANE_BLOCK_REASONS = ("backoff", "dead", "paused", "scheduled")
 
 
-def _jobs(name: str, meaning: str, of: Callable[[Counts], int]) -> Instrument:
+def _jobs(name: str, meaning: str, of: Callable[[JobCounters], int]) -> Instrument:
     def values(outbox: OutboxSources) -> Values:
-        return [((destination,), of(counts)) for destination, counts in outbox.tally.of.items()]
+        return [((destination,), of(counts)) for destination, counts in outbox.counters.by_destination.items()]
 
-    return Instrument("counter", name, "{job}", (*_DATABASE, *_DESTINATION), meaning, of_outbox=values)
+    return Instrument("counter", name, "{job}", (*_DATABASE, *_DESTINATION), meaning, outbox_values=values)
 
 
-def _slots(name: str, meaning: str, of: Callable[[Slots], int]) -> Instrument:
-    def values(sources: Sources) -> Values:
+def _slots(name: str, meaning: str, of: Callable[[SlotStats], int]) -> Instrument:
+    def values(sources: MetricSources) -> Values:
         return [((slots.destination,), of(slots)) for slots in sources.slots()]
 
     return Instrument("gauge", name, "{slot}", _DESTINATION, meaning, values)
 
 
-def _connections(name: str, unit: str, meaning: str, of: Callable[[Connections], int]) -> Instrument:
+def _connections(name: str, unit: str, meaning: str, of: Callable[[ConnectionStats], int]) -> Instrument:
     return Instrument("gauge", name, unit, (), meaning, lambda sources: [((), of(sources.connections()))])
 
 
-def _handshakes(sources: Sources) -> Values:
+def _handshakes(sources: MetricSources) -> Values:
     connections = sources.connections()
     return [(("full",), connections.full_handshakes), (("resumed",), connections.resumed_handshakes)]
 
@@ -91,7 +91,7 @@ def _pool(name: str, unit: str, meaning: str, key: str) -> Instrument:
         pool = outbox.pool()
         return [((), pool[key])] if pool else []
 
-    return Instrument("gauge", name, unit, _DATABASE, meaning, of_outbox=values)
+    return Instrument("gauge", name, unit, _DATABASE, meaning, outbox_values=values)
 
 
 def _sampled(name: str, unit: str, labels: tuple[str, ...], meaning: str) -> Instrument:
@@ -100,7 +100,7 @@ def _sampled(name: str, unit: str, labels: tuple[str, ...], meaning: str) -> Ins
 
     # What holds back vacuum does so in each database of its server, and its alert has thresholds for one of them.
     combine = max if unit in ("s", "") or name.startswith("relay.vacuum.") else operator.add
-    return Instrument("gauge", name, unit, (*_DATABASE, *labels), meaning, combine=combine, of_outbox=values)
+    return Instrument("gauge", name, unit, (*_DATABASE, *labels), meaning, combine=combine, outbox_values=values)
 
 
 def _while_awake(name: str, unit: str, labels: tuple[str, ...], meaning: str) -> Instrument:
@@ -117,7 +117,7 @@ def _in_sample(outbox: OutboxSources, name: str, labels: tuple[str, ...]) -> dic
     if not sample:
         return {}
     # A sample omits values that are 0.
-    by_labels: dict[tuple[str, ...], float] = dict.fromkeys(_all_labels(labels, outbox.tally), 0.0)
+    by_labels: dict[tuple[str, ...], float] = dict.fromkeys(_all_labels(labels, outbox.counters), 0.0)
     for each in sample:
         # A replica of another version may have taken the sample, so unknown names are ignored.
         if each.name == name:
@@ -145,16 +145,16 @@ def _urgent_age(outbox: OutboxSources) -> Values:
     return [((name,), min(age_s, lower_s.get(name, age_s))) for (name,), age_s in _age_unless_paused(outbox)]
 
 
-def _all_labels(labels: tuple[str, ...], tally: Tally) -> Iterable[tuple[str, ...]]:
+def _all_labels(labels: tuple[str, ...], tally: Counters) -> Iterable[tuple[str, ...]]:
     if labels == _REASON:
-        return ((destination, reason) for destination in tally.of for reason in REASONS)
-    return ((destination,) for destination in tally.of) if labels == _DESTINATION else ()
+        return ((destination, reason) for destination in tally.by_destination for reason in LANE_BLOCK_REASONS)
+    return ((destination,) for destination in tally.by_destination) if labels == _DESTINATION else ()
 
 
 def _failed(outbox: OutboxSources) -> Values:
     return [
         ((destination, error_class), number)
-        for destination, counts in outbox.tally.of.items()
+        for destination, counts in outbox.counters.by_destination.items()
         for error_class, number in counts.failed.items()
     ]
 
@@ -162,27 +162,27 @@ def _failed(outbox: OutboxSources) -> Values:
 def _discarded(outbox: OutboxSources) -> Values:
     return [
         ((destination, reason), number)
-        for destination, counts in outbox.tally.of.items()
+        for destination, counts in outbox.counters.by_destination.items()
         for reason, number in counts.discarded.items()
     ]
 
 
-def _breaker(sources: Sources) -> Values:
+def _breaker(sources: MetricSources) -> Values:
     return [
-        ((slots.destination, reason), float(slots.state == reason))
+        ((slots.destination, reason), float(slots.breaker_state == reason))
         for slots in sources.slots()
         for reason in ("half_open", "held", "open")
     ]
 
 
 def _endpoint_jobs(outbox: OutboxSources) -> Values:
-    counts = outbox.tally.endpoints
+    counts = outbox.counters.endpoints
     ended = {"delivered": counts.delivered, "dead": counts.dead, "discarded": sum(list(counts.discarded.values()))}
     return [((outcome,), jobs) for outcome, jobs in ended.items()]
 
 
-def _loops(sources: Sources | OutboxSources) -> Values:
-    return [((name,), behind_s) for name, behind_s in sources.behind_s()]
+def _loops(sources: MetricSources | OutboxSources) -> Values:
+    return [((name,), behind_s) for name, behind_s in sources.loop_lag_s()]
 
 
 def _one_or_zero(value: bool | None) -> Values:  # noqa: FBT001 - the only argument
@@ -200,20 +200,22 @@ def _several(
     unit: str,
     labels: tuple[str, ...],
     meaning: str,
-    of: Callable[[ListSources], Values],
+    of: Callable[[DatabaseListSources], Values],
 ) -> Instrument:
-    return Instrument(kind, name, unit, labels, meaning, lambda s: () if s.databases is None else of(s.databases))
+    return Instrument(
+        kind, name, unit, labels, meaning, lambda s: () if s.database_list is None else of(s.database_list)
+    )
 
 
-def _seconds(name: str, meaning: str, of: Callable[[Counts], Buckets]) -> Distribution:
-    def values(tally: Tally) -> Distributions:
-        return [((destination,), of(counts)) for destination, counts in tally.of.items()]
+def _seconds(name: str, meaning: str, of: Callable[[JobCounters], Buckets]) -> HistogramInstrument:
+    def values(tally: Counters) -> HistogramValues:
+        return [((destination,), of(counts)) for destination, counts in tally.by_destination.items()]
 
-    return Distribution(name, "s", _DESTINATION, meaning, values)
+    return HistogramInstrument(name, "s", _DESTINATION, meaning, values)
 
 
-def _statements(name: str, unit: str, meaning: str, of: Callable[[Tally], Buckets]) -> Distribution:
-    return Distribution(name, unit, (), meaning, lambda tally: [((), of(tally))])
+def _statements(name: str, unit: str, meaning: str, of: Callable[[Counters], Buckets]) -> HistogramInstrument:
+    return HistogramInstrument(name, unit, (), meaning, lambda tally: [((), of(tally))])
 
 
 INSTRUMENTS = (
@@ -230,39 +232,39 @@ INSTRUMENTS = (
         name="relay.jobs.discarded",
         unit="{job}",
         labels=(*_DATABASE, *_REASON),
-        meaning="Jobs discarded by a delivery rule, by reason: expired, superseded or filtered.",
-        of_outbox=_discarded,
+        description="Jobs discarded by a delivery rule, by reason: expired, superseded or filtered.",
+        outbox_values=_discarded,
     ),
     Instrument(
         kind="counter",
         name="relay.attempts.failed",
         unit="{attempt}",
         labels=("database", "destination", "error_class"),
-        meaning="Failed attempts by error class, as in outbox.attempt.",
-        of_outbox=_failed,
+        description="Failed attempts by error class, as in outbox.attempt.",
+        outbox_values=_failed,
     ),
     Instrument(
         kind="counter",
         name="relay.leases.lost",
         unit="{lease}",
         labels=_DATABASE,
-        meaning="Leases that were lost to another claim before they were renewed.",
-        of_outbox=lambda s: [((), s.leases_lost())],
+        description="Leases that were lost to another claim before they were renewed.",
+        outbox_values=lambda s: [((), s.leases_lost())],
     ),
     Instrument(
         kind="counter",
         name="relay.lanes.healed",
         unit="{lane}",
         labels=_DATABASE,
-        meaning="Stuck entities that were unblocked automatically. Any increase indicates a bug.",
-        of_outbox=lambda s: [((), s.lanes_healed())],
+        description="Stuck entities that were unblocked automatically. Any increase indicates a bug.",
+        outbox_values=lambda s: [((), s.lanes_healed())],
     ),
     Instrument(
         kind="counter",
         name="relay.events.lost",
         unit="{event}",
         labels=(),
-        meaning="Relay events (relay.* topics) that could not be written to the outbox.",
+        description="Relay events (relay.* topics) that could not be written to the outbox.",
         values=lambda s: [((), s.events_lost())],
     ),
     Instrument(
@@ -270,55 +272,57 @@ INSTRUMENTS = (
         name="relay.log.dropped",
         unit="{line}",
         labels=(),
-        meaning="Log lines dropped because the log consumer was too slow.",
-        values=lambda _sources: [((), STREAM.dropped)],
+        description="Log lines dropped because the log consumer was too slow.",
+        values=lambda _sources: [((), LOG_STREAM.dropped)],
     ),
     Instrument(
         kind="counter",
         name="relay.endpoint.jobs",
         unit="{job}",
         labels=("database", "outcome"),
-        meaning="Finished jobs for customer endpoints, by outcome: delivered, dead or discarded.",
-        of_outbox=_endpoint_jobs,
+        description="Finished jobs for customer endpoints, by outcome: delivered, dead or discarded.",
+        outbox_values=_endpoint_jobs,
     ),
     Instrument(
         kind="counter",
         name="relay.endpoint.attempts.failed",
         unit="{attempt}",
         labels=("database", "error_class"),
-        meaning="Failed attempts for customer endpoints, including probes, by error class.",
-        of_outbox=lambda s: [((error_class,), number) for error_class, number in s.tally.endpoints.failed.items()],
+        description="Failed attempts for customer endpoints, including probes, by error class.",
+        outbox_values=lambda s: [
+            ((error_class,), number) for error_class, number in s.counters.endpoints.failed.items()
+        ],
     ),
     Instrument(
         kind="counter",
         name="relay.endpoint.web_pages",
         unit="{job}",
         labels=_DATABASE,
-        meaning="Delivered jobs for customer endpoints whose 2xx response was a web page.",
-        of_outbox=lambda s: [((), s.tally.endpoints.web_pages)],
+        description="Delivered jobs for customer endpoints whose 2xx response was a web page.",
+        outbox_values=lambda s: [((), s.counters.endpoints.web_pages)],
     ),
     Instrument(
         kind="counter",
         name="relay.endpoint.unusable",
         unit="{endpoint}",
         labels=_DATABASE,
-        meaning="Times an endpoint with due jobs was unusable, usually because its encryption key was missing.",
-        of_outbox=lambda s: [((), s.endpoints_unusable())],
+        description="Times an endpoint with due jobs was unusable, usually because its encryption key was missing.",
+        outbox_values=lambda s: [((), s.endpoints_unusable())],
     ),
     Instrument(
         kind="gauge",
         name="relay.endpoint.cached",
         unit="{endpoint}",
         labels=_DATABASE,
-        meaning="Endpoints that this replica has loaded.",
-        of_outbox=lambda s: [((), s.endpoints_cached())],
+        description="Endpoints that this replica has loaded.",
+        outbox_values=lambda s: [((), s.endpoints_cached())],
     ),
     Instrument(
         kind="gauge",
         name="relay.endpoint.proxy.down",
         unit="",
         labels=(),
-        meaning="1 if the endpoint proxy is failing this replica's health check.",
+        description="1 if the endpoint proxy is failing this replica's health check.",
         values=lambda s: [((), float(s.proxy_down()))],
     ),
     _slots("relay.slots.used", "Requests in flight.", lambda s: s.used),
@@ -333,7 +337,7 @@ INSTRUMENTS = (
         name="relay.rate.learned",
         unit="{request}",
         labels=_DESTINATION,
-        meaning="Adaptive rate limit for an overloaded receiver in requests per second, or 0 if none applies.",
+        description="Adaptive rate limit for an overloaded receiver in requests per second, or 0 if none applies.",
         values=lambda s: [((each.destination,), each.learned.per_s if each.learned else 0) for each in s.slots()],
     ),
     Instrument(
@@ -341,7 +345,7 @@ INSTRUMENTS = (
         name="relay.breaker.state",
         unit="",
         labels=_REASON,
-        meaning="1 if sending is restricted, by reason: open or half_open (circuit breaker), or held (Retry-After).",
+        description="1 if sending is restricted, by reason: open or half_open (circuit breaker), or held (Retry-After).",
         values=_breaker,
         combine=max,
     ),
@@ -377,8 +381,8 @@ INSTRUMENTS = (
         name="relay.loop.behind",
         unit="s",
         labels=("database", "loop"),
-        meaning="Seconds since the background task last made progress, excluding scheduled waits.",
-        of_outbox=_loops,
+        description="Seconds since the background task last made progress, excluding scheduled waits.",
+        outbox_values=_loops,
         values=lambda s: [(("", *labels), behind_s) for labels, behind_s in _loops(s)],
         combine=max,
     ),
@@ -387,16 +391,16 @@ INSTRUMENTS = (
         name="relay.config.outdated",
         unit="",
         labels=(),
-        meaning="1 if the configuration on disk is invalid and the previous configuration is still active.",
-        values=lambda s: [((), float(s.outdated()))],
+        description="1 if the configuration on disk is invalid and the previous configuration is still active.",
+        values=lambda s: [((), float(s.config_outdated()))],
     ),
     Instrument(
         kind="gauge",
         name="relay.listen.connected",
         unit="",
         labels=_DATABASE,
-        meaning="1 if LISTEN is working, or 0 if the replica relies on polling. Absent if replica.notify is off.",
-        of_outbox=lambda outbox: _one_or_zero(outbox.listening()),
+        description="1 if LISTEN is working, or 0 if the replica relies on polling. Absent if replica.notify is off.",
+        outbox_values=lambda outbox: _one_or_zero(outbox.listening()),
         combine=min,
     ),
     Instrument(
@@ -404,9 +408,9 @@ INSTRUMENTS = (
         name="relay.notify.wanted",
         unit="",
         labels=_DATABASE,
-        meaning="1 if inserts send NOTIFY. 0 if the replica polls instead, because NOTIFY would slow down commits "
+        description="1 if inserts send NOTIFY. 0 if the replica polls instead, because NOTIFY would slow down commits "
         "or LISTEN is unavailable. Absent if replica.notify is off.",
-        of_outbox=lambda outbox: _one_or_zero(outbox.flag_raised()),
+        outbox_values=lambda outbox: _one_or_zero(outbox.notify_enabled()),
         combine=min,
     ),
     Instrument(
@@ -414,16 +418,16 @@ INSTRUMENTS = (
         name="relay.listen.failures",
         unit="{connection}",
         labels=_DATABASE,
-        meaning="Failed or lost LISTEN connections.",
-        of_outbox=lambda s: [((), s.listen_failures())],
+        description="Failed or lost LISTEN connections.",
+        outbox_values=lambda s: [((), s.listen_failures())],
     ),
     Instrument(
         kind="gauge",
         name="relay.clock.offset",
         unit="s",
         labels=_DATABASE,
-        meaning="Seconds by which this replica's clock is ahead of the database's.",
-        of_outbox=_clock_offset,
+        description="Seconds by which this replica's clock is ahead of the database's.",
+        outbox_values=_clock_offset,
         combine=lambda one, other: max(one, other, key=abs),
     ),
     Instrument(
@@ -431,13 +435,13 @@ INSTRUMENTS = (
         name="relay.build.info",
         unit="",
         labels=("version",),
-        meaning="Always 1. The version label contains the relay version.",
+        description="Always 1. The version label contains the relay version.",
         values=lambda _: [((__version__,), 1.0)],
     ),
     _sampled("relay.backlog.due", "{job}", _DESTINATION, "Jobs ready to be sent (queue depth)."),
     replace(
         _sampled("relay.backlog.age", "s", _DESTINATION, "Age of the oldest due job, from its insertion or run_at."),
-        of_others=_age_unless_paused,
+        others_values=_age_unless_paused,
     ),
     Instrument(
         "gauge",
@@ -447,7 +451,7 @@ INSTRUMENTS = (
         "Age of the oldest due job, excluding paused destinations, waiting poison messages, and priority 3 "
         "jobs while the backlog is shrinking.",
         combine=max,
-        of_outbox=_urgent_age,
+        outbox_values=_urgent_age,
     ),
     _sampled(
         "relay.backlog.lateness",
@@ -506,8 +510,8 @@ INSTRUMENTS = (
         name="relay.sample.age",
         unit="s",
         labels=_DATABASE,
-        meaning="Seconds since the database gauges were last sampled.",
-        of_outbox=lambda s: [((), s.sample_age_s())],
+        description="Seconds since the database gauges were last sampled.",
+        outbox_values=lambda s: [((), s.sample_age_s())],
         combine=max,
     ),
     _several(
@@ -525,7 +529,7 @@ INSTRUMENTS = (
         "s",
         _DATABASE,
         "Seconds since this replica last polled the database for jobs; infinite if it never has.",
-        lambda s: [((name,), age_s) for name, age_s in s.looked_age_s().items()],
+        lambda s: [((name,), age_s) for name, age_s in s.poll_age_s().items()],
     ),
     _several(
         "gauge",
@@ -533,7 +537,7 @@ INSTRUMENTS = (
         "{fault}",
         ("reason",),
         "Database list errors. Reason `list` is 1 if the list is unusable, and reason `row` counts invalid rows.",
-        lambda s: [(("list",), float(s.unusable())), (("row",), s.refused_rows())],
+        lambda s: [(("list",), float(s.unusable())), (("row",), s.invalid_rows())],
     ),
     _several(
         "counter",
@@ -548,21 +552,21 @@ INSTRUMENTS = (
         name="relay.database.asleep",
         unit="",
         labels=_DATABASE,
-        meaning="1 if the database is asleep on this replica. Absent unless database.sleep_after_s is set.",
-        of_rest=lambda rest: float(rest.asleep),
+        description="1 if the database is asleep on this replica. Absent unless database.sleep_after_s is set.",
+        sleep_value=lambda rest: float(rest.asleep),
     ),
     Instrument(
         kind="gauge",
         name="relay.database.seen.age",
         unit="s",
         labels=_DATABASE,
-        meaning="Seconds since this replica last reached a database with sleep enabled; infinite if it never has.",
-        of_rest=lambda rest: rest.seen_age_s,
+        description="Seconds since this replica last reached a database with sleep enabled; infinite if it never has.",
+        sleep_value=lambda rest: rest.seen_age_s,
         combine=max,
     ),
 )
 
-DISTRIBUTIONS = (
+HISTOGRAMS = (
     _seconds("relay.attempt.duration", "Duration of attempts.", lambda c: c.attempt_s),
     _seconds("relay.delivery.latency", "Time from a job's insertion or run_at to its delivery.", lambda c: c.latency_s),
     _statements(

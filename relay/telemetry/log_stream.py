@@ -12,7 +12,7 @@ from collections.abc import Callable
 
 _STDERR = 2
 #: While so many bytes wait for the reader, further lines are dropped.
-BUFFER_BYTES = 1_000_000
+MAX_BUFFER_BYTES = 1_000_000
 # How long an ending process waits for a reader that takes nothing.
 _PATIENCE_S = 2.0
 
@@ -32,7 +32,7 @@ class LogStream:
         self._waiting_bytes = 0
         self._has_writer = False
         self._changed = threading.Condition()
-        atexit.register(self.wait)
+        atexit.register(self.drain)
 
     def write(self, line: str) -> None:
         """Takes a whole line."""
@@ -41,7 +41,7 @@ class LogStream:
             # A terminal reports room even for a single byte, and then blocks until it has taken all.
             while data and not self._waiting and not os.isatty(_STDERR) and _has_room(timeout_ms=0):
                 data = data[_write_some(data) :]
-            if data and self._waiting_bytes >= BUFFER_BYTES:
+            if data and self._waiting_bytes >= MAX_BUFFER_BYTES:
                 self.dropped += 1
             elif data:
                 self._waiting.append(data)
@@ -52,7 +52,7 @@ class LogStream:
                     threading.Thread(target=self._write_waiting, name="log", daemon=True).start()
                     self._has_writer = True
 
-    def wait(self) -> None:
+    def drain(self) -> None:
         """Returns when all lines are written, or when the reader has stopped taking them."""
         with self._changed:
             while self._has_writer and self._changed.wait(_PATIENCE_S):

@@ -21,10 +21,10 @@ from opentelemetry.sdk.metrics.export import (
 )
 
 from relay import __version__
-from relay.telemetry.instruments import DISTRIBUTIONS, INSTRUMENTS, Distribution, Instrument
-from relay.telemetry.providers import close, resource
-from relay.telemetry.series import Series, labelled
-from relay.telemetry.tally import Buckets
+from relay.telemetry.counters import Buckets
+from relay.telemetry.instruments import HISTOGRAMS, INSTRUMENTS, HistogramInstrument, Instrument
+from relay.telemetry.providers import build_resource, shutdown_provider
+from relay.telemetry.series import SeriesCollector, label_dict
 
 _SCOPE = "relay"
 
@@ -32,22 +32,22 @@ _SCOPE = "relay"
 class Metrics:
     """The metrics of one replica, which `exporter` sends every OTEL_METRIC_EXPORT_INTERVAL from its own thread."""
 
-    def __init__(self, series: Series, exporter: MetricExporter, *, replica: str) -> None:
+    def __init__(self, series: SeriesCollector, exporter: MetricExporter, *, replica: str) -> None:
         began_ns = time.time_ns()
-        _add_to_exports(exporter, lambda: [_metric(each, series, began_ns) for each in DISTRIBUTIONS])
+        _add_to_exports(exporter, lambda: [_metric(each, series, began_ns) for each in HISTOGRAMS])
         reader = _reader(exporter)
-        self._provider = MeterProvider([reader], resource(replica), shutdown_on_exit=False)
+        self._provider = MeterProvider([reader], build_resource(replica), shutdown_on_exit=False)
         meter = self._provider.get_meter(_SCOPE, __version__)
         for each in INSTRUMENTS:
             _create(meter, each, series)
 
     async def close(self) -> None:
         """Exports the last values, for 2 s at most."""
-        await close(self._provider.shutdown)
+        await shutdown_provider(self._provider.shutdown)
 
 
 def _reader(exporter: MetricExporter) -> PeriodicExportingMetricReader:
-    """Returns a reader that keeps every series, since `Series` has limited them.
+    """Returns a reader that keeps every series, since `SeriesCollector` has limited them.
 
     From 1.45.2 on, the SDK would add up those of a metric beyond the first 2,000, without their labels.
     """
@@ -57,21 +57,21 @@ def _reader(exporter: MetricExporter) -> PeriodicExportingMetricReader:
     return PeriodicExportingMetricReader(exporter, **options)
 
 
-def _create(meter: Meter, each: Instrument, series: Series) -> None:
+def _create(meter: Meter, each: Instrument, series: SeriesCollector) -> None:
     def observe(_options: CallbackOptions) -> Iterable[Observation]:
-        return [Observation(value, labelled(each.labels, labels)) for labels, value in series.values(each)]
+        return [Observation(value, label_dict(each.labels, labels)) for labels, value in series.values(each)]
 
     create = meter.create_observable_counter if each.kind == "counter" else meter.create_observable_gauge
-    create(each.name, [observe], each.unit, each.meaning)
+    create(each.name, [observe], each.unit, each.description)
 
 
-def _metric(each: Distribution, series: Series, began_ns: int) -> Metric:
+def _metric(each: HistogramInstrument, series: SeriesCollector, began_ns: int) -> Metric:
     now_ns = time.time_ns()
     points = [
-        _point(labelled(each.labels, labels), buckets, began_ns, now_ns)
-        for labels, buckets in series.distributions(each)
+        _point(label_dict(each.labels, labels), buckets, began_ns, now_ns)
+        for labels, buckets in series.histograms(each)
     ]
-    return Metric(each.name, each.meaning, each.unit, Histogram(points, AggregationTemporality.CUMULATIVE))
+    return Metric(each.name, each.description, each.unit, Histogram(points, AggregationTemporality.CUMULATIVE))
 
 
 def _point(labels: dict[str, str], buckets: Buckets, began_ns: int, now_ns: int) -> HistogramDataPoint:

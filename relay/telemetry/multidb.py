@@ -3,25 +3,25 @@
 import math
 from collections.abc import Callable, Iterator, Mapping
 
-from relay.model.databases import Rest
-from relay.telemetry.instruments import DISTRIBUTIONS, INSTRUMENTS, Distribution, Instrument
+from relay.model.multidb import SleepState
+from relay.telemetry.counters import Buckets
+from relay.telemetry.instruments import HISTOGRAMS, INSTRUMENTS, HistogramInstrument, Instrument
 from relay.telemetry.sources import OutboxSources
-from relay.telemetry.tally import Buckets
 
 # Neither a destination nor a database can have this name.
-OTHERS = "(others)"
+OTHERS_LABEL = "(others)"
 # Each database has series for each destination. With more destinations than this, fewer databases get a label.
 _FEW_DESTINATIONS = 10
 
 _Labels = tuple[str, ...]
 
 
-def most_labelled(setting: int, destinations: int) -> int:
+def max_labeled_databases(setting: int, destinations: int) -> int:
     """How many databases have a label of their own, if this many destinations have one."""
     return setting * _FEW_DESTINATIONS // max(_FEW_DESTINATIONS, destinations)
 
 
-class Databases:
+class DatabaseMetrics:
     """The values of `outboxes`, of which `most` have a label of their own. Only one thread at a time may read them.
 
     A database keeps its first label until it leaves, since a move would make the counters of `(others)` jump or fall.
@@ -30,7 +30,7 @@ class Databases:
     def __init__(
         self,
         outboxes: Callable[[], Mapping[str, OutboxSources | None]],
-        rests: Callable[[], Mapping[str, Rest]],
+        rests: Callable[[], Mapping[str, SleepState]],
         most: int,
     ) -> None:
         self._outboxes = outboxes
@@ -40,25 +40,27 @@ class Databases:
         self._labels: dict[str, str] = {}
         # What was counted in outboxes that have ended: by the label `database` and the counter, and by the histogram.
         self._counted: dict[str, dict[str, dict[_Labels, float]]] = {}
-        self._observed: dict[str, dict[_Labels, Buckets]] = {each.name: {} for each in DISTRIBUTIONS}
+        self._observed: dict[str, dict[_Labels, Buckets]] = {each.name: {} for each in HISTOGRAMS}
 
     def values(self, each: Instrument) -> Iterator[tuple[_Labels, float]]:
         """Yields the values of a counter or a gauge. Those with the same labels are yet to be combined."""
-        if each.of_rest is not None:
+        if each.sleep_value is not None:
             rests = self._rests()
-            yield from (((self._labels[name],), each.of_rest(rests[name])) for name in self._current() if name in rests)
-        if each.of_outbox is None:
+            yield from (
+                ((self._labels[name],), each.sleep_value(rests[name])) for name in self._current() if name in rests
+            )
+        if each.outbox_values is None:
             return
         for database, outbox in self._served(awake_only=each.awake_only):
-            of = each.of_others if each.of_others and database == OTHERS else each.of_outbox
+            of = each.others_values if each.others_values and database == OTHERS_LABEL else each.outbox_values
             yield from (((database, *labels), value) for labels, value in of(outbox))
         for database, counters in self._counted.items():
             yield from (((database, *labels), value) for labels, value in counters.get(each.name, {}).items())
 
-    def distributions(self, each: Distribution) -> Iterator[tuple[_Labels, Buckets]]:
+    def histograms(self, each: HistogramInstrument) -> Iterator[tuple[_Labels, Buckets]]:
         """Yields the values of a histogram. Those with the same labels are yet to be combined."""
         for _, outbox in self._served():
-            yield from each.values(outbox.tally)
+            yield from each.values(outbox.counters)
         yield from self._observed[each.name].items()
 
     def _served(self, *, awake_only: bool = False) -> list[tuple[str, OutboxSources]]:
@@ -84,22 +86,22 @@ class Databases:
             if name not in current:
                 del self._labels[name]
                 self._counted.pop(name, None)
-        free = self._most - sum(label != OTHERS for label in self._labels.values())
+        free = self._most - sum(label != OTHERS_LABEL for label in self._labels.values())
         for name in current:
             if name not in self._labels:
-                self._labels[name] = name if free > 0 or not name else OTHERS
+                self._labels[name] = name if free > 0 or not name else OTHERS_LABEL
                 free -= 1
         self._seen = dict(current)
 
     def _keep(self, database: str, ended: OutboxSources) -> None:
         for counter in INSTRUMENTS:
-            if counter.kind == "counter" and counter.of_outbox is not None:
+            if counter.kind == "counter" and counter.outbox_values is not None:
                 counted = self._counted.setdefault(database, {}).setdefault(counter.name, {})
-                for labels, value in counter.of_outbox(ended):
+                for labels, value in counter.outbox_values(ended):
                     counted[labels] = counted.get(labels, 0) + value
-        for histogram in DISTRIBUTIONS:
+        for histogram in HISTOGRAMS:
             observed = self._observed[histogram.name]
-            for labels, buckets in histogram.values(ended.tally):
-                total = observed[labels] = Buckets.total([buckets, observed.get(labels, Buckets(buckets.bounds))])
+            for labels, buckets in histogram.values(ended.counters):
+                total = observed[labels] = Buckets.merge([buckets, observed.get(labels, Buckets(buckets.bounds))])
                 # If rounding lowered the sum by its last digit, Prometheus would take that for a restart.
                 total.sum = total.sum and math.nextafter(total.sum, math.inf)

@@ -11,9 +11,9 @@ import threading
 from collections.abc import Callable, Mapping
 from typing import Literal, NamedTuple
 
-from relay.telemetry.log import event, without_credentials
+from relay.telemetry.log import event, redact_credentials
 
-Signal = Literal["traces", "metrics"]
+OtelSignal = Literal["traces", "metrics"]
 
 _EXPORTERS = {
     "OTEL_TRACES_EXPORTER": ("otlp", "none"),
@@ -92,7 +92,7 @@ _TYPES = {
 }
 
 
-def correct() -> None:
+def sanitize() -> None:
     """Removes empty and invalid values from the environment, and logs the invalid ones. A second call does nothing."""
     for name, given in list(os.environ.items()):
         if name.startswith("OTEL_"):
@@ -106,20 +106,22 @@ def correct() -> None:
         _report(batch, os.environ.pop(batch), f"at most OTEL_BSP_MAX_QUEUE_SIZE, {_queue_size()}")
 
 
-def exports(signal: Signal) -> bool:
+def is_exported(signal: OtelSignal) -> bool:
     """Returns whether the variables request an export of this signal by OTLP."""
-    exporters = os.environ.get(f"OTEL_{signal.upper()}_EXPORTER") or ("otlp" if option(signal, "ENDPOINT") else "none")
+    exporters = os.environ.get(f"OTEL_{signal.upper()}_EXPORTER") or (
+        "otlp" if exporter_option(signal, "ENDPOINT") else "none"
+    )
     return os.environ.get("OTEL_SDK_DISABLED") != "true" and "otlp" in exporters.split(",")
 
 
-def option(signal: Signal, name: str) -> str | None:
+def exporter_option(signal: OtelSignal, name: str) -> str | None:
     """Returns an option of the OTLP exporter: the signal's own, or else the one for all signals."""
     return os.environ.get(f"OTEL_EXPORTER_OTLP_{signal.upper()}_{name}") or os.environ.get(f"OTEL_EXPORTER_OTLP_{name}")
 
 
-def warn_of_long_timeout(signal: Signal) -> None:
+def warn_if_long_timeout(signal: OtelSignal) -> None:
     """Logs a timeout of the exporter that looks like milliseconds. One export that hangs holds up all later ones."""
-    timeout = option(signal, "TIMEOUT")
+    timeout = exporter_option(signal, "TIMEOUT")
     if timeout and timeout != _NO_TIMEOUT and float(timeout) >= _LONG_TIMEOUT_S:
         event(logging.WARNING, "otel_timeout_long", signal=signal, timeout_s=float(timeout))
 
@@ -158,4 +160,4 @@ def _parsed(name: str, text: str, kind: _Type) -> str:
 
 
 def _report(name: str, text: str, expected: str) -> None:
-    event(logging.WARNING, "otel_value_ignored", variable=name, value=without_credentials(text), expected=expected)
+    event(logging.WARNING, "otel_value_ignored", variable=name, value=redact_credentials(text), expected=expected)

@@ -1,6 +1,6 @@
 """Exports traces and metrics to a collector by OTLP, as the standard OTEL_* variables specify.
 
-OpenTelemetry defines these variables, so `relay.telemetry.variables` and the SDK read them, and not `relay.config`.
+OpenTelemetry defines these variables, so `relay.telemetry.otel_env` and the SDK read them, and not `relay.config`.
 The SDK is imported only if it is needed, since it takes memory.
 """
 
@@ -14,14 +14,14 @@ from importlib import import_module
 from typing import TYPE_CHECKING, Any
 
 from relay.errors import ConfigError
-from relay.identity.authorities import file_for_python
-from relay.telemetry import variables
-from relay.telemetry.log import event, without_credentials
-from relay.telemetry.variables import Signal
+from relay.identity.ca_certificates import fallback_ca_file
+from relay.telemetry import otel_env
+from relay.telemetry.log import event, redact_credentials
+from relay.telemetry.otel_env import OtelSignal
 
 if TYPE_CHECKING:
     from relay.telemetry.metrics import Metrics
-    from relay.telemetry.series import Series
+    from relay.telemetry.series import SeriesCollector
     from relay.telemetry.traces import Traces
 
 _PACKAGE = "opentelemetry.exporter.otlp.proto"
@@ -34,30 +34,38 @@ _RESULTS = {
 _COMPRESSIONS = {"none": "NoCompression", "gzip": "Gzip", "deflate": "Deflate"}
 
 
-def traces(replica: str, *, continued: bool = False, keys: bool = False, statements: bool = True) -> "Traces | None":
+def start_traces(
+    replica: str, *, continue_trace: bool = False, include_keys: bool = False, trace_statements: bool = True
+) -> "Traces | None":
     """Returns the traces of this replica, or None if they are off: no endpoint, exporter `none`, or the SDK disabled.
 
     The options are those of `Traces`.
 
     Raises ConfigError if the exporter cannot be created.
     """
-    variables.correct()
-    if not variables.exports("traces"):
+    otel_env.sanitize()
+    if not otel_env.is_exported("traces"):
         return None
     with _as_config_error():
         # The SDK reads some variables when it is imported.
         from relay.telemetry.traces import Traces  # noqa: PLC0415
 
-        return Traces(_exporter("traces"), replica=replica, continued=continued, keys=keys, statements=statements)
+        return Traces(
+            _exporter("traces"),
+            replica=replica,
+            continue_trace=continue_trace,
+            include_keys=include_keys,
+            trace_statements=trace_statements,
+        )
 
 
-def metrics(series: "Series", replica: str) -> "Metrics | None":
+def start_metrics(series: "SeriesCollector", replica: str) -> "Metrics | None":
     """Starts the export of metrics, or returns None if no variable requests it. Prometheus can scrape them anyway.
 
     Raises ConfigError if the exporter cannot be created.
     """
-    variables.correct()
-    if not variables.exports("metrics"):
+    otel_env.sanitize()
+    if not otel_env.is_exported("metrics"):
         return None
     with _as_config_error():
         from relay.telemetry.metrics import Metrics  # noqa: PLC0415
@@ -73,7 +81,7 @@ def _as_config_error() -> Iterator[None]:
     except ConfigError:
         raise
     except Exception as error:  # OpenTelemetry's packages raise errors of different types
-        why = without_credentials(" ".join(str(error).split()))
+        why = redact_credentials(" ".join(str(error).split()))
         raise ConfigError(f"invalid OpenTelemetry configuration in the OTEL_* variables: {why}") from error
 
 
@@ -93,7 +101,7 @@ class _Reason(logging.Filter):
     def take(self) -> str:
         """Returns the line that this thread logged since the last call, without credentials."""
         line, self._first.line = getattr(self._first, "line", ""), ""
-        return without_credentials(line)
+        return redact_credentials(line)
 
 
 @functools.cache
@@ -105,10 +113,10 @@ def _reason(logger: str) -> _Reason:
     return reason
 
 
-def _exporter(signal: Signal) -> Any:
+def _exporter(signal: OtelSignal) -> Any:
     """Returns the SDK's exporter for a signal. Raises ConfigError if gRPC is requested but its extra is missing."""
-    variables.warn_of_long_timeout(signal)
-    grpc = variables.option(signal, "PROTOCOL") == "grpc"
+    otel_env.warn_if_long_timeout(signal)
+    grpc = otel_env.exporter_option(signal, "PROTOCOL") == "grpc"
     package, (module, name) = f"{_PACKAGE}.{'grpc' if grpc else 'http'}", _EXPORTERS[signal]
     if grpc:
         try:
@@ -117,19 +125,19 @@ def _exporter(signal: Signal) -> Any:
             advice = "OTLP export over gRPC requires the grpc extra: run pip install '.[grpc]' in a clone of the relay"
             raise ConfigError(f"{advice} ({error})") from error
     # The exporter for gRPC would refuse `none` in the variable.
-    compression = _COMPRESSIONS[variables.option(signal, "COMPRESSION") or "none"]
+    compression = _COMPRESSIONS[otel_env.exporter_option(signal, "COMPRESSION") or "none"]
     compressions = import_module("grpc" if grpc else package).Compression
     options = {"compression": compressions[compression]}
     # gRPC brings its own authorities.
-    if not (grpc or variables.option(signal, "CERTIFICATE")):
-        options["certificate_file"] = file_for_python()
+    if not (grpc or otel_env.exporter_option(signal, "CERTIFICATE")):
+        options["certificate_file"] = fallback_ca_file()
     exporter = getattr(import_module(f"{package}.{module}"), name)(**options)
     # With gRPC, a base class in a module of its own logs for both signals.
     _report_changes(exporter, signal, _reason(f"{package}.{'exporter' if grpc else module}"))
     return exporter
 
 
-def _report_changes(exporter: Any, signal: Signal, reason: _Reason) -> None:
+def _report_changes(exporter: Any, signal: OtelSignal, reason: _Reason) -> None:
     """Makes `exporter` log when its exports begin to fail and when they succeed again, but not each time."""
     export: Callable[..., Enum] = exporter.export
     failing = False
@@ -142,7 +150,7 @@ def _report_changes(exporter: Any, signal: Signal, reason: _Reason) -> None:
         except OSError as error:
             # The HTTP exporters of earlier versions, such as 1.35, raise where later ones log and return a failure.
             module, name = _RESULTS[signal]
-            result, why = getattr(import_module(module), name).FAILURE, without_credentials(str(error))
+            result, why = getattr(import_module(module), name).FAILURE, redact_credentials(str(error))
         failing = result.name != "SUCCESS"
         match signal, was_failing, failing:
             case "traces", False, True:

@@ -13,13 +13,13 @@ from relay import __version__
 _CLOSE_S = 2.0
 
 
-def resource(replica: str) -> Resource:
+def build_resource(replica: str) -> Resource:
     """Returns what all traces and metrics say about their source; OTEL_RESOURCE_ATTRIBUTES takes precedence."""
     ours = {"service.name": "outbox-relay", "service.version": __version__, "service.instance.id": replica}
     return Resource(ours).merge(OTELResourceDetector().detect())
 
 
-async def close(shutdown: Callable[[], object]) -> None:
+async def shutdown_provider(shutdown: Callable[[], object]) -> None:
     """Runs an SDK provider's `shutdown`, which exports the remaining data, for 2 s at most."""
     # Not the event loop's own threads: it would wait for them however long they take, and look-ups may occupy all.
     closing = threading.Thread(target=shutdown, daemon=True)

@@ -3,24 +3,24 @@
 from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass
 
-from relay.model.databases import Rest
 from relay.model.destination import Learned
-from relay.telemetry.tally import Gauge, Tally
+from relay.model.multidb import SleepState
+from relay.telemetry.counters import Counters, Gauge
 
 
 @dataclass(frozen=True, slots=True)
-class Slots:
+class SlotStats:
     """The slots of one destination: how many are in use, how many there are, and what its flow control knows."""
 
     destination: str
     used: int
     limit: int
-    state: str
+    breaker_state: str
     learned: Learned | None = None
 
 
 @dataclass(frozen=True, slots=True)
-class Connections:
+class ConnectionStats:
     """The connections to receivers, and how many destinations are `waiting` for a slot of the connection `budget`."""
 
     budget: int
@@ -39,38 +39,38 @@ class OutboxSources:
     `behind_s` returns for each loop by how many seconds it is late, `pool` the statistics of psycopg_pool.
     """
 
-    tally: Tally
+    counters: Counters
     leases_lost: Callable[[], int]
     lanes_healed: Callable[[], int]
-    behind_s: Callable[[], Iterable[tuple[str, float]]]
+    loop_lag_s: Callable[[], Iterable[tuple[str, float]]]
     pool: Callable[[], Mapping[str, int]]
     sample: Callable[[], Iterable[Gauge]]
     sample_age_s: Callable[[], float]
     listening: Callable[[], bool | None]
     listen_failures: Callable[[], int]
     clock_offset_s: Callable[[], float | None]
-    flag_raised: Callable[[], bool | None] = lambda: None
+    notify_enabled: Callable[[], bool | None] = lambda: None
     endpoints_cached: Callable[[], int] = int
     endpoints_unusable: Callable[[], int] = int
 
 
 @dataclass(frozen=True, slots=True)
-class ListSources:
+class DatabaseListSources:
     """The values of a relay that has several databases.
 
-    `states` returns the number of databases in each state, and `looked_age_s` for each database how long ago this
+    `states` returns the number of databases in each state, and `poll_age_s` for each database how long ago this
     replica last checked it for jobs. `abandoned` returns how many have left with unfinished jobs.
     """
 
     states: Callable[[], Mapping[str, int]]
-    looked_age_s: Callable[[], Mapping[str, float]]
+    poll_age_s: Callable[[], Mapping[str, float]]
     unusable: Callable[[], bool]
-    refused_rows: Callable[[], int]
+    invalid_rows: Callable[[], int]
     abandoned: Callable[[], int]
 
 
 @dataclass(frozen=True, slots=True)
-class Sources:
+class MetricSources:
     """The values of a replica.
 
     `outboxes` returns every database by its name, with None for one that is not served. A single database has the name
@@ -79,11 +79,11 @@ class Sources:
     """
 
     outboxes: Callable[[], Mapping[str, OutboxSources | None]]
-    slots: Callable[[], Iterable[Slots]]
-    connections: Callable[[], Connections]
-    behind_s: Callable[[], Iterable[tuple[str, float]]]
-    outdated: Callable[[], bool]
+    slots: Callable[[], Iterable[SlotStats]]
+    connections: Callable[[], ConnectionStats]
+    loop_lag_s: Callable[[], Iterable[tuple[str, float]]]
+    config_outdated: Callable[[], bool]
     events_lost: Callable[[], int]
-    databases: ListSources | None = None
-    rests: Callable[[], Mapping[str, Rest]] | None = None
+    database_list: DatabaseListSources | None = None
+    sleep_states: Callable[[], Mapping[str, SleepState]] | None = None
     proxy_down: Callable[[], bool] = bool

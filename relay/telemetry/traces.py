@@ -34,15 +34,15 @@ from opentelemetry.trace import (
 from opentelemetry.util.types import Attributes
 
 from relay import __version__
-from relay.model.delivery import Answer, Job, Result, Settlement
+from relay.model.delivery import Job, RequestResult, Response, Settlement
 from relay.model.destination import Destination
-from relay.model.discard import Discarded
+from relay.model.discard import DiscardedJob
 from relay.model.endpoints import is_endpoint
 from relay.rules.requests.headers import valid_traceparent, valid_tracestate
-from relay.rules.requests.method_and_path import form_of
-from relay.telemetry.log import DATABASE
-from relay.telemetry.providers import close, resource
-from relay.telemetry.variables import batch_size, sampler
+from relay.rules.requests.method_and_path import find_template
+from relay.telemetry.log import CURRENT_DATABASE
+from relay.telemetry.otel_env import batch_size, sampler
+from relay.telemetry.providers import build_resource, shutdown_provider
 
 # The parent of a span that begins a new trace.
 _ROOT = Context()
@@ -67,21 +67,23 @@ class Traces:
         exporter: SpanExporter,
         *,
         replica: str,
-        continued: bool = False,
-        keys: bool = False,
-        statements: bool = True,
+        continue_trace: bool = False,
+        include_keys: bool = False,
+        trace_statements: bool = True,
     ) -> None:
-        self._continued = continued
-        self._keys = keys
-        self._statements = statements
+        self._continued = continue_trace
+        self._keys = include_keys
+        self._statements = trace_statements
         self._follows_producer, ratio = sampler()
         self._bound = TraceIdRatioBased.get_bound_for_rate(ratio)
         self._ids = _Ids()
-        self._provider = TracerProvider(ALWAYS_ON, resource(replica), shutdown_on_exit=False, id_generator=self._ids)
+        self._provider = TracerProvider(
+            ALWAYS_ON, build_resource(replica), shutdown_on_exit=False, id_generator=self._ids
+        )
         self._provider.add_span_processor(BatchSpanProcessor(exporter, max_export_batch_size=batch_size()))
         self._tracer = self._provider.get_tracer("relay", __version__)
 
-    def attempt(self, job: Job, destination: Destination) -> "Attempt | TraceHeaders":
+    def start_attempt(self, job: Job, destination: Destination) -> "AttemptSpan | TraceHeaders":
         """Begins the span of one attempt, below or linked to the producer's if the job has a valid trace context.
 
         If the span is not sampled, returns only the headers that pass its context to the receiver.
@@ -89,7 +91,7 @@ class Traces:
         producer = _valid(job.traceparent)
         if self._samples(producer):
             name = _span_name("deliver", destination.name)
-            return Attempt(self._start(job, name, SpanKind.CLIENT, _attributes(job, destination)))
+            return AttemptSpan(self._start(job, name, SpanKind.CLIENT, _attributes(job, destination)))
         flags, tracestate = _RANDOM_FLAG, None
         if producer and self._continued:
             flags &= int(producer[_FLAGS], 16)
@@ -109,14 +111,14 @@ class Traces:
             return bool(int(producer[_FLAGS], 16) & TraceFlags.SAMPLED)
         return self._ids.trace_id & TraceIdRatioBased.TRACE_ID_LIMIT < self._bound
 
-    def discarded(self, jobs: Sequence[Discarded]) -> None:
+    def record_discarded(self, jobs: Sequence[DiscardedJob]) -> None:
         """Records jobs that a rule has just discarded, each where the span of its attempt would have been."""
         for job in jobs:
             if not self._samples(_valid(job.traceparent)):
                 continue
             attributes: Attributes = {
                 **_operation("settle", "discard"),
-                **_database(DATABASE.get()),
+                **_database(CURRENT_DATABASE.get()),
                 "messaging.destination.name": job.destination,
                 "messaging.message.id": str(job.id),
                 "outbox.topic": job.topic,
@@ -126,7 +128,7 @@ class Traces:
             }
             self._start(job, _span_name("discard", job.destination), SpanKind.INTERNAL, attributes).end()
 
-    def _start(self, job: Job | Discarded, name: str, kind: SpanKind, attributes: Attributes) -> Span:
+    def _start(self, job: Job | DiscardedJob, name: str, kind: SpanKind, attributes: Attributes) -> Span:
         producer, parent, links = _producer(job), _ROOT, None
         if producer is not None and self._continued:
             parent = set_span_in_context(NonRecordingSpan(producer), _ROOT)
@@ -139,30 +141,34 @@ class Traces:
                 span.set_attribute("outbox.entity_key", job.entity_key)
         return span
 
-    def claimed(self, jobs: int, since_s: float) -> None:
+    def record_claim(self, jobs: int, since_s: float) -> None:
         """Records a claim that was sent at `since_s` (monotonic) and has just returned `jobs` jobs."""
         if jobs:
             self._batch(_operation("receive", "claim"), jobs, since_s)
 
-    def settled(self, jobs: int, since_s: float) -> None:
+    def record_settle(self, jobs: int, since_s: float) -> None:
         """Records a settle that was sent at `since_s` (monotonic) and has just written `jobs` outcomes."""
         self._batch(_operation("settle", "settle"), jobs, since_s)
 
     async def close(self) -> None:
         """Exports the remaining spans, for 2 s at most."""
-        await close(self._provider.shutdown)
+        await shutdown_provider(self._provider.shutdown)
 
     def _batch(self, operation: dict[str, str], jobs: int, since_s: float) -> None:
         if not (self._statements and self._samples(None)):
             return
         ended_ns = time.time_ns()
         began_ns = ended_ns - int((time.monotonic() - since_s) * 1e9)
-        attributes: Attributes = {**operation, **_database(DATABASE.get()), "messaging.batch.message_count": jobs}
+        attributes: Attributes = {
+            **operation,
+            **_database(CURRENT_DATABASE.get()),
+            "messaging.batch.message_count": jobs,
+        }
         name = operation["messaging.operation.name"]
         self._tracer.start_span(name, _ROOT, SpanKind.CLIENT, attributes, start_time=began_ns).end(ended_ns)
 
 
-class Attempt:
+class AttemptSpan:
     """A sampled attempt's span, as a context manager that ends it. A cancelled attempt has the outcome `released`."""
 
     def __init__(self, span: Span) -> None:
@@ -175,9 +181,9 @@ class Attempt:
             context.trace_state.to_header() or None,
         )
 
-    def record(self, result: Result, settlement: Settlement) -> None:
+    def record(self, result: RequestResult, settlement: Settlement) -> None:
         """Records how the attempt ended."""
-        if isinstance(result, Answer):
+        if isinstance(result, Response):
             self._span.set_attribute("http.response.status_code", result.status)
         self._span.set_attribute("outbox.outcome", settlement.status)
         if settlement.failure is not None:
@@ -219,7 +225,7 @@ def _valid(traceparent: str | None) -> str | None:
     return traceparent if traceparent and valid_traceparent(traceparent) else None
 
 
-def _producer(job: Job | Discarded) -> SpanContext | None:
+def _producer(job: Job | DiscardedJob) -> SpanContext | None:
     """Returns the producer's trace context (W3C Trace Context, section 3.2) if it is valid."""
     if (text := _valid(job.traceparent)) is None:
         return None
@@ -232,7 +238,7 @@ def _producer(job: Job | Discarded) -> SpanContext | None:
     )
 
 
-def _trace_state(job: Job | Discarded) -> TraceState:
+def _trace_state(job: Job | DiscardedJob) -> TraceState:
     is_valid = job.tracestate is not None and valid_tracestate(job.tracestate)
     return TraceState.from_header([job.tracestate]) if is_valid and job.tracestate else TraceState()
 
@@ -246,11 +252,11 @@ def _attributes(job: Job, destination: Destination) -> Attributes:
     address, port, scheme = _server(destination.url)
     return {
         **_operation("send", "deliver"),
-        **_database(job.source),
+        **_database(job.database_name),
         "messaging.destination.name": destination.name,
         "messaging.message.id": str(job.id),
         "messaging.message.body.size": len(job.body),
-        "http.request.method": form_of(destination.requests, job.topic).method,
+        "http.request.method": find_template(destination.requests, job.topic).method,
         "server.address": address,
         "server.port": port,
         "url.scheme": scheme,

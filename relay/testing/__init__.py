@@ -13,7 +13,7 @@ import pytest
 
 from relay.errors import RelayError
 from relay.local.sandbox import Sandbox
-from relay.testing.database import Destinations, libpq_dsn, turn
+from relay.testing.database import Destinations, database_lock, libpq_dsn
 from relay.testing.endpoints import Endpoints
 from relay.testing.fixture import Outbox as Outbox  # for the annotations of tests
 
@@ -51,7 +51,7 @@ def _outbox(outbox_dsn: str, outbox_destinations: Destinations, outbox_endpoints
 @pytest.fixture
 def _outbox_turn(outbox_dsn: str) -> Iterator[None]:
     """Waits until no other test process uses this database, since nothing tells their jobs apart."""
-    with _explained(), turn(libpq_dsn(outbox_dsn)):
+    with _explained(), database_lock(libpq_dsn(outbox_dsn)):
         yield
 
 

@@ -10,11 +10,11 @@ import psycopg
 from psycopg import errors
 from psycopg.types.json import Jsonb
 
-from relay.config.dsn import dsn_fault, without_driver
+from relay.config.dsn import dsn_error, strip_driver
 from relay.database.connection.system_roots import with_system_roots
 from relay.database.statements import SQL
 from relay.errors import RelayError
-from relay.rules.matching.topics import patterns_of
+from relay.rules.matching.topics import matching_patterns
 
 _SQL = {file.name.removesuffix(".sql"): file.read_bytes() for file in (files(__package__) / "sql").iterdir()}
 #: The databases in which this process has its turn.
@@ -50,7 +50,7 @@ class Timer(NamedTuple):
     error: str | None
 
 
-def settings_of(destinations: Destinations) -> dict[str, dict[str, Any]]:
+def normalize_destinations(destinations: Destinations) -> dict[str, dict[str, Any]]:
     """Returns each destination as a mapping of settings. A plain list of topics becomes `{"topics": [...]}`."""
     return {
         name: {"topics": [], **each} if isinstance(each, Mapping) else {"topics": list(each)}
@@ -60,14 +60,14 @@ def settings_of(destinations: Destinations) -> dict[str, dict[str, Any]]:
 
 def libpq_dsn(dsn: str) -> str:
     """Returns the DSN without the driver that SQLAlchemy's URLs name. Raises RelayError if libpq cannot read it."""
-    plain = without_driver(dsn)
-    if fault := dsn_fault(plain):
+    plain = strip_driver(dsn)
+    if fault := dsn_error(plain):
         raise RelayError(f"outbox_dsn: {fault}")
     return plain
 
 
 @contextlib.contextmanager
-def turn(dsn: str) -> Iterator[None]:
+def database_lock(dsn: str) -> Iterator[None]:
     """Waits until no other test process has its turn in this database. Raises RelayError."""
     # A test that asks for the fixture while it runs starts the replica within its own turn.
     if dsn in _TURNS:
@@ -76,7 +76,7 @@ def turn(dsn: str) -> Iterator[None]:
     with contextlib.closing(_connect(dsn)) as connection:
         while True:
             try:
-                connection.execute(_SQL["turn"])
+                connection.execute(_SQL["lock_database"])
                 break
             except (errors.LockNotAvailable, errors.QueryCanceled):
                 connection.rollback()
@@ -87,13 +87,13 @@ def turn(dsn: str) -> Iterator[None]:
             _TURNS.remove(dsn)
 
 
-def forget_truncated(dsn: str) -> None:
+def delete_orphaned_history(dsn: str) -> None:
     """Deletes what an earlier test has left of the jobs that it truncated. Raises RelayError."""
     with _connect(dsn) as connection:
-        connection.execute(_SQL["forget"], {})
+        connection.execute(_SQL["delete_orphaned_history"], {})
 
 
-class Jobs:
+class JobStore:
     """The jobs and timers that are committed after `begin`. One thread at a time may use it.
 
     Its methods raise psycopg's LockNotAvailable if a table stays locked for a second.
@@ -111,7 +111,7 @@ class Jobs:
         """Deletes all timers, and registers the destinations anew. Raises UndefinedTable without a schema."""
         self._run("delete_timers")
         self._register(reset=True)
-        [(newest_id, newest_at)] = self._run("newest")
+        [(newest_id, newest_at)] = self._run("job_watermark")
         self._newest = {"newest_id": newest_id, "newest_at": newest_at}
         if self._endpoints:
             self._earlier_endpoints = [name for (name,) in self._run("endpoints")]
@@ -131,7 +131,7 @@ class Jobs:
                 self._owned.add((each_id, each_key))
                 if for_endpoint:
                     self._owned.add((None, each_key))
-        return (job_id, key) in self._owned or self._run("owns", id=job_id, key=key) == [(True,)]
+        return (job_id, key) in self._owned or self._run("owns_job", id=job_id, key=key) == [(True,)]
 
     def read(self, *, discarded: str | None = None) -> list[Job]:
         """Returns the test's jobs by id; with `discarded`, those of that topic that a rule has discarded."""
@@ -151,7 +151,7 @@ class Jobs:
         """Fires due timers. Returns whether one is still due."""
         return self._run("fire_due") == [(True,)]
 
-    def unfinished(self, from_id: int, tenant: str | None) -> int | None:
+    def find_unfinished(self, from_id: int, tenant: str | None) -> int | None:
         """Returns the id of a job that is neither delivered nor discarded; with `tenant`, one of its endpoints'.
 
         The search begins at `from_id`, so a caller that passes the last result does not read the finished jobs again.
@@ -171,7 +171,7 @@ class Jobs:
         """Deletes the test's timers and undelivered jobs, and the endpoints it added, unless the schema is gone."""
         with contextlib.suppress(errors.UndefinedTable):
             self._run("delete_timers")
-            self._run("delete")
+            self._run("delete_undelivered")
             if self._endpoints:
                 self._run("delete_endpoints", earlier=self._earlier_endpoints)
 
@@ -180,11 +180,11 @@ class Jobs:
         self._connection.close()
 
     def _register(self, *, reset: bool) -> None:
-        for name, settings in settings_of(self._destinations).items():
-            self._run("register", name=name, topics=list(settings["topics"]), reset=reset)
+        for name, settings in normalize_destinations(self._destinations).items():
+            self._run("register_destination", name=name, topics=list(settings["topics"]), reset=reset)
         if self._endpoints:
-            topics = [{"name": name, "patterns": patterns_of(name)} for name in self._endpoints["topics"]]
-            self._run("catalogue", topics=Jsonb(topics), max_per_tenant=self._endpoints["max_per_tenant"])
+            topics = [{"name": name, "patterns": matching_patterns(name)} for name in self._endpoints["topics"]]
+            self._run("restore_catalog", topics=Jsonb(topics), max_per_tenant=self._endpoints["max_per_tenant"])
 
     def _run(self, statement: str, /, **values: object) -> list[Any]:
         with self._connection.transaction():
@@ -198,7 +198,7 @@ def _connect(dsn: str) -> psycopg.Connection:
         connection = psycopg.connect(
             with_system_roots(dsn), autocommit=True, client_encoding="utf8", prepare_threshold=None
         )
-        connection.execute(SQL["keep_session"], {"pid": connection.info.backend_pid})
+        connection.execute(SQL["disable_idle_timeout"], {"pid": connection.info.backend_pid})
     except psycopg.Error as error:
         raise RelayError(f"cannot connect to outbox_dsn: {' '.join(str(error).split())}") from None
     connection.autocommit = False

@@ -4,7 +4,7 @@ from collections import defaultdict, deque
 from collections.abc import Container
 
 from relay.local.received import Received
-from relay.testing.endpoints import PATH, path_of
+from relay.testing.endpoints import TENANT_PATH_PREFIX, tenant_path
 
 
 class Deliveries:
@@ -23,7 +23,7 @@ class Deliveries:
     def add(self, received: Received) -> None:
         """Adds a request behind the others."""
         accepted = received.status is not None and 200 <= received.status <= 299
-        if received.path.startswith(PATH):
+        if received.path.startswith(TENANT_PATH_PREFIX):
             if accepted:
                 self._of_tenants[_tenant_in(received.path)].append(received)
             return
@@ -52,14 +52,14 @@ class Deliveries:
             if self._left[position].sequence == received.sequence:
                 self._left[position] = received
 
-    def topics_left(self) -> list[str]:
+    def remaining_topics(self) -> list[str]:
         """The topic of each request to a destination that `take` has not returned."""
         return [str(each.topic) for each in self._left.values()]
 
-    def of_tenant(self, tenant: str) -> list[Received]:
+    def for_tenant(self, tenant: str) -> list[Received]:
         """Returns the requests that the tenant's endpoints have answered 2xx."""
-        return list(self._of_tenants[_tenant_in(path_of(tenant))])
+        return list(self._of_tenants[_tenant_in(tenant_path(tenant))])
 
 
 def _tenant_in(path: str) -> str:
-    return path.removeprefix(PATH).partition("/")[0]
+    return path.removeprefix(TENANT_PATH_PREFIX).partition("/")[0]

@@ -14,10 +14,10 @@ KEY_VARIABLE = "OUTBOX_TEST_KEY"
 #: The same in all test processes, because the replica of any of them may encrypt an endpoint, or deliver to it.
 KEY = "00" * 32
 #: No destination's name begins with an underscore, so no configured destination has a path that begins like this.
-PATH = "/_tenants/"
+TENANT_PATH_PREFIX = "/_tenants/"
 
 
-def section_of(endpoints: Endpoints) -> dict[str, Any]:
+def build_endpoints_section(endpoints: Endpoints) -> dict[str, Any]:
     """Returns the section, or an empty one. It allows only this machine, so that no test reaches a customer."""
     if isinstance(endpoints, str):
         raise RelayError("outbox_endpoints: expected a list of topics, not a string")
@@ -37,6 +37,6 @@ def section_of(endpoints: Endpoints) -> dict[str, Any]:
     }
 
 
-def path_of(tenant: str) -> str:
+def tenant_path(tenant: str) -> str:
     """Returns the path of a tenant's endpoints."""
-    return f"{PATH}{quote(tenant, safe='')}/hooks"
+    return f"{TENANT_PATH_PREFIX}{quote(tenant, safe='')}/hooks"

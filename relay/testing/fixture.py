@@ -16,19 +16,19 @@ import pytest
 from psycopg import errors
 
 from relay.errors import RelayError
-from relay.local.listen import Behaviour, Listener, refusal
-from relay.local.received import VALID, Received, number
+from relay.local.listen import Behavior, Listener, error_response
+from relay.local.received import VALID, Received, parse_int_header
 from relay.local.sandbox import Sandbox
-from relay.model.captures import FAULT_DESTINATION
-from relay.model.delivery import Answer
-from relay.rules.matching.discard import described
-from relay.rules.requests.method_and_path import with_path
+from relay.model.captures import ERROR_DESTINATION
+from relay.model.delivery import Response
+from relay.rules.matching.discard import describe_discard
+from relay.rules.requests.method_and_path import append_path
 from relay.rules.requests.signing import secret_bytes
-from relay.testing.database import Destinations, Job, Jobs, Timer
+from relay.testing.database import Destinations, Job, JobStore, Timer
 from relay.testing.deliveries import Deliveries
-from relay.testing.endpoints import PATH, Endpoints, path_of, section_of
+from relay.testing.endpoints import TENANT_PATH_PREFIX, Endpoints, build_endpoints_section, tenant_path
 from relay.testing.replica import Replica
-from relay.text.times import instant
+from relay.text.times import format_time
 
 POLL_S = 0.02
 # A poll keeps the receiver waiting, so the pause after it is at least so many times as long as the poll.
@@ -43,7 +43,7 @@ _Result = TypeVar("_Result")
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class _Planned(Behaviour):
+class _Planned(Behavior):
     """A test receiver's behaviour that refuses the next requests with `statuses`, one status each.
 
     A job that the test does not own always gets 204, and uses up no status.
@@ -52,23 +52,25 @@ class _Planned(Behaviour):
     owns: Callable[[int | None, str | None], bool]
     statuses: deque[int] = field(default_factory=deque)
 
-    def answer(self, method: str, path: str, headers: Message, body: bytes, signature: str) -> Answer:
+    def respond(self, method: str, path: str, headers: Message, body: bytes, signature: str) -> Response:
         """Returns the answer to a request."""
-        if not self.owns(number(headers.get("Relay-Sequence")), headers.get("Idempotency-Key")):
-            return Answer(204, {}, b"")
+        if not self.owns(parse_int_header(headers.get("Relay-Sequence")), headers.get("Idempotency-Key")):
+            return Response(204, {}, b"")
         if self.statuses:
-            return refusal(self.statuses.popleft(), "planned by fail_next")
+            return error_response(self.statuses.popleft(), "planned by fail_next")
         # An endpoint that the application has added has a secret of its own.
-        return Behaviour.answer(self, method, path, headers, body, VALID if path.startswith(PATH) else signature)
+        return Behavior.respond(
+            self, method, path, headers, body, VALID if path.startswith(TENANT_PATH_PREFIX) else signature
+        )
 
-    def target(self, url: SplitResult, path: str) -> str:
+    def forward_path(self, url: SplitResult, path: str) -> str:
         """`url` stands for the destination's URL, which ends with its name. So the path of `requests` follows it."""
-        target = Behaviour.target(self, url, path)
-        if not url.path or path.startswith(PATH):
+        target = Behavior.forward_path(self, url, path)
+        if not url.path or path.startswith(TENANT_PATH_PREFIX):
             return target
         path, mark, query = path.partition("?")
         _, slash, rest = path.removeprefix("/").partition("/")
-        return with_path(target, slash + rest + mark + query)
+        return append_path(target, slash + rest + mark + query)
 
 
 class Outbox:
@@ -84,17 +86,17 @@ class Outbox:
         self._keys = (secret_bytes(self.secret),)
         self._dsn = dsn
         self._destinations = destinations
-        self._endpoints = section_of(endpoints)
+        self._endpoints = build_endpoints_section(endpoints)
         # Its lock also guards `_jobs`, which the receiver's threads use.
         self._arrived = threading.Condition()
-        self._jobs: Jobs | None = None
+        self._jobs: JobStore | None = None
         self._deliveries = Deliveries()
         # By topic, the discarded jobs that were read and that `discarded` has not returned; and the ids of all read.
         self._discarded: defaultdict[str, deque[Job]] = defaultdict(deque)
         self._seen: set[int] = set()
         self._next_poll_s = 0.0
         self._planned: deque[int] = deque()
-        self._listener = Listener(0, Behaviour(), self._record)
+        self._listener = Listener(0, Behavior(), self._record)
         try:
             self._replica = Replica(sandbox, dsn, self.secret, self._listener.url, destinations, self._endpoints)
         except BaseException:
@@ -113,13 +115,13 @@ class Outbox:
 
         with self._arrived:
             # The built-in receiver returns 204, which is never checked.
-            if self._listener.behaviour.forward and _checks_responses(self._destinations):
+            if self._listener.behavior.forward and _checks_responses(self._destinations):
                 found = self._wait(polled=take_done)
             else:
                 found = self._wait(arrived=lambda: self._deliveries.take(topic))
             if found is not None:
                 return found
-            others = ", ".join(self._deliveries.topics_left()) or "nothing"
+            others = ", ".join(self._deliveries.remaining_topics()) or "nothing"
             pytest.fail(
                 f"no {topic} within {self.timeout_s:.15g} s; delivered: {others}; {self._state()}", pytrace=False
             )
@@ -155,7 +157,7 @@ class Outbox:
     def endpoint_url(self, tenant: str) -> str:
         """Returns the URL for a tenant's endpoint that the application under test adds itself."""
         self._need_endpoints()
-        return self._listener.url + path_of(tenant)
+        return self._listener.url + tenant_path(tenant)
 
     def add_endpoint(self, tenant: str, topics: Sequence[str] = ("*",)) -> str:
         """Adds an endpoint that is signed with `secret`, until the end of the test. Returns its name."""
@@ -175,7 +177,7 @@ class Outbox:
                 pytest.fail(
                     f"jobs for {tenant} are still waiting after {self.timeout_s:.15g} s; {self._state()}", pytrace=False
                 )
-            return self._deliveries.of_tenant(tenant)
+            return self._deliveries.for_tenant(tenant)
 
     def fail_next(self, status: int = 500, *, times: int = 1) -> None:
         """Answers the next requests with this status."""
@@ -183,7 +185,7 @@ class Outbox:
 
     def forward_to(self, url: str, *, duplicate: bool = False) -> None:
         """Lets a receiver under test answer from now on. With `duplicate` it gets each request twice."""
-        self._listener.behaviour = _Planned(
+        self._listener.behavior = _Planned(
             self._keys, forward=urlsplit(url), duplicate=float(duplicate), owns=self._owns, statuses=self._planned
         )
 
@@ -198,7 +200,7 @@ class Outbox:
     def begin(self) -> None:
         """Forgets the deliveries and jobs of earlier tests, and starts to deliver. Raises RelayError."""
         with contextlib.ExitStack() as cleanup:
-            jobs = cleanup.enter_context(contextlib.closing(Jobs(self._dsn, self._destinations, self._endpoints)))
+            jobs = cleanup.enter_context(contextlib.closing(JobStore(self._dsn, self._destinations, self._endpoints)))
             try:
                 _patiently(jobs.begin)
             except errors.UndefinedTable:
@@ -209,8 +211,8 @@ class Outbox:
             self._discarded.clear()
             self._seen.clear()
             self._next_poll_s = 0.0
-            self._listener.forget()
-            self._listener.behaviour = _Planned(self._keys, owns=self._owns, statuses=self._planned)
+            self._listener.reset()
+            self._listener.behavior = _Planned(self._keys, owns=self._owns, statuses=self._planned)
             self._jobs = jobs
             cleanup.pop_all()
         self._replica.serve(self._destinations)
@@ -229,7 +231,7 @@ class Outbox:
         self._listener.shutdown()
         self._listener.server_close()
 
-    def _current(self) -> Jobs:
+    def _current(self) -> JobStore:
         if self._jobs is None:
             raise RelayError("the test that requested this outbox has ended; request the fixture `outbox` again")
         return self._jobs
@@ -247,7 +249,7 @@ class Outbox:
                 return False
             if tenant is not None:
                 self._current().repair()  # an unrouted job may be one for the tenant's endpoints
-            unfinished = self._current().unfinished(from_id, tenant)
+            unfinished = self._current().find_unfinished(from_id, tenant)
             from_id = unfinished or 0
             return unfinished is None
 
@@ -320,10 +322,10 @@ def _described(job: Job) -> str:
         endpoints = "" if job.tenant is None else f", and no endpoint of {job.tenant} receives it"
         return f"job {job.id} ({job.topic}) is {job.status}: no topic in outbox_destinations matches{endpoints}"
     why = f": {job.detail}" if job.detail else ""
-    if job.destination == FAULT_DESTINATION:
+    if job.destination == ERROR_DESTINATION:
         why = ": the captured row has no usable key or tenant, or cannot be sent with shape 'row'"
     if job.discard_reason:
-        why = f" as {described(job.discard_reason, job.superseded_by)}"
+        why = f" as {describe_discard(job.discard_reason, job.superseded_by)}"
     return f"job {job.id} ({job.topic}) for {job.destination} is {job.status}{why}"
 
 
@@ -331,7 +333,7 @@ def _described_timer(timer: Timer) -> str:
     state = (
         f"is set aside: {timer.error}"
         if timer.error
-        else f"is scheduled for {instant(timer.run_at)} (call outbox.fire to fire it now)"
+        else f"is scheduled for {format_time(timer.run_at)} (call outbox.fire to fire it now)"
     )
     return f"timer {_timer_name(timer.topic, timer.name, timer.tenant)} {state}"
 

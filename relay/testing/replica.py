@@ -8,9 +8,9 @@ from collections.abc import Callable, Mapping
 from typing import Any
 
 from relay.errors import RelayError
-from relay.local.commands import environment, run_command
-from relay.local.sandbox import Sandbox, last_lines
-from relay.testing.database import Destinations, forget_truncated, settings_of, turn
+from relay.local.commands import relay_environment, run_command
+from relay.local.sandbox import Sandbox, log_tail
+from relay.testing.database import Destinations, database_lock, delete_orphaned_history, normalize_destinations
 from relay.testing.endpoints import KEY, KEY_VARIABLE
 
 _TIMEOUT_S = 60.0
@@ -38,7 +38,9 @@ class Replica:
         self._sandbox = sandbox
         self._url = url
         self._endpoints = endpoints
-        self._environment = environment(sandbox, **{_DSN_VARIABLE: dsn, _SECRET_VARIABLE: secret, KEY_VARIABLE: KEY})
+        self._environment = relay_environment(
+            sandbox, **{_DSN_VARIABLE: dsn, _SECRET_VARIABLE: secret, KEY_VARIABLE: KEY}
+        )
         self._log = sandbox.path / "relay.log"
         self._read_bytes = 0
         self._served: Destinations = {}
@@ -49,9 +51,9 @@ class Replica:
         self._configure({})
         argv = [sys.executable, "-m", "relay", "run"]
         # During the turn, no test of another process truncates the jobs again.
-        with turn(dsn):
-            forget_truncated(dsn)
-            self._process = sandbox.start(argv, log=self._log, env=self._environment, end=signal.SIGTERM)
+        with database_lock(dsn):
+            delete_orphaned_history(dsn)
+            self._process = sandbox.start(argv, log=self._log, env=self._environment, stop_signal=signal.SIGTERM)
             self._wait_for("did not start", lambda line: b'"replica_started"' in line)
 
     def migrate(self) -> None:
@@ -72,7 +74,7 @@ class Replica:
             "defaults": {"retry": {"base_s": 0.1, "cap_s": 1}},
             "destinations": {
                 name: {"url": f"{self._url}/{name}", "secrets": [{"env": _SECRET_VARIABLE}], **settings}
-                for name, settings in settings_of(destinations).items()
+                for name, settings in normalize_destinations(destinations).items()
             },
             **({"endpoints": self._endpoints} if self._endpoints else {}),
         }
@@ -85,7 +87,7 @@ class Replica:
         give_up = time.monotonic() + _TIMEOUT_S
         while not any(map(expected, self._new_lines())):
             if self._process.poll() is not None or time.monotonic() > give_up:
-                raise RelayError(f"relay run {otherwise}: {last_lines(self._log)}")
+                raise RelayError(f"relay run {otherwise}: {log_tail(self._log)}")
             time.sleep(_POLL_S)
 
     def _new_lines(self) -> list[bytes]:

@@ -4,7 +4,7 @@ from collections.abc import Mapping, Sequence
 from decimal import Decimal
 
 
-def counted(number: int, noun: str, plural: str = "", *, cap: int | None = None) -> str:
+def pluralize(number: int, noun: str, plural: str = "", *, cap: int | None = None) -> str:
     """Returns `1 job`, `2,000 jobs`, or `200+ jobs` for a count that stopped at a cap of 200.
 
     `plural` is for nouns that do not take an s.
@@ -13,17 +13,17 @@ def counted(number: int, noun: str, plural: str = "", *, cap: int | None = None)
     return f"{number:,}{more} {noun if number == 1 and not more else plural or f'{noun}s'}"
 
 
-def some_of(names: Sequence[str], most: int = 10) -> str:
+def join_names(names: Sequence[str], limit: int = 10) -> str:
     """Returns `north, south`, or the first names and `and 190 more`."""
-    return ", ".join(names[:most]) + (f" and {len(names) - most:,} more" if names[most:] else "")
+    return ", ".join(names[:limit]) + (f" and {len(names) - limit:,} more" if names[limit:] else "")
 
 
-def named_topics(topics: Sequence[str]) -> str:
+def format_topics(topics: Sequence[str]) -> str:
     """Returns `the topic order.paid`, or `the topics a, b, c and 2 more`."""
-    return f"the topic{'s' * (len(topics) > 1)} {some_of(topics, most=3)}"
+    return f"the topic{'s' * (len(topics) > 1)} {join_names(topics, limit=3)}"
 
 
-def by_name(counts: Mapping[str, int]) -> str:
+def format_counts(counts: Mapping[str, int]) -> str:
     """Returns counts as `billing 2, search 1`."""
     return ", ".join(f"{name} {count}" for name, count in sorted(counts.items()))
 

@@ -12,11 +12,11 @@ _UNITS_MS = {
     **dict.fromkeys(("w", "week", "weeks"), 604_800_000),
 }
 _PART = rf"([0-9]{{1,12}}(?:\.[0-9]{{1,9}})?)\s?({'|'.join(sorted(_UNITS_MS, key=len, reverse=True))})"
-DURATION = rf"(?:{_PART}\s?)+"
+DURATION_PATTERN = rf"(?:{_PART}\s?)+"
 
 
-def duration_s(text: str) -> float | None:
+def parse_duration_s(text: str) -> float | None:
     """Return the seconds of a duration, in which every number has a unit; or None if the text is not one."""
-    if not re.fullmatch(DURATION, text.strip()):
+    if not re.fullmatch(DURATION_PATTERN, text.strip()):
         return None
     return sum(float(number) * _UNITS_MS[unit] for number, unit in re.findall(_PART, text)) / 1_000

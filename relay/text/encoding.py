@@ -15,7 +15,7 @@ _MARKS = {
 _UNMARKED = {re.compile(rb"([\t-~]\0){4}"): "UTF-16LE", re.compile(rb"(\0[\t-~]){4}"): "UTF-16BE"}
 
 
-def encoding_of(data: bytes) -> str:
+def detect_encoding(data: bytes) -> str:
     """Return the encoding of a text file: UTF-8, unless its first bytes show UTF-16 or UTF-32.
 
     Decoding with it keeps a byte order mark, as the character `BOM`.

@@ -12,12 +12,12 @@ _CONTROLS = re.compile(r"[\x00-\x1f\x7f-\x9f\u061c\u200b\u200e\u200f\u2028-\u202
 _QUOTED_IN_SQL = re.compile(r"""(?:"[^"]*")+|E?(?:'[^']*')+""")
 
 
-def escaped(text: str) -> str:
+def printable(text: str) -> str:
     """Returns foreign text as one line, without characters that a terminal would interpret."""
     return text if text.isprintable() else _NOT_PLAIN.sub(_escaped_run, text)
 
 
-def spelled_out(text: str) -> str:
+def escape_control_chars(text: str) -> str:
     """Returns foreign text for a page, with its control and bidirectional characters as `escaped` writes them."""
     return text if text.isprintable() else _CONTROLS.sub(_escaped_run, text)
 

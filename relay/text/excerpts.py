@@ -1,6 +1,6 @@
 """One-line previews of untrusted text, such as a response body."""
 
-from relay.text.escaping import spelled_out
+from relay.text.escaping import escape_control_chars
 
 
 def excerpt(text: str, limit: int = 120) -> str:
@@ -8,5 +8,5 @@ def excerpt(text: str, limit: int = 120) -> str:
 
     The result is plain text, so a page must still escape it as HTML.
     """
-    line = spelled_out(" ".join(text.split())[: limit + 1])
+    line = escape_control_chars(" ".join(text.split())[: limit + 1])
     return line if len(line) <= limit else f"{line[: limit - 1].rstrip()}…"

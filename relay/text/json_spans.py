@@ -11,7 +11,7 @@ from collections.abc import Generator, Mapping
 from typing import NamedTuple, NoReturn
 
 #: The names and indexes to look for, each with those to look for in its value.
-Wanted = Mapping[str | int, "Wanted"]
+WantedPaths = Mapping[str | int, "WantedPaths"]
 
 # About a third of a millisecond of work.
 _MEMBERS_AT_ONCE = 200
@@ -24,7 +24,7 @@ class Span(NamedTuple):
 
     start: int
     end: int
-    inside: Mapping[str | int, "Span"]
+    children: Mapping[str | int, "Span"]
 
 
 def _refuse(constant: str) -> NoReturn:
@@ -35,7 +35,7 @@ def _refuse(constant: str) -> NoReturn:
 _scan = json.JSONDecoder(parse_float=len, parse_int=len, parse_constant=_refuse, object_hook=len).raw_decode
 
 
-def find_spans(text: str, wanted: Wanted) -> Generator[None, None, Span]:
+def find_spans(text: str, wanted: WantedPaths) -> Generator[None, None, Span]:
     """Returns the span of the whole value. Yields now and then, so that the caller can let other work run.
 
     The last of equal keys counts, and a negative index counts from the end. Raises ValueError unless all of `text` is
@@ -54,7 +54,7 @@ class _Reader:
         self._text = text
         self._members = 0
 
-    def value(self, start: int, wanted: Wanted) -> Generator[None, None, Span]:
+    def value(self, start: int, wanted: WantedPaths) -> Generator[None, None, Span]:
         """Returns the span of the value that begins at `start`."""
         text = self._text
         closing = {"{": "}", "[": "]"}.get(text[start : start + 1])

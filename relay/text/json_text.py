@@ -8,14 +8,14 @@ from typing import Any, NoReturn
 _LONGEST_INTEGER = 300
 
 
-class Number:
+class RawNumber:
     """A number that neither an int nor a float would write as its `text` again."""
 
     def __init__(self, text: str) -> None:
         self.text = text
 
     def __eq__(self, other: object) -> bool:
-        return isinstance(other, Number) and other.text == self.text
+        return isinstance(other, RawNumber) and other.text == self.text
 
     def __hash__(self) -> int:
         return hash(self.text)
@@ -24,7 +24,7 @@ class Number:
         return self.text
 
 
-class RepeatedKeys(dict[str, Any]):
+class DuplicateKeyDict(dict[str, Any]):
     """An object that has a key more than once. The last value counts, and `pairs` has all."""
 
     def __init__(self, pairs: Iterable[tuple[str, Any]]) -> None:
@@ -32,9 +32,9 @@ class RepeatedKeys(dict[str, Any]):
         super().__init__(self.pairs)
 
 
-def read_json(text: str | bytes, *, keep_repeated: bool = True) -> Any:
+def read_json(text: str | bytes, *, keep_duplicates: bool = True) -> Any:
     """Returns the value. Raises ValueError with a sentence for the author, which quotes nothing."""
-    pairs = _object if keep_repeated else None
+    pairs = _object if keep_duplicates else None
     try:
         return json.loads(text, parse_float=_float, parse_int=_int, parse_constant=_refuse, object_pairs_hook=pairs)
     except json.JSONDecodeError as error:
@@ -52,10 +52,10 @@ def write_json(value: object, *, ensure_ascii: bool = True, default: Callable[[A
 
     def write(part: object) -> str:
         match part:
-            case Number():
+            case RawNumber():
                 return part.text
             case dict():
-                pairs = part.pairs if isinstance(part, RepeatedKeys) else part.items()
+                pairs = part.pairs if isinstance(part, DuplicateKeyDict) else part.items()
                 return "{" + ", ".join([f"{encode(str(key))}: {write(each)}" for key, each in pairs]) + "}"
             case list() | tuple():
                 return "[" + ", ".join([write(each) for each in part]) + "]"
@@ -67,12 +67,12 @@ def write_json(value: object, *, ensure_ascii: bool = True, default: Callable[[A
     return write(value)
 
 
-def _float(text: str) -> float | Number:
-    return number if repr(number := float(text)) == text else Number(text)
+def _float(text: str) -> float | RawNumber:
+    return number if repr(number := float(text)) == text else RawNumber(text)
 
 
-def _int(text: str) -> int | Number:
-    return int(text) if len(text) <= _LONGEST_INTEGER else Number(text)
+def _int(text: str) -> int | RawNumber:
+    return int(text) if len(text) <= _LONGEST_INTEGER else RawNumber(text)
 
 
 def _refuse(constant: str) -> NoReturn:
@@ -81,4 +81,4 @@ def _refuse(constant: str) -> NoReturn:
 
 def _object(pairs: list[tuple[str, Any]]) -> dict[str, Any]:
     found = dict(pairs)
-    return found if len(found) == len(pairs) else RepeatedKeys(pairs)
+    return found if len(found) == len(pairs) else DuplicateKeyDict(pairs)

@@ -10,23 +10,25 @@ _CODE = re.compile(r"(`[^`]+`)")
 
 
 @dataclass(frozen=True, slots=True)
-class Code:
+class InlineCode:
     """A command, a statement or a setting in a sentence. It is printed in backticks."""
 
     text: str
 
 
-class Sentence(str):
+class Message(str):
     """A text that knows which of its parts are code. A `str` among the parts is plain text, whatever it contains.
 
     It is a `str`, so that errors and JSON take it as it is. An f-string or `+` loses the parts.
     """
 
-    parts: tuple[str | Code, ...]
+    parts: tuple[str | InlineCode, ...]
 
-    def __new__(cls, *parts: str | Code) -> Self:
-        flat = tuple(each for part in parts for each in (part.parts if isinstance(part, Sentence) else [part]))
-        made = super().__new__(cls, "".join(f"`{each.text}`" if isinstance(each, Code) else each for each in flat))
+    def __new__(cls, *parts: str | InlineCode) -> Self:
+        flat = tuple(each for part in parts for each in (part.parts if isinstance(part, Message) else [part]))
+        made = super().__new__(
+            cls, "".join(f"`{each.text}`" if isinstance(each, InlineCode) else each for each in flat)
+        )
         made.parts = flat
         return made
 
@@ -38,32 +40,32 @@ class Sentence(str):
         return self
 
 
-class Advice(Sentence):
+class Advice(Message):
     """A sentence that consists of a cause and its remedy. Findings show the two separately."""
 
     cause: str
     remedy: str
 
-    def __new__(cls, cause: str, remedy: str, joint: str = ": ") -> Self:
+    def __new__(cls, cause: str, remedy: str, separator: str = ": ") -> Self:
         """Takes the cause as plain text, and the remedy as `worded` does."""
-        made = super().__new__(cls, cause, joint, worded(remedy))
-        made.cause, made.remedy = cause, worded(remedy)
+        made = super().__new__(cls, cause, separator, format_message(remedy))
+        made.cause, made.remedy = cause, format_message(remedy)
         return made
 
 
-def worded(wording: str, /, **values: object) -> Sentence:
+def format_message(wording: str, /, **values: object) -> Message:
     """Returns the relay's own wording, whose code stands in backticks, as a sentence.
 
     A user's text must come as one of `values`, which fill the wording's `{fields}` after its code has been found. Only
-    a result of `shell_word` may stand in the wording itself.
+    a result of `shell_quote` may stand in the wording itself.
     """
-    if isinstance(wording, Sentence):
+    if isinstance(wording, Message):
         return wording
     pieces = [piece for part in _COMMAND.split(wording) for piece in _CODE.split(part)]
     filled = [each.format_map(values) for each in pieces] if values else pieces
-    return Sentence(
+    return Message(
         *(
-            Code(text[1:-1]) if _CODE.fullmatch(piece) else text
+            InlineCode(text[1:-1]) if _CODE.fullmatch(piece) else text
             for piece, text in zip(pieces, filled, strict=True)
             if text
         )

@@ -3,19 +3,19 @@
 import re
 from typing import Literal
 
-from relay.text.encoding import BOM, encoding_of
+from relay.text.encoding import BOM, detect_encoding
 
-Kind = Literal["certificate", "private key", "revocation list"]
+PemKind = Literal["certificate", "private key", "revocation list"]
 
 # Larger than any certificate bundle. The limit ends the read of a device such as /dev/zero.
 MAX_FILE_BYTES = 16 << 20
-_LABELS: dict[Kind, str] = {"certificate": "CERTIFICATE", "private key": "PRIVATE KEY", "revocation list": "CRL"}
+_LABELS: dict[PemKind, str] = {"certificate": "CERTIFICATE", "private key": "PRIVATE KEY", "revocation list": "CRL"}
 _BOUNDARY = re.compile(r"-----(BEGIN|END) [A-Z0-9 ]+-----")
 # DER and PKCS #12 begin with a SEQUENCE that has a long or an indefinite length.
 _BINARY = re.compile(rb"\x30[\x80-\x84]")
 
 
-def has_block(data: bytes, kind: Kind) -> bool:
+def has_block(data: bytes, kind: PemKind) -> bool:
     """Whether the file has the first line of a block of this kind, in a form that OpenSSL recognises."""
     pattern = rf"^(?:{BOM})?-----BEGIN [A-Z0-9 ]*{_LABELS[kind]}-----[ \t\r]*$"
     return re.search(pattern.encode(), data, re.MULTILINE) is not None
@@ -26,9 +26,9 @@ def is_binary(data: bytes) -> bool:
     return _BINARY.match(data) is not None
 
 
-def pem_fault(data: bytes, kind: Kind) -> str | None:
+def pem_error(data: bytes, kind: PemKind) -> str | None:
     """Return what is wrong with a file that should contain `kind`, and the remedy; or None. It quotes no content."""
-    if (encoding := encoding_of(data)) != "UTF-8":
+    if (encoding := detect_encoding(data)) != "UTF-8":
         return f"is saved as {encoding}; save it as UTF-8"
     if "-----BEGIN".encode("utf-16-le") in data:
         return "has a part in UTF-16, as PowerShell's >> appends it; save all of it as UTF-8"

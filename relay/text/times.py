@@ -5,7 +5,7 @@ from dataclasses import dataclass
 from datetime import UTC, date, datetime, timedelta
 from decimal import Decimal
 
-from relay.text.durations import duration_s
+from relay.text.durations import parse_duration_s
 
 _UNITS = {"s": "seconds", "m": "minutes", "h": "hours", "d": "days"}
 
@@ -31,9 +31,9 @@ class TimeRange:
     def text(self) -> str:
         """The range for a sentence, such as `since 2026-01-31 00:00:00Z`."""
         if self.since is None or self.until is None:
-            return f"since {instant(self.since)}" if self.since else f"until {instant(self.until)}"
+            return f"since {format_time(self.since)}" if self.since else f"until {format_time(self.until)}"
         empty = ", which is empty: it ends before it begins" if self.until < self.since else ""
-        return f"from {instant(self.since)} to {instant(self.until)}{empty}"
+        return f"from {format_time(self.since)} to {format_time(self.until)}{empty}"
 
 
 def parse_time(text: str, *, end: bool = False) -> datetime | timedelta:
@@ -69,13 +69,13 @@ def _with_time_of_day(text: str, *, end: bool) -> str:
 
 def parse_duration(text: str) -> float:
     """Parses a duration such as 30m, 2h or 7d. Returns seconds. Raises ValueError with a message for the operator."""
-    seconds = duration_s(text)
+    seconds = parse_duration_s(text)
     if seconds is None or seconds > _LONGEST_DURATION.total_seconds():
         raise ValueError(f"{text!r} is not a duration such as 30m, 2h, 7d")
     return seconds
 
 
-def instant(at: datetime | None) -> str:
+def format_time(at: datetime | None) -> str:
     """Returns a time as logs show it: in UTC, to the second."""
     if at is None:
         return "an unknown time"
@@ -84,7 +84,7 @@ def instant(at: datetime | None) -> str:
     return f"{at.astimezone(UTC):%Y-%m-%d %H:%M:%SZ}"
 
 
-def duration(seconds: float) -> str:
+def format_duration(seconds: float) -> str:
     """Rounds a measured duration to its two largest units, such as `1 h 20 min`. Settings use `exact_duration`."""
     whole = round(seconds)
     for unit_s, unit, part_s, part in ((86_400, "d", 3_600, "h"), (3_600, "h", 60, "min"), (60, "min", 1, "s")):

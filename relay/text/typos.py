@@ -11,14 +11,14 @@ _NUMBER = re.compile(r"[0-9]+")
 _MIN_LENGTH = 3
 
 
-def normalized(name: str) -> str:
+def normalize_name(name: str) -> str:
     """Returns the name in lowercase without separators, so that `maxInFlight` equals `max_in_flight`."""
     return _SEPARATORS.sub("", name.lower())
 
 
 def is_typo(given: str, name: str) -> bool:
     """Whether the normalized names differ by at most one missing, extra, wrong or transposed character."""
-    short, long = sorted((normalized(given), normalized(name)), key=len)
+    short, long = sorted((normalize_name(given), normalize_name(name)), key=len)
     if short == long:
         return True
     # `shard1` and `shard2` are different things.
@@ -31,8 +31,8 @@ def is_typo(given: str, name: str) -> bool:
     return short[1:] == long[1:] or short == long[1] + long[0] + long[2:]
 
 
-def corrected(given: str, names: Iterable[str]) -> str | None:
+def suggest_name(given: str, names: Iterable[str]) -> str | None:
     """Returns the name that `given` misspells, or None unless there is exactly one."""
     close = [name for name in names if is_typo(given, name)]
-    best = [name for name in close if normalized(name) == normalized(given)] or close
+    best = [name for name in close if normalize_name(name) == normalize_name(given)] or close
     return best[0] if len(best) == 1 else None

@@ -11,7 +11,7 @@ from relay.telemetry import event
 _SHORTEST_PAUSE_S = 0.25
 
 
-class Firer:
+class TimerLoop:
     """The loop "timers". It sends no statement unless it `has_timers`, which the heartbeat finds out for it.
 
     A heartbeat looks further ahead than the next one, and wakes this loop. So a timer is late only if it becomes due

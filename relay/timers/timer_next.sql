@@ -1,4 +1,4 @@
--- The first `most` timers that are set aside, and unless `set_aside` the `most` that fire next.
+-- The first `limit` timers that are set aside, and unless `set_aside` the `limit` that fire next.
 --
 -- locks   none.
 -- index   timer_failed and timer_due, each from its start.
@@ -8,11 +8,11 @@
    FROM outbox.timer t
   WHERE t.failed_at IS NOT NULL
   ORDER BY t.failed_at
-  LIMIT %(most)s)
+  LIMIT %(limit)s)
 UNION ALL
 (SELECT t.topic, t.name, nullif(t.tenant, ''), t.run_at, t.created_at, t.entity_key, t.destination,
         t.idempotency_key, t.priority, t.failed_at, t.error
    FROM outbox.timer t
   WHERE t.failed_at IS NULL AND NOT %(set_aside)s::boolean
   ORDER BY t.run_at
-  LIMIT %(most)s)
+  LIMIT %(limit)s)

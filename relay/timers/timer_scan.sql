@@ -1,4 +1,4 @@
--- Examines the next `width` timers after a key, and returns the first `most` that match. Each row also has the number of
+-- Examines the next `batch_size` timers after a key, and returns the first `limit` that match. Each row also has the number of
 -- all matches, and the last key that was examined. Without a match there is one row, whose timer is NULL. At the end of
 -- the table there is none.
 --
@@ -11,7 +11,7 @@ WITH examined AS MATERIALIZED (
       FROM outbox.timer t
      WHERE (t.tenant, t.topic, t.name) > (%(after_tenant)s::text, %(after_topic)s::text, %(after_name)s::text)
      ORDER BY t.tenant, t.topic, t.name
-     LIMIT %(width)s
+     LIMIT %(batch_size)s
 ),
 matching AS MATERIALIZED (
     SELECT e.*
@@ -30,5 +30,5 @@ SELECT m.topic, m.name, nullif(m.tenant, '') AS tenant, m.run_at, m.created_at, 
        (SELECT count(*) FROM matching) AS matched,
        l.tenant AS after_tenant, l.topic AS after_topic, l.name AS after_name
   FROM (SELECT e.tenant, e.topic, e.name FROM examined e ORDER BY e.tenant DESC, e.topic DESC, e.name DESC LIMIT 1) l
-  LEFT JOIN (SELECT * FROM matching k ORDER BY k.failed_at, k.run_at LIMIT %(most)s) m ON true
+  LEFT JOIN (SELECT * FROM matching k ORDER BY k.failed_at, k.run_at LIMIT %(limit)s) m ON true
  ORDER BY m.failed_at, m.run_at

@@ -12,7 +12,7 @@ from starlette.requests import Request
 from starlette.responses import PlainTextResponse
 from starlette.routing import Route
 
-from relay.database.schema.migration import Comparison
+from relay.database.schema.migration import SchemaComparison
 from relay.model.loop import LoopName
 
 # These loops need no statement to succeed, so their progress does not show that the database answers.
@@ -39,14 +39,14 @@ class LoopState(Protocol):
     """The part of `relay.engine.loops.Loop` that health reads."""
 
     name: str
-    succeeded_s: float
-    fault: Any
+    last_success_s: float
+    database_error: Any
 
     @property
-    def behind_s(self) -> float: ...
+    def success_overdue_s(self) -> float: ...
 
     @property
-    def stuck_s(self) -> float: ...
+    def step_overdue_s(self) -> float: ...
 
 
 class ReplicaState(Protocol):
@@ -61,10 +61,10 @@ class ReplicaState(Protocol):
     def has_receivers(self) -> bool: ...
 
     @property
-    def schema(self) -> Comparison | None: ...
+    def schema(self) -> SchemaComparison | None: ...
 
     @property
-    def fault(self) -> str | None: ...
+    def error(self) -> str | None: ...
 
     @property
     def loops(self) -> Sequence[LoopState]: ...
@@ -83,36 +83,36 @@ class Health:
         self._replica = replica
         self._stall_s = stall_s
 
-    def starting(self) -> list[str]:
+    def startup_failures(self) -> list[str]:
         """Why the replica has not started. Empty for good once the database has answered with a usable schema."""
         return [] if self._replica.started else ["starting: waiting for the database"]
 
-    def unready(self) -> list[str]:
+    def readiness_failures(self) -> list[str]:
         """Why the replica cannot work: it is starting or stopping, has no usable database, or has a stalled loop."""
-        found = self.starting()
+        found = self.startup_failures()
         if self._replica.stopping:
             found.append("stopping: finishing the requests in flight")
         if not self._replica.has_receivers:
             found.append("no destination is configured: pass the file with --config or RELAY_CONFIG")
         schema = self._replica.schema
         if schema is not None and not schema.usable:
-            found.append(schema.sentence)
-        if fault := self._replica.fault:
+            found.append(schema.message)
+        if fault := self._replica.error:
             found.append(fault)
         loops = self._replica.loops
         found += [
             f"{sentence} (reported by {', '.join(names)})"
             for fault, sentence in _FAULTS.items()
-            if (names := [each.name for each in loops if each.fault == fault])
+            if (names := [each.name for each in loops if each.database_error == fault])
         ]
         found += [
-            f"loop {each.name} has made no progress for {each.behind_s:.0f} s"
+            f"loop {each.name} has made no progress for {each.success_overdue_s:.0f} s"
             for each in loops
-            if self._replica.started and each.behind_s > self._stall_s
+            if self._replica.started and each.success_overdue_s > self._stall_s
         ]
         return found
 
-    def dead(self) -> list[str]:
+    def liveness_failures(self) -> list[str]:
         """Why the process must be restarted: a loop is stuck although the database answers other loops.
 
         If all loops are stuck, the database does not answer. A restart would not help, and would lose the outcomes that
@@ -126,20 +126,20 @@ class Health:
 
     def _stuck(self, loops: Sequence[LoopState]) -> list[str]:
         since_s = time.monotonic() - self._stall_s
-        database_answers = any(each.succeeded_s > since_s for each in loops if each.name not in _WITHOUT_DATABASE)
+        database_answers = any(each.last_success_s > since_s for each in loops if each.name not in _WITHOUT_DATABASE)
         return [
-            f"loop {each.name} has been stuck for {each.stuck_s:.0f} s"
+            f"loop {each.name} has been stuck for {each.step_overdue_s:.0f} s"
             for each in loops
-            if self._replica.started and database_answers and each.stuck_s > 2 * self._stall_s
+            if self._replica.started and database_answers and each.step_overdue_s > 2 * self._stall_s
         ]
 
 
 def routes(health: Health) -> Sequence[Route]:
     """Returns the routes of the probes, which answer 200, or 503 with the reasons."""
     return [
-        Route("/startupz", _probe(health.starting)),
-        Route("/readyz", _probe(health.unready)),
-        Route("/livez", _probe(health.dead)),
+        Route("/startupz", _probe(health.startup_failures)),
+        Route("/readyz", _probe(health.readiness_failures)),
+        Route("/livez", _probe(health.liveness_failures)),
     ]
 
 

@@ -5,7 +5,7 @@ import asyncio
 import pytest
 from psycopg.conninfo import conninfo_to_dict, make_conninfo
 
-from relay.maintenance.deletion import retain_jobs
+from relay.maintenance.deletion import prune_jobs
 from tests.support import oracle
 from tests.support.answers import Hold, first_attempt_of
 from tests.support.databases import connected
@@ -142,6 +142,6 @@ async def test_retention_deletes_only_done_and_discarded_jobs(store: Store, jobs
     assert set(await deliver(store)) == {unordered, *fresh}
     pending = await jobs.add()
     await jobs.connection.execute(AGE, [unordered])
-    assert (await retain_jobs(store.database, 3600.0, limit=100)).rows == 1
+    assert (await prune_jobs(store.database, 3600.0, limit=100)).rows == 1
     kept = await jobs.value("SELECT array_agg(id ORDER BY id) FROM outbox.job")
     assert kept == sorted([*lane, unrouted, *fresh, pending])

@@ -15,7 +15,7 @@ import pytest
 
 from relay.database.connection.pool import Database
 from relay.database.schema.migrate import migrate
-from relay.engine.fleet.store import Fleet
+from relay.engine.fleet.store import FleetStore
 from relay.model.served import ServedDestinations
 from tests.support.configuration import named
 from tests.support.databases import connected, run
@@ -86,11 +86,11 @@ async def count_quick_measurements(dsn, connection):
     """Sends 20 heartbeats, each at another moment of a flush. Counts those that measure less than half of a commit."""
     shares = []
     async with Database(dsn, name="measuring") as database:
-        fleet = Fleet(database, ServedDestinations(), name="one")
+        fleet = FleetStore(database, ServedDestinations(), name="one")
         for step in range(20):
             await connection.execute("SELECT pg_sleep(%s)", [COMMIT_S * step / 20])
-            await fleet.heartbeat({}, idle=False, timed=True)
-            shares.append(fleet.commit.seconds / COMMIT_S)
+            await fleet.heartbeat({}, idle=False, time_commit=True)
+            shares.append(fleet.commit_latency.seconds / COMMIT_S)
     return sum(share < 0.5 for share in shares)
 
 

@@ -4,8 +4,8 @@ import asyncio
 import contextlib
 from collections.abc import AsyncIterator
 
-from relay.model.fleet import ALIVE_S, HEARTBEAT_S
-from relay.tasks import running
+from relay.model.fleet import HEARTBEAT_S, HEARTBEAT_TTL_S
+from relay.tasks import background_task
 from tests.support.databases import run
 
 # A row that the test has aged, or moved into the future, stays as it is.
@@ -20,7 +20,7 @@ async def beating(*dsns: str) -> AsyncIterator[None]:
         while True:
             await asyncio.sleep(HEARTBEAT_S)
             for dsn in dsns:
-                await run(dsn, _BEAT, ALIVE_S)
+                await run(dsn, _BEAT, HEARTBEAT_TTL_S)
 
-    async with running(beat(), "beats"):
+    async with background_task(beat(), "beats"):
         yield

@@ -5,13 +5,13 @@ import subprocess
 from collections.abc import Sequence
 from pathlib import Path
 
-from relay.local.sandbox import is_root, nobody_can_reach
+from relay.local.sandbox import is_root, nobody_user_can_access
 from tests.support import outside
 from tests.support.cache import filled, is_filled
 from tests.support.repository import ROOT
 
 # Root runs PostgreSQL as `nobody`, and even a copy of it reads its time zones from where it was installed.
-_IS_HIDDEN = is_root() and not nobody_can_reach(ROOT)
+_IS_HIDDEN = is_root() and not nobody_user_can_access(ROOT)
 CACHE = Path("/var/cache/outbox-relay-tests") if _IS_HIDDEN else ROOT / ".cache/conda"
 
 

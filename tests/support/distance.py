@@ -7,7 +7,7 @@ import sys
 import time
 from collections.abc import Iterator
 
-from relay.local.sandbox import Sandbox, last_lines
+from relay.local.sandbox import Sandbox, log_tail
 from tests.support.ports import accepts, free_port
 from tests.support.program import environment_with
 from tests.support.proxies.tcp import TcpProxy
@@ -62,10 +62,10 @@ def distant(sandbox: Sandbox, to: int, round_trip_ms: float) -> Iterator[int]:
     proxy = sandbox.start(argv, log=log, env=environment_with())
     try:
         eventually_sync(lambda: accepts(port) or proxy.poll() is not None, "the proxy")
-        assert proxy.poll() is None, last_lines(log)
+        assert proxy.poll() is None, log_tail(log)
         yield port
     finally:
-        sandbox.stop(proxy, signal.SIGKILL, then=signal.SIGKILL)
+        sandbox.stop(proxy, signal.SIGKILL, fallback=signal.SIGKILL)
 
 
 async def _serve(to: str, port: str, round_trip_ms: str) -> None:

@@ -41,7 +41,7 @@ async def on_fast_clock(
         with Postgres(sandbox, options=OPTIONS) as postgres:
             await migrate(postgres.create_database("relay"), endpoints=endpoints)
         file, log = sandbox.path / "scenario", sandbox.path / "scenario.log"
-        file.write_bytes(pickle.dumps((postgres.binaries, postgres.home, scenario, arguments)))
+        file.write_bytes(pickle.dumps((postgres.binaries, postgres.data_dir, scenario, arguments)))
         argv = [str(outside.program("faketime")), "-m", "-f", f"+0 x{speed}", sys.executable, "-m", __name__, str(file)]
         process = sandbox.start(argv, log=log, env=environment_with())
         try:
@@ -89,7 +89,7 @@ async def _run(binaries: Path, home: Path, scenario: Callable[..., Awaitable[Res
     _share_with_owner_of(home)
     with _SharingClock() as sandbox:
         postgres = Postgres(sandbox, binaries=binaries, options=OPTIONS, tcp=True)
-        postgres.home = home
+        postgres.data_dir = home
         postgres.start()
         installation = Installation(sandbox, sandbox.path, postgres.dsn("relay"), fresh=True)
         installation.usual = {}

@@ -18,9 +18,9 @@ async def four_workers(folder: Path, application: str, port: int = 0) -> AsyncIt
     options = ("--workers=4", f"--bind=127.0.0.1:{port}", "--backlog=2048", f"--chdir={folder}", "--graceful-timeout=1")
     argv = [outside.program("gunicorn"), *options, application]
     with Sandbox() as sandbox:
-        process = sandbox.start(argv, log=folder / "gunicorn.log", end=signal.SIGTERM)
+        process = sandbox.start(argv, log=folder / "gunicorn.log", stop_signal=signal.SIGTERM)
         await listens(port)
         try:
             yield port
         finally:
-            await asyncio.to_thread(sandbox.stop, process, signal.SIGTERM, then=signal.SIGKILL)
+            await asyncio.to_thread(sandbox.stop, process, signal.SIGTERM, fallback=signal.SIGKILL)

@@ -274,7 +274,7 @@ class Installation:
         """Kills all replicas. It replaces `close` where the faults of a scenario excuse some of what that refuses."""
         for replica in self.replicas:
             await replica.kill()
-            self._sandbox.forget(replica.process)
+            self._sandbox.untrack(replica.process)
         await asyncio.gather(*self._readers)
 
     async def close(self) -> None:

@@ -46,7 +46,7 @@ class Meilisearch:
         """Sends SIGKILL and waits."""
         self.process.kill()
         self.process.wait()
-        self._sandbox.forget(self.process)
+        self._sandbox.untrack(self.process)
 
     async def documents(self, index: str) -> list[dict[str, Any]]:
         """Waits until all accepted writes have been applied, and returns the documents."""

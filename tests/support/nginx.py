@@ -2,7 +2,7 @@
 
 import contextlib
 
-from relay.local.sandbox import Sandbox, last_lines
+from relay.local.sandbox import Sandbox, log_tail
 from tests.support import outside
 from tests.support.ports import free_port
 from tests.support.waiting import eventually
@@ -42,5 +42,5 @@ async def nginx(folder, location, http="", certificate=None):
         process = sandbox.start(argv, log=folder / "nginx.log")
         # nginx writes this file once it listens.
         await eventually(lambda: (folder / "nginx.pid").exists() or process.poll() is not None, "nginx")
-        assert process.poll() is None, last_lines(folder / "nginx.log")
+        assert process.poll() is None, log_tail(folder / "nginx.log")
         yield f"{'https' if certificate else 'http'}://127.0.0.1:{port}"

@@ -33,7 +33,7 @@ def pgpool(sandbox: Sandbox, dsn: str) -> Iterator[str]:
     access.write_text("host all all 127.0.0.1/32 trust\n")
     log = sandbox.path / f"pgpool-{port}.log"
     argv = [outside.program("pgpool"), "-n", "-f", str(settings), "-a", str(access)]
-    process = sandbox.start(argv, log=log, nobody=True)
+    process = sandbox.start(argv, log=log, as_nobody=True)
     try:
         pooled = f"postgresql://postgres@127.0.0.1:{port}/{server['dbname']}"
         while True:
@@ -47,4 +47,4 @@ def pgpool(sandbox: Sandbox, dsn: str) -> Iterator[str]:
     finally:
         process.terminate()
         process.wait()
-        sandbox.forget(process)
+        sandbox.untrack(process)

@@ -8,7 +8,7 @@ from functools import cache
 
 import psycopg
 
-from relay.database.schema.upgrade import script
+from relay.database.schema.upgrade import build_script
 from relay.database.statements import SQL
 from relay.local.sandbox import Sandbox
 from tests.support import outside
@@ -58,7 +58,7 @@ def pgbouncer(
         f"server_login_retry = 1\nmax_client_conn = 500\n{further}"
     )
     argv = [outside.program("pgbouncer"), str(settings)]
-    server = sandbox.start(argv, log=sandbox.path / f"pgbouncer-{port}.log", nobody=True)
+    server = sandbox.start(argv, log=sandbox.path / f"pgbouncer-{port}.log", as_nobody=True)
     try:
         pooled = f"postgresql://postgres@127.0.0.1:{port}/pooled"
         _wait_until_ready(server, pooled)
@@ -66,7 +66,7 @@ def pgbouncer(
     finally:
         server.terminate()
         server.wait()
-        sandbox.forget(server)
+        sandbox.untrack(server)
 
 
 async def left_behind(dsn: str) -> list[list[str]]:
@@ -83,7 +83,7 @@ async def left_behind(dsn: str) -> list[list[str]]:
 @cache
 def _own_settings() -> list[str]:
     """pg_settings lacks the settings that the relay makes up, and those of an extension that is not loaded."""
-    text = script() + b"".join(SQL.values()).decode()
+    text = build_script() + b"".join(SQL.values()).decode()
     return sorted(set(re.findall(r"(?:set_config\('|current_setting\('|SET LOCAL )(\w+\.\w+)", text)))
 
 

@@ -50,14 +50,14 @@ class Postgres(postgres.Postgres):
     def start(self, *, standby: bool = False) -> None:
         """Starts the server; a `standby` accepts no writes until it is promoted."""
         if standby:
-            if not self.home.exists():
-                self._initialise()
-            (self.home / "standby.signal").touch()
+            if not self.data_dir.exists():
+                self._initialize()
+            (self.data_dir / "standby.signal").touch()
         super().start()
 
     def kill(self) -> None:
         """Crash the server: every process ends at once, and the next start recovers from the WAL."""
-        self._end(signal.SIGQUIT)
+        self._stop_with_signal(signal.SIGQUIT)
 
     def restart(self) -> None:
         """Stops and starts on the same address."""

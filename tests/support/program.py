@@ -73,5 +73,5 @@ class Program:
 async def ended(sandbox: Sandbox, process: subprocess.Popen[bytes]) -> int:
     """Waits for a process of the sandbox to end; its exit code."""
     code = await asyncio.to_thread(process.wait)
-    sandbox.forget(process)
+    sandbox.untrack(process)
     return code

@@ -5,7 +5,7 @@ import subprocess
 import sys
 from pathlib import Path
 
-from relay.database.schema.migration import migrations
+from relay.database.schema.migration import load_migrations
 from relay.local.sandbox import Sandbox
 from tests.support.cache import CACHE, filled
 from tests.support.command import completed
@@ -33,7 +33,7 @@ RELEASES = {
     "c568c6e9": 67,
 }
 #: The releases whose database needs a migration.
-OLDER = {commit: schema for commit, schema in RELEASES.items() if schema < len(migrations())}
+OLDER = {commit: schema for commit, schema in RELEASES.items() if schema < len(load_migrations())}
 
 
 def installed(commit: str) -> Path:

@@ -1,8 +1,8 @@
 """Values of the relay's own types, for tests that need one and care about few of its fields."""
 
 from relay.endpoints.counts import Census
-from relay.model.databases import Rest
 from relay.model.delivery import Job
+from relay.model.multidb import SleepState
 
 TRACESTATE = "congo=t61rcWkgMzE"
 
@@ -41,4 +41,7 @@ EMPTY_CENSUS = Census(
     total=0, failing=0, paused=0, disabled=0, more=False, failing_tenants=0, newly_failing_tenants=0,
     pending=0, blocked=0, waiting_more=False, dead=0, dead_more=False,
 )  # fmt: skip
-ASLEEP, AWAKE = Rest(asleep=True, seen_age_s=120, next_visit_s=180), Rest(asleep=False, seen_age_s=0, next_visit_s=9)
+ASLEEP, AWAKE = (
+    SleepState(asleep=True, seen_age_s=120, next_visit_s=180),
+    SleepState(asleep=False, seen_age_s=0, next_visit_s=9),
+)

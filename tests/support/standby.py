@@ -98,14 +98,14 @@ def _await_streaming(primary: Postgres, state: str) -> None:
 
 def _copy(port: int, standby: Postgres, sandbox: Sandbox) -> None:
     log = sandbox.path / "basebackup.log"
-    copy = ["--pgdata", str(standby.home), "--write-recovery-conf", "--checkpoint=fast", "--no-sync"]
+    copy = ["--pgdata", str(standby.data_dir), "--write-recovery-conf", "--checkpoint=fast", "--no-sync"]
     argv = ["--dbname", _conninfo(port), *copy]
-    standby.home.mkdir(mode=0o700)
+    standby.data_dir.mkdir(mode=0o700)
     if is_root():
-        os.chown(standby.home, NOBODY, NOBODY)
-    child = sandbox.start([str(standby.binaries / "pg_basebackup"), *argv], log=log, nobody=True)
+        os.chown(standby.data_dir, NOBODY, NOBODY)
+    child = sandbox.start([str(standby.binaries / "pg_basebackup"), *argv], log=log, as_nobody=True)
     assert child.wait() == 0, log.read_text()
-    sandbox.forget(child)
+    sandbox.untrack(child)
 
 
 async def fail_over(pair: Pair) -> None:

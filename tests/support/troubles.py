@@ -8,7 +8,7 @@ import random
 from dataclasses import dataclass
 from typing import NamedTuple
 
-from relay.model.delivery import Answer, ErrorClass, Fault
+from relay.model.delivery import ErrorClass, RequestError, Response
 
 
 class Reply(NamedTuple):
@@ -28,8 +28,8 @@ _FAULTS = {"hangs": ErrorClass.DEADLINE, "resets": ErrorClass.READ}
 def result_of(reply):
     """Returns what the sender makes of a `Reply`, whose status may also be an error class."""
     if isinstance(reply.status, str):
-        return Fault(ErrorClass(_FAULTS.get(reply.status, reply.status)), "it failed")
-    return Answer(reply.status, {"retry-after": str(reply.retry_after_s)} if reply.retry_after_s else {}, b"")
+        return RequestError(ErrorClass(_FAULTS.get(reply.status, reply.status)), "it failed")
+    return Response(reply.status, {"retry-after": str(reply.retry_after_s)} if reply.retry_after_s else {}, b"")
 
 
 class Insert(NamedTuple):

@@ -14,7 +14,7 @@ HEARTBEAT = "TESTS_HEARTBEAT_S"
 AROUND = "TESTS_AROUND"
 # The OpenTelemetry SDK is not among them, because it reads its variables when it is imported.
 MODULES = (
-    *(f"relay.cli.{each.place.partition(':')[0]}" for each in ENTRIES.values()),
+    *(f"relay.cli.{each.import_path.partition(':')[0]}" for each in ENTRIES.values()),
     "relay.cli.main",
     "relay.cli.run_output",
     "relay.operator.trials.ping",

@@ -6,7 +6,7 @@ import gc
 
 import pytest
 
-from relay.tasks import cancel, race, running
+from relay.tasks import background_task, cancel, race
 
 
 async def for_ever() -> None:
@@ -36,7 +36,7 @@ class Stubborn:
 
 async def test_a_task_is_cancelled_until_it_ends() -> None:
     work = Stubborn()
-    async with running(work.run(), "stubborn"):
+    async with background_task(work.run(), "stubborn"):
         await work.started.wait()
     assert work.has_ended
 

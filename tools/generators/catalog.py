@@ -6,10 +6,10 @@ import psycopg
 from psycopg import AsyncConnection
 
 from relay.database.connection.pool import Database
-from relay.database.schema.history import digests
+from relay.database.schema.history import catalog_digests
 from relay.database.schema.migrate import migrate
-from relay.database.schema.migration import migrations
-from relay.database.schema.upgrade import CREATE_SCHEMA, CREATE_TABLE, with_correction
+from relay.database.schema.migration import load_migrations
+from relay.database.schema.upgrade import CREATE_MIGRATION_TABLE, CREATE_SCHEMA, with_correction
 from relay.database.statements import SQL
 from relay.local.sandbox import Sandbox
 from tests.support.postgres import Postgres
@@ -25,7 +25,7 @@ async def snapshot(dsn: str) -> str:
     async with await AsyncConnection.connect(dsn) as connection:
         await connection.execute("SELECT outbox.prepare_capture()")
     async with Database(dsn, name="snapshot") as connections:
-        _, rows = await connections.transact(("print_settings", {}), ("catalog", {}))
+        _, rows = await connections.transact(("catalog_settings", {}), ("catalog", {}))
     return "".join("\t".join(map(str, row)) + "\n" for row in sorted(rows))
 
 
@@ -45,10 +45,10 @@ def objects_of_migrations() -> str:
         Postgres(sandbox, options={"fsync": "off"}, tcp=True) as postgres,
         psycopg.connect(postgres.dsn(), autocommit=True, options="-c search_path=pg_catalog") as connection,
     ):
-        connection.execute(CREATE_SCHEMA + CREATE_TABLE)
+        connection.execute(CREATE_SCHEMA + CREATE_MIGRATION_TABLE)
         before = {(kind, name) for kind, name, *_ in connection.execute(SQL["objects"])}
-        for migration in migrations():
-            text = b";\n".join(each.sql for each in with_correction(migration, migrations()))
+        for migration in load_migrations():
+            text = b";\n".join(each.sql for each in with_correction(migration, load_migrations()))
             for statement in [text] if migration.transactional else text.split(b";\n"):
                 connection.execute(statement)
             now = {(kind, name): part_of for kind, name, part_of, _ in connection.execute(SQL["objects"])}
@@ -69,13 +69,13 @@ def history_of_migrations() -> str:
         Postgres(sandbox, options={"fsync": "off"}, tcp=True) as postgres,
         psycopg.connect(postgres.dsn(), autocommit=True, options="-c search_path=pg_catalog") as connection,
     ):
-        connection.execute(CREATE_SCHEMA + CREATE_TABLE)
-        for migration in migrations():
+        connection.execute(CREATE_SCHEMA + CREATE_MIGRATION_TABLE)
+        for migration in load_migrations():
             for statement in [migration.sql] if migration.transactional else migration.sql.split(b";\n"):
                 connection.execute(statement)
             with connection.transaction():
-                connection.execute(SQL["print_settings"], {})
-                now = digests(connection.execute(SQL["catalog"], {}))
+                connection.execute(SQL["catalog_settings"], {})
+                now = catalog_digests(connection.execute(SQL["catalog"], {}))
             lives += [(alive.pop(each), migration.version, each) for each in alive.keys() - now]
             alive |= dict.fromkeys(now - alive.keys(), migration.version)
     lives += [(since, 0, each) for each, since in alive.items()]

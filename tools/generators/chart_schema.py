@@ -8,7 +8,7 @@ from collections.abc import Mapping
 from typing import Any
 
 from relay.rules.matching.filter_syntax import OPERATORS
-from relay.text.durations import DURATION
+from relay.text.durations import DURATION_PATTERN
 from tests.support.chart.helm import CHART
 from tests.support.settings_schema import described_schema
 
@@ -163,7 +163,7 @@ def _converted(schema: Schema, levels: Schema, path: tuple[str, ...]) -> Schema:
         return kind | described
     kept = {key: each for key, each in schema.items() if key in _KEPT} | described
     if schema.get("format") == "seconds":  # the bounds apply to a number, the pattern to a text
-        kept |= {"type": ["number", "string"], "pattern": f"^{DURATION}$"}
+        kept |= {"type": ["number", "string"], "pattern": f"^{DURATION_PATTERN}$"}
     if "items" in schema:
         kept["items"] = _converted(schema["items"], levels, path)
     if isinstance(schema.get("additionalProperties"), dict):

@@ -1,4 +1,4 @@
-"""relay/cli/outline.jsonl, which `make generate` writes from the commands."""
+"""relay/cli/completion_stubs.jsonl, which `make generate` writes from the commands."""
 
 import json
 from collections.abc import Iterator
@@ -29,7 +29,7 @@ def _lines(path: str, command: click.Command) -> Iterator[dict[str, object]]:
             "many": each.multiple or each.nargs == -1,
             "choices": isinstance(each.type, click.Choice) and list(each.type.choices),
             "path": isinstance(each.type, click.Path | click.File),
-            "names": each._custom_shell_complete and each._custom_shell_complete.place,
+            "names": each._custom_shell_complete and each._custom_shell_complete.key_path,
             "help": option and option.help,
         }
     for name, each in below.items():

@@ -9,7 +9,7 @@ from playwright.async_api import Browser, async_playwright
 
 from relay.database.connection.pool import Database
 from relay.database.schema.migrate import migrate
-from relay.endpoints.scope import Scope
+from relay.endpoints.scope import TenantScope
 from relay.local.sandbox import Sandbox
 from relay.model.destination import Destination
 from tests.support.beats import beating
@@ -102,7 +102,7 @@ async def _endpoint(chromium: Browser, dsn: str) -> bytes:
     async with (
         connected(dsn) as connection,
         Database(dsn, name="screenshots") as database,
-        portal_with_history(Scope(database, POLICY, "acme", "Ada"), connection) as history,
+        portal_with_history(TenantScope(database, POLICY, "acme", "Ada"), connection) as history,
         tab(chromium) as page,
     ):
         home = await enter(page, await history.link())

@@ -1,7 +1,7 @@
 """The surfaces of the API with several databases. Within a database, the routes are those of a single one."""
 
 from relay.database.schema.migrate import migrate
-from relay.model.databases import Rest
+from relay.model.multidb import SleepState
 from tests.support.databases import connected
 from tests.support.postgres import Postgres
 from tests.support.web.dashboard import TOKENS, site_of
@@ -21,7 +21,7 @@ async def of_databases_api(postgres: Postgres) -> set[str]:
     async with connected(dsn) as connection:
         await seed(connection)
     dsns = {"north": dsn, "south": postgres.dsn("gone"), "west": postgres.dsn("gone")}
-    known = Known({"west": Rest(asleep=True, seen_age_s=1.0, next_visit_s=1.0)})
+    known = Known({"west": SleepState(asleep=True, seen_age_s=1.0, next_visit_s=1.0)})
     async with site_of(dsns, sleeper=known.sleeper()) as site, site.program(TOKENS["admin"]) as client:
         responses = {path: await client.get(API + path) for path in _PATHS}
     return {

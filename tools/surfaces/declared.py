@@ -14,11 +14,11 @@ import yaml
 
 from relay.cli.main import main
 from relay.config import Settings
-from relay.config.environment import FILE_VARIABLE, variables
-from relay.demo.endpoints.report import Tally
+from relay.config.environment import FILE_VARIABLE, setting_variables
+from relay.demo.endpoints.report import Counters
 from relay.demo.report import Latency, Summary
 from relay.model.delivery import ErrorClass
-from relay.telemetry.instruments import DISTRIBUTIONS, INSTRUMENTS
+from relay.telemetry.instruments import HISTOGRAMS, INSTRUMENTS
 from relay.web.admin.openapi import document
 from tests.support.repository import ROOT
 from tools.surfaces import shapes
@@ -73,7 +73,7 @@ def _settings() -> Iterator[str]:
     schema = Settings.model_json_schema()
     yield from (f"setting {entry}" for entry in shapes.of_schema(schema, schema))
     yield f"variable {FILE_VARIABLE}"
-    yield from (f"variable {name}: {'.'.join(path)}" for name, path in variables(Settings).items())
+    yield from (f"variable {name}: {'.'.join(path)}" for name, path in setting_variables(Settings).items())
 
 
 def _options() -> Iterator[str]:
@@ -95,7 +95,9 @@ def _demo() -> Iterator[str]:
     zeros = {field.name: 0 for field in dataclasses.fields(Summary)}
     summary = Summary(**{**zeros, "latency_ms": Latency(0, 0), "postgres": ""})
     yield from (f"json relay demo: {entry}" for entry in shapes.of_value(summary.as_json()))
-    with_tenants = dataclasses.replace(Tally().summary(), latency_ms=Latency(0, 0), latency_ms_in_outage=Latency(0, 0))
+    with_tenants = dataclasses.replace(
+        Counters().summary(), latency_ms=Latency(0, 0), latency_ms_in_outage=Latency(0, 0)
+    )
     yield from (f"json relay demo --tenants: {entry}" for entry in shapes.of_value(with_tenants.as_json()))
 
 
@@ -106,7 +108,7 @@ def _log_events() -> Iterator[str]:
             match node:
                 case ast.Call(func=ast.Name("event"), args=[ast.Attribute(attr=level), ast.Constant(name)]):
                     yield f"log {name}: level {level.lower()}"
-                    fields = {"traceback" if each.arg == "fault" else each.arg for each in node.keywords if each.arg}
+                    fields = {"traceback" if each.arg == "exc_info" else each.arg for each in node.keywords if each.arg}
                     yield from (f"log {name}: field {field}" for field in fields)
 
 
@@ -115,7 +117,7 @@ def _error_classes() -> Iterator[str]:
 
 
 def _metrics() -> Iterator[str]:
-    for each in (*INSTRUMENTS, *DISTRIBUTIONS):
+    for each in (*INSTRUMENTS, *HISTOGRAMS):
         yield f"metric {each.name}: {each.kind}"
         yield f"metric {each.name}: unit {each.unit or 'none'}"
         yield from (f"metric {each.name}: label {label}" for label in each.labels)
@@ -123,7 +125,7 @@ def _metrics() -> Iterator[str]:
 
 def _api() -> Iterator[str]:
     """Clients are generated from the names in the document. An enumeration is one entry, since they refuse more."""
-    for name, schema in document(several=True)["components"]["schemas"].items():
+    for name, schema in document(multidb=True)["components"]["schemas"].items():
         yield f"openapi {name}"
         for key, each in schema.get("properties", {}).items():
             if values := [value for option in each.get("anyOf", [each]) for value in option.get("enum", ())]:

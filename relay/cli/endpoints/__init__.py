@@ -3,10 +3,10 @@
 import click
 
 from relay.cli.endpoints import deliveries, keys, manage
-from relay.cli.groups import Verbs
+from relay.cli.groups import SuggestingGroup
 
 
-@click.group(cls=Verbs)
+@click.group(cls=SuggestingGroup)
 def endpoint() -> None:
     """Manage endpoints: the webhooks that belong to your customers (tenants).
 

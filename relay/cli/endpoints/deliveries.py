@@ -6,15 +6,15 @@ import click
 
 from relay.cli import output
 from relay.cli.endpoints import text
-from relay.cli.endpoints.session import change_options, name_argument, of_endpoint
-from relay.cli.lists import limit_remarks
-from relay.cli.options import LIMIT, all_of, ids_argument, json_option, since_option, topic_option
+from relay.cli.endpoints.common import change_options, name_argument, open_for_endpoint
+from relay.cli.lists import limit_notices
+from relay.cli.options import LIMIT, add_options, ids_argument, json_option, since_option, topic_option
+from relay.cli.printing import print_notice
 from relay.cli.runner import async_command, report_on_error
-from relay.cli.voice import remark
-from relay.endpoints.scope import Scope
+from relay.endpoints.scope import TenantScope
 from relay.errors import NotFoundError
 from relay.operator.endpoints import history, resending, retrying
-from relay.text.counts import counted
+from relay.text.counts import pluralize
 
 
 @click.command(name="test")
@@ -35,9 +35,9 @@ async def send_test(
     """
     from relay.operator.endpoints import trial  # noqa: PLC0415 - see relay.cli.serve.run
 
-    async with of_endpoint(context, name, by, why) as scope:
+    async with open_for_endpoint(context, name, by, why) as scope:
         tried = await trial.send_test(scope, name, topic)
-    click.echo(output.as_json(tried) if as_json else text.trial_text(tried))
+    click.echo(output.as_json(tried) if as_json else text.delivery_test_text(tried))
     return 0 if tried.delivered else 1
 
 
@@ -46,7 +46,7 @@ async def send_test(
 @click.option("--status", type=click.Choice(history.STATUSES), help="Filter by status.")
 @click.option("--entity", "entity_key", metavar="KEY", help="Filter by entity key.")
 @click.option("--key", "idempotency_key", metavar="KEY", help="Filter by idempotency key.")
-@all_of(topic_option, since_option("inserted"))
+@add_options(topic_option, since_option("inserted"))
 @click.option("--limit", default=50, show_default=True, type=LIMIT, help="Maximum number of results.")
 @json_option
 @async_command
@@ -69,16 +69,18 @@ async def jobs(
     """
     wanted = history.JobFilter(name, since=since, until=None, **filters)
     found, cursor = list[history.EndpointJob](), None
-    async with of_endpoint(context, name, needs_keys=False) as scope:
+    async with open_for_endpoint(context, name, needs_keys=False) as scope:
         while True:
-            page = await history.list_jobs(scope, wanted, most=min(history.MOST, limit - len(found)), cursor=cursor)
+            page = await history.list_jobs(
+                scope, wanted, limit=min(history.MAX_PAGE_SIZE, limit - len(found)), cursor=cursor
+            )
             found, cursor = found + page.jobs, page.cursor
             if cursor is None or len(found) == limit:
                 break
     for line in map(output.as_json, found) if as_json else [text.jobs_text(found)]:
         click.echo(line)
-    for sentence in limit_remarks(limit, has_more=cursor is not None):
-        remark(sentence)
+    for sentence in limit_notices(limit, has_more=cursor is not None):
+        print_notice(sentence)
 
 
 @click.command()
@@ -97,7 +99,7 @@ async def retry(
     \b
     Example: relay endpoint retry ep.3f9c0a51d2e47b8816aa
     """
-    async with of_endpoint(context, name, by, why) as scope:
+    async with open_for_endpoint(context, name, by, why) as scope:
         if job_id is None:
             retried = await retrying.retry_endpoint(scope, name)
             click.echo(output.as_json(retried) if as_json else _retried_text(retried))
@@ -111,7 +113,7 @@ async def retry(
 
 def _retried_text(retried: retrying.Retried) -> str:
     parts = (
-        (retried.retried, f"{counted(retried.retried, 'job')} now due"),
+        (retried.retried, f"{pluralize(retried.retried, 'job')} now due"),
         (retried.more, "a replica will retry any remaining jobs"),
         (retried.probe, "the endpoint will be probed immediately"),
     )
@@ -148,31 +150,31 @@ async def resend(
 
     def report() -> str:
         total = resending.Resent(sum(counts), None)
-        return output.as_json(total) if as_json else f"{counted(total.resent, 'job')} will be sent again"
+        return output.as_json(total) if as_json else f"{pluralize(total.resent, 'job')} will be sent again"
 
-    async with of_endpoint(context, name, by, why) as scope:
+    async with open_for_endpoint(context, name, by, why) as scope:
         with report_on_error(lambda: report() if counts else None):
             await (_resend_each(scope, name, ids, counts) if since is None else _resend_all(scope, name, since, counts))
     click.echo(report())
 
 
-async def _resend_each(scope: Scope, name: str, ids: tuple[int, ...], counts: list[int]) -> None:
+async def _resend_each(scope: TenantScope, name: str, ids: tuple[int, ...], counts: list[int]) -> None:
     for job_id in sorted(set(ids)):
         await _check_endpoint(scope, name, job_id)
         await resending.resend(scope, job_id)
         counts.append(1)
 
 
-async def _resend_all(scope: Scope, name: str, since: datetime | timedelta, counts: list[int]) -> None:
+async def _resend_all(scope: TenantScope, name: str, since: datetime | timedelta, counts: list[int]) -> None:
     # An age would move forward between batches, and skip jobs near the start of the range.
-    cursor, since = None, await history.as_time(scope, since) or since
+    cursor, since = None, await history.resolve_time(scope, since) or since
     while not counts or cursor is not None:
         step = await resending.resend_dead(scope, name, since=since, cursor=cursor)
         counts.append(step.resent)
         cursor = step.cursor
 
 
-async def _check_endpoint(scope: Scope, name: str, job_id: int) -> None:
+async def _check_endpoint(scope: TenantScope, name: str, job_id: int) -> None:
     if (await history.find_job(scope, job_id)).endpoint != name:
         raise NotFoundError(f"job {job_id} does not belong to {name}")
 

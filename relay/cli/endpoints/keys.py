@@ -3,25 +3,25 @@
 import click
 
 from relay.cli import output
-from relay.cli.databases.choice import work_on_all
 from relay.cli.endpoints import text
-from relay.cli.endpoints.session import change_options, name_argument, of_endpoint, policy_of, secret_option
+from relay.cli.endpoints.common import change_options, name_argument, open_for_endpoint, require_policy, secret_option
+from relay.cli.multidb.targets import run_on_all
 from relay.cli.options import dry_run_option, json_option
+from relay.cli.printing import print_notice
 from relay.cli.progress import ProgressDisplay
 from relay.cli.runner import async_command, load_settings, open_database
-from relay.cli.voice import remark
 from relay.config import Settings
-from relay.operator.endpoints import rotation
-from relay.operator.endpoints.rekey import Rekeyed
+from relay.operator.endpoints import secret_rotation
+from relay.operator.endpoints.rekey import RekeyResult
 from relay.operator.endpoints.rekey import rekey as rekey_all
-from relay.text.copy_advice import unless_copy
-from relay.text.counts import counted
+from relay.text.copy_advice import with_copy_warning
+from relay.text.counts import pluralize
 
 
-def _print(current: rotation.CurrentSecret, *, as_json: bool) -> None:
+def _print(current: secret_rotation.CurrentSecret, *, as_json: bool) -> None:
     click.echo(output.as_json(current) if as_json else current.secret)
-    if not as_json and (sentence := text.secret_remark(current)):
-        remark(sentence)
+    if not as_json and (sentence := text.rotation_notice(current)):
+        print_notice(sentence)
 
 
 @click.command(name="secret")
@@ -34,8 +34,8 @@ async def show_secret(context: click.Context, *, name: str, as_json: bool) -> No
     \b
     Example: relay endpoint secret ep.3f9c0a51d2e47b8816aa
     """
-    async with of_endpoint(context, name) as scope:
-        _print(await rotation.show_secret(scope, name), as_json=as_json)
+    async with open_for_endpoint(context, name) as scope:
+        _print(await secret_rotation.show_secret(scope, name), as_json=as_json)
 
 
 @click.command()
@@ -54,8 +54,8 @@ async def rotate(
     \b
     Example: relay endpoint rotate ep.3f9c0a51d2e47b8816aa
     """
-    async with of_endpoint(context, name, by, why) as scope:
-        _print(await rotation.rotate(scope, name, secret=secret, overlap_s=0 if now else None), as_json=as_json)
+    async with open_for_endpoint(context, name, by, why) as scope:
+        _print(await secret_rotation.rotate(scope, name, secret=secret, overlap_s=0 if now else None), as_json=as_json)
 
 
 @click.command()
@@ -72,26 +72,26 @@ async def rekey(context: click.Context, *, dry_run: bool, by: str, why: str | No
     Example: relay endpoint rekey --why "yearly rotation"
     """
     settings = load_settings(context)
-    policy = policy_of(settings)
+    policy = require_policy(settings)
 
     async def work(own: Settings) -> int:
-        async with open_database(own, changes=not dry_run) as database:
+        async with open_database(own, wake=not dry_run) as database:
             with ProgressDisplay() as progress:
                 done = await rekey_all(database, policy, actor=by, why=why, dry_run=dry_run, progress=progress)
         return _report_rekey(done, dry_run=dry_run, as_json=as_json)
 
-    return await work_on_all(context, settings, work)
+    return await run_on_all(context, settings, work)
 
 
-def _report_rekey(done: Rekeyed, *, dry_run: bool, as_json: bool) -> int:
-    sentence = f"{counted(done.rekeyed, 'endpoint')} {'would be ' if dry_run else ''}encrypted with key {done.key_id}"
+def _report_rekey(done: RekeyResult, *, dry_run: bool, as_json: bool) -> int:
+    sentence = f"{pluralize(done.rekeyed, 'endpoint')} {'would be ' if dry_run else ''}encrypted with key {done.key_id}"
     output.print_result(done, sentence, json=as_json)
     if done.locked:
-        remark(f"{counted(done.locked, 'endpoint')} skipped: locked by another session; run the command again")
+        print_notice(f"{pluralize(done.locked, 'endpoint')} skipped: locked by another session; run the command again")
     if done.unreadable:
-        remark(
-            f"{counted(done.unreadable, 'endpoint')} skipped: no key in endpoints.keys decrypts them; "
-            + unless_copy("add the missing key")
+        print_notice(
+            f"{pluralize(done.unreadable, 'endpoint')} skipped: no key in endpoints.keys decrypts them; "
+            + with_copy_warning("add the missing key")
         )
     return 5 if done.locked or done.unreadable else 0
 

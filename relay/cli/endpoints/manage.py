@@ -7,38 +7,38 @@ import click
 
 from relay.cli import output
 from relay.cli.endpoints import text
-from relay.cli.endpoints.session import (
+from relay.cli.endpoints.common import (
     change_options,
     name_argument,
-    of_endpoint,
-    of_tenant,
-    policy_of,
+    open_for_endpoint,
+    open_for_tenant,
+    require_policy,
+    resolve_text_or_secret,
     secret_option,
-    text_or_reference,
 )
-from relay.cli.lists import Found, limit_remarks, print_list
-from relay.cli.options import all_of, dry_run_option, json_option, yes_option
+from relay.cli.lists import ListResult, limit_notices, print_list
+from relay.cli.options import add_options, dry_run_option, json_option, yes_option
+from relay.cli.printing import print_notice
 from relay.cli.progress import ProgressDisplay
 from relay.cli.runner import async_command, load_settings, open_database, require_confirmation
-from relay.cli.voice import remark
 from relay.config import Settings
 from relay.endpoints import erasure
-from relay.endpoints.scope import Scope
+from relay.endpoints.scope import TenantScope
 from relay.model.endpoints import EndpointWarning
-from relay.operator.endpoints import changes, oversight, viewing
-from relay.operator.endpoints.changes import Fields
-from relay.operator.endpoints.saving import Saving
+from relay.operator.bulk.erase_rules import locked_responses_reason
+from relay.operator.endpoints import administration, changes, viewing
+from relay.operator.endpoints.changes import EndpointFields
+from relay.operator.endpoints.editor import EndpointEditor
 from relay.operator.endpoints.viewing import Endpoint
-from relay.operator.operations.erase import locked_responses_reason
-from relay.text.counts import counted
-from relay.text.escaping import escaped
+from relay.text.counts import pluralize
+from relay.text.escaping import printable
 
 
 def _headers(context: click.Context, parameter: click.Parameter, given: tuple[str, ...]) -> dict[str, str] | None:
     pairs = [each.partition("=") for each in given]
     if not all(equals for _, equals, _ in pairs):
         raise click.BadParameter("expected NAME=VALUE", context, parameter)
-    return {name: text_or_reference(context, parameter, value) or "" for name, _, value in pairs} or None
+    return {name: resolve_text_or_secret(context, parameter, value) or "" for name, _, value in pairs} or None
 
 
 _FIELD_OPTIONS = (
@@ -76,13 +76,13 @@ def _print(endpoint: Endpoint, *, as_json: bool) -> None:
 
 def _warn(warnings: list[EndpointWarning]) -> None:
     for each in warnings:
-        remark(f"warning: {each.text}")
+        print_notice(f"warning: {each.text}")
 
 
 @click.command()
 @click.argument("tenant")
-@click.argument("url", callback=text_or_reference)
-@all_of(*_FIELD_OPTIONS, secret_option)
+@click.argument("url", callback=resolve_text_or_secret)
+@add_options(*_FIELD_OPTIONS, secret_option)
 @click.option(
     "--key",
     metavar="KEY",
@@ -110,11 +110,11 @@ async def add(
     \b
     Example: relay endpoint add acme https://acme.example/hooks --topic 'order.*'
     """
-    async with of_tenant(context, tenant, by, why) as scope:
-        added = await Saving().add(scope, Fields(**fields), secret=secret, idempotency_key=key)
+    async with open_for_tenant(context, tenant, by, why) as scope:
+        added = await EndpointEditor().add(scope, EndpointFields(**fields), secret=secret, idempotency_key=key)
     if not added.created:
         differs = f"; it differs in {', '.join(added.differs)}" if added.differs else ""
-        remark(f"an endpoint with this key already exists and was not changed{differs}")
+        print_notice(f"an endpoint with this key already exists and was not changed{differs}")
     _warn(added.warnings)
     click.echo(output.as_json(added) if as_json else f"{text.endpoint_text(added.endpoint)}\n\n{added.secret}")
 
@@ -122,7 +122,7 @@ async def add(
 @click.command(name="list")
 @click.argument("sought", metavar="[TEXT]", default="")
 @click.option("--tenant", help="Filter by tenant (exact match).")
-@click.option("--state", type=click.Choice(oversight.CONDITIONS), help="Filter by state.")
+@click.option("--state", type=click.Choice(administration.CONDITIONS), help="Filter by state.")
 @click.option(
     "--limit", default=100, show_default=True, type=click.IntRange(1, 10**6), help="Maximum number of results."
 )
@@ -144,20 +144,22 @@ async def list_(
     Example: relay endpoint list --state failing
     """
     settings = load_settings(context)
-    policy_of(settings, needs_keys=False)
+    require_policy(settings, needs_keys=False)
 
-    async def read(own: Settings) -> Found[oversight.FoundEndpoint]:
-        found, cursor = list[oversight.FoundEndpoint](), None
+    async def read(own: Settings) -> ListResult[administration.FoundEndpoint]:
+        found, cursor = list[administration.FoundEndpoint](), None
         async with open_database(own) as database:
             while True:
                 most = limit - len(found)
-                page = await oversight.find(database, sought, tenant=tenant, condition=state, most=most, cursor=cursor)
+                page = await administration.find(
+                    database, sought, tenant=tenant, condition=state, limit=most, cursor=cursor
+                )
                 found, cursor = found + page.endpoints, page.cursor
                 if cursor is None or len(found) == limit:
                     break
-        return Found(found, remarks=limit_remarks(limit, has_more=cursor is not None))
+        return ListResult(found, notices=limit_notices(limit, has_more=cursor is not None))
 
-    return await print_list(context, settings, read, text.found_text, as_json=as_json)
+    return await print_list(context, settings, read, text.endpoints_text, as_json=as_json)
 
 
 @click.command()
@@ -171,14 +173,14 @@ async def show(context: click.Context, *, name: str, with_url: bool, as_json: bo
     \b
     Example: relay endpoint show ep.3f9c0a51d2e47b8816aa
     """
-    async with of_endpoint(context, name, needs_keys=with_url) as scope:
+    async with open_for_endpoint(context, name, needs_keys=with_url) as scope:
         _print(await viewing.show(scope, name, with_url=with_url), as_json=as_json)
 
 
 @click.command()
 @name_argument
-@click.option("--url", metavar="URL", callback=text_or_reference, help="The new URL, or env:NAME or file:PATH.")
-@all_of(*_FIELD_OPTIONS)
+@click.option("--url", metavar="URL", callback=resolve_text_or_secret, help="The new URL, or env:NAME or file:PATH.")
+@add_options(*_FIELD_OPTIONS)
 @click.option("--no-headers", is_flag=True, help="Remove all custom headers.")
 @change_options
 @async_command
@@ -195,23 +197,23 @@ async def change(
     """
     if no_headers:
         fields["headers"] = fields["headers"] or {}
-    if Fields(**fields) == Fields():
+    if EndpointFields(**fields) == EndpointFields():
         raise click.UsageError("nothing to change: pass an option such as --url or --topic")
-    async with of_endpoint(context, name, by, why) as scope:
-        changed = await Saving().change(scope, name, Fields(**fields))
+    async with open_for_endpoint(context, name, by, why) as scope:
+        changed = await EndpointEditor().change(scope, name, EndpointFields(**fields))
     _warn(changed.warnings)
-    _print(viewing.withheld(changed), as_json=as_json)
+    _print(viewing.redact(changed), as_json=as_json)
 
 
-def _state_command(word: str, act: Callable[[Scope, str], Awaitable[Endpoint]], effect: str) -> click.Command:
+def _state_command(word: str, act: Callable[[TenantScope, str], Awaitable[Endpoint]], effect: str) -> click.Command:
     @click.command(name=word, help=f"{effect}\n\n\b\nExample: relay endpoint {word} ep.3f9c0a51d2e47b8816aa")
     @name_argument
     @change_options
     @async_command
     async def command(context: click.Context, *, name: str, by: str, why: str | None, as_json: bool) -> None:
-        async with of_endpoint(context, name, by, why) as scope:
-            changed = viewing.withheld(await act(scope, name))
-        click.echo(output.as_json(changed) if as_json else escaped(f"{name} is {changed.state}: {changed.why}"))
+        async with open_for_endpoint(context, name, by, why) as scope:
+            changed = viewing.redact(await act(scope, name))
+        click.echo(output.as_json(changed) if as_json else printable(f"{name} is {changed.state}: {changed.why}"))
 
     return command
 
@@ -226,14 +228,14 @@ async def delete(context: click.Context, *, name: str, by: str, why: str | None,
     \b
     Example: relay endpoint delete ep.3f9c0a51d2e47b8816aa --why "the customer asked for it"
     """
-    async with of_endpoint(context, name, by, why) as scope:
+    async with open_for_endpoint(context, name, by, why) as scope:
         deleted = await changes.delete(scope, name)
     click.echo(output.as_json(deleted) if as_json else f"{name} is deleted")
 
 
 @click.command(name="erase-tenant")
 @click.argument("tenant")
-@all_of(dry_run_option, yes_option, change_options)
+@add_options(dry_run_option, yes_option, change_options)
 @async_command
 async def erase_tenant(
     context: click.Context, *, tenant: str, dry_run: bool, yes: bool, by: str, why: str | None, as_json: bool
@@ -250,28 +252,30 @@ async def erase_tenant(
     Example: relay endpoint erase-tenant acme --why "the account was closed"
     """
     require_confirmation(dry_run=dry_run, yes=yes)
-    async with of_tenant(context, tenant, by, why, dry_run=dry_run) as scope:
+    async with open_for_tenant(context, tenant, by, why, dry_run=dry_run) as scope:
         if not (dry_run or yes):
-            click.echo(text.erased_text(await _erase_all(scope, dry_run=True), dry_run=True), err=True)
-            click.confirm(f"Erase {escaped(tenant)}?", abort=True, err=True)
+            click.echo(text.erasure_text(await _erase_all(scope, dry_run=True), dry_run=True), err=True)
+            click.confirm(f"Erase {printable(tenant)}?", abort=True, err=True)
         erased = await _erase_all(scope, dry_run=dry_run)
-    click.echo(output.as_json(erased) if as_json else text.erased_text(erased, dry_run=dry_run))
+    click.echo(output.as_json(erased) if as_json else text.erasure_text(erased, dry_run=dry_run))
     if erased.kept:
-        remark(f"{counted(erased.kept, 'job')} kept: unrouted, or not yet delivered to a configured destination")
+        print_notice(
+            f"{pluralize(erased.kept, 'job')} kept: unrouted, or not yet delivered to a configured destination"
+        )
     if skipped := erased.left - erased.locked_responses:
-        left = counted(skipped, "job or timer", "jobs or timers")
-        remark(f"{left} skipped: running, or locked by another session; try again")
+        left = pluralize(skipped, "job or timer", "jobs or timers")
+        print_notice(f"{left} skipped: running, or locked by another session; try again")
     if erased.locked_responses:
-        remark(locked_responses_reason(erased.locked_responses))
+        print_notice(locked_responses_reason(erased.locked_responses))
     return 5 if erased.kept or erased.left else 0
 
 
-async def _erase_all(scope: Scope, *, dry_run: bool) -> erasure.ErasedTenant:
+async def _erase_all(scope: TenantScope, *, dry_run: bool) -> erasure.ErasedTenant:
     erased = await erasure.erase_tenant(scope, dry_run=dry_run)
     with ProgressDisplay() as progress:
         while erased.cursor is not None:
             progress("jobs examined", erased.deleted + erased.erased + erased.kept + erased.left, None)
-            erased = erased.then(await erasure.erase_tenant(scope, cursor=erased.cursor, dry_run=dry_run))
+            erased = erased.combine(await erasure.erase_tenant(scope, cursor=erased.cursor, dry_run=dry_run))
     return erased
 
 
@@ -290,9 +294,9 @@ COMMANDS = (
     _state_command("resume", changes.resume, "Resume deliveries to an endpoint, unless an operator disabled it."),
     _state_command(
         "disable",
-        oversight.disable,
+        administration.disable,
         "Disable an endpoint so that no new jobs are routed to it.\n\nQueued jobs are kept. The tenant can see the "
         "reason through the API, but cannot re-enable the endpoint. To re-enable it, run `relay endpoint enable`.",
     ),
-    _state_command("enable", oversight.enable, "Re-enable an endpoint, regardless of who paused or disabled it."),
+    _state_command("enable", administration.enable, "Re-enable an endpoint, regardless of who paused or disabled it."),
 )

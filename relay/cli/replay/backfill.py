@@ -6,18 +6,18 @@ from datetime import datetime, timedelta
 import click
 
 from relay.cli import output
-from relay.cli.databases.choice import one_database
-from relay.cli.options import all_of, complete_destination, json_option, since_option, topic_option, why_option
+from relay.cli.multidb.targets import select_database
+from relay.cli.options import add_options, complete_destination, json_option, since_option, topic_option, why_option
+from relay.cli.printing import print_notice, scope_commands
 from relay.cli.progress import ProgressDisplay
-from relay.cli.runner import actor, async_command, open_database, stop_on_signal
-from relay.cli.voice import addressed, remark
+from relay.cli.runner import async_command, current_actor, open_database, stop_on_signal
 from relay.config import Settings
 from relay.errors import RelayError
-from relay.operator.destinations.registry import no_such_destination
+from relay.operator.destinations.registry import unknown_destination_error
 from relay.operator.jobs.selection import Selection
 from relay.operator.replay.backfill import Backfiller
-from relay.text.counts import counted
-from relay.text.escaping import escaped
+from relay.text.counts import pluralize
+from relay.text.escaping import printable
 from relay.text.times import TimeRange
 
 
@@ -37,12 +37,12 @@ class _Copied:
     def text(self, source: str) -> str:
         """The result as a sentence."""
         name = self.destination
-        text = f"{name} is registered and will first receive {counted(self.copied, 'past job')} from {source}"
+        text = f"{name} is registered and will first receive {pluralize(self.copied, 'past job')} from {source}"
         if self.late:
             text += f"; {self.late:,} of them out of order, with Relay-Redrive: true"
         if self.paused_why is not None:
-            resume = addressed(f"`relay resume {name}` resumes deliveries")
-            text += f"; it stays paused: {escaped(self.paused_why)}; {resume}"
+            resume = scope_commands(f"`relay resume {name}` resumes deliveries")
+            text += f"; it stays paused: {printable(self.paused_why)}; {resume}"
         return text
 
 
@@ -59,7 +59,7 @@ class _Removed:
 @click.option("--from", "source", metavar="OTHER", help="Destination to copy jobs from.")
 @click.option("--force", is_flag=True, help="Copy jobs even if they will arrive out of order.")
 @click.option("--abort", is_flag=True, help="Abort an unfinished backfill and undo its changes.")
-@all_of(topic_option, since_option("inserted"), why_option, json_option)
+@add_options(topic_option, since_option("inserted"), why_option, json_option)
 @async_command
 async def backfill(
     context: click.Context,
@@ -91,18 +91,18 @@ async def backfill(
         raise click.UsageError(
             "pass --from to start a backfill, or --abort without --from, --topic, --since or --force"
         )
-    settings = await one_database(context)
+    settings = await select_database(context)
     if source is None:
         await _abort(settings, new, why=why, as_json=as_json)
         return
     configured = {each.name: each for each in settings.resolved_destinations()}
     if new not in configured:
-        raise RelayError(no_such_destination(new, configured))
+        raise RelayError(unknown_destination_error(new, configured))
     if not (done_s := settings.retention.done_s):
         raise RelayError("retention.done_s is 0: delivered jobs are not kept, so they cannot be copied")
-    async with open_database(settings, changes=True) as database:
+    async with open_database(settings, wake=True) as database:
         progress = ProgressDisplay()
-        backfiller = Backfiller(database, actor=actor(), tell=progress.remark, progress=progress)
+        backfiller = Backfiller(database, actor=current_actor(), report=progress.print_notice, progress=progress)
         with progress, stop_on_signal(backfiller.stop):
             ended = await backfiller.run(
                 configured[new],
@@ -110,26 +110,26 @@ async def backfill(
                 generation=settings.registry.generation,
                 why=why,
                 force=force,
-                kept_s=min(done_s, configured[new].retention.done_s or done_s),
+                retention_s=min(done_s, configured[new].retention.done_s or done_s),
             )
     copied = _Copied(new, ended.copied, ended.late, ended.pause_why, ended.lacking)
     time_range = TimeRange(ended.since, None) if ended.since else None
     click.echo(output.as_json(copied, time_range) if as_json else copied.text(source))
     if copied.lacking:
-        remark(
-            f"warning: {new} will not receive {counted(copied.lacking, 'past job')} that {source} had discarded as "
+        print_notice(
+            f"warning: {new} will not receive {pluralize(copied.lacking, 'past job')} that {source} had discarded as "
             f"expired, superseded or filtered; see `relay job list --destination {source} --status discarded`"
         )
 
 
 async def _abort(settings: Settings, name: str, *, why: str | None, as_json: bool) -> None:
-    async with open_database(settings, changes=True) as database:
+    async with open_database(settings, wake=True) as database:
         progress = ProgressDisplay()
-        backfiller = Backfiller(database, actor=actor(), tell=progress.remark, progress=progress)
+        backfiller = Backfiller(database, actor=current_actor(), report=progress.print_notice, progress=progress)
         state = await backfiller.state(name)
         with progress, stop_on_signal(backfiller.stop):
             jobs = await backfiller.abort(name, why=why)
-    text = f"{name} is no longer registered; {counted(jobs, 'waiting job')} removed"
+    text = f"{name} is no longer registered; {pluralize(jobs, 'waiting job')} removed"
     if state is not None and state.phase is not None:
-        text = f"{name} stays registered, with its own jobs; {counted(jobs, 'copy', 'copies')} removed"
+        text = f"{name} stays registered, with its own jobs; {pluralize(jobs, 'copy', 'copies')} removed"
     click.echo(output.as_json(_Removed(name, jobs)) if as_json else text)

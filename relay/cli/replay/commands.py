@@ -5,13 +5,13 @@ from typing import Any
 import click
 
 from relay.cli import output
-from relay.cli.bulk import announce_range
-from relay.cli.databases.choice import one_database
-from relay.cli.groups import Verbs
-from relay.cli.lists import Found, print_list
+from relay.cli.bulk import resolve_and_print_range
+from relay.cli.groups import SuggestingGroup
+from relay.cli.lists import ListResult, print_list
+from relay.cli.multidb.targets import select_database
 from relay.cli.options import (
     LIMIT,
-    all_of,
+    add_options,
     by_option,
     dry_run_option,
     filter_options,
@@ -19,31 +19,31 @@ from relay.cli.options import (
     why_option,
     yes_option,
 )
+from relay.cli.printing import print_notice
 from relay.cli.progress import ProgressDisplay
 from relay.cli.replay.output import plan_text, replay_text, replays_text
 from relay.cli.runner import async_command, load_settings, open_database, require_confirmation
-from relay.cli.voice import remark
 from relay.config import Settings
-from relay.model.delivery import LARGEST_ID
+from relay.model.delivery import MAX_ID
 from relay.operator.jobs.selection import Selection
-from relay.operator.replay.replays import LISTED, RATE_PER_S, Replay, Replays
-from relay.text.counts import counted
+from relay.operator.replay.replays import DEFAULT_RATE_PER_S, LIST_LIMIT, Replay, Replays
+from relay.text.counts import pluralize
 
-_ID = click.argument("replay_id", metavar="ID", type=click.IntRange(1, LARGEST_ID))
+_ID = click.argument("replay_id", metavar="ID", type=click.IntRange(1, MAX_ID))
 
 
-@click.group(cls=Verbs, invoke_without_command=True)
-@all_of(*filter_options("delivered"))
+@click.group(cls=SuggestingGroup, invoke_without_command=True)
+@add_options(*filter_options("delivered"))
 @click.option("--limit", type=LIMIT, help="Maximum number of jobs to replay, starting with the oldest delivery.")
 @click.option(
     "--rate",
     "rate_per_s",
     type=click.FloatRange(0.01, 100_000),
-    default=RATE_PER_S,
+    default=DEFAULT_RATE_PER_S,
     show_default=True,
     help="Approximate number of jobs to send per second.",
 )
-@all_of(dry_run_option, yes_option, by_option, why_option, json_option)
+@add_options(dry_run_option, yes_option, by_option, why_option, json_option)
 @click.pass_context
 def replay(context: click.Context, /, **options: Any) -> None:
     """Resend a destination's delivered jobs, preserving per-entity ordering.
@@ -88,20 +88,20 @@ async def _start(
     if selected["destination"] is None:
         raise click.UsageError("pass --destination to select the destination whose jobs to replay")
     require_confirmation(dry_run=dry_run, yes=yes)
-    settings = await one_database(context)
-    async with open_database(settings, changes=not dry_run) as database:
-        selection, time_range = await announce_range(database, Selection(**selected), "delivered")
+    settings = await select_database(context)
+    async with open_database(settings, wake=not dry_run) as database:
+        selection, time_range = await resolve_and_print_range(database, Selection(**selected), "delivered")
         replays = Replays(database, actor=by, configured=settings.destinations, max_ages_s=settings.max_ages_s())
         with ProgressDisplay() as progress:
             plan = await replays.plan(selection, progress)
         for sentence in plan.remarks:
-            remark(sentence)
+            print_notice(sentence)
         if dry_run:
             click.echo(output.as_json(plan) if as_json else plan_text(plan, rate_per_s))
             return 5 if plan.refused else 0
         if not yes:
             click.echo(plan_text(plan, rate_per_s), err=True)
-            click.confirm(f"Send {counted(plan.jobs, 'job')} again?", abort=True, err=True)
+            click.confirm(f"Send {pluralize(plan.jobs, 'job')} again?", abort=True, err=True)
         started = await replays.start(plan, selection, rate_per_s=rate_per_s, why=why)
     click.echo(output.as_json(started, time_range) if as_json else replay_text(started))
     return 5 if plan.refused else 0
@@ -117,11 +117,11 @@ async def list_(context: click.Context, *, as_json: bool) -> int:
     Example: relay replay list
     """
 
-    async def read(settings: Settings) -> Found[Replay]:
+    async def read(settings: Settings) -> ListResult[Replay]:
         async with open_database(settings) as database:
             found = await Replays(database).list()
-        return Found(
-            found, remarks=[f"only the {LISTED} most recent replays are listed"] if len(found) == LISTED else []
+        return ListResult(
+            found, notices=[f"only the {LIST_LIMIT} most recent replays are listed"] if len(found) == LIST_LIMIT else []
         )
 
     return await print_list(context, load_settings(context), read, replays_text, as_json=as_json)
@@ -137,14 +137,14 @@ async def show(context: click.Context, *, replay_id: int, as_json: bool) -> None
     \b
     Example: relay replay show 3
     """
-    async with open_database(await one_database(context)) as database:
+    async with open_database(await select_database(context)) as database:
         found = await Replays(database).show(replay_id)
     click.echo(output.as_json(found) if as_json else replay_text(found))
 
 
 @replay.command()
 @_ID
-@all_of(dry_run_option, by_option, why_option, json_option)
+@add_options(dry_run_option, by_option, why_option, json_option)
 @async_command
 async def stop(
     context: click.Context, *, replay_id: int, dry_run: bool, by: str, why: str | None, as_json: bool
@@ -156,7 +156,7 @@ async def stop(
     \b
     Example: relay replay stop 3
     """
-    async with open_database(await one_database(context), changes=not dry_run) as database:
+    async with open_database(await select_database(context), wake=not dry_run) as database:
         stopped = await Replays(database, actor=by).stop(replay_id, why=why, dry_run=dry_run)
-    text = stopped.if_stopped if dry_run else replay_text(stopped)
+    text = stopped.stop_preview if dry_run else replay_text(stopped)
     click.echo(output.as_json(stopped) if as_json else text)

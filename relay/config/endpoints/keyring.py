@@ -13,19 +13,19 @@ from typing import NamedTuple
 
 from relay.errors import ConfigError, UnreadableCredentialsError
 from relay.model.endpoints import Credentials, SigningSecret
-from relay.text.copy_advice import unless_copy
+from relay.text.copy_advice import with_copy_warning
 
 _KEY_BYTES = 32
 
 
-class Sealed(NamedTuple):
+class SealedCredentials(NamedTuple):
     """Encrypted credentials, and the id of their key."""
 
     key_id: str
     sealed: bytes
 
 
-def key_bytes(text: str) -> bytes:
+def decode_key(text: str) -> bytes:
     """Return a key that is written in base64 or hexadecimal. Raises ValueError, which does not quote it."""
     try:
         if re.fullmatch(r"[0-9A-Fa-f]{64}", text):
@@ -55,18 +55,20 @@ class Keyring:
         #: The ids of the keys, in their order. An id reveals nothing of its key.
         self.ids = list(self._ciphers)
 
-    def seal(self, name: str, tenant: str, credentials: Credentials) -> Sealed:
+    def seal(self, name: str, tenant: str, credentials: Credentials) -> SealedCredentials:
         """Return the credentials of an endpoint, encrypted with the first key."""
         secrets = [(each.text, each.until_epoch_s) for each in credentials.secrets]
         text = json.dumps({"url": credentials.url, "headers": credentials.headers, "secrets": secrets})
-        return Sealed(self.ids[0], bytes(self._ciphers[self.ids[0]].encrypt(text.encode(), _owner(name, tenant))))
+        return SealedCredentials(
+            self.ids[0], bytes(self._ciphers[self.ids[0]].encrypt(text.encode(), _owner(name, tenant)))
+        )
 
     def open(self, name: str, tenant: str, key_id: str, sealed: bytes) -> Credentials:
         """Return the credentials of an endpoint. Raises UnreadableCredentialsError."""
         if key_id not in self._ciphers:
             raise UnreadableCredentialsError(
                 f"{name} is encrypted with the key {key_id}, which is not in endpoints.keys; "
-                + unless_copy("add that key again")
+                + with_copy_warning("add that key again")
             )
         try:
             content = json.loads(self._ciphers[key_id].decrypt(sealed, _owner(name, tenant)))

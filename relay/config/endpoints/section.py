@@ -7,23 +7,23 @@ from pydantic import AfterValidator, BeforeValidator, Field, WithJsonSchema
 
 from relay.config.destinations import Retry
 from relay.config.sections import Section
-from relay.config.url import webhook
+from relay.config.url import validate_webhook_url
 from relay.config.value_types import (
     TOPIC_RULE,
-    Content,
     Egress,
     File,
     HeaderName,
     Number,
-    Prefix,
     Proxy,
     Seconds,
     SecondsOrZero,
+    SignaturePrefix,
+    SignedContent,
     Token,
     TopicHeaderName,
-    matching,
+    regex_validator,
 )
-from relay.model.destination import DEFAULT_DEADLINE_S, Revealed
+from relay.model.destination import DEFAULT_DEADLINE_S, RevealOption
 
 _DAY_S = 86_400.0
 
@@ -36,9 +36,9 @@ def _example(value: object) -> object:
     return value
 
 
-CatalogueName = Annotated[
+CatalogTopicName = Annotated[
     str,
-    matching(
+    regex_validator(
         r"(?!relay\.)[A-Za-z0-9_][A-Za-z0-9_.:/-]{0,254}", f"a topic ({TOPIC_RULE}) that does not begin with relay."
     ),
 ]
@@ -66,12 +66,12 @@ class EndpointSignature(Section):
     """HMAC hash algorithm."""
     encoding: Literal["hex", "base64"] = "hex"
     """Encoding of the signature."""
-    prefix: Prefix = ""
+    prefix: SignaturePrefix = ""
     """Text to put before the signature. It may contain `{timestamp}` and `{id}`."""
-    separator: Annotated[str, matching(r"[ -~]{1,16}", "1 to 16 ASCII characters")] | None = None
+    separator: Annotated[str, regex_validator(r"[ -~]{1,16}", "1 to 16 ASCII characters")] | None = None
     """Separator between the new and the previous secret's signatures during a secret rotation. If it is not set, this
     header contains only the previous secret's signature until the overlap period ends."""
-    content: Content = "{body}"
+    content: SignedContent = "{body}"
     """Template for the signed content. It must contain `{body}`, and may contain `{timestamp}` and `{id}`."""
     timestamp_header: HeaderName | None = None
     """Name of the header in which to send the timestamp, if receivers expect one."""
@@ -100,7 +100,7 @@ class EndpointsSection(Section):
     """Encryption keys for endpoint URLs, headers and secrets. Generate each key with `openssl rand -base64 32`. The
     first key is used for encryption, and all keys are used for decryption. Endpoints cannot be recovered without their
     key, so back up the keys separately from the database."""
-    topics: dict[CatalogueName, TopicEntry] = Field(default={})
+    topics: dict[CatalogTopicName, TopicEntry] = Field(default={})
     """The topic catalog. Endpoints can receive only these topics. Run `relay sync` to apply changes; no restart is
     required."""
     enabled: bool = True
@@ -116,7 +116,7 @@ class EndpointsSection(Section):
     proxy: Proxy = Field(default=None, repr=False)
     """HTTP proxy for all requests to endpoints. `egress` still applies to endpoint addresses, but not to the proxy's
     address. See docs/deploy/endpoint-proxy.md."""
-    proxy_test_url: Annotated[str, AfterValidator(webhook)] | None = None
+    proxy_test_url: Annotated[str, AfterValidator(validate_webhook_url)] | None = None
     """Health check URL for the proxy, required if `proxy` is set. Use a URL that you control and that always responds
     to a GET request through the proxy, with any status code. A failed attempt counts against an endpoint only if this
     URL responds."""
@@ -150,7 +150,7 @@ class EndpointsSection(Section):
     rotation_overlap_s: Seconds = _DAY_S
     """How long requests are signed with both the previous and the new secret after a secret rotation."""
     signatures: tuple[EndpointSignature, ...] = ()
-    reveal: frozenset[Revealed] = frozenset()
+    reveal: frozenset[RevealOption] = frozenset()
     """Internal information to send to endpoints, which is withheld by default. `trace_context` sends the trace context,
     `headers` sends each job's custom headers, and `sequence` sends the sequence header, from which a customer can infer
     your total event volume."""

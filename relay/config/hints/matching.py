@@ -5,7 +5,7 @@ from collections.abc import Collection, Iterator
 
 from relay.config.hints.synonyms import SYNONYMS, TOP_LEVEL
 from relay.config.hints.tree import ANY, SettingPath
-from relay.text.typos import corrected, normalized
+from relay.text.typos import normalize_name, suggest_name
 
 _TIME_UNIT = re.compile(
     r"(?:[-_]|(?<=[a-z])(?=[A-Z]))(?i:s|ms|secs?|seconds?|millis|milliseconds|mins?|minutes?|h|hours?|days?)$"
@@ -14,7 +14,7 @@ _DESTINATION = ("destinations", ANY)
 _DELIVERY_SECTIONS = {"defaults", "destinations", "endpoints"}
 
 
-def intended(key: str, section: SettingPath, settings: Collection[SettingPath]) -> SettingPath | None:
+def suggest_setting(key: str, section: SettingPath, settings: Collection[SettingPath]) -> SettingPath | None:
     """Return the setting that `key` in `section` most likely stands for, or None if that is unclear."""
     return next((found[0] for found in _candidates(key, section, settings) if len(found) == 1), None)
 
@@ -30,7 +30,7 @@ def _candidates(key: str, section: SettingPath, settings: Collection[SettingPath
     if "_" in key and _DELIVERY_SECTIONS.isdisjoint(path[0] for path in (section, *elsewhere) if path):
         yield elsewhere
     yield _synonyms(key, section, settings)
-    if typo := corrected(key, (path[-1] for path in below if path[:-1] == section)):
+    if typo := suggest_name(key, (path[-1] for path in below if path[:-1] == section)):
         yield [(*section, typo)]
     if section in {(), ("replica",)}:
         yield _synonyms(key, ("replica",), settings) + _synonyms(key, ("defaults",), settings)
@@ -48,11 +48,11 @@ def _synonyms(key: str, section: SettingPath, settings: Collection[SettingPath])
     root = _DESTINATION if section[:2] == _DESTINATION else section[:1]
     table = SYNONYMS.get(root[0], {}) if root else TOP_LEVEL
     prefix = "".join(section[len(root) :])
-    spellings = {start + end for start in ("", prefix) for end in (normalized(key), _stem(key))}
+    spellings = {start + end for start in ("", prefix) for end in (normalize_name(key), _stem(key))}
     paths = [
         (*root, *setting.split("."))
         for setting, synonyms in table.items()
-        if not spellings.isdisjoint(map(normalized, synonyms.split()))
+        if not spellings.isdisjoint(map(normalize_name, synonyms.split()))
     ]
     return [path for path in _below(section, paths) if path in settings]
 
@@ -63,8 +63,8 @@ def _below(section: SettingPath, paths: Collection[SettingPath]) -> list[Setting
 
 def _named(key: str, paths: Collection[SettingPath]) -> list[SettingPath]:
     # Entries of `signatures` have generic keys, such as `encoding`, that rarely refer to a signature elsewhere.
-    return [path for path in paths if normalized(path[-1]) == normalized(key) and "signatures" not in path[:-1]]
+    return [path for path in paths if normalize_name(path[-1]) == normalize_name(key) and "signatures" not in path[:-1]]
 
 
 def _stem(name: str) -> str:
-    return normalized(_TIME_UNIT.sub("", name))
+    return normalize_name(_TIME_UNIT.sub("", name))

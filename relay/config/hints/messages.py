@@ -5,17 +5,17 @@ from collections.abc import Collection
 
 from pydantic import BaseModel
 
-from relay.config.hints.matching import intended
-from relay.config.hints.tree import SettingPath, settings_of, summary
-from relay.text.typos import corrected
+from relay.config.hints.matching import suggest_setting
+from relay.config.hints.tree import SettingPath, list_settings, setting_summary
+from relay.text.typos import suggest_name
 
 
 # YAML aliases can repeat a mistake thousands of times.
 @functools.lru_cache(maxsize=1024)
-def unknown_key(key: str, section: SettingPath, tree: type[BaseModel]) -> str:
+def unknown_key_message(key: str, section: SettingPath, tree: type[BaseModel]) -> str:
     """Return the error message for an unknown key in `section`."""
-    settings = settings_of(tree)
-    if (path := intended(key, section, settings)) is None:
+    settings = list_settings(tree)
+    if (path := suggest_setting(key, section, settings)) is None:
         return f"unknown key; the keys here are {', '.join(each[-1] for each in settings if each[:-1] == section)}"
     name = ".".join(path[len(section) :] if path[: len(section)] == section else path)
     if name == key:
@@ -26,12 +26,14 @@ def unknown_key(key: str, section: SettingPath, tree: type[BaseModel]) -> str:
 
 def variable_hint(name: str, prefix: str, known: Collection[str], tree: type[BaseModel]) -> str:
     """Return the hint for an unknown variable. `known` includes the variables that the configuration references."""
-    typo = corrected(f"{prefix}CONFIG" if name.removeprefix(prefix) in {"CONFIG_FILE", "CONFIG_PATH"} else name, known)
+    typo = suggest_name(
+        f"{prefix}CONFIG" if name.removeprefix(prefix) in {"CONFIG_FILE", "CONFIG_PATH"} else name, known
+    )
     words = (typo or name).removeprefix(prefix).lower()
     first, _, rest = words.partition("_")
-    settings = settings_of(tree)
-    section = intended(first, (), [path for path in settings if len(path) == 1]) if rest else None
-    path = intended(rest, section, settings) if section else intended(words, (), settings)
+    settings = list_settings(tree)
+    section = suggest_setting(first, (), [path for path in settings if len(path) == 1]) if rest else None
+    path = suggest_setting(rest, section, settings) if section else suggest_setting(words, (), settings)
     variable = prefix + "_".join(path[:2]).upper() if path else None
     if typo and typo != variable:
         return f"did you mean {typo}?"
@@ -47,7 +49,7 @@ def variable_hint(name: str, prefix: str, known: Collection[str], tree: type[Bas
 
 def _explanation(given: str, path: SettingPath, tree: type[BaseModel]) -> str:
     """Describe the setting, and warn if the user's value may need converting."""
-    text, key = summary(path, tree), path[-1]
+    text, key = setting_summary(path, tree), path[-1]
     if key == "max_attempts":
         return f"{text} The first attempt counts, so 3 retries are 4 attempts."
     if key.endswith("_per_s"):

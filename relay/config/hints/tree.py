@@ -20,28 +20,28 @@ _SUMMARY = re.compile(r".{30,}?\.(?= [A-Z`])")
 
 
 @functools.cache
-def settings_of(model: type[BaseModel]) -> dict[SettingPath, type[BaseModel]]:
+def list_settings(model: type[BaseModel]) -> dict[SettingPath, type[BaseModel]]:
     """Return the path of every setting, with the section that contains the setting."""
     found: dict[SettingPath, type[BaseModel]] = {}
     for key, field in model.model_fields.items():
         found[key,] = model
         if section := _section_in(field.annotation):
             prefix = (key, ANY) if get_origin(field.annotation) in {dict, tuple, list} else (key,)
-            found |= {(*prefix, *path): owner for path, owner in settings_of(section).items()}
+            found |= {(*prefix, *path): owner for path, owner in list_settings(section).items()}
     return found
 
 
-def generic(path: Sequence[str | int], tree: type[BaseModel]) -> SettingPath:
+def generic_path(path: Sequence[str | int], tree: type[BaseModel]) -> SettingPath:
     """Return a section's path with `ANY` in place of names and indexes."""
     found: SettingPath = ()
     for part in map(str, path):
-        found += (part if (*found, part) in settings_of(tree) else ANY,)
+        found += (part if (*found, part) in list_settings(tree) else ANY,)
     return found
 
 
-def summary(path: SettingPath, tree: type[BaseModel]) -> str:
+def setting_summary(path: SettingPath, tree: type[BaseModel]) -> str:
     """Return the beginning of a setting's description."""
-    owner, key = settings_of(tree)[path], path[-1]
+    owner, key = list_settings(tree)[path], path[-1]
     section = _section_in(owner.model_fields[key].annotation)
     declaring = next(each for each in owner.__mro__ if key in inspect.get_annotations(each))
     text = _docstrings(declaring.__module__).get((declaring.__name__, key)) or (section and section.__doc__) or ""

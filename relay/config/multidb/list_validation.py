@@ -5,10 +5,10 @@ from collections import Counter
 from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass
 
-from relay.model.databases import NAME
+from relay.model.multidb import NAME_PATTERN
 
 #: A longer list is refused.
-MOST_ROWS = 10_000
+MAX_ROWS = 10_000
 #: One name or address. libpq would read a comma as a second host, and a leading / or @ as a socket.
 HOST = re.compile(r"[A-Za-z0-9_:][A-Za-z0-9_.:-]{0,252}")
 
@@ -19,7 +19,7 @@ _SHOWN = 70
 
 
 @dataclass(frozen=True, slots=True)
-class Listed:
+class ListedRow:
     """A valid row. `address` has the parameters of libpq that it replaces."""
 
     name: str
@@ -27,14 +27,14 @@ class Listed:
 
 
 @dataclass(frozen=True, slots=True)
-class Checked:
+class ValidatedRows:
     """The valid rows in their order, and what is wrong with each other name."""
 
-    rows: Sequence[Listed]
-    faults: Mapping[str, str]
+    rows: Sequence[ListedRow]
+    errors: Mapping[str, str]
 
 
-def list_fault(columns: Sequence[str], rows: int) -> str | None:
+def list_error(columns: Sequence[str], rows: int) -> str | None:
     """Return why the whole list cannot be used, or None."""
     if unknown := [each for each in columns if each not in {"name", *_ADDRESS}]:
         return (
@@ -47,22 +47,24 @@ def list_fault(columns: Sequence[str], rows: int) -> str | None:
         return "the query returns no column called name; add one, as in SELECT tenant AS name, dbname"
     if len(columns) == 1:
         return "the query returns none of the columns host, port and dbname; add one, as in SELECT name, name AS dbname"
-    if rows > MOST_ROWS:
+    if rows > MAX_ROWS:
         return (
-            f"the query returns more than {MOST_ROWS:,} rows; narrow it, and serve the remaining databases with "
+            f"the query returns more than {MAX_ROWS:,} rows; narrow it, and serve the remaining databases with "
             "another relay"
         )
     return None
 
 
-def checked(rows: Sequence[Mapping[str, object]], *, hosts: Sequence[str], named: Collection[str]) -> Checked:
+def validate_rows(
+    rows: Sequence[Mapping[str, object]], *, hosts: Sequence[str], named: Collection[str]
+) -> ValidatedRows:
     """Check each row. `hosts` are those that a row may have, and `named` the databases in the file."""
     counts = Counter(str(row["name"]) for row in rows)
     valid, faults = [], {}
     for row in rows:
         name = "" if row["name"] is None else str(row["name"])
         address = {key: str(row[key]) for key in _ADDRESS if row.get(key) is not None}
-        if not NAME.fullmatch(name):
+        if not NAME_PATTERN.fullmatch(name):
             advice = "use 1 to 63 characters from a-z 0-9 _ -, beginning with a letter or digit"
             faults[name] = f"{_shown(name)} is not a valid database name; {advice}"
         elif counts[name] > 1:
@@ -74,8 +76,8 @@ def checked(rows: Sequence[Mapping[str, object]], *, hosts: Sequence[str], named
         elif fault := _address_fault(address, hosts):
             faults[name] = f"{name} {fault}"
         else:
-            valid.append(Listed(name, address))
-    return Checked(valid, faults)
+            valid.append(ListedRow(name, address))
+    return ValidatedRows(valid, faults)
 
 
 def _address_fault(address: Mapping[str, str], hosts: Sequence[str]) -> str | None:

@@ -8,14 +8,14 @@ from typing import Annotated
 
 from pydantic import Field
 
-from relay.config.databases.list_validation import HOST, Listed
-from relay.config.dsn import holds_secret
+from relay.config.dsn import contains_secret
 from relay.config.errors import KeyPath, KeyProblem
+from relay.config.multidb.list_validation import HOST, ListedRow
 from relay.config.secrets import Secret
 from relay.config.sections import DatabaseSection, Section
-from relay.config.value_types import Dsn, Name, Reference, Seconds, matching
+from relay.config.value_types import Dsn, Name, Seconds, SecretReference, regex_validator
 
-_HostPattern = Annotated[str, matching(rf"(\*\.)?{HOST.pattern}", "a host name, *.domain or an IP address")]
+_HostPattern = Annotated[str, regex_validator(rf"(\*\.)?{HOST.pattern}", "a host name, *.domain or an IP address")]
 
 
 class NamedDatabase(Section):
@@ -23,7 +23,7 @@ class NamedDatabase(Section):
 
     dsn: Dsn
     """Connection string, in the same format as `database.dsn`."""
-    password: Reference | None = None
+    password: SecretReference | None = None
     """Password for `dsn` and `listen_dsn`. Default: `database.password`, unless `dsn` contains a password."""
     listen_dsn: Dsn | None = None
     """Connection string for LISTEN. Set it if `dsn` points to a connection pooler in transaction mode. Default:
@@ -35,7 +35,7 @@ class ListedDatabases(Section):
 
     dsn: Dsn | None = None
     """Connection string of the database in which `query` runs. Required."""
-    password: Reference | None = None
+    password: SecretReference | None = None
     """Password for `dsn`. Default: `database.password`, unless `dsn` contains a password."""
     query: Annotated[str, Field(min_length=1, max_length=10_000)] | None = None
     """SELECT statement that returns one row per database, up to 10,000 rows. It must return a `name` column and at
@@ -44,7 +44,7 @@ class ListedDatabases(Section):
     base_dsn: Dsn | None = None
     """Base connection string for the listed databases, including the user and TLS settings. Default: `dsn` and
     `password`."""
-    base_password: Reference | None = None
+    base_password: SecretReference | None = None
     """Password for `base_dsn` and `base_listen_dsn`. Default: `password` if `base_dsn` is not set, and otherwise
     `database.password`, unless the connection string contains a password."""
     base_listen_dsn: Dsn | None = None
@@ -91,25 +91,27 @@ def _connections(
             yield (*path, key), dsn, (*path, password), getattr(section, password)
 
 
-def named(common: DatabaseSection, databases: DatabasesSection) -> dict[str, DatabaseSection]:
+def named_sections(common: DatabaseSection, databases: DatabasesSection) -> dict[str, DatabaseSection]:
     """Return the settings of each named database, in the order of the file."""
     return {
-        name: _own(common, each.dsn, each.password, each.listen_dsn).of(name, {}, f"databases.named.{name}.")
+        name: _own(common, each.dsn, each.password, each.listen_dsn).bind(name, {}, f"databases.named.{name}.")
         for name, each in databases.named.items()
     }
 
 
-def control(common: DatabaseSection, section: ListedDatabases) -> DatabaseSection:
+def control_section(common: DatabaseSection, section: ListedDatabases) -> DatabaseSection:
     """Return the settings of the database in which the query runs."""
-    return _own(common, section.dsn, section.password, None).of("", {}, "databases.listed.")
+    return _own(common, section.dsn, section.password, None).bind("", {}, "databases.listed.")
 
 
-def listed(common: DatabaseSection, section: ListedDatabases, rows: Iterable[Listed]) -> dict[str, DatabaseSection]:
+def listed_sections(
+    common: DatabaseSection, section: ListedDatabases, rows: Iterable[ListedRow]
+) -> dict[str, DatabaseSection]:
     """Return the settings of the databases in these rows of the list."""
     dsn = section.base_dsn or section.dsn
     password = section.base_password or (None if section.base_dsn else section.password)
     return {
-        row.name: _own(common, dsn, password, section.base_listen_dsn).of(
+        row.name: _own(common, dsn, password, section.base_listen_dsn).bind(
             row.name, row.address, "databases.listed.base_"
         )
         for row in rows
@@ -119,12 +121,12 @@ def listed(common: DatabaseSection, section: ListedDatabases, rows: Iterable[Lis
 def _own(
     common: DatabaseSection, dsn: Secret | None, password: Secret | None, listen_dsn: Secret | None
 ) -> DatabaseSection:
-    if password is None and dsn is not None and not holds_secret(dsn.get_secret_value()):
+    if password is None and dsn is not None and not contains_secret(dsn.get_secret_value()):
         password = common.password
     return common.model_copy(update={"dsn": dsn, "password": password, "listen_dsn": listen_dsn})
 
 
-def problems(common: DatabaseSection, databases: DatabasesSection) -> Iterator[KeyProblem]:
+def find_problems(common: DatabaseSection, databases: DatabasesSection) -> Iterator[KeyProblem]:
     """Yield a problem for each rule between the sections `database` and `databases` that is broken."""
     if not databases.is_present:
         return
@@ -140,7 +142,7 @@ def problems(common: DatabaseSection, databases: DatabasesSection) -> Iterator[K
             yield KeyProblem(("databases", "listed", key), "not set, and there is no default")
     for path, dsn, password_path, password in databases.connections():
         for place, secret in ((path, dsn), (password_path, password)):
-            if secret and secret.fault:
-                yield KeyProblem(place, secret.fault)
-        if password and holds_secret(dsn.get_secret_value()):
+            if secret and secret.error:
+                yield KeyProblem(place, secret.error)
+        if password and contains_secret(dsn.get_secret_value()):
             yield KeyProblem(password_path, "{other} contains a password too; remove one of the two", path)

@@ -40,7 +40,7 @@ def read_times_as_text(own: AdaptersMap) -> None:
 
 
 @functools.cache
-def numbered(statement: bytes) -> tuple[bytes, tuple[str, ...]]:
+def number_parameters(statement: bytes) -> tuple[bytes, tuple[str, ...]]:
     """Returns a statement with $1, $2 … in place of its named parameters, and their names in this order.
 
     psycopg would search a long statement for them at every execution.

@@ -14,7 +14,7 @@ _REPEATED = ("error connecting in", "reconnection attempt in", "discarding close
 logging.getLogger("psycopg.pool").addFilter(lambda record: not str(record.msg).startswith(_REPEATED))
 
 
-class Supply(AsyncConnectionPool[Connection]):
+class BasePool(AsyncConnectionPool[Connection]):
     """Opens connections with `login` and the `options` of `Connection.connect`. `settings` are psycopg_pool's.
 
     It replaces a connection that is returned after `max_age_s`.
@@ -43,7 +43,7 @@ class Supply(AsyncConnectionPool[Connection]):
 
     async def getconn(self, timeout: float | None = None) -> Connection:
         """Returns a connection. Raises PoolTimeout if none becomes available."""
-        may_grow = self._was_asked or self._login.failure or self._login.refusal
+        may_grow = self._was_asked or self._login.connect_error or self._login.auth_error
         self._was_asked = True
         if may_grow and self.max_size < self._limit and not self.closed:
             await self.resize(self.min_size, self._limit)
@@ -51,11 +51,11 @@ class Supply(AsyncConnectionPool[Connection]):
 
     async def putconn(self, conn: Connection) -> None:
         """Takes a connection back. One that is too old stays while the cloud gives no token for its successor."""
-        if conn.age_s() >= self._max_age_s and not self._login.lacks_token():
+        if conn.age_s() >= self._max_age_s and not self._login.needs_token():
             await conn.close()
         await super().putconn(conn)
 
     async def close(self, timeout: float = 2.0) -> None:
         """Closes the idle connections, and ends the attempts to connect, which psycopg_pool would leave running."""
-        self._login.end()
+        self._login.abort()
         await super().close(timeout)

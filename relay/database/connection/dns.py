@@ -12,7 +12,7 @@ from concurrent.futures import Future
 _RUNNING: dict[str, Future[list[str]]] = {}
 
 
-async def addresses_of(name: str) -> list[str]:
+async def resolve_host(name: str) -> list[str]:
     """Returns the addresses of a name, best first. Raises OSError."""
     if (found := _RUNNING.get(name)) is None:
         found = _RUNNING[name] = Future()

@@ -17,7 +17,7 @@ from psycopg._conninfo_utils import get_param, is_ip_address, split_attempts
 from psycopg.abc import ConnDict
 from psycopg.conninfo import conninfo_to_dict, make_conninfo
 
-from relay.database.connection.look_up import addresses_of
+from relay.database.connection.dns import resolve_host
 from relay.database.connection.system_roots import with_system_roots
 from relay.tasks import cancel
 
@@ -56,7 +56,7 @@ async def _addresses(host: ConnDict, timeout_s: float | None) -> list[ConnDict]:
         return [host]
     try:
         async with asyncio.timeout(timeout_s):
-            found = await addresses_of(name)
+            found = await resolve_host(name)
     except OSError as error:
         why = str(error) or "no response from the DNS server"
         raise psycopg.OperationalError(f"failed to resolve host {name!r}: {why}") from None
@@ -70,7 +70,7 @@ def _balanced(servers: list[ConnDict], parameters: ConnDict) -> list[ConnDict]:
 async def _first_of(servers: list[ConnDict], connect: Callable[[ConnDict], Awaitable[C]], timeout_s: float) -> C:
     if len(servers) == 1:
         return await connect(servers[0])
-    opened = await first_opened([partial(connect, each) for each in servers], timeout_s)
+    opened = await race_connections([partial(connect, each) for each in servers], timeout_s)
     if not isinstance(opened, list):
         return opened
     lines = (
@@ -80,7 +80,7 @@ async def _first_of(servers: list[ConnDict], connect: Callable[[ConnDict], Await
     raise type(opened[-1])("; ".join(lines))
 
 
-async def first_opened(
+async def race_connections(
     tries: Sequence[Callable[[], Awaitable[C]]], timeout_s: float
 ) -> C | list[psycopg.OperationalError]:
     """Returns the first connection that opens, or the error of each try.

@@ -15,17 +15,17 @@ from psycopg import errors
 from psycopg.conninfo import conninfo_to_dict, make_conninfo
 from psycopg.pq import Conninfo
 
-from relay.database.connection.faults import NoTokenError, refuses_login
-from relay.database.connection.hosts import C, first_opened
+from relay.database.connection.errors import NoTokenError, is_login_rejected
+from relay.database.connection.hosts import C, race_connections
 from relay.database.connection.system_roots import with_system_roots
-from relay.database.connection.tokens import Tokens
+from relay.database.connection.tokens import TokenCache
 from relay.errors import ConfigError
 from relay.identity.aws import Aws
 from relay.identity.azure import Azure
 from relay.identity.errors import IdentityError
 from relay.identity.google import Google
 from relay.identity.token import Token
-from relay.model.login import DatabaseIdentity, IdentityDsn
+from relay.model.database_identity import DatabaseIdentity, IdentityDsn
 from relay.rules.access import token_login
 from relay.rules.access.token_login import Server
 
@@ -33,16 +33,16 @@ from relay.rules.access.token_login import Server
 _Key = tuple[str, int, str] | None
 
 
-class _Supplies:
+class _TokenCaches:
     """The process's tokens. All pools, listeners and commands share them."""
 
     def __init__(self) -> None:
         #: Gets the name of a provider that begins to fail, and the reason. Called in another thread.
-        self.on_fault: Callable[[str, str], None] = lambda _provider, _why: None
+        self.on_error: Callable[[str, str], None] = lambda _provider, _why: None
         self._lock = threading.Lock()
-        self._tokens: dict[tuple[DatabaseIdentity, str], Tokens[_Key]] = {}
+        self._tokens: dict[tuple[DatabaseIdentity, str], TokenCache[_Key]] = {}
 
-    def of(self, identity: DatabaseIdentity, realm: str) -> Tokens[_Key]:
+    def get(self, identity: DatabaseIdentity, realm: str) -> TokenCache[_Key]:
         """Returns the tokens of this identity and realm, creating their supply at first use.
 
         `realm` is the scope at Azure, and at AWS the region if the host has one.
@@ -51,14 +51,14 @@ class _Supplies:
             if (identity, realm) not in self._tokens:
                 report = functools.partial(self._report, identity.provider)
                 fetcher = functools.partial(_fetcher, identity, realm)
-                self._tokens[identity, realm] = Tokens(identity.name, fetcher, report)
+                self._tokens[identity, realm] = TokenCache(identity.name, fetcher, report)
             return self._tokens[identity, realm]
 
     def _report(self, provider: str, why: str) -> None:
-        self.on_fault(provider, why)
+        self.on_error(provider, why)
 
 
-SUPPLIES = _Supplies()
+TOKEN_CACHES = _TokenCaches()
 
 
 def _fetcher(identity: DatabaseIdentity, realm: str) -> Callable[[_Key], Token]:
@@ -76,25 +76,25 @@ class _TokenSource:
     """A server, and where its token comes from."""
 
     server: Server
-    tokens: Tokens[_Key]
+    tokens: TokenCache[_Key]
     key: _Key
 
 
 def _token_source(identity: DatabaseIdentity, server: Server) -> _TokenSource:
     if identity.provider == "google":
-        return _TokenSource(server, SUPPLIES.of(identity, ""), None)
+        return _TokenSource(server, TOKEN_CACHES.get(identity, ""), None)
     if identity.provider == "azure":
-        return _TokenSource(server, SUPPLIES.of(identity, token_login.azure_scope(server.host)), None)
-    tokens = SUPPLIES.of(identity, token_login.rds_region(server.host) or "")
+        return _TokenSource(server, TOKEN_CACHES.get(identity, token_login.azure_scope(server.host)), None)
+    tokens = TOKEN_CACHES.get(identity, token_login.rds_region(server.host) or "")
     return _TokenSource(server, tokens, (server.host, int(server.port), server.user))
 
 
-def servers(dsn: IdentityDsn) -> list[Server]:
+def token_servers(dsn: IdentityDsn) -> list[Server]:
     """Returns the servers that would get a token. Raises NoTokenError if one of them must not."""
     given = {name: str(value) for name, value in conninfo_to_dict(dsn).items()}
     defaults = {each.keyword.decode(): (each.val or b"").decode(errors="replace") for each in Conninfo.get_defaults()}
     try:
-        found = token_login.servers(dsn.identity.provider, given, defaults)
+        found = token_login.parse_servers(dsn.identity.provider, given, defaults)
     except ConfigError as error:
         raise NoTokenError(str(error)) from None
     if (defaults | given).get("load_balance_hosts") == "random":
@@ -116,7 +116,7 @@ async def fetch_tokens(dsn: str) -> None:
     """
     if not isinstance(dsn, IdentityDsn):
         return
-    found, faults = servers(dsn), []
+    found, faults = token_servers(dsn), []
     for server in found:
         try:
             await _token(dsn.identity, _token_source(dsn.identity, server))
@@ -126,10 +126,10 @@ async def fetch_tokens(dsn: str) -> None:
         raise NoTokenError(faults[0])
 
 
-def lacks_token(dsn: IdentityDsn) -> bool:
+def needs_token(dsn: IdentityDsn) -> bool:
     """Whether a new connection would have to wait for the provider."""
     try:
-        sources = [_token_source(dsn.identity, server) for server in servers(dsn)]
+        sources = [_token_source(dsn.identity, server) for server in token_servers(dsn)]
     except NoTokenError:
         return False
     return not all(source.tokens.has(source.key) for source in sources)
@@ -152,11 +152,11 @@ async def connect_with_token(dsn: IdentityDsn, connect: Callable[[str], Awaitabl
             why = " ".join(str(error).replace(token, "[token]").split())
             kind = errors.ConnectionTimeout if isinstance(error, errors.ConnectionTimeout) else psycopg.OperationalError
             traceback.clear_frames(error.__traceback__)
-        if refuses_login(why):
-            source.tokens.renew_refused(source.key)
+        if is_login_rejected(why):
+            source.tokens.renew_rejected(source.key)
         raise kind(why)
 
-    opened = await first_opened([functools.partial(log_in, server) for server in servers(dsn)], timeout_s)
+    opened = await race_connections([functools.partial(log_in, server) for server in token_servers(dsn)], timeout_s)
     if not isinstance(opened, list):
         return opened
     # A host without a token does not keep the others from being tried: they may be in a region of AWS that works.
@@ -166,7 +166,7 @@ async def connect_with_token(dsn: IdentityDsn, connect: Callable[[str], Awaitabl
     text = "; ".join([*dict.fromkeys(untried), *failures])
     if not failures:
         raise NoTokenError(text)
-    if any(map(refuses_login, failures)):
+    if any(map(is_login_rejected, failures)):
         remedy = token_login.REMEDIES[identity.provider]
         raise errors.InvalidPassword(f"{text}; the relay authenticated with a token from {identity.name}: {remedy}")
     if "SSL was required" in text:

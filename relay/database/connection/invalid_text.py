@@ -14,7 +14,7 @@ from psycopg import errors
 from relay.errors import InvalidFieldError
 
 #: The names and values of what a person has sent. A value may be a list or a mapping.
-Given = Iterable[tuple[str, object]]
+InputFields = Iterable[tuple[str, object]]
 
 # The server's messages are translated, but the character is always in one of these forms: as bytes in the message, or
 # as the last escape in the JSON that the context quotes.
@@ -24,7 +24,7 @@ _ABOUT_TEXT = (errors.UntranslatableCharacter, errors.CharacterNotInRepertoire, 
 
 
 @contextlib.contextmanager
-def traced_to(given: Callable[[], Given]) -> Iterator[None]:
+def translate_text_errors(given: Callable[[], InputFields]) -> Iterator[None]:
     """Raises InvalidFieldError instead of an error about a character, if a field that is `given` has it."""
     try:
         yield

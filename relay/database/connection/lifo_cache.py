@@ -37,12 +37,12 @@ _LATEST_LOANS = 9
 _GRACE_S = 1.0
 
 
-class Lender:
+class LifoCache:
     """Keeps returned connections for the next borrower, unless another borrower is already waiting at the pool.
 
     Connections that were not needed for `idle_s` go back to the pool, which closes them.
 
-    With `prefers_one`, a lender that is not busy uses a single connection. Borrowers queue for it, and ask the pool for
+    With `prefer_single`, a lender that is not busy uses a single connection. Borrowers queue for it, and ask the pool for
     another one only after a timeout, their *patience*. The patience is longer during the first `warm_up_s`, since each
     statement is slow at its first use, and a second connection would plan it again. A lender with a warm-up also waits
     longer while most loans are slow: the replica or the server then lacks CPU time, and a second connection for each of
@@ -55,13 +55,13 @@ class Lender:
         *,
         idle_s: float,
         max_age_s: float = math.inf,
-        prefers_one: bool = False,
+        prefer_single: bool = False,
         warm_up_s: float = 0.0,
     ) -> None:
         self._pool = pool
         self._idle_s = idle_s
         self._max_age_s = max_age_s
-        self._prefers_one = prefers_one
+        self._prefers_one = prefer_single
         self._warms_up = warm_up_s > 0
         self._warm_s = time.monotonic() + warm_up_s
         self._kept: list[Connection] = []
@@ -78,7 +78,7 @@ class Lender:
         self._all_back = asyncio.Event()
         self._renewed_s = -math.inf
 
-    def renew(self) -> None:
+    def recycle(self) -> None:
         """Stops lending the existing connections. The next borrower closes the idle ones."""
         self._renewed_s, self._checked_s = time.monotonic(), -math.inf
 
@@ -91,8 +91,8 @@ class Lender:
             "requests_waiting": stats["requests_waiting"] + len(self._wait_queue),
         }
 
-    async def borrow(self) -> Connection:
-        """Returns an idle connection, which must go to `give_back`. Raises PoolTimeout if none becomes available."""
+    async def acquire(self) -> Connection:
+        """Returns an idle connection, which must go to `release`. Raises PoolTimeout if none becomes available."""
         if not self._prefers_one or ((self._borrowers or self._wait_queue) and self._is_busy()):
             self._needed_s = time.monotonic()
         elif self._wait_queue or (self._borrowers and not self._kept):
@@ -106,7 +106,7 @@ class Lender:
         self._lent[connection] = time.monotonic()
         return connection
 
-    async def give_back(self, connection: Connection) -> None:
+    async def release(self, connection: Connection) -> None:
         """Takes a borrowed connection back. The pool replaces it if it is closed, and rolls back what was left open."""
         self._borrowers -= 1
         self._loans_s.append(time.monotonic() - self._lent.pop(connection))
@@ -123,9 +123,9 @@ class Lender:
         if self._trimming is None and len(self._kept) > self._pool.min_size:
             self._trimming = asyncio.create_task(self._trim(), name=f"{self._pool.name}-trim")
 
-    async def release(self, but: int = 0) -> None:
+    async def flush(self, keep: int = 0) -> None:
         """Returns the kept connections to the pool, except for the `but` most recently used ones."""
-        while len(self._kept) > but:
+        while len(self._kept) > keep:
             await self._to_pool(self._kept.pop(0))
 
     async def close(self) -> None:
@@ -134,7 +134,7 @@ class Lender:
             turn.set()
         if self._trimming:
             await cancel([self._trimming])
-        await self.release()
+        await self.flush()
         if self._lent:
             await _wait(self._all_back, _GRACE_S)
         for connection in self._lent:
@@ -168,7 +168,7 @@ class Lender:
         """Returns the spare connections to the pool once they are not needed."""
         while (left_s := self._needed_s + self._idle_s - time.monotonic()) > 0:
             await asyncio.sleep(left_s)
-        await self.release(but=self._pool.min_size)
+        await self.flush(keep=self._pool.min_size)
         self._trimming = None
 
     async def _usable(self) -> Connection:
@@ -179,7 +179,7 @@ class Lender:
         while True:
             connection = await self._take()
             # A connection that is rarely used may have been lost in an outage that ended long ago.
-            is_open = connection is self._last or connection.direct is None or _is_open(connection)
+            is_open = connection is self._last or connection.is_direct is None or _is_open(connection)
             if is_open and connection.opened_s >= self._renewed_s:
                 return connection
             await connection.close()

@@ -15,10 +15,10 @@ from psycopg import errors
 from relay.database.connection.pool import Database, Transaction
 from relay.database.row import Row
 from relay.database.statements import Parameters
-from relay.rules.backoff import doubled_s
+from relay.rules.backoff import next_backoff_s
 
 # The total time for all tries. It equals the lock timeout of the relay's other transactions.
-_PATIENCE_S = 2.0
+_LOCK_TIMEOUT_S = 2.0
 _TRY = {"timeout": "5ms"}
 _FIRST_PAUSE_S, _LONGEST_PAUSE_S = 0.01, 0.25
 
@@ -35,7 +35,7 @@ class _Yielding(Transaction):
         """Runs one statement. Returns its rows."""
         if self._begun is not None:
             return await self._begun.fetch(name, parameters)
-        give_up_s, pause_s = time.monotonic() + _PATIENCE_S, _FIRST_PAUSE_S
+        give_up_s, pause_s = time.monotonic() + _LOCK_TIMEOUT_S, _FIRST_PAUSE_S
         while True:
             try:
                 return await self._begin(name, parameters)
@@ -43,7 +43,7 @@ class _Yielding(Transaction):
                 if time.monotonic() >= give_up_s:
                     raise
             await asyncio.sleep(pause_s * random.uniform(0.5, 1.5))
-            pause_s = doubled_s(pause_s, _FIRST_PAUSE_S, _LONGEST_PAUSE_S)
+            pause_s = next_backoff_s(pause_s, _FIRST_PAUSE_S, _LONGEST_PAUSE_S)
 
     async def _begin(self, name: str, parameters: Parameters) -> list[Row]:
         async with contextlib.AsyncExitStack() as stack:
@@ -57,7 +57,7 @@ class _Yielding(Transaction):
 
 
 @contextlib.asynccontextmanager
-async def yielding_transaction(database: Database) -> AsyncIterator[Transaction]:
+async def lock_retry_transaction(database: Database) -> AsyncIterator[Transaction]:
     """Opens a transaction whose first statement takes the locks that others may hold for long."""
     async with contextlib.AsyncExitStack() as stack:
         yield _Yielding(database, stack)

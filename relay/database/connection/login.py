@@ -14,12 +14,12 @@ import psycopg
 from psycopg import AsyncConnection, IsolationLevel, errors
 from psycopg.errors import Diagnostic
 
-from relay.database.connection.exchange import Exchange
-from relay.database.connection.faults import OWN_WARNINGS, NoTokenError, refuses_login
+from relay.database.connection.errors import RELAY_WARNING_CODES, NoTokenError, is_login_rejected
 from relay.database.connection.hosts import connect_to_any
-from relay.database.connection.identity import connect_with_token, fetch_tokens, lacks_token
+from relay.database.connection.identity import connect_with_token, fetch_tokens, needs_token
+from relay.database.connection.pipeline import PipelineExecutor
 from relay.errors import ConfigError
-from relay.model.login import IdentityDsn
+from relay.model.database_identity import IdentityDsn
 
 #: A connection string, or a function that returns it as it is now.
 Dsn = str | Callable[[], str]
@@ -37,9 +37,9 @@ class Login:
     def __init__(self, dsn: Dsn) -> None:
         self._dsn = dsn
         #: Why the last login failed: the server refused it, or there was no password or token. None if it was accepted.
-        self.refusal: str | None = None
+        self.auth_error: str | None = None
         #: Why the last attempt to connect failed, whatever the cause. None if it succeeded.
-        self.failure: str | None = None
+        self.connect_error: str | None = None
         self._attempts: set[asyncio.Timeout] = set()
         self._ended = False
         self._identified: IdentityDsn | None = None
@@ -54,16 +54,16 @@ class Login:
             try:
                 yield
             except BaseException as error:
-                self.failure = " ".join(str(error).split()) or None
+                self.connect_error = " ".join(str(error).split()) or None
                 # psycopg's frames hold the socket of an unanswered attempt, in a cycle that may be collected late.
                 traceback.clear_frames(error.__traceback__)
                 raise
             else:
-                self.failure = None
+                self.connect_error = None
             finally:
                 self._attempts.discard(deadline)
 
-    def end(self) -> None:
+    def abort(self) -> None:
         """Cuts off the attempts that are under way, and refuses further ones."""
         self._ended = True
         while self._attempts:
@@ -74,8 +74,8 @@ class Login:
         try:
             return self._dsn if isinstance(self._dsn, str) else self._dsn()
         except ConfigError as error:
-            self.refusal = str(error)
-            raise errors.InvalidPassword(self.refusal) from None
+            self.auth_error = str(error)
+            raise errors.InvalidPassword(self.auth_error) from None
 
     async def open(self, dsn: str, connect: Callable[[str], Awaitable[C]], timeout_s: float) -> C:
         """Makes one attempt, with a token if `dsn` has an identity."""
@@ -83,25 +83,25 @@ class Login:
             self._identified = dsn if isinstance(dsn, IdentityDsn) else None
             if not isinstance(dsn, IdentityDsn):
                 return await connect(dsn)
-            if lacks_token(dsn):
+            if needs_token(dsn):
                 # A borrower may give up before this attempt does.
-                self.failure = f"database.identity is waiting for a token from {dsn.identity.name}"
+                self.connect_error = f"database.identity is waiting for a token from {dsn.identity.name}"
                 await fetch_tokens(dsn)
-                self.failure = None
+                self.connect_error = None
             return await connect_with_token(dsn, connect, timeout_s)
 
-    def lacks_token(self) -> bool:
+    def needs_token(self) -> bool:
         """Whether a new connection would have to wait for the cloud's provider."""
-        return self._identified is not None and lacks_token(self._identified)
+        return self._identified is not None and needs_token(self._identified)
 
 
 class Connection(AsyncConnection[Any]):
     """A connection that is opened with a `Login`."""
 
     #: Runs the statements of a connection that belongs to a pool.
-    exchange: Exchange
+    executor: PipelineExecutor
     #: Whether the connection is direct, without a pooler; None before its first use.
-    direct: bool | None = None
+    is_direct: bool | None = None
 
     def __init__(self, *arguments: Any, **options: Any) -> None:
         super().__init__(*arguments, **options)
@@ -120,7 +120,7 @@ class Connection(AsyncConnection[Any]):
         """Opens a connection. If the server refuses the credentials and they have changed since, tries the new ones.
 
         Each host has `timeout_s`, and all of them are tried within that time.
-        `on_warning` gets the text of each warning that the relay's SQL functions raise; see OWN_WARNINGS.
+        `on_warning` gets the text of each warning that the relay's SQL functions raise; see RELAY_WARNING_CODES.
 
         Raises errors.InvalidPassword if there are no credentials or the server refuses them, and another
         psycopg.OperationalError if the server is unreachable.
@@ -131,20 +131,20 @@ class Connection(AsyncConnection[Any]):
             try:
                 connection = await login.open(dsn, partial(connect_to_any, connect, timeout_s=timeout_s), timeout_s)
             except NoTokenError as error:
-                login.refusal = str(error)
+                login.auth_error = str(error)
                 raise
             except psycopg.OperationalError as error:
-                login.refusal = str(error) if refuses_login(str(error)) else None
-                if login.refusal is None:
+                login.auth_error = str(error) if is_login_rejected(str(error)) else None
+                if login.auth_error is None:
                     raise
                 tried = dsn
             else:
-                login.refusal = None
+                login.auth_error = None
                 if on_warning is not None:
                     connection.add_notice_handler(partial(_pass_on_warning, on_warning))
                 await _set_transaction_mode(connection)
                 return connection
-        raise errors.InvalidPassword(login.refusal or "")
+        raise errors.InvalidPassword(login.auth_error or "")
 
     def age_s(self) -> float:
         """Returns its age, overstated by up to 5 %, so that connections that began together do not end together."""
@@ -162,7 +162,7 @@ class Connection(AsyncConnection[Any]):
             raise
 
 
-class BriefConnection(Connection):
+class NoCancelConnection(Connection):
     """A connection whose statements end at once, so that a cancelled task can wait for them: 5 s at most.
 
     A cancel request would gain nothing, and can crash a PgBouncer that the application needs too.
@@ -184,5 +184,5 @@ async def _set_transaction_mode(connection: Connection) -> None:
 
 
 def _pass_on_warning(on_warning: Callable[[str], None], notice: Diagnostic) -> None:
-    if notice.sqlstate in OWN_WARNINGS:
+    if notice.sqlstate in RELAY_WARNING_CODES:
         on_warning(notice.message_primary or "")

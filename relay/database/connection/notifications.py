@@ -8,12 +8,12 @@ from functools import partial
 
 import psycopg
 
-from relay.database.connection.login import BriefConnection, Connection, Dsn, Login
-from relay.database.connection.sharing import is_shared
+from relay.database.connection.login import Connection, Dsn, Login, NoCancelConnection
+from relay.database.connection.pooler_detection import is_shared
 from relay.database.statements import SQL
 
 #: The errors that end a listening connection: unreachable, refused, or a standby, which does not support LISTEN.
-LOST = (psycopg.Error, OSError)
+LISTEN_ERRORS = (psycopg.Error, OSError)
 _PROBE_TIMEOUT_S = 2.0
 _KEEPALIVE_S = 30.0
 # How many transactions may look for the pooled session that has the probe's LISTEN.
@@ -23,13 +23,13 @@ _UNLISTEN_TRIES = 100
 SendProbe = Callable[[], Awaitable[object]]
 
 
-async def arrive(dsn: Dsn, producers_dsn: Dsn, connect_timeout_s: float) -> bool:
+async def can_receive_notify(dsn: Dsn, producers_dsn: Dsn, connect_timeout_s: float) -> bool:
     """Returns whether a producer's NOTIFY reaches a LISTEN over `dsn`.
 
     A pooler in transaction mode drops it, and another database does not receive it.
     """
     async with await _connect(dsn, connect_timeout_s, "relay check") as connection:
-        await connection.execute(SQL["keep_session"], {"pid": connection.info.backend_pid})
+        await connection.execute(SQL["disable_idle_timeout"], {"pid": connection.info.backend_pid})
         if await is_shared(connection, dsn, connect_timeout_s):
             return False
         arrives, _ = await _probe(connection, partial(send_probe, producers_dsn, connect_timeout_s))
@@ -61,7 +61,7 @@ async def listen(
     """
     async with await _connect(dsn, connect_timeout_s, name) as connection:
         arrives = is_own = False
-        await connection.execute(SQL["keep_session"], {"pid": connection.info.backend_pid})
+        await connection.execute(SQL["disable_idle_timeout"], {"pid": connection.info.backend_pid})
         if not await is_shared(connection, dsn, connect_timeout_s):
             arrives, is_own = await _probe(connection, send)
         if is_own:
@@ -116,7 +116,7 @@ async def _receive(
 
 
 async def _connect(dsn: Dsn, connect_timeout_s: float, name: str) -> Connection:
-    return await BriefConnection.connect(
+    return await NoCancelConnection.connect(
         login=Login(dsn),
         autocommit=True,
         application_name=name,
@@ -148,7 +148,7 @@ async def _probe(connection: Connection, send: SendProbe) -> tuple[bool, bool]:
     except BaseException:
         # A direct session ends with the connection.
         if not is_direct:
-            with contextlib.suppress(*LOST):
+            with contextlib.suppress(*LISTEN_ERRORS):
                 async with asyncio.timeout(_PROBE_TIMEOUT_S):
                     await _unlisten(connection, pid)
         raise

@@ -16,14 +16,14 @@ from psycopg.pq import ExecStatus, Format
 from psycopg.pq.abc import PGresult
 from psycopg.waiting import Wait
 
-from relay.database.connection.adapters import numbered
+from relay.database.connection.adapters import number_parameters
 from relay.database.row import Row, RowMaker, row_maker
-from relay.database.statements import CONSTANTS, Parameters
+from relay.database.statements import CONSTANT_PARAMETERS, Parameters
 
 # Each prepared statement takes memory on the server, and a statement with optional filters has many variants.
-MOST_PREPARED = 100
+MAX_PREPARED = 100
 #: The remedy for a pooler that breaks prepared statements.
-PREPARE_NOTHING = "behind a pooler, set database.prepared_statements to false"
+DISABLE_PREPARED_ADVICE = "behind a pooler, set database.prepared_statements to false"
 # Python 3.11 is slow to look up a member of an enum.
 _AUTO, _BINARY, _FAILED, _END = PyFormat.AUTO, Format.BINARY, ExecStatus.FATAL_ERROR, ExecStatus.PIPELINE_SYNC
 
@@ -39,7 +39,7 @@ class _Bound(NamedTuple):
     formats: Sequence[Format] | None
 
 
-class Exchange:
+class PipelineExecutor:
     """Runs statements on one connection, for one caller at a time. With `prepare`, each is prepared at its first use.
 
     In that case psycopg must prepare nothing on the connection, or its next ROLLBACK would deallocate all statements.
@@ -49,7 +49,7 @@ class Exchange:
         self._connection = connection
         self._pgconn = connection.pgconn
         self._transformer = Transformer(connection)
-        self._most_prepared = MOST_PREPARED if prepare else 0
+        self._most_prepared = MAX_PREPARED if prepare else 0
         self._names: dict[_Variant, bytes] = {}
         self._failures = 0
         # The row maker of each statement, by its text. Asking libpq for the column names each time would delay every
@@ -79,8 +79,8 @@ class Exchange:
                 await self._connection.close()
 
     def _bind(self, text: bytes, parameters: Parameters) -> _Bound:
-        text, names = numbered(text)
-        given = [parameters[name] if name in parameters else CONSTANTS[name] for name in names]
+        text, names = number_parameters(text)
+        given = [parameters[name] if name in parameters else CONSTANT_PARAMETERS[name] for name in names]
         values = self._transformer.dump_sequence(given, [_AUTO] * len(names))
         return _Bound((text, self._transformer.types), values, self._transformer.formats)
 
@@ -155,7 +155,7 @@ class Exchange:
             self._pgconn.exit_pipeline_mode()
         except OperationalError as error:
             raise OperationalError(
-                f"the server's responses arrived out of order ({error}); {PREPARE_NOTHING}"
+                f"the server's responses arrived out of order ({error}); {DISABLE_PREPARED_ADVICE}"
             ) from error
 
     def _rows(self, text: bytes, result: PGresult) -> list[Row]:

@@ -12,12 +12,18 @@ from psycopg.pq import Conninfo, TransactionStatus
 from psycopg_pool import PoolTimeout
 
 from relay.database.connection.adapters import adapters
-from relay.database.connection.exchange import PREPARE_NOTHING, Exchange
-from relay.database.connection.faults import ERRORS, PRIVILEGE_MISSING, STANDBY, note_login, raise_if_cancelled
-from relay.database.connection.lender import Lender
+from relay.database.connection.base_pool import BasePool
+from relay.database.connection.errors import (
+    DATABASE_ERRORS,
+    PRIVILEGE_ERRORS,
+    STANDBY_ERRORS,
+    attach_user,
+    raise_if_cancelled,
+)
+from relay.database.connection.lifo_cache import LifoCache
 from relay.database.connection.login import Connection, Dsn, Login
-from relay.database.connection.sharing import may_prepare
-from relay.database.connection.supply import Supply
+from relay.database.connection.pipeline import DISABLE_PREPARED_ADVICE, PipelineExecutor
+from relay.database.connection.pooler_detection import supports_prepared
 from relay.database.row import Row
 from relay.database.statements import SQL, Parameters
 from relay.errors import DatabaseUnavailableError
@@ -58,17 +64,19 @@ def server_name(dsn: str) -> str:
     return ", ".join(found)
 
 
-def settings(statement_timeout_s: float, *, local: bool, patient: bool = True) -> tuple[bytes, Parameters]:
+def settings_statement(
+    statement_timeout_s: float, *, local: bool, wait_for_locks: bool = True
+) -> tuple[bytes, Parameters]:
     """Returns the statement that makes the relay's settings, for the session or for the `local` transaction."""
     return SQL["settings"], {
         "local": local,
-        "lock_timeout": f"{_LOCK_TIMEOUT_MS if patient else _SHORT_LOCK_TIMEOUT_MS}ms",
+        "lock_timeout": f"{_LOCK_TIMEOUT_MS if wait_for_locks else _SHORT_LOCK_TIMEOUT_MS}ms",
         "statement_timeout": f"{round(statement_timeout_s * 1000)}ms",
         "transaction_timeout": f"{round((statement_timeout_s + _REPLY_MARGIN_S) * 1000)}ms",
     }
 
 
-def address(dsn: str) -> tuple[str, str]:
+def database_address(dsn: str) -> tuple[str, str]:
     """Returns the server, and the database as far as the connection string says. Unequal ones may still be the same."""
     given = conninfo_to_dict(dsn)
     return server_name(dsn), str(given.get("dbname") or given.get("user") or "")
@@ -77,8 +85,8 @@ def address(dsn: str) -> tuple[str, str]:
 class Database:
     """A pool of connections. Every method raises one of UNAVAILABLE when the database is unreachable.
 
-    Connections that were not needed for `idle_s` are closed one by one, except for the last if it `stays_connected`.
-    With `prefers_one`, statements share one connection while the pool has little to do; `Lender` explains that and
+    Connections that were not needed for `idle_s` are closed one by one, except for the last if it `stay_connected`.
+    With `prefer_single`, statements share one connection while the pool has little to do; `LifoCache` explains that and
     `warm_up_s`.
     """
 
@@ -88,8 +96,8 @@ class Database:
         *,
         name: str,
         pool_size: int = 4,
-        stays_connected: bool = True,
-        prefers_one: bool = False,
+        stay_connected: bool = True,
+        prefer_single: bool = False,
         warm_up_s: float = 0.0,
         idle_s: float = 15.0,
         prepared_statements: bool = True,
@@ -101,14 +109,14 @@ class Database:
         self._dsn = dsn
         self._login = Login(dsn)
         self._prepares = prepared_statements
-        # Whether the pooler in front of the server has been examined; see `may_prepare`.
+        # Whether the pooler in front of the server has been examined; see `supports_prepared`.
         self._knows_pooler = False
         self._connect_timeout_s = connect_timeout_s
         self._statement_timeout_s = statement_timeout_s
         self._transaction_timeout_s = statement_timeout_s + _REPLY_MARGIN_S
-        self._pool = Supply(
+        self._pool = BasePool(
             self._login,
-            min_size=1 if stays_connected else 0,
+            min_size=1 if stay_connected else 0,
             max_size=pool_size,
             max_idle=idle_s / _CLOSED_IN_IDLE_TIME,
             timeout=connect_timeout_s,
@@ -130,8 +138,8 @@ class Database:
                 "tcp_user_timeout": 30_000,
             },
         )
-        self._lender = Lender(
-            self._pool, idle_s=idle_s, max_age_s=connection_max_age_s, prefers_one=prefers_one, warm_up_s=warm_up_s
+        self._lender = LifoCache(
+            self._pool, idle_s=idle_s, max_age_s=connection_max_age_s, prefer_single=prefer_single, warm_up_s=warm_up_s
         )
 
     async def __aenter__(self) -> Self:
@@ -144,25 +152,25 @@ class Database:
         finally:
             await self._lender.close()
 
-    def pool(self) -> Mapping[str, int]:
+    def pool_stats(self) -> Mapping[str, int]:
         """Returns psycopg_pool's statistics: connections, and requests that wait for one."""
         return self._lender.stats()
 
-    def renew(self) -> None:
+    def recycle(self) -> None:
         """Replaces all connections. Open transactions finish first."""
-        self._lender.renew()
+        self._lender.recycle()
 
-    async def wait(self, timeout_s: float) -> None:
+    async def wait_until_connected(self, timeout_s: float) -> None:
         """Waits for a working connection. Raises DatabaseUnavailableError after `timeout_s` seconds."""
         try:
-            await self._lender.release()
+            await self._lender.flush()
             await self._pool.wait(timeout=timeout_s)
         except PoolTimeout as error:
             try:
                 server = server_name(self._login.dsn())
             except errors.InvalidPassword as unreadable:
                 raise DatabaseUnavailableError(str(unreadable)) from error
-            failed = self._login.refusal or f"could not be reached within {timeout_s:.15g} s{self._failure()}"
+            failed = self._login.auth_error or f"could not be reached within {timeout_s:.15g} s{self._failure()}"
             raise DatabaseUnavailableError(f"the database at {server}: {failed}") from error
 
     async def fetch(self, name: str, parameters: Parameters) -> list[Row]:
@@ -177,9 +185,9 @@ class Database:
         """
         texts = [(SQL[name], parameters) for name, parameters in statements]
         async with self._connection() as connection:
-            if connection.direct and len(texts) == 1:
-                return await connection.exchange.run(texts)
-            local = [] if connection.direct else [self._settings(local=True)]
+            if connection.is_direct and len(texts) == 1:
+                return await connection.executor.run(texts)
+            local = [] if connection.is_direct else [self._settings(local=True)]
             sent, positions = [(BEGIN, {}), *local], []
             for text, parameters in texts:
                 positions.append(len(sent))
@@ -187,7 +195,7 @@ class Database:
                 if text == SQL["commit_and_chain"]:
                     sent += local
             try:
-                found = await connection.exchange.run([*sent, (b"COMMIT", {})])
+                found = await connection.executor.run([*sent, (b"COMMIT", {})])
             except psycopg.Error:
                 if connection.pgconn.transaction_status == TransactionStatus.INERROR:
                     # The server skipped the COMMIT as well.
@@ -201,15 +209,15 @@ class Database:
             return [found[position] for position in positions]
 
     @contextlib.asynccontextmanager
-    async def transaction(self, *, patient: bool = True) -> AsyncIterator["Transaction"]:
+    async def transaction(self, *, wait_for_locks: bool = True) -> AsyncIterator["Transaction"]:
         """Opens a transaction whose later statements depend on the results of earlier ones.
 
-        It waits 2 s for a locked row if `patient`, otherwise 250 ms.
+        It waits 2 s for a locked row if `wait_for_locks`, otherwise 250 ms.
         """
         async with self._connection() as connection, connection.transaction():
-            if not (connection.direct and patient):
-                await connection.exchange.run([self._settings(local=True, patient=patient)])
-            yield Transaction(connection.exchange)
+            if not (connection.is_direct and wait_for_locks):
+                await connection.executor.run([self._settings(local=True, wait_for_locks=wait_for_locks)])
+            yield Transaction(connection.executor)
 
     @contextlib.asynccontextmanager
     async def _connection(self) -> AsyncIterator[Connection]:
@@ -218,73 +226,73 @@ class Database:
             raise_if_cancelled()
             # A hung server, or a proxy without its server, still acknowledges every packet but never replies.
             async with asyncio.timeout(self._transaction_timeout_s):
-                if connection.direct is None:
+                if connection.is_direct is None:
                     await self._begin_session(connection)
                 yield connection
                 if connection.pgconn.transaction_status == TransactionStatus.INTRANS:
                     # pgpool-II looks like a direct connection, but begins a transaction before some statements.
                     await connection.commit()
-        except ERRORS as error:
-            if isinstance(error, PRIVILEGE_MISSING) and not connection.closed:
-                note_login(error, connection.info.user)
+        except DATABASE_ERRORS as error:
+            if isinstance(error, PRIVILEGE_ERRORS) and not connection.closed:
+                attach_user(error, connection.info.user)
             outage = self._as_outage(error)
             # A demoted primary still replies, so the pool would never replace its connection.
-            if outage or isinstance(error, STANDBY):
+            if outage or isinstance(error, STANDBY_ERRORS):
                 await connection.close()
             raise_if_cancelled()
             if outage:
                 raise outage from error
             raise
         finally:
-            await self._lender.give_back(connection)
+            await self._lender.release(connection)
 
     async def _borrow(self) -> Connection:
         try:
-            return await self._lender.borrow()
-        except ERRORS as error:
+            return await self._lender.acquire()
+        except DATABASE_ERRORS as error:
             raise_if_cancelled()
-            if isinstance(error, PoolTimeout) and self._login.refusal:
-                raise errors.InvalidPassword(self._login.refusal) from error
-            if isinstance(error, PoolTimeout) and self._login.failure:
+            if isinstance(error, PoolTimeout) and self._login.auth_error:
+                raise errors.InvalidPassword(self._login.auth_error) from error
+            if isinstance(error, PoolTimeout) and self._login.connect_error:
                 raise PoolTimeout(f"{error}{self._failure()}") from error
             raise
 
     def _failure(self) -> str:
         """Returns why the last attempt to connect failed, as the end of a sentence."""
-        return f": {self._login.failure}" if self._login.failure else ""
+        return f": {self._login.connect_error}" if self._login.connect_error else ""
 
     def _as_outage(self, error: Exception) -> Exception | None:
         """Returns one of UNAVAILABLE for an error that leaves its connection open but unusable; otherwise None."""
         if isinstance(error, TimeoutError):
             return TimeoutError(f"the database did not respond within {self._transaction_timeout_s:.15g} s")
         if isinstance(error, (errors.DuplicatePreparedStatement, errors.InvalidSqlStatementName)):
-            return psycopg.OperationalError(f"{error}; {PREPARE_NOTHING}")
+            return psycopg.OperationalError(f"{error}; {DISABLE_PREPARED_ADVICE}")
         # When the server dies at a COMMIT, PgBouncer forwards its reply and then adds an error of its own.
         return psycopg.OperationalError(str(error)) if type(error) is psycopg.InternalError else None
 
     async def _begin_session(self, connection: Connection) -> None:
         """Finds out whether the connection is direct, and may prepare statements. A direct one gets the settings."""
-        [[(pid, is_standby)]] = await connection.exchange.run([(SQL["session"], {})])
+        [[(pid, is_standby)]] = await connection.executor.run([(SQL["session"], {})])
         # A pooler sends a process id of its own.
         is_proxied = pid != connection.info.backend_pid
         if is_proxied and self._prepares and not self._knows_pooler:
-            self._prepares = await may_prepare(connection, self._dsn, self._connect_timeout_s)
+            self._prepares = await supports_prepared(connection, self._dsn, self._connect_timeout_s)
             self._knows_pooler = True
-        connection.exchange = Exchange(connection, prepare=self._prepares)
+        connection.executor = PipelineExecutor(connection, prepare=self._prepares)
         # A standby refuses BEGIN READ WRITE, but not every statement.
         direct = not (is_proxied or is_standby)
         if direct:
-            await connection.exchange.run([self._settings(local=False)])
-        connection.direct = direct
+            await connection.executor.run([self._settings(local=False)])
+        connection.is_direct = direct
 
-    def _settings(self, *, local: bool, patient: bool = True) -> tuple[bytes, Parameters]:
-        return settings(self._statement_timeout_s, local=local, patient=patient)
+    def _settings(self, *, local: bool, wait_for_locks: bool = True) -> tuple[bytes, Parameters]:
+        return settings_statement(self._statement_timeout_s, local=local, wait_for_locks=wait_for_locks)
 
 
 class Transaction:
     """An open transaction."""
 
-    def __init__(self, exchange: Exchange) -> None:
+    def __init__(self, exchange: PipelineExecutor) -> None:
         self._exchange = exchange
 
     async def fetch(self, name: str, parameters: Parameters) -> list[Row]:
@@ -295,4 +303,4 @@ class Transaction:
 
 async def _configure(connection: Connection) -> None:
     """Prepares a new connection without a query: the pool has no timeout for it."""
-    connection.exchange = Exchange(connection)
+    connection.executor = PipelineExecutor(connection)

@@ -4,9 +4,9 @@ import asyncio
 
 from psycopg import sql
 
-from relay.database.connection.exchange import Exchange
-from relay.database.connection.faults import ERRORS, raise_if_cancelled
-from relay.database.connection.login import BriefConnection, Connection, Dsn, Login
+from relay.database.connection.errors import DATABASE_ERRORS, raise_if_cancelled
+from relay.database.connection.login import Connection, Dsn, Login, NoCancelConnection
+from relay.database.connection.pipeline import PipelineExecutor
 from relay.database.statements import SQL
 
 # A pooler that lends its sessions in a fixed order is found in the first round. One that draws from two at random
@@ -37,7 +37,7 @@ async def is_shared(connection: Connection, dsn: Dsn, timeout_s: float) -> bool 
     try:
         async with (
             asyncio.timeout(timeout_s),
-            await BriefConnection.connect(
+            await NoCancelConnection.connect(
                 login=Login(dsn),
                 timeout_s=timeout_s,
                 autocommit=True,
@@ -50,7 +50,7 @@ async def is_shared(connection: Connection, dsn: Dsn, timeout_s: float) -> bool 
                 own = {await _session_pid(connection), await _session_pid(connection)}
                 if own != {pid} or await _session_pid(other) == pid:
                     return True
-    except ERRORS:
+    except DATABASE_ERRORS:
         raise_if_cancelled()
         if connection.closed:
             raise
@@ -58,13 +58,13 @@ async def is_shared(connection: Connection, dsn: Dsn, timeout_s: float) -> bool 
     return False
 
 
-async def may_prepare(connection: Connection, dsn: Dsn, timeout_s: float) -> bool:
+async def supports_prepared(connection: Connection, dsn: Dsn, timeout_s: float) -> bool:
     """Whether the connection's prepared statements work: the pooler manages them well, or shares no session."""
     try:
         await connection.execute(b"BEGIN")
-        exchange = Exchange(connection, prepare=True)
-        await exchange.prepare(SQL["own_prepared"])
-        [found] = await exchange.run([(SQL["own_prepared"], {})])
+        exchange = PipelineExecutor(connection, prepare=True)
+        await exchange.prepare(SQL["prepared_statement_names"])
+        [found] = await exchange.run([(SQL["prepared_statement_names"], {})])
         unmanaged = [each.name for each in found if each.is_own]
         for name in unmanaged:
             await connection.execute(sql.SQL("DEALLOCATE {}").format(sql.Identifier(name)))

@@ -5,9 +5,9 @@ import contextlib
 from collections.abc import AsyncIterator
 
 from relay.database.connection.adapters import adapters
-from relay.database.connection.exchange import Exchange
 from relay.database.connection.login import Connection, Dsn, Login
-from relay.database.connection.pool import BEGIN, settings
+from relay.database.connection.pipeline import PipelineExecutor
+from relay.database.connection.pool import BEGIN, settings_statement
 from relay.database.row import Row
 from relay.database.statements import SQL, Parameters
 
@@ -16,12 +16,12 @@ class Session:
     """An open connection. It raises what a pool raises, and works behind a pooler as well."""
 
     def __init__(self, connection: Connection, statement_timeout_s: float) -> None:
-        self._exchange = Exchange(connection)
+        self._exchange = PipelineExecutor(connection)
         self._timeout_s = statement_timeout_s
 
     async def transact(self, *statements: tuple[str, Parameters]) -> list[list[Row]]:
         """Runs statements in one transaction and one round trip. Returns the rows of each."""
-        texts = [(BEGIN, {}), settings(self._timeout_s, local=True)]
+        texts = [(BEGIN, {}), settings_statement(self._timeout_s, local=True)]
         texts += [(SQL[name], parameters) for name, parameters in statements]
         try:
             async with asyncio.timeout(self._timeout_s):

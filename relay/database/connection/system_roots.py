@@ -5,7 +5,7 @@ import os
 from psycopg import pq
 from psycopg.conninfo import conninfo_to_dict, make_conninfo
 
-from relay.identity.authorities import known_file
+from relay.identity.ca_certificates import find_ca_file
 
 
 def with_system_roots(dsn: str) -> str:
@@ -16,6 +16,6 @@ def with_system_roots(dsn: str) -> str:
     if pq.__impl__ != "binary" or given.get("sslrootcert", variables.get("PGSSLROOTCERT")) != "system":
         return dsn
     # With `system`, libpq verifies the server's name, and refuses a weaker mode. With a file it would do neither.
-    if given.get("sslmode", variables.get("PGSSLMODE")) not in (None, "verify-full") or not (file := known_file()):
+    if given.get("sslmode", variables.get("PGSSLMODE")) not in (None, "verify-full") or not (file := find_ca_file()):
         return dsn
     return make_conninfo(dsn, sslrootcert=file, sslmode="verify-full")

@@ -29,24 +29,24 @@ class _Entry:
     waiters: set[Callable[[], None]] = field(default_factory=set)
 
 
-class Tokens(Generic[K]):
+class TokenCache(Generic[K]):
     """A token for each key, renewed by the rule `token_renewal` until nobody has asked for it for `unused_s`.
 
     `fetcher` makes the function that asks the provider. Daemon threads call that, one at a time, so a provider that
     hangs holds up nothing else, not even the exit. After a failure, the provider is left alone for some seconds,
-    whatever the key. `on_fault` gets the first failure in a row, in another thread.
+    whatever the key. `on_error` gets the first failure in a row, in another thread.
     """
 
     def __init__(
         self,
         provider: str,
         fetcher: Callable[[], Callable[[K], Token]],
-        on_fault: Callable[[str], None],
+        on_error: Callable[[str], None],
         *,
         unused_s: float = 7_200.0,
-        recheck_after_s: float = token_renewal.REFUSED_S,
+        recheck_after_s: float = token_renewal.REJECTION_COOLDOWN_S,
     ) -> None:
-        self._provider, self._fetcher, self._on_fault = provider, fetcher, on_fault
+        self._provider, self._fetcher, self._on_fault = provider, fetcher, on_error
         self._fetch = fetcher()
         self._abandoned: list[threading.Thread] = []
         self._unused_s, self._recheck_after_s = unused_s, recheck_after_s
@@ -96,7 +96,7 @@ class Tokens(Generic[K]):
             except IdentityError:
                 return False
 
-    def renew_refused(self, key: K) -> None:
+    def renew_rejected(self, key: K) -> None:
         """Renews a token that a server has refused, unless it is new. It stays in use, since others may accept it."""
         with self._changed:
             if entry := self._entries.get(key):
@@ -128,7 +128,7 @@ class Tokens(Generic[K]):
     def _ask(self, key: K) -> Token | str:
         """Returns a token, or why there is none. A call that hangs is abandoned in its thread."""
         self._abandoned = [each for each in self._abandoned if each.is_alive()]
-        if (hanging := len(self._abandoned)) >= token_renewal.MOST_ABANDONED:
+        if (hanging := len(self._abandoned)) >= token_renewal.MAX_ABANDONED:
             return f"{hanging} requests to {self._provider} are hanging; fix the token service, and restart the relay"
         fetch, found = self._fetch, list[Token | str]()
 
@@ -145,13 +145,13 @@ class Tokens(Generic[K]):
             thread.start()
         except RuntimeError:
             return self._no_thread()
-        thread.join(token_renewal.ABANDONED_S)
+        thread.join(token_renewal.ABANDON_AFTER_S)
         if found:
             return found[0]
         self._abandoned.append(thread)
         # The call that hangs holds the lock of the vendor's object.
         self._fetch = self._fetcher()
-        return self._no_answer(token_renewal.ABANDONED_S)
+        return self._no_answer(token_renewal.ABANDON_AFTER_S)
 
     def _no_answer(self, within_s: float) -> str:
         return (
@@ -182,8 +182,8 @@ class Tokens(Generic[K]):
         life_s = max(token.lifetime_s, _SHORTEST_LIFETIME_S)
         with self._changed:
             entry.value, entry.fetched_s = token.value, time.monotonic()
-            entry.renew_s = entry.fetched_s + token_renewal.renewed_after_s(life_s)
-            entry.expires_s = entry.fetched_s + token_renewal.usable_s(life_s)
+            entry.renew_s = entry.fetched_s + token_renewal.renew_after_s(life_s)
+            entry.expires_s = entry.fetched_s + token_renewal.usable_lifetime_s(life_s)
             self._calling_since_s, self._fault, self._pause_s = math.inf, None, 0.0
             for wake in entry.waiters:
                 wake()
@@ -192,7 +192,7 @@ class Tokens(Generic[K]):
         with self._changed:
             is_first = self._fault is None
             self._calling_since_s, self._fault = math.inf, fault
-            self._pause_s = token_renewal.next_pause_s(self._pause_s)
+            self._pause_s = token_renewal.renewal_backoff_s(self._pause_s)
             # The other keys come first next time.
             entry.renew_s = self._paused_until_s = time.monotonic() + self._pause_s
             for each in self._entries.values():

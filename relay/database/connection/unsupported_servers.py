@@ -7,7 +7,7 @@ from psycopg import AsyncConnection
 from relay.errors import SchemaError
 
 
-async def refuse_lookalike(connection: AsyncConnection[Any], server: str) -> None:
+async def reject_unsupported_server(connection: AsyncConnection[Any], server: str) -> None:
     """Closes the connection to such a server, and raises SchemaError.
 
     It sends no statement, which the server might not understand. CockroachDB and YugabyteDB both identify themselves in

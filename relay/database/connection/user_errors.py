@@ -12,7 +12,7 @@ _CLASSES = ("0A", "22", "23", "2B", "3F", "42", "54", "P0")
 
 
 @contextlib.contextmanager
-def as_refusals() -> Iterator[None]:
+def translate_user_errors() -> Iterator[None]:
     """Raises RelayError with the server's message and hint. Elsewhere these errors mean that the outbox is damaged."""
     try:
         yield

@@ -8,28 +8,28 @@ from datetime import datetime
 
 import psycopg
 
-from relay.database.schema.migrator import Migrator
+from relay.database.schema.migrator import MigrationConnection
 from relay.errors import DatabaseUnavailableError
-from relay.text.escaping import escaped
-from relay.text.times import instant
+from relay.text.escaping import printable
+from relay.text.times import format_time
 
 # A migration waits for a lock in tries of 400 ms (lock_tables.sql), which a slower poll would miss.
 _POLL_S = 0.1
 # A transaction that is in the way for a shorter time is ordinary work.
 _REPORTED_AFTER_S = 1.0
 
-_Connect = Callable[[], contextlib.AbstractAsyncContextManager[Migrator]]
+_Connect = Callable[[], contextlib.AbstractAsyncContextManager[MigrationConnection]]
 
 
 @contextlib.asynccontextmanager
-async def blockers_reported(
-    tell: Callable[[str], None], connect: _Connect, *, worker: Migrator, guard: Migrator
+async def report_blockers(
+    tell: Callable[[str], None], connect: _Connect, *, worker: MigrationConnection, lock_holder: MigrationConnection
 ) -> AsyncIterator[None]:
     """Calls `tell` once for each transaction that keeps blocking `worker`, or that has the migration lock.
 
     `guard` takes that lock for this migration, and is not reported.
     """
-    watching = asyncio.create_task(_watch(tell, connect, worker, guard))
+    watching = asyncio.create_task(_watch(tell, connect, worker, lock_holder))
     try:
         yield
     finally:
@@ -39,7 +39,9 @@ async def blockers_reported(
             await watching
 
 
-async def _watch(tell: Callable[[str], None], connect: _Connect, worker: Migrator, guard: Migrator) -> None:
+async def _watch(
+    tell: Callable[[str], None], connect: _Connect, worker: MigrationConnection, guard: MigrationConnection
+) -> None:
     first_seen_s: dict[str, float] = {}
     reported: set[str] = set()
     await asyncio.sleep(_REPORTED_AFTER_S)
@@ -61,5 +63,5 @@ def _describe(pid: int, user: str | None, application: str | None, since: dateti
     if pid == 0:
         return "a prepared transaction (pg_prepared_xacts)"
     name = f"pid {pid}, user {user}" if user else f"pid {pid}, {kind}"
-    began = f", in a transaction since {instant(since)}" if since else ""
-    return escaped(f"{name}, application {application or 'unnamed'}{began}")
+    began = f", in a transaction since {format_time(since)}" if since else ""
+    return printable(f"{name}, application {application or 'unnamed'}{began}")

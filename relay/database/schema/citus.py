@@ -3,11 +3,11 @@
 from psycopg import errors, sql
 
 from relay.database.schema.citus_cluster import COORDINATOR
-from relay.database.schema.migrator import Migrator
+from relay.database.schema.migrator import MigrationConnection
 from relay.database.schema.preflight import Preflight
 from relay.errors import SchemaError
 
-DISTRIBUTED = (
+DISTRIBUTED_MESSAGE = (
     "Citus manages outbox.{table}, but job ordering and locking require regular tables on one node: see "
     "docs/deploy/citus.md to undo this and to spread jobs across the workers"
 )
@@ -19,15 +19,17 @@ _COPIES = (
 _ROLE_TRIES = 20
 
 
-def refuse_citus(found: Preflight) -> None:
+def check_citus(found: Preflight) -> None:
     """Raises SchemaError if Citus manages a table of the schema, or has copied the schema's functions to this node."""
     if found.distributed:
-        raise SchemaError(DISTRIBUTED.format(table="job" if "job" in found.distributed else found.distributed[0]))
+        raise SchemaError(
+            DISTRIBUTED_MESSAGE.format(table="job" if "job" in found.distributed else found.distributed[0])
+        )
     if found.is_citus and found.has_functions and not (found.has_migrations or found.tables):
         raise SchemaError(_COPIES)
 
 
-async def confine_to_node(worker: Migrator, roles: list[str]) -> None:
+async def confine_to_node(worker: MigrationConnection, roles: list[str]) -> None:
     """Creates the missing `roles`, and makes the migration's later statements change only its own node of Citus.
 
     The coordinator creates the roles on every node. Otherwise CREATE ROLE … IN ROLE outbox_producer, which Citus
@@ -41,7 +43,7 @@ async def confine_to_node(worker: Migrator, roles: list[str]) -> None:
     await _create_roles(worker, roles)
 
 
-async def _create_roles(worker: Migrator, roles: list[str]) -> None:
+async def _create_roles(worker: MigrationConnection, roles: list[str]) -> None:
     for tries_left in reversed(range(_ROLE_TRIES)):
         try:
             for (role,) in await worker.fetch("missing_roles", {"roles": roles}):

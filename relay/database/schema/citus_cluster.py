@@ -9,7 +9,7 @@ from relay.text.escaping import printable_sql
 COORDINATOR = 0
 _PAGE = "docs/deploy/citus.md"
 
-Verdict = tuple[Literal["ok", "warning", "fault"], str]
+CheckResult = tuple[Literal["ok", "warning", "fault"], str]
 
 
 @dataclass(frozen=True, slots=True)
@@ -25,7 +25,7 @@ class Node:
 
 
 @dataclass(frozen=True, slots=True)
-class Writer:
+class JobWriter:
     """A table whose trigger inserts jobs on the nodes with these `groups`, or a delegated function that does."""
 
     kind: Literal["trigger", "disabled", "replicated", "delegated"]
@@ -35,16 +35,16 @@ class Writer:
 
 @dataclass(frozen=True, slots=True)
 class Cluster:
-    """The cluster as one node sees it. `with_endpoints` are the groups of the workers whose outbox has endpoints."""
+    """The cluster as one node sees it. `endpoint_groups` are the groups of the workers whose outbox has endpoints."""
 
     version: str
     nodes: Sequence[Node]
-    writers: Sequence[Writer]
-    with_endpoints: Collection[int] = ()
+    writers: Sequence[JobWriter]
+    endpoint_groups: Collection[int] = ()
 
 
 @dataclass(frozen=True, slots=True)
-class Served:
+class ServedNodes:
     """The groups that the configuration's databases belong to. Unless `is_complete`, some database did not say."""
 
     groups: Collection[int]
@@ -53,7 +53,7 @@ class Served:
     notify: bool
 
 
-def judge(cluster: Cluster, served: Served) -> list[Verdict]:
+def check_cluster(cluster: Cluster, served: ServedNodes) -> list[CheckResult]:
     """Return what is wrong, or else one verdict that names the arrangement."""
     tables = [each for each in cluster.writers if each.kind != "delegated"]
     workers = [each for each in cluster.nodes if each.group != COORDINATOR]
@@ -63,7 +63,7 @@ def judge(cluster: Cluster, served: Served) -> list[Verdict]:
     return found or [("ok", f"{where}, with Citus {cluster.version}")]
 
 
-def _of_writers(writers: Sequence[Writer]) -> Iterator[Verdict]:
+def _of_writers(writers: Sequence[JobWriter]) -> Iterator[CheckResult]:
     for each in writers:
         if each.kind == "disabled":
             advice = f"SET citus.enable_unsafe_triggers = on; ALTER TABLE {printable_sql(each.name)} ENABLE TRIGGER ALL"
@@ -76,7 +76,7 @@ def _of_writers(writers: Sequence[Writer]) -> Iterator[Verdict]:
             yield "warning", f"{cause}, so its jobs can be delivered out of order: insert them as described in {_PAGE}"
 
 
-def _of_every_node(cluster: Cluster, served: Served, tables: Sequence[Writer]) -> Iterator[Verdict]:
+def _of_every_node(cluster: Cluster, served: ServedNodes, tables: Sequence[JobWriter]) -> Iterator[CheckResult]:
     if not tables:
         advice = f"create one as described in {_PAGE}; this requires citus.enable_unsafe_triggers"
         yield "warning", f"no trigger of a distributed table inserts jobs on the workers: {advice}"
@@ -87,12 +87,12 @@ def _of_every_node(cluster: Cluster, served: Served, tables: Sequence[Writer]) -
     for node in cluster.nodes:
         if verdict := _of_node(node, served, has_shards=node.group in with_shards):
             yield verdict
-        if node.group in cluster.with_endpoints:
+        if node.group in cluster.endpoint_groups:
             advice = "keep endpoints and their jobs on the coordinator"
             yield "warning", f"{node} has endpoints, which stay behind when their tenant's shard moves: {advice}"
 
 
-def _of_node(node: Node, served: Served, *, has_shards: bool) -> Verdict | None:
+def _of_node(node: Node, served: ServedNodes, *, has_shards: bool) -> CheckResult | None:
     is_unserved = served.is_complete and node.group not in served.groups
     if node.has_outbox is False:
         advice = "add it to databases.listed, and run `relay migrate`" if is_unserved else "run `relay migrate`"

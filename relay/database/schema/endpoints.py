@@ -10,10 +10,10 @@ from collections.abc import Callable, Iterator
 
 from psycopg import AsyncConnection, errors
 
-from relay.database.connection.faults import CONFLICTS
-from relay.database.schema.migrator import DIRECT_ADDRESS, Migrator
+from relay.database.connection.errors import CONFLICT_ERRORS
+from relay.database.schema.migrator import DIRECT_CONNECTION_ADVICE, MigrationConnection
 from relay.database.statements import SQL
-from relay.errors import DatabaseUnavailableError, FieldCode, InvalidFieldError, RelayError, SchemaError
+from relay.errors import DatabaseUnavailableError, FieldErrorCode, InvalidFieldError, RelayError, SchemaError
 
 _INDEXES = ("job_tenant", "job_endpoint_due")
 
@@ -24,16 +24,16 @@ async def missing_indexes(connection: AsyncConnection) -> list[str]:
     return [name for name in _INDEXES if name not in valid]
 
 
-async def build_limits(worker: Migrator) -> list[str]:
+async def index_build_limits(worker: MigrationConnection) -> list[str]:
     """Returns the settings that could end the build of a missing index, and that a shared session must keep."""
     async with worker.transaction() as connection:
         if not await missing_indexes(connection):
             return []
-    limits = [name async for (name,) in await worker.connection.execute(SQL["build_limits"])]
+    limits = [name async for (name,) in await worker.connection.execute(SQL["index_build_limits"])]
     return [] if not limits or await worker.take_session() else limits
 
 
-async def set_up_endpoints(worker: Migrator, tell: Callable[[str], None], *, one_login: bool) -> bool:
+async def set_up_endpoints(worker: MigrationConnection, tell: Callable[[str], None], *, one_login: bool) -> bool:
     """Builds the missing indexes without stopping anybody, and grants the role. Returns whether it built any."""
     async with worker.transaction() as connection:
         missing = await missing_indexes(connection)
@@ -51,9 +51,9 @@ async def set_up_endpoints(worker: Migrator, tell: Callable[[str], None], *, one
     return bool(missing)
 
 
-async def _build(worker: Migrator, name: str) -> None:
+async def _build(worker: MigrationConnection, name: str) -> None:
     try:
-        await worker.run_one_by_one(SQL[f"index_{name}"], patient=True)
+        await worker.run_autocommit(SQL[f"index_{name}"], no_lock_timeout=True)
     except errors.InsufficientPrivilege as error:
         raise SchemaError(
             "only the owner of outbox.job can build the indexes for endpoints; migrate as that user"
@@ -63,22 +63,22 @@ async def _build(worker: Migrator, name: str) -> None:
             raise
         raise DatabaseUnavailableError(
             f"the index {name} was not built ({error.diag.message_primary}), and session settings cannot be changed "
-            f"through this pooler: {DIRECT_ADDRESS}"
+            f"through this pooler: {DIRECT_CONNECTION_ADVICE}"
         ) from error
 
 
 @contextlib.contextmanager
-def translated() -> Iterator[None]:
+def translate_endpoint_errors() -> Iterator[None]:
     """Raises InvalidFieldError for an argument that a function refuses, and RelayError for a lock that was not free."""
     try:
         yield
     except errors.CheckViolation as error:
         sentence, field, name = error.diag.message_primary or "", error.diag.column_name, error.diag.constraint_name
         if field:
-            code = FieldCode.NO_ROOM if name == "endpoint_tenant_has_room" else FieldCode.INVALID
+            code = FieldErrorCode.LIMIT_REACHED if name == "endpoint_tenant_has_room" else FieldErrorCode.INVALID
             raise InvalidFieldError(field, sentence.removeprefix(f"{field}: "), code) from None
         if name == "endpoints_are_enabled":
             raise RelayError(f"{sentence}: the operator has to set endpoints.enabled and run `relay sync`") from None
         raise
-    except CONFLICTS as error:
+    except CONFLICT_ERRORS as error:
         raise RelayError("another session is changing the same rows; nothing was changed, so try again") from error

@@ -8,31 +8,48 @@ from collections.abc import AsyncIterator, Callable
 import psycopg
 from psycopg import AsyncConnection, errors
 
-from relay.database.connection.faults import (
-    LOGIN_REFUSED,
+from relay.database.connection.errors import (
+    LOGIN_ERRORS,
     NoTokenError,
-    failed_login,
-    note_login,
-    user_function_failure,
+    attach_user,
+    describe_login_failure,
+    describe_user_function_error,
 )
 from relay.database.connection.identity import fetch_tokens
 from relay.database.connection.login import Connection, Login
-from relay.database.connection.lookalikes import refuse_lookalike
 from relay.database.connection.pool import server_name
-from relay.database.connection.probe import IF_STARTING
-from relay.database.connection.sharing import is_direct, is_shared
-from relay.database.schema.apply import LOCK_TIMEOUT_S, apply_all, retried
-from relay.database.schema.blockers import blockers_reported
-from relay.database.schema.citus import confine_to_node, refuse_citus
-from relay.database.schema.collisions import refuse_collisions
-from relay.database.schema.endpoints import build_limits, missing_indexes, set_up_endpoints
-from relay.database.schema.migration import Comparison, Migration, judge, known_migrations
-from relay.database.schema.migrator import DIRECT_ADDRESS, Migrator
+from relay.database.connection.pooler_detection import is_direct, is_shared
+from relay.database.connection.probe import SLOW_START_ADVICE
+from relay.database.connection.unsupported_servers import reject_unsupported_server
+from relay.database.schema.apply import LOCK_TIMEOUT_S, apply_all, retry_on_lock_timeout
+from relay.database.schema.blockers import report_blockers
+from relay.database.schema.citus import check_citus, confine_to_node
+from relay.database.schema.collisions import check_name_collisions
+from relay.database.schema.endpoints import index_build_limits, missing_indexes, set_up_endpoints
+from relay.database.schema.migration import Migration, SchemaComparison, compare_migrations, known_migrations
+from relay.database.schema.migrator import DIRECT_CONNECTION_ADVICE, MigrationConnection
 from relay.database.schema.ownership import repair_ownership
-from relay.database.schema.preflight import HIDDEN, Preflight, preflight, refuse_database, refuse_user
-from relay.database.schema.publications import warn_of_publications
-from relay.database.schema.restore import adopt, grant_to_roles, restore_grants, restore_trigger_mode, unrecorded
-from relay.database.schema.roles import FOUND_ROLES, ONE_LOGIN, goes_without_roles, name_direct_grants
+from relay.database.schema.preflight import (
+    HIDDEN_MIGRATIONS_MESSAGE,
+    Preflight,
+    check_database,
+    check_user_privileges,
+    preflight,
+)
+from relay.database.schema.publications import warn_about_publications
+from relay.database.schema.restore import (
+    find_unrecorded_migrations,
+    grant_to_roles,
+    record_as_applied,
+    restore_grants,
+    restore_trigger_mode,
+)
+from relay.database.schema.roles import (
+    EXISTING_ROLES_MESSAGE,
+    SINGLE_LOGIN_MESSAGE,
+    report_direct_grants,
+    should_omit_roles,
+)
 from relay.database.schema.upgrade import CREATE_SCHEMA
 from relay.database.statements import SQL
 from relay.errors import DatabaseUnavailableError, SchemaError
@@ -44,11 +61,11 @@ _COMPARE_TIMEOUT_S = 10
 
 async def migrate(
     dsn: str,
-    wanted: tuple[Migration, ...] | None = None,
+    migrations: tuple[Migration, ...] | None = None,
     *,
     endpoints: bool = False,
     roles: bool | None = None,
-    tell: Callable[[str], None] = lambda _: None,
+    report: Callable[[str], None] = lambda _: None,
     warn: Callable[[str], None] = lambda _: None,
     connect_timeout_s: float = _CONNECT_TIMEOUT_S,
 ) -> list[str]:
@@ -69,15 +86,15 @@ async def migrate(
     or if a table stays locked. Only the last, and a timeout for an index of a first installation through a pooler, can
     happen after it has begun to change the schema.
     """
-    wanted = known_migrations() if wanted is None else wanted
+    migrations = known_migrations() if migrations is None else migrations
     connect = functools.partial(_connect, dsn, connect_timeout_s)
     async with (
         connect() as guard,
         connect() as worker,
-        blockers_reported(tell, connect, worker=worker, guard=guard),
+        report_blockers(report, connect, worker=worker, lock_holder=guard),
     ):
-        upgrade = functools.partial(_upgrade, worker, wanted, tell, warn=warn, endpoints=endpoints, roles=roles)
-        if not worker.owns_session and await _is_current(worker, wanted, endpoints=endpoints):
+        upgrade = functools.partial(_upgrade, worker, migrations, report, warn=warn, endpoints=endpoints, roles=roles)
+        if not worker.owns_session and await _is_current(worker, migrations, endpoints=endpoints):
             # At most repairs are left, and each is one transaction. So a pooler needs only one session for them.
             worker.locks_each_transaction = True
             return await upgrade()
@@ -86,7 +103,7 @@ async def migrate(
 
 
 @contextlib.asynccontextmanager
-async def _locked(guard: Migrator, worker: Migrator, timeout_s: float) -> AsyncIterator[None]:
+async def _locked(guard: MigrationConnection, worker: MigrationConnection, timeout_s: float) -> AsyncIterator[None]:
     """Holds the migration lock on `guard`. Raises DatabaseUnavailableError if `worker` then gets no session.
 
     A migration would wait for itself behind a pooler with one session, and the application would wait with it.
@@ -106,11 +123,11 @@ async def _locked(guard: Migrator, worker: Migrator, timeout_s: float) -> AsyncI
     await asking
     raise DatabaseUnavailableError(
         "nothing was changed: a migration needs two sessions, but the pooler did not provide a second one within "
-        f"{timeout_s:.15g} s; {DIRECT_ADDRESS}"
+        f"{timeout_s:.15g} s; {DIRECT_CONNECTION_ADVICE}"
     )
 
 
-async def _is_current(worker: Migrator, wanted: tuple[Migration, ...], *, endpoints: bool) -> bool:
+async def _is_current(worker: MigrationConnection, wanted: tuple[Migration, ...], *, endpoints: bool) -> bool:
     """Whether no migration and no index is missing. `_upgrade` explains it if the user may not find that out."""
     with contextlib.suppress(errors.InsufficientPrivilege):
         async with worker.transaction() as connection:
@@ -121,7 +138,7 @@ async def _is_current(worker: Migrator, wanted: tuple[Migration, ...], *, endpoi
 
 
 async def _upgrade(
-    worker: Migrator,
+    worker: MigrationConnection,
     wanted: tuple[Migration, ...],
     tell: Callable[[str], None],
     *,
@@ -131,21 +148,21 @@ async def _upgrade(
 ) -> list[str]:
     async with worker.transaction() as connection:
         found = await preflight(connection)
-    refuse_citus(found)
-    refuse_database(found)
+    check_citus(found)
+    check_database(found)
     applied = await _applied(worker, found, wanted)
     missing = [m for m in wanted if m.version not in applied]
-    one_login = goes_without_roles(found, roles=roles)
+    one_login = should_omit_roles(found, roles=roles)
     if missing or one_login != found.one_login:
-        refuse_user(found)
-    built = await unrecorded(worker, wanted, applied) if missing and found.tables else ()
+        check_user_privileges(found)
+    built = await find_unrecorded_migrations(worker, wanted, applied) if missing and found.tables else ()
     applied, missing = applied | {m.version for m in built}, missing[len(built) :]
     async with worker.transaction() as connection:
         if missing:
-            await refuse_collisions(connection, missing)
+            await check_name_collisions(connection, missing)
         if missing and applied and not one_login:
-            await name_direct_grants(connection, max(applied), tell)
-        await warn_of_publications(connection, missing, warn)
+            await report_direct_grants(connection, max(applied), tell)
+        await warn_about_publications(connection, missing, warn)
     await _refuse_shared_session(worker, found, missing, endpoints=endpoints)
 
     changes: list[str] = []
@@ -156,10 +173,12 @@ async def _upgrade(
 
     await _prepare_roles(worker, found, said, wanted=roles or not one_login, endpoints=endpoints)
     # A migration can change only what the owner owns.
-    await retried("restoring object ownership", lambda: repair_ownership(worker, max(applied, default=0), said))
+    await retry_on_lock_timeout(
+        "restoring object ownership", lambda: repair_ownership(worker, max(applied, default=0), said)
+    )
     await _create_schema(worker, found, said, one_login=one_login)
     if built:
-        await adopt(worker, built, said)
+        await record_as_applied(worker, built, said)
     if missing:
         await apply_all(worker, missing, said, one_login=one_login)
     await _repair(worker, said, add_roles=one_login and bool(roles))
@@ -170,51 +189,53 @@ async def _upgrade(
 
 
 async def _refuse_shared_session(
-    worker: Migrator, found: Preflight, missing: list[Migration], *, endpoints: bool
+    worker: MigrationConnection, found: Preflight, missing: list[Migration], *, endpoints: bool
 ) -> None:
     """Takes the session if a step needs settings outside of a transaction, or raises DatabaseUnavailableError."""
     if (apart := [m.name for m in missing if not m.transactional]) and not await worker.take_session():
         need = f"{apart[0]} needs settings outside of a transaction"
     # A first installation is not refused: its table is empty, so a build hardly ever meets a timeout.
-    elif endpoints and (limits := await build_limits(worker)) and found.tables:
+    elif endpoints and (limits := await index_build_limits(worker)) and found.tables:
         need = f"the indexes for endpoints must be built without {' and '.join(limits)}"
     else:
         return
     raise DatabaseUnavailableError(
-        f"nothing was changed: {need}, but a pooler may share this session with other clients; {DIRECT_ADDRESS}"
+        f"nothing was changed: {need}, but a pooler may share this session with other clients; {DIRECT_CONNECTION_ADVICE}"
     )
 
 
-async def _create_schema(worker: Migrator, found: Preflight, tell: Callable[[str], None], *, one_login: bool) -> None:
+async def _create_schema(
+    worker: MigrationConnection, found: Preflight, tell: Callable[[str], None], *, one_login: bool
+) -> None:
     # CREATE SCHEMA IF NOT EXISTS needs the privilege to create one even if it exists.
     if found.owner is None:
         async with worker.transaction() as connection:
             await connection.execute(CREATE_SCHEMA)
     if one_login and not found.one_login:
-        [(owner,)] = await worker.fetch("name_owner")
+        [(owner,)] = await worker.fetch("set_owner_setting")
         async with worker.transaction(role=owner) as connection:
             await connection.execute(SQL["one_login"])
-        tell(ONE_LOGIN)
+        tell(SINGLE_LOGIN_MESSAGE)
 
 
-async def _repair(worker: Migrator, tell: Callable[[str], None], *, add_roles: bool) -> None:
+async def _repair(worker: MigrationConnection, tell: Callable[[str], None], *, add_roles: bool) -> None:
     """Repairs the owners, grants and trigger mode that a restore can have lost.
 
     It leaves another version's schema alone, because its objects and grants are not known.
     """
     async with worker.transaction() as connection:
         comparison, applied = await _compare(connection, known_migrations())
-    if comparison.verdict != "same":
+    if comparison.status != "same":
         return
-    await retried("restoring object ownership", lambda: repair_ownership(worker, max(applied), tell))
+    await retry_on_lock_timeout("restoring object ownership", lambda: repair_ownership(worker, max(applied), tell))
     if add_roles:
         await grant_to_roles(worker, tell)
     await restore_grants(worker, tell)
-    await retried("the triggers of outbox.job", lambda: restore_trigger_mode(worker, tell))
+    await retry_on_lock_timeout("the triggers of outbox.job", lambda: restore_trigger_mode(worker, tell))
 
 
 async def _prepare_roles(
-    worker: Migrator, found: Preflight, tell: Callable[[str], None], *, wanted: bool, endpoints: bool
+    worker: MigrationConnection, found: Preflight, tell: Callable[[str], None], *, wanted: bool, endpoints: bool
 ) -> None:
     """Creates the missing roles, which a database that was restored to another server may lack too.
 
@@ -228,32 +249,32 @@ async def _prepare_roles(
         if found.has_migrations:
             tell(f"created the roles {', '.join(found.missing_roles)}")
     elif wanted and not (found.has_migrations or found.may_create_roles):
-        tell(FOUND_ROLES)
+        tell(EXISTING_ROLES_MESSAGE)
 
 
-async def _applied(worker: Migrator, found: Preflight, wanted: tuple[Migration, ...]) -> set[int]:
+async def _applied(worker: MigrationConnection, found: Preflight, wanted: tuple[Migration, ...]) -> set[int]:
     if not found.has_migrations:
         return set()
     try:
         async with worker.transaction() as connection:
             comparison, applied = await _compare(connection, wanted)
     except errors.InsufficientPrivilege:
-        refuse_user(found)
+        check_user_privileges(found)
         raise
-    if found.hides_migrations and comparison.verdict == "behind":
-        raise SchemaError(HIDDEN)
-    if comparison.verdict == "changed" or (comparison.verdict == "ahead" and not comparison.usable):
-        raise SchemaError(comparison.sentence)
+    if found.hides_migrations and comparison.status == "behind":
+        raise SchemaError(HIDDEN_MIGRATIONS_MESSAGE)
+    if comparison.status == "changed" or (comparison.status == "ahead" and not comparison.usable):
+        raise SchemaError(comparison.message)
     return applied
 
 
-async def compare(
+async def compare_schema_version(
     dsn: str,
     *,
     endpoints: bool = False,
     warn: Callable[[str], None] | None = None,
     connect_timeout_s: float = _CONNECT_TIMEOUT_S,
-) -> Comparison:
+) -> SchemaComparison:
     """Compares the database's schema with this version's. Changes nothing.
 
     With `endpoints`, a schema without their indexes is behind. Their role does not count: `migrate` succeeds without
@@ -281,24 +302,26 @@ async def compare(
             found = await preflight(connection)
             if not found.has_migrations:
                 await _preview_warnings(connection, 0, warn)
-                return Comparison("missing", "the database has no outbox schema; run `relay migrate`", usable=False)
+                return SchemaComparison(
+                    "missing", "the database has no outbox schema; run `relay migrate`", usable=False
+                )
             try:
                 comparison, applied = await _compare(connection, known_migrations())
             except errors.InsufficientPrivilege as error:
-                note_login(error, connection.info.user)
+                attach_user(error, connection.info.user)
                 raise
-            if found.hides_migrations and comparison.verdict == "behind":
-                return Comparison("changed", HIDDEN, usable=False)
+            if found.hides_migrations and comparison.status == "behind":
+                return SchemaComparison("changed", HIDDEN_MIGRATIONS_MESSAGE, usable=False)
             await _preview_warnings(connection, max(applied, default=0), warn)
-            if endpoints and comparison.verdict == "same" and (missing := await missing_indexes(connection)):
+            if endpoints and comparison.status == "same" and (missing := await missing_indexes(connection)):
                 sentence = (
-                    f"{comparison.sentence}, but lacks indexes for endpoints ({', '.join(missing)}); run `relay "
+                    f"{comparison.message}, but lacks indexes for endpoints ({', '.join(missing)}); run `relay "
                     "migrate` with this configuration, even if another tool applies your migrations"
                 )
-                return Comparison("behind", sentence, usable=True)
+                return SchemaComparison("behind", sentence, usable=True)
             return comparison
     except SchemaError as error:
-        return Comparison("changed", str(error), usable=False)
+        return SchemaComparison("changed", str(error), usable=False)
     except errors.LockNotAvailable as error:
         raise DatabaseUnavailableError(
             f"outbox.migration stayed locked for {LOCK_TIMEOUT_S} s: find the session that locks it in pg_locks"
@@ -309,15 +332,15 @@ async def compare(
 
 async def _preview_warnings(connection: AsyncConnection, version: int, warn: Callable[[str], None] | None) -> None:
     if warn and (pending := known_migrations()[version:]):
-        await warn_of_publications(connection, pending, warn)
+        await warn_about_publications(connection, pending, warn)
 
 
-async def _compare(connection: AsyncConnection, wanted: tuple[Migration, ...]) -> tuple[Comparison, set[int]]:
+async def _compare(connection: AsyncConnection, wanted: tuple[Migration, ...]) -> tuple[SchemaComparison, set[int]]:
     cursor = await connection.execute(
         b"SELECT version, name, checksum, old_replicas_may_run FROM outbox.migration ORDER BY version"
     )
     rows = await cursor.fetchall()
-    return judge(rows, wanted), {version for version, *_ in rows}
+    return compare_migrations(rows, wanted), {version for version, *_ in rows}
 
 
 async def _open(dsn: str, connect_timeout_s: float) -> Connection:
@@ -340,22 +363,24 @@ async def _open(dsn: str, connect_timeout_s: float) -> Connection:
         )
     except (psycopg.OperationalError, psycopg.ProgrammingError) as error:
         raise _unopened(server, error) from error
-    await refuse_lookalike(connection, server)
+    await reject_unsupported_server(connection, server)
     return connection
 
 
 def _unopened(server: str, error: Exception) -> DatabaseUnavailableError:
-    failed = failed_login(error) if isinstance(error, LOGIN_REFUSED) else "cannot be reached"
-    remedy = f"; {IF_STARTING}" if isinstance(error, errors.ConnectionTimeout) else ""
+    failed = describe_login_failure(error) if isinstance(error, LOGIN_ERRORS) else "cannot be reached"
+    remedy = f"; {SLOW_START_ADVICE}" if isinstance(error, errors.ConnectionTimeout) else ""
     if "unrecognized configuration parameter" in str(error):
         failed, remedy = "rejected the connection options", "; correct them, and in a URL write a space as %20"
     return DatabaseUnavailableError(f"the database at {server} {failed}: {' '.join(str(error).split())}{remedy}")
 
 
 @contextlib.asynccontextmanager
-async def _connect(dsn: str, connect_timeout_s: float) -> AsyncIterator[Migrator]:
+async def _connect(dsn: str, connect_timeout_s: float) -> AsyncIterator[MigrationConnection]:
     async with await _open(dsn, connect_timeout_s) as connection:
-        migrator = Migrator(connection, LOCK_TIMEOUT_S, lambda: is_shared(connection, dsn, connect_timeout_s))
+        migrator = MigrationConnection(
+            connection, LOCK_TIMEOUT_S, lambda: is_shared(connection, dsn, connect_timeout_s)
+        )
         try:
             # The role's timeouts could end a session between two transactions. Where process ids are made up, the
             # session is taken only for a step that needs it, because sharing can be seen but not be ruled out.
@@ -367,6 +392,6 @@ async def _connect(dsn: str, connect_timeout_s: float) -> AsyncIterator[Migrator
             yield migrator
         except (errors.RaiseException, psycopg.IntegrityError) as error:
             # An event trigger can also reject the DDL that runs before and after the migration files.
-            if cause := user_function_failure(error):
+            if cause := describe_user_function_error(error):
                 raise SchemaError(cause) from error
             raise

@@ -34,15 +34,15 @@ class Migration:
 
 
 @dataclass(frozen=True, slots=True)
-class Comparison:
+class SchemaComparison:
     """How a database's schema compares with this version's. A replica can run against it if it is `usable`."""
 
-    verdict: Literal["same", "missing", "behind", "ahead", "changed"]
-    sentence: str
+    status: Literal["same", "missing", "behind", "ahead", "changed"]
+    message: str
     usable: bool
 
 
-def migrations(folder: Traversable | None = None) -> tuple[Migration, ...]:
+def load_migrations(folder: Traversable | None = None) -> tuple[Migration, ...]:
     """Returns this version's migrations, ordered by number.
 
     Raises SchemaError if the name or header of a file breaks the rules in RECIPES.md.
@@ -58,7 +58,7 @@ def migrations(folder: Traversable | None = None) -> tuple[Migration, ...]:
 @functools.cache
 def known_migrations() -> tuple[Migration, ...]:
     """Returns `migrations()`, which are read only once: a replica compares them each time a database wakes."""
-    return migrations()
+    return load_migrations()
 
 
 def _folder() -> Traversable:
@@ -83,12 +83,12 @@ def _parse(name: str, sql: bytes) -> Migration:
     )
 
 
-def judge(rows: list[tuple[int, str, str, bool]], wanted: tuple[Migration, ...]) -> Comparison:
+def compare_migrations(rows: list[tuple[int, str, str, bool]], wanted: tuple[Migration, ...]) -> SchemaComparison:
     """Compares the recorded migrations (version, name, checksum, old_replicas_may_run) with this version's."""
     known = {m.version: m for m in wanted}
     changed = [name for version, name, checksum, _ in rows if version in known and known[version].checksum != checksum]
     if changed:
-        return Comparison(
+        return SchemaComparison(
             "changed",
             f"{', '.join(changed)}: the database was migrated with different contents of this file; "
             "never edit a released migration, add a new one",
@@ -97,7 +97,7 @@ def judge(rows: list[tuple[int, str, str, bool]], wanted: tuple[Migration, ...])
     newer = [(name, may_run) for version, name, _, may_run in rows if version not in known]
     if newer:
         usable = all(may_run for _, may_run in newer)
-        return Comparison(
+        return SchemaComparison(
             "ahead",
             f"the database has {newer[-1][0]}, this version knows migrations up to {wanted[-1].name}; "
             + ("this version may still run against it" if usable else "upgrade this replica before it can run"),
@@ -107,12 +107,14 @@ def judge(rows: list[tuple[int, str, str, bool]], wanted: tuple[Migration, ...])
     missing = [m.name for m in wanted if m.version not in applied]
     if missing[1:] and wanted[0].version not in applied:
         last = wanted[min(applied) - 2] if applied else wanted[-1]
-        return Comparison(
+        return SchemaComparison(
             "behind",
             f"outbox.migration has no record of {missing[0]} to {last.name}, for example because a schema-only dump "
             "was loaded; run `relay migrate`",
             usable=False,
         )
     if missing:
-        return Comparison("behind", f"missing migrations: {', '.join(missing)}; run `relay migrate`", usable=False)
-    return Comparison("same", f"the schema is at {wanted[-1].name}", usable=True)
+        return SchemaComparison(
+            "behind", f"missing migrations: {', '.join(missing)}; run `relay migrate`", usable=False
+        )
+    return SchemaComparison("same", f"the schema is at {wanted[-1].name}", usable=True)

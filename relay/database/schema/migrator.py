@@ -12,13 +12,15 @@ from relay.database.connection.login import Connection
 from relay.database.statements import SQL, Parameters
 from relay.errors import DatabaseUnavailableError
 
-DIRECT_ADDRESS = "run `relay migrate` once with the database's direct address, or through a pooler in session mode"
+DIRECT_CONNECTION_ADVICE = (
+    "run `relay migrate` once with the database's direct address, or through a pooler in session mode"
+)
 
 
-class Migrator:
+class MigrationConnection:
     """Gives each transaction the settings of a migration. Only an unshared session keeps them afterwards.
 
-    `is_shared` answers as the function of that name in `relay.database.connection.sharing`.
+    `is_shared` answers as the function of that name in `relay.database.connection.pooler_detection`.
     """
 
     def __init__(
@@ -71,14 +73,14 @@ class Migrator:
             cursor = await connection.execute(SQL[name], parameters)
             return await cursor.fetchall() if cursor.description else []
 
-    async def run_one_by_one(self, text: bytes, *, role: str | None = None, patient: bool = False) -> None:
+    async def run_autocommit(self, text: bytes, *, role: str | None = None, no_lock_timeout: bool = False) -> None:
         """Runs each statement of `text` outside of a transaction, as CREATE INDEX CONCURRENTLY requires.
 
         They wait for locks without a limit if `patient`. But no setting can be made for them without `owns_session`:
         they then run as the login, and with the settings that the session has.
         """
         if self.owns_session:
-            await self._make_settings("0" if patient else self._lock_timeout, local=False)
+            await self._make_settings("0" if no_lock_timeout else self._lock_timeout, local=False)
         async with self._acting_as(role) if self.owns_session and role else contextlib.nullcontext():
             for statement in text.split(b";\n"):
                 if not _is_only_comment(statement):
@@ -99,7 +101,7 @@ class Migrator:
 
     async def _act_as(self, role: str, *, local: bool) -> None:
         try:
-            await self.connection.execute(SQL["act_as"], {"role": role, "local": local})
+            await self.connection.execute(SQL["set_role"], {"role": role, "local": local})
         except errors.InsufficientPrivilege as error:
             name = sql.Identifier(role).as_string()
             raise DatabaseUnavailableError(

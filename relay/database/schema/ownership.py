@@ -4,35 +4,35 @@ from collections.abc import Callable
 
 from psycopg import errors
 
-from relay.database.schema.migrator import Migrator
-from relay.database.schema.objects import owned_names
-from relay.database.schema.upgrade import table_locks
+from relay.database.schema.migrator import MigrationConnection
+from relay.database.schema.objects import objects_setting
+from relay.database.schema.upgrade import table_lock_statements
 from relay.database.statements import SQL
 from relay.errors import DatabaseUnavailableError
-from relay.text.counts import counted
-from relay.text.escaping import escaped
+from relay.text.counts import pluralize
+from relay.text.escaping import printable
 
 
-async def repair_ownership(worker: Migrator, version: int, tell: Callable[[str], None]) -> None:
+async def repair_ownership(worker: MigrationConnection, version: int, tell: Callable[[str], None]) -> None:
     """Reassigns the objects that exist after this migration.
 
     Raises DatabaseUnavailableError with the statements, if this user may not run them.
     """
     async with worker.transaction() as connection:
-        await connection.execute(SQL["name_objects"], {"objects": owned_names(version)})
-        await connection.execute(SQL["name_owner"])
-        rows = await (await connection.execute(SQL["misowned"])).fetchall()
+        await connection.execute(SQL["set_objects_setting"], {"objects": objects_setting(version)})
+        await connection.execute(SQL["set_owner_setting"])
+        rows = await (await connection.execute(SQL["misowned_objects"])).fetchall()
         if not rows:
             return
         statements = " ".join(f"{statement};" for statement, _, _ in rows)
         relations = {relation for _, relation, _ in rows if relation}
         try:
             # Producers use the sequences and other tables inside their INSERT, so outbox.job is locked first.
-            for each in [*table_locks(relations and relations | {"job"}, relations), statements.encode()]:
+            for each in [*table_lock_statements(relations and relations | {"job"}, relations), statements.encode()]:
                 await connection.execute(each)
         except errors.InsufficientPrivilege as error:
             raise DatabaseUnavailableError(
                 "some of the relay's objects belong to a role other than the outbox owner, and this user may not "
-                f"transfer them. Run `relay migrate` as that role, or ask a superuser to run: {escaped(statements)}"
+                f"transfer them. Run `relay migrate` as that role, or ask a superuser to run: {printable(statements)}"
             ) from error
-    tell(f"transferred {counted(len(rows), 'object')} to the outbox owner")
+    tell(f"transferred {pluralize(len(rows), 'object')} to the outbox owner")

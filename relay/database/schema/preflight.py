@@ -10,7 +10,7 @@ from relay.text.escaping import printable_sql
 
 _TABLE = "r"
 # With hidden rows the applied migrations would seem to be missing.
-HIDDEN = (
+HIDDEN_MIGRATIONS_MESSAGE = (
     "row-level security hides rows of outbox.migration from this user: "
     "ALTER TABLE outbox.migration DISABLE ROW LEVEL SECURITY"
 )
@@ -54,7 +54,7 @@ async def preflight(connection: AsyncConnection) -> Preflight:
     return Preflight(*row)
 
 
-def refuse_database(found: Preflight) -> None:
+def check_database(found: Preflight) -> None:
     """Raises SchemaError if the encoding cannot be used, or if another application's schema has the name outbox."""
     # Without a check of the encoding, a single malformed text would fail every claim that includes its row.
     if found.encoding == "SQL_ASCII":
@@ -66,7 +66,7 @@ def refuse_database(found: Preflight) -> None:
         )
 
 
-def refuse_user(found: Preflight) -> None:
+def check_user_privileges(found: Preflight) -> None:
     """Raises DatabaseUnavailableError if the user may not create the schema or does not own it."""
     if found.owner is None and not found.may_create_schema:
         raise DatabaseUnavailableError(

@@ -3,13 +3,13 @@
 from dataclasses import dataclass, replace
 
 from relay.database.connection.pool import Database, Transaction
-from relay.database.schema.citus import DISTRIBUTED
-from relay.database.schema.migration import Comparison, known_migrations
-from relay.database.schema.objects import owned_names
+from relay.database.schema.citus import DISTRIBUTED_MESSAGE
+from relay.database.schema.migration import SchemaComparison, known_migrations
+from relay.database.schema.objects import objects_setting
 from relay.errors import SchemaError
-from relay.text.counts import counted
+from relay.text.counts import pluralize
 from relay.text.escaping import printable_sql
-from relay.text.sentences import Advice, Sentence, worded
+from relay.text.messages import Advice, Message, format_message
 
 _ONCE = (
     "first update any producer that relies on it, for example with ON CONFLICT; docs/produce/once.md shows how to "
@@ -38,7 +38,7 @@ _SENTENCES = {
     "rule": "rule {name} rewrites the statements on outbox.{table}: DROP RULE {name} ON outbox.{table}",
     "child": "{name} inherits from outbox.{table}, whose indexes and triggers do not cover its rows: "
     "move any rows that the relay still needs to outbox.{table}, then ALTER TABLE {name} NO INHERIT outbox.{table}",
-    "distributed": DISTRIBUTED,
+    "distributed": DISTRIBUTED_MESSAGE,
     "unique index": (
         "unique index {name} can drop or reject a job's copies for additional subscribers: DROP INDEX CONCURRENTLY "
         "outbox.{name}; "
@@ -101,9 +101,9 @@ STANDBY_ADVICE = (
 class Problem:
     """A problem and its remedy. `stops` means that no replica may run with it. Without `fault` it is only a warning."""
 
-    sentence: Advice
-    stops: bool
-    fault: bool
+    message: Advice
+    is_fatal: bool
+    is_error: bool
 
 
 async def catalog_problems(transaction: Transaction) -> list[Problem]:
@@ -113,26 +113,28 @@ async def catalog_problems(transaction: Transaction) -> list[Problem]:
 
 async def ownership_problems(database: Database) -> list[Problem]:
     """Returns a problem if another login owns some of the relay's objects. Needs no privilege."""
-    objects = {"objects": owned_names(known_migrations()[-1].version)}
-    *_, rows = await database.transact(("name_objects", objects), ("name_owner", {}), ("misowned", {}))
+    objects = {"objects": objects_setting(known_migrations()[-1].version)}
+    *_, rows = await database.transact(
+        ("set_objects_setting", objects), ("set_owner_setting", {}), ("misowned_objects", {})
+    )
     sentence = Advice(
-        f"a role other than the outbox owner owns {counted(len(rows), 'object')} of the relay, which can make the "
+        f"a role other than the outbox owner owns {pluralize(len(rows), 'object')} of the relay, which can make the "
         'relay\'s functions fail with "permission denied"',
         "run `relay migrate`",
     )
-    return [Problem(sentence, stops=False, fault=False)] if rows else []
+    return [Problem(sentence, is_fatal=False, is_error=False)] if rows else []
 
 
 async def _found(source: Database | Transaction, statement: str) -> list[Problem]:
     return [
-        Problem(_advice(_SENTENCES[kind], table=table, name=printable_sql(name)), stops, fault=kind not in _WARNINGS)
+        Problem(_advice(_SENTENCES[kind], table=table, name=printable_sql(name)), stops, is_error=kind not in _WARNINGS)
         for kind, table, name, stops in await source.fetch(statement, {})
     ]
 
 
 def _advice(wording: str, **values: object) -> Advice:
     cause, _, remedy = wording.partition(": ")
-    return Advice(cause.format_map(values), worded(remedy, **values))
+    return Advice(cause.format_map(values), format_message(remedy, **values))
 
 
 async def sequence_problems(source: Database | Transaction) -> list[Problem]:
@@ -141,30 +143,30 @@ async def sequence_problems(source: Database | Transaction) -> list[Problem]:
         Problem(
             _advice(_REUSED_IDS, table=table, next=next_, highest=highest, effect=_EFFECTS[table]),
             # Only the ids of jobs decide the order of deliveries.
-            stops=table == "job",
-            fault=True,
+            is_fatal=table == "job",
+            is_error=True,
         )
         for table, next_, highest in await source.fetch("sequences", {})
     ]
 
 
-async def stopping_problems(source: Database | Transaction) -> list[Advice]:
+async def fatal_problems(source: Database | Transaction) -> list[Advice]:
     """Returns a sentence for each problem in the catalog that stops a replica. Needs no privilege."""
-    return [each.sentence for each in await _found(source, "problems") if each.stops]
+    return [each.message for each in await _found(source, "problems") if each.is_fatal]
 
 
-async def add_problems(comparison: Comparison, source: Database | Transaction) -> Comparison:
+async def add_problems(comparison: SchemaComparison, source: Database | Transaction) -> SchemaComparison:
     """Returns the comparison, marked as not usable if a problem stops a replica."""
     if not comparison.usable:
         return comparison
-    stopping = await stopping_problems(source)
-    stopping = stopping or [each.sentence for each in await sequence_problems(source) if each.stops]
-    joined = Sentence(*[part for each in stopping for part in ("; ", each)][1:])
-    return replace(comparison, sentence=joined, usable=False) if stopping else comparison
+    stopping = await fatal_problems(source)
+    stopping = stopping or [each.message for each in await sequence_problems(source) if each.is_fatal]
+    joined = Message(*[part for each in stopping for part in ("; ", each)][1:])
+    return replace(comparison, message=joined, usable=False) if stopping else comparison
 
 
-async def refuse_problems(comparison: Comparison, database: Database) -> None:
+async def raise_on_fatal_problems(comparison: SchemaComparison, database: Database) -> None:
     """Raises SchemaError if a problem stops a replica."""
     found = await add_problems(comparison, database)
     if not found.usable:
-        raise SchemaError(found.sentence)
+        raise SchemaError(found.message)

@@ -7,7 +7,7 @@ from psycopg import AsyncConnection
 
 from relay.database.schema.migration import Migration
 from relay.database.statements import SQL
-from relay.text.counts import some_of
+from relay.text.counts import join_names
 from relay.text.escaping import printable_sql
 
 _PAGE = "docs/deploy/database.md#publications-for-all-tables"
@@ -31,7 +31,7 @@ def changed_tables(pending: Sequence[Migration]) -> tuple[set[str], set[str]]:
     return set(_NEW_TABLE.findall(text)), set(_NEW_COLUMN.findall(text))
 
 
-async def warn_of_publications(
+async def warn_about_publications(
     connection: AsyncConnection, pending: Sequence[Migration], warn: Callable[[str], None]
 ) -> None:
     """Warns about each publication that includes the outbox implicitly, or that the `pending` migrations affect."""
@@ -41,7 +41,7 @@ async def warn_of_publications(
         if all_tables and (tables or changed):
             warn(publication_warning(name))
         if changed:
-            names = some_of([f"outbox.{each}" for each in sorted(changed)], 3)
+            names = join_names([f"outbox.{each}" for each in sorted(changed)], 3)
             warn(
                 f"the pending migrations add tables or columns to publication {printable_sql(name)} ({names}): add "
                 f"them to each subscriber too, or its replication stops ({_PAGE})"

@@ -4,21 +4,23 @@ from collections.abc import Callable, Collection, Sequence
 
 from psycopg import AsyncConnection
 
-from relay.database.schema.diff import OF_TIMERS, Difference, differences
-from relay.database.schema.history import version_of
+from relay.database.schema.diff import TIMER_GRANT_PATTERN, Difference, diff_catalog
+from relay.database.schema.history import detect_version
 from relay.database.schema.migration import Migration, known_migrations
-from relay.database.schema.migrator import Migrator
-from relay.database.schema.objects import owned_names
-from relay.database.schema.one_login import without_roles
-from relay.database.schema.preflight import preflight, refuse_user
-from relay.database.schema.upgrade import record, table_locks
+from relay.database.schema.migrator import MigrationConnection
+from relay.database.schema.objects import objects_setting
+from relay.database.schema.preflight import check_user_privileges, preflight
+from relay.database.schema.single_login import strip_role_statements
+from relay.database.schema.upgrade import record_statement, table_lock_statements
 from relay.database.statements import SQL
 from relay.errors import SchemaError
 
 _TRIGGER_MODE_REPAIRS = {"job_route_loaded": "replica_trigger", "job_clear_error_responses": "erasure_trigger"}
 
 
-async def unrecorded(worker: Migrator, wanted: Sequence[Migration], recorded: Collection[int]) -> Sequence[Migration]:
+async def find_unrecorded_migrations(
+    worker: MigrationConnection, wanted: Sequence[Migration], recorded: Collection[int]
+) -> Sequence[Migration]:
     """Returns the migrations that built schema outbox but have no row in outbox.migration.
 
     A schema-only dump loses all rows, and a later `--after` script records only its own migrations. Raises SchemaError
@@ -28,8 +30,8 @@ async def unrecorded(worker: Migrator, wanted: Sequence[Migration], recorded: Co
     if recorded and len(recorded) == latest:
         return ()
     rows = await worker.fetch("catalog")
-    found = [each.sentence for each in differences(rows) if each.kind != "grant" and each.wanted]
-    version = version_of(rows, below=wanted[-1].version) if found else max(latest, wanted[-1].version)
+    found = [each.message for each in diff_catalog(rows) if each.kind != "grant" and each.expected]
+    version = detect_version(rows, below=wanted[-1].version) if found else max(latest, wanted[-1].version)
     if version and version >= latest:
         return [each for each in wanted[:version] if each.version not in recorded]
     more = f", and {len(found) - 1} more" if found[1:] else ""
@@ -43,57 +45,59 @@ async def unrecorded(worker: Migrator, wanted: Sequence[Migration], recorded: Co
     )
 
 
-async def adopt(worker: Migrator, built: Sequence[Migration], tell: Callable[[str], None]) -> None:
+async def record_as_applied(
+    worker: MigrationConnection, built: Sequence[Migration], tell: Callable[[str], None]
+) -> None:
     """Records these migrations as applied."""
     async with worker.transaction() as connection:
         for migration in built:
-            await connection.execute(record(migration))
+            await connection.execute(record_statement(migration))
     tell(f"recorded {', '.join(m.name for m in built)}: schema outbox matches them")
 
 
-async def restore_grants(worker: Migrator, tell: Callable[[str], None]) -> None:
+async def restore_grants(worker: MigrationConnection, tell: Callable[[str], None]) -> None:
     """Creates the missing grants of this version's schema."""
     lost = [each.name for each in await _differences(worker) if each.is_lost_grant]
     if not lost:
         return
     async with worker.transaction() as connection:
         found = await preflight(connection)
-        refuse_user(found)
+        check_user_privileges(found)
         await _grant(connection, one_login=found.one_login)
-        if any(map(OF_TIMERS.match, lost)):
+        if any(map(TIMER_GRANT_PATTERN.match, lost)):
             await connection.execute(SQL["timer_grants"])
     tell("restored the grants of schema outbox")
 
 
-async def grant_to_roles(worker: Migrator, tell: Callable[[str], None]) -> None:
+async def grant_to_roles(worker: MigrationConnection, tell: Callable[[str], None]) -> None:
     """Makes an installation with one login an ordinary one. It has this version's schema, and the roles exist."""
     async with worker.transaction() as connection:
-        refuse_user(await preflight(connection))
+        check_user_privileges(await preflight(connection))
         await connection.execute(b"DROP TABLE outbox.one_login")
         await _grant(connection, one_login=False)
         await connection.execute(SQL["timer_grants"])
-        await connection.execute(SQL["withhold_timers"])
+        await connection.execute(SQL["revoke_timers"])
     tell("granted outbox_producer, outbox_relay and outbox_reader their privileges")
 
 
 async def _grant(connection: AsyncConnection, *, one_login: bool) -> None:
-    await connection.execute(SQL["name_objects"], {"objects": owned_names(known_migrations()[-1].version)})
-    await connection.execute(without_roles(SQL["grants"]) if one_login else SQL["grants"])
+    await connection.execute(SQL["set_objects_setting"], {"objects": objects_setting(known_migrations()[-1].version)})
+    await connection.execute(strip_role_statements(SQL["grants"]) if one_login else SQL["grants"])
     await connection.execute(SQL["forwarder_grants"])
 
 
-async def restore_trigger_mode(worker: Migrator, tell: Callable[[str], None]) -> None:
+async def restore_trigger_mode(worker: MigrationConnection, tell: Callable[[str], None]) -> None:
     """Repairs what `pg_restore --disable-triggers` leaves behind."""
     async with worker.transaction() as connection:
         found = await preflight(connection)
         if not found.lost_trigger_modes:
             return
-        refuse_user(found)
+        check_user_privileges(found)
         repairs = [SQL[_TRIGGER_MODE_REPAIRS[name]] for name in found.lost_trigger_modes]
-        await connection.execute(b";\n".join([*table_locks({"job"}, set()), *repairs]))
+        await connection.execute(b";\n".join([*table_lock_statements({"job"}, set()), *repairs]))
     for name in found.lost_trigger_modes:
         tell(f"restored the mode of the trigger {name}")
 
 
-async def _differences(worker: Migrator) -> list[Difference]:
-    return differences(await worker.fetch("catalog"))
+async def _differences(worker: MigrationConnection) -> list[Difference]:
+    return diff_catalog(await worker.fetch("catalog"))

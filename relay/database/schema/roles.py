@@ -10,18 +10,18 @@ from relay.database.statements import SQL
 from relay.errors import DatabaseUnavailableError, SchemaError
 from relay.text.escaping import printable_sql
 
-ONE_LOGIN = (
+SINGLE_LOGIN_MESSAGE = (
     "this outbox has one login and no roles, so an application that inserts jobs can also read, change and delete "
     "every job and endpoint, and a replica can reach the application's tables; `relay migrate --roles` adds the roles, "
     "if this user may create them"
 )
-FOUND_ROLES = (
+EXISTING_ROLES_MESSAGE = (
     "the outbox uses this server's existing roles outbox_producer, outbox_relay and outbox_reader; if they belong to "
     "someone else and the outbox is still empty, drop the schema outbox, and run `relay migrate --no-roles`"
 )
 
 
-def goes_without_roles(found: Preflight, *, roles: bool | None) -> bool:
+def should_omit_roles(found: Preflight, *, roles: bool | None) -> bool:
     """Whether the migrations leave the roles out. `roles` is what the user has asked for, if anything.
 
     Raises DatabaseUnavailableError if roles are needed that this user cannot create, and SchemaError if the
@@ -44,7 +44,7 @@ def goes_without_roles(found: Preflight, *, roles: bool | None) -> bool:
     return found.one_login or cannot or roles is False
 
 
-async def name_direct_grants(connection: AsyncConnection, version: int, tell: Callable[[str], None]) -> None:
+async def report_direct_grants(connection: AsyncConnection, version: int, tell: Callable[[str], None]) -> None:
     """Prints the GRANT of a role for each user that has only grants on single tables.
 
     It does not copy those grants to new tables, because that would widen them by a guess.

@@ -10,7 +10,7 @@ _BLOCK = re.compile(rb"^DO \$\$\n.*?^\$\$;", re.MULTILINE | re.DOTALL)
 
 
 @functools.cache
-def without_roles(text: bytes) -> bytes:
+def strip_role_statements(text: bytes) -> bytes:
     """Returns a file of SQL without the statements that need the roles. Its grants to PUBLIC stay."""
 
     def grant(match: re.Match[bytes]) -> bytes:

@@ -10,14 +10,14 @@ import functools
 import re
 from collections.abc import Collection, Sequence
 
-from relay.database.schema.migration import Migration, migrations
-from relay.database.schema.objects import owned_names
-from relay.database.schema.one_login import without_roles
+from relay.database.schema.migration import Migration, load_migrations
+from relay.database.schema.objects import objects_setting
+from relay.database.schema.single_login import strip_role_statements
 from relay.database.statements import SQL
 from relay.errors import SchemaError
 
 CREATE_SCHEMA = b"CREATE SCHEMA IF NOT EXISTS outbox;"
-CREATE_TABLE = b"""
+CREATE_MIGRATION_TABLE = b"""
 CREATE TABLE IF NOT EXISTS outbox.migration (
     version              integer     NOT NULL,
     name                 text        NOT NULL,
@@ -28,15 +28,15 @@ CREATE TABLE IF NOT EXISTS outbox.migration (
 );
 """
 #: This migration refuses infinite times, so finite_times.sql runs before it.
-NEEDS_FINITE_TIMES = "0011_times"
+FINITE_TIMES_MIGRATION = "0011_times"
 #: From this migration on, a swapped table's changes are held, and an endpoint's filter is checked only when it changes.
-CORRECTIONS = "0052_corrections"
+CORRECTIONS_MIGRATION = "0052_corrections"
 _ADDS_TIMERS = "0058_timers"
 # The first of these two migrations refuses topics that producers of schema 9 may use, and the second allows them again.
 # So that no producer is refused in between, the second also runs in the transaction of the first. It does no harm when
 # it runs again in its own turn.
 _CORRECTED_BY = {"0021_events": "0033_event_topics"}
-#: The migrations that drop a documented function to create it with more parameters. keep_function.sql runs before each.
+#: The migrations that drop a documented function to create it with more parameters. create_forwarder.sql runs before each.
 REPLACED_FUNCTIONS = {"0042_discard_rules": "enqueue_ordered", "0043_endpoints": "enqueue_ordered"}
 
 _SCRIPT_HEADER = b"""\
@@ -92,7 +92,7 @@ def _with_literals(template: str, *values: str | int) -> bytes:
     return template.format(*literals).encode()
 
 
-def record(migration: Migration) -> bytes:
+def record_statement(migration: Migration) -> bytes:
     """Returns the statement that records a migration as applied."""
     return _with_literals(
         _RECORD, migration.version, migration.name, migration.checksum, migration.old_replicas_may_run
@@ -113,16 +113,16 @@ def _tables(pattern: re.Pattern[str], migration: Migration) -> tuple[str, ...]:
     return tuple(pattern.findall(migration.sql.decode()))
 
 
-def locks(some: Sequence[Migration]) -> list[bytes]:
+def lock_statements(some: Sequence[Migration]) -> list[bytes]:
     """Returns the statements that take the locks of these migrations, at the start of their transaction."""
     tables, exclusive = tables_to_lock(some)
     # Producers read these tables inside their INSERT, so they must be kept out of outbox.job first.
     if exclusive & {"destination", "endpoint"}:
         tables.add("job")
-    return table_locks(tables, exclusive)
+    return table_lock_statements(tables, exclusive)
 
 
-def table_locks(tables: Collection[str], exclusive: Collection[str]) -> list[bytes]:
+def table_lock_statements(tables: Collection[str], exclusive: Collection[str]) -> list[bytes]:
     """Returns the statements that close these tables to writers, and the `exclusive` ones to readers too."""
     if not tables:
         return []
@@ -130,14 +130,17 @@ def table_locks(tables: Collection[str], exclusive: Collection[str]) -> list[byt
     return [named, SQL["lock_tables"]]
 
 
-def preparations(migration: Migration) -> list[bytes]:
+def statements_before(migration: Migration) -> list[bytes]:
     """Returns the statements that run just before the file, for what a database in use may contain."""
-    return [*_keep_dependents(migration), *([SQL["unsealed_filters"]] if migration.name == CORRECTIONS else [])]
+    return [
+        *_keep_dependents(migration),
+        *([SQL["unsealed_filters"]] if migration.name == CORRECTIONS_MIGRATION else []),
+    ]
 
 
-def completions(migration: Migration, *, one_login: bool) -> list[bytes]:
+def statements_after(migration: Migration, *, one_login: bool) -> list[bytes]:
     """Returns the statements that run just after the file, in its transaction."""
-    return [SQL["withhold_timers"]] if migration.name == _ADDS_TIMERS and not one_login else []
+    return [SQL["revoke_timers"]] if migration.name == _ADDS_TIMERS and not one_login else []
 
 
 def _keep_dependents(migration: Migration) -> list[bytes]:
@@ -146,7 +149,7 @@ def _keep_dependents(migration: Migration) -> list[bytes]:
     if function is None:
         return []
     named = _with_literals(_NAME_FUNCTION, function, f"{function}_before_{migration.version:04}")
-    return [named, SQL["keep_function"]]
+    return [named, SQL["create_forwarder"]]
 
 
 def with_correction(migration: Migration, wanted: Sequence[Migration]) -> list[Migration]:
@@ -154,7 +157,7 @@ def with_correction(migration: Migration, wanted: Sequence[Migration]) -> list[M
     return [migration, *(each for each in wanted if each.name == _CORRECTED_BY.get(migration.name))]
 
 
-def script(after: int = 0, *, one_login: bool = False) -> str:
+def build_script(after: int = 0, *, one_login: bool = False) -> str:
     """Returns the migrations after number `after` as one SQL script, for another tool to run in a transaction.
 
     The script also records each of them in outbox.migration, so `migrate` has nothing left to do. Raises SchemaError if
@@ -166,32 +169,32 @@ def script(after: int = 0, *, one_login: bool = False) -> str:
 def script_parts(after: int, *, one_login: bool) -> list[bytes]:
     """Returns the sections of `script`. Most are the same for every `after`, so the Django app stores them once."""
     after = max(after, 0)
-    wanted = [m for m in migrations() if m.version > after]
+    wanted = [m for m in load_migrations() if m.version > after]
     if not wanted:
-        raise SchemaError(f"no migration after {after}: the latest in this version is {migrations()[-1].name}")
+        raise SchemaError(f"no migration after {after}: the latest in this version is {load_migrations()[-1].name}")
     # With this setting off, as a role may have it, a backslash in a pattern would mean something else.
     parts = [_SCRIPT_HEADER, b"SET LOCAL standard_conforming_strings = on;"]
     if after:
-        parts += _ended([_with_literals(_NAME_KIND, one_login), SQL["script_fits"], *locks(wanted)])
+        parts += _ended([_with_literals(_NAME_KIND, one_login), SQL["script_check_roles"], *lock_statements(wanted)])
     else:
         parts += [CREATE_SCHEMA, *_ended([] if one_login else [SQL["create_roles"]])]
-    objects = _with_literals(_NAME_OBJECTS, owned_names(after))
-    parts += _ended([objects, SQL["name_owner"], _BECOME_OWNER % SQL["misowned"].strip()])
+    objects = _with_literals(_NAME_OBJECTS, objects_setting(after))
+    parts += _ended([objects, SQL["set_owner_setting"], _BECOME_OWNER % SQL["misowned_objects"].strip()])
     if not after:
-        parts.append(CREATE_TABLE.strip())
-    parts += _ended([_with_literals(_NAME_RANGE, after, wanted[-1].version), SQL["script_follows"]])
+        parts.append(CREATE_MIGRATION_TABLE.strip())
+    parts += _ended([_with_literals(_NAME_RANGE, after, wanted[-1].version), SQL["script_check_version"]])
     if one_login and not after:
         parts += _ended([SQL["one_login"]])
     for migration in wanted:
-        parts.append(record(migration) + b";")
-        if after and migration.name == NEEDS_FINITE_TIMES:
+        parts.append(record_statement(migration) + b";")
+        if after and migration.name == FINITE_TIMES_MIGRATION:
             parts.append(SQL["finite_times"].strip() + b";")
         if after:
-            parts += _ended(preparations(migration))
-        statements = (without_roles(migration.sql) if one_login else migration.sql).strip()
+            parts += _ended(statements_before(migration))
+        statements = (strip_role_statements(migration.sql) if one_login else migration.sql).strip()
         parts.append(_QUOTED % statements if migration.version in _WITH_QUESTION_MARKS else statements)
         if after:
-            parts += _ended(completions(migration, one_login=one_login))
+            parts += _ended(statements_after(migration, one_login=one_login))
     return parts + _ended([_BECOME_LOGIN])
 
 

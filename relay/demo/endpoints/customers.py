@@ -7,7 +7,7 @@ import time
 from collections.abc import AsyncIterator, Mapping
 from http.client import parse_headers
 
-from relay.demo.endpoints.report import Tally
+from relay.demo.endpoints.report import Counters
 from relay.local.received import VALID, check_signature
 from relay.rules.requests.signing import secret_bytes
 
@@ -16,7 +16,7 @@ DOWN = b"HTTP/1.1 503 Service Unavailable\r\nContent-Length: 0\r\n\r\n"
 
 
 @contextlib.asynccontextmanager
-async def receiving(secrets: Mapping[str, str], tally: Tally) -> AsyncIterator[str]:
+async def serve_receivers(secrets: Mapping[str, str], tally: Counters) -> AsyncIterator[str]:
     """Runs the customers' receiver, and yields the URL to which a customer's name is added.
 
     `tally` counts each request, and decides whether it is accepted.
@@ -30,7 +30,7 @@ async def receiving(secrets: Mapping[str, str], tally: Tally) -> AsyncIterator[s
         sent = {name.lower(): value for name, value in headers.items()}
         if "relay-test" in sent:  # from the portal, so the shop has not committed it
             return DOWN if tally.outage else ACCEPTED
-        return ACCEPTED if tally.arrive(customer, sent, verified=verified, now_s=time.time()) else DOWN
+        return ACCEPTED if tally.record_request(customer, sent, verified=verified, now_s=time.time()) else DOWN
 
     async def serve(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         # Python 3.11 logs a traceback for a handler that ends as cancelled, as this one does at Ctrl-C.

@@ -16,7 +16,7 @@ from relay.web.server import serve_portal
 
 
 @contextlib.asynccontextmanager
-async def opened(config: Path, variables: dict[str, str], tenant: str) -> AsyncIterator[str]:
+async def serve_demo_portal(config: Path, variables: dict[str, str], tenant: str) -> AsyncIterator[str]:
     """Yields a link for `tenant`. `variables` are those to which the section `endpoints` of `config` refers."""
 
     async def application(scope: Scope, receive: Receive, send: Send) -> None:
@@ -35,6 +35,6 @@ async def opened(config: Path, variables: dict[str, str], tenant: str) -> AsyncI
                 return database
 
             portal = Portal(pool_of, policy, endpoints)
-            await database.wait(60)
+            await database.wait_until_connected(60)
             sessions = PortalSessions(database, policy, PortalKeys(endpoints.keys))
-            yield (await sessions.link(tenant, label=tenant)).url
+            yield (await sessions.create_link(tenant, label=tenant)).url

@@ -8,10 +8,10 @@ from relay.demo.report import Latency, percentile
 
 CUSTOMERS = ("acme", "globex", "initech", "umbrella")
 #: The customer whose receiver has an outage.
-UNLUCKY = "initech"
-CATALOGUE = ("order.created", "order.paid", "order.shipped")
+OUTAGE_CUSTOMER = "initech"
+CATALOG = ("order.created", "order.paid", "order.shipped")
 #: The shop also writes this topic with a tenant. It is not in the catalogue, so no customer may get it.
-INTERNAL = "order.scored"
+INTERNAL_TOPIC = "order.scored"
 #: The headers that no customer may get, since they would tell it about the shop.
 PRIVATE_HEADERS = frozenset({"relay-sequence", "relay-tenant", "traceparent"})
 
@@ -51,24 +51,24 @@ class Summary:
     latency_ms_in_outage: Latency
 
     @property
-    def kept(self) -> bool:
+    def passed(self) -> bool:
         """Whether every promise was kept, through an outage that the relay has noticed."""
         broken = self.lost + self.leaked + self.unverified + self.inversions + self.held_up
         return broken == 0 and self.refused > 0 and self.caught_up > 0
 
     def as_json(self) -> dict[str, object]:
         """Returns the fields by name, for `json.dumps`."""
-        return {**asdict(self), "kept": self.kept}
+        return {**asdict(self), "kept": self.passed}
 
 
 @dataclass(slots=True)
-class Tally:
+class Counters:
     """Counts jobs and requests. `waiting` has the jobs that were not accepted yet, by their idempotency keys."""
 
     events: dict[str, Event] = field(default_factory=dict)
     waiting: dict[str, Event] = field(default_factory=dict)
     delivered: Counter[str] = field(default_factory=Counter)
-    refused: Counter[str] = field(default_factory=Counter)
+    rejected: Counter[str] = field(default_factory=Counter)
     outage: bool = False
     leaked: int = 0
     unverified: int = 0
@@ -79,19 +79,19 @@ class Tally:
     _versions: Counter[tuple[str, int]] = field(default_factory=Counter)
     _waits_ms: dict[bool, list[float]] = field(default_factory=lambda: {False: [], True: []})
 
-    def commit(self, key: str, event: Event) -> None:
+    def record_commit(self, key: str, event: Event) -> None:
         """Counts a job that its customer must get."""
         self.events[key] = self.waiting[key] = event
 
-    def arrive(self, customer: str, headers: Mapping[str, str], *, verified: bool, now_s: float) -> bool:
+    def record_request(self, customer: str, headers: Mapping[str, str], *, verified: bool, now_s: float) -> bool:
         """Counts a request, whose header names are in lower case. Returns whether the customer accepts it."""
         key = headers.get("idempotency-key", "")
         event = self.events.get(key)
         self.unverified += not verified
         if event is None or event.tenant != customer or PRIVATE_HEADERS & headers.keys():
             self.leaked += 1
-        elif self.outage and customer == UNLUCKY:
-            self.refused[customer] += 1
+        elif self.outage and customer == OUTAGE_CUSTOMER:
+            self.rejected[customer] += 1
             return False
         elif self.waiting.pop(key, None) is None:
             self.duplicates += 1
@@ -103,7 +103,7 @@ class Tally:
         self.delivered[event.tenant] += 1
         self.inversions += event.version != self._versions[event.tenant, event.order] + 1
         self._versions[event.tenant, event.order] = event.version
-        if event.tenant != UNLUCKY:
+        if event.tenant != OUTAGE_CUSTOMER:
             self._waits_ms[self.outage].append((now_s - event.committed_s) * 1000)
 
     def backlog(self) -> Counter[str]:
@@ -113,7 +113,7 @@ class Tally:
     def end_outage(self) -> None:
         """Lets the unlucky customer accept again, and notes what waits at this moment."""
         self.outage = False
-        self.caught_up = self.backlog()[UNLUCKY]
+        self.caught_up = self.backlog()[OUTAGE_CUSTOMER]
         self.held_up = len(self.waiting) - self.caught_up
 
     def summary(self) -> Summary:
@@ -127,7 +127,7 @@ class Tally:
             unverified=self.unverified,
             inversions=self.inversions,
             duplicates=self.duplicates,
-            refused=self.refused.total(),
+            refused=self.rejected.total(),
             held_up=self.held_up,
             caught_up=self.caught_up,
             latency_ms=Latency(percentile(usual, 0.50), percentile(usual, 0.99)),

@@ -10,14 +10,14 @@ import psycopg
 
 from relay.demo.endpoints import portal
 from relay.demo.endpoints import view as drawing
-from relay.demo.endpoints.customers import receiving
-from relay.demo.endpoints.report import CATALOGUE, CUSTOMERS, UNLUCKY, Summary, Tally
+from relay.demo.endpoints.customers import serve_receivers
+from relay.demo.endpoints.report import CATALOG, CUSTOMERS, OUTAGE_CUSTOMER, Counters, Summary
 from relay.demo.endpoints.shop import Shop
 from relay.demo.fleet import Fleet, new_secret, secret_variable
 from relay.demo.view import View
 from relay.local.postgres import Postgres
 from relay.local.sandbox import Sandbox
-from relay.text.counts import counted
+from relay.text.counts import pluralize
 
 KEY_VARIABLE = "DEMO_ENDPOINT_KEY"
 GRACE_S = 60.0
@@ -27,7 +27,7 @@ BEFORE, DURING, AFTER = 0.25, 0.4, 0.35
 
 
 @dataclass
-class Story:
+class TenantsDemo:
     """The demo's three parts: before, during and after the outage.
 
     Each part begins when the one before it has had its effect, so a slow machine only makes the demo longer.
@@ -37,7 +37,7 @@ class Story:
     postgres: Postgres
     view: View
     seconds: int
-    tally: Tally = field(default_factory=Tally)
+    tally: Counters = field(default_factory=Counters)
     start_s: float = 0.0
 
     async def run(self) -> Summary:
@@ -47,20 +47,20 @@ class Story:
         fleet = Fleet(self.sandbox, dsn, **variables)
         signing_secrets = {customer: new_secret() for customer in CUSTOMERS}
         await fleet.start_receiver(configuration)
-        fleet.command("migrate")
-        fleet.command("sync")
+        fleet.run_command("migrate")
+        fleet.run_command("sync")
         async with (
-            receiving(signing_secrets, self.tally) as url,
+            serve_receivers(signing_secrets, self.tally) as url,
             await psycopg.AsyncConnection.connect(dsn, autocommit=True) as connection,
-            portal.opened(self.sandbox.path / "relay.yaml", variables, UNLUCKY) as link,
+            portal.serve_demo_portal(self.sandbox.path / "relay.yaml", variables, OUTAGE_CUSTOMER) as link,
         ):
             await fleet.start_replicas(connection, "replica-1", "replica-2")
             shop = Shop(connection, self.tally)
-            await shop.open(url, signing_secrets)
-            self.view.note(f"{counted(len(CUSTOMERS), 'customer')} have an endpoint, each with its own secret")
+            await shop.set_up(url, signing_secrets)
+            self.view.note(f"{pluralize(len(CUSTOMERS), 'customer')} have an endpoint, each with its own secret")
             # A live table would redraw the link, which could then not be selected.
             print(
-                f"customer portal for {UNLUCKY}, available until the demo ends (use --seconds 600 for more "
+                f"customer portal for {OUTAGE_CUSTOMER}, available until the demo ends (use --seconds 600 for more "
                 f"time):\n{link}",
                 flush=True,
             )
@@ -72,12 +72,12 @@ class Story:
         tally, self.start_s = self.tally, time.monotonic()
         await self._trade(fleet, shop, BEFORE)
         tally.outage = True
-        self.view.note(f"{UNLUCKY}'s receiver is down")
+        self.view.note(f"{OUTAGE_CUSTOMER}'s receiver is down")
         await self._trade(fleet, shop, DURING)
-        await self._wait(fleet, lambda: tally.refused.total() > 0 and tally.backlog().keys() == {UNLUCKY})
+        await self._wait(fleet, lambda: tally.rejected.total() > 0 and tally.backlog().keys() == {OUTAGE_CUSTOMER})
         tally.end_outage()
         self.view.note(
-            f"{UNLUCKY} is back; {counted(tally.caught_up, 'job')} queued for it, {tally.held_up} for others"
+            f"{OUTAGE_CUSTOMER} is back; {pluralize(tally.caught_up, 'job')} queued for it, {tally.held_up} for others"
         )
         await self._trade(fleet, shop, AFTER)
         await self._wait(fleet, lambda: not tally.waiting)
@@ -97,7 +97,7 @@ class Story:
             self._show(fleet)
 
     def _show(self, fleet: Fleet) -> None:
-        fleet.check()
+        fleet.check_running()
         self.view.draw(time.monotonic() - self.start_s, drawing.headline(self.tally), drawing.table(self.tally))
 
 
@@ -113,7 +113,7 @@ def configuration(dsn: str, receiver: str) -> dict[str, object]:
             "keys": [{"env": KEY_VARIABLE}],
             "topics": {
                 name: {"description": f"An order was {name.removeprefix('order.')}.", "example": {"order_id": 42}}
-                for name in CATALOGUE
+                for name in CATALOG
             },
             "egress": ["127.0.0.1/32"],
             "insecure_http": True,

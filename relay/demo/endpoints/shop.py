@@ -6,12 +6,12 @@ import time
 import uuid
 from collections import Counter
 
-from relay.demo.endpoints.report import CATALOGUE, CUSTOMERS, INTERNAL, Event, Tally
+from relay.demo.endpoints.report import CATALOG, CUSTOMERS, INTERNAL_TOPIC, Counters, Event
 from relay.demo.producer import Connection
 
 # All customers use the same entity keys.
 ORDERS = 10
-INTERNAL_SHARE = 0.1
+INTERNAL_FRACTION = 0.1
 
 ROLE = "CREATE ROLE shop IN ROLE outbox_producer, outbox_endpoints; SET ROLE shop"
 ADD = "SELECT outbox.add_endpoint(%s, %s, '{*}', secret => %s)"
@@ -21,13 +21,13 @@ INSERT = "INSERT INTO outbox.job (tenant, topic, entity_key, idempotency_key, pa
 class Shop:
     """Writes through one connection, so the ids of its jobs are in the order of commits."""
 
-    def __init__(self, connection: Connection, tally: Tally) -> None:
+    def __init__(self, connection: Connection, tally: Counters) -> None:
         self._connection = connection
         self._tally = tally
         self._rng = random.Random()
         self._versions = Counter[tuple[str, int]]()
 
-    async def open(self, url: str, secrets: dict[str, str]) -> None:
+    async def set_up(self, url: str, secrets: dict[str, str]) -> None:
         """Takes a role that may only insert jobs and manage endpoints, and adds an endpoint for each customer."""
         await self._connection.execute(ROLE.encode())
         for customer, secret in secrets.items():
@@ -40,10 +40,10 @@ class Shop:
             self._versions[customer, order] += 1
             version = self._versions[customer, order]
             # Counted first, because the request can arrive before the answer to the INSERT.
-            self._tally.commit(key, Event(customer, order, version, time.time()))
-            await self._insert(customer, CATALOGUE[(version - 1) % len(CATALOGUE)], order, key)
-            if self._rng.random() < INTERNAL_SHARE:
-                await self._insert(customer, INTERNAL, order, uuid.uuid4().hex)
+            self._tally.record_commit(key, Event(customer, order, version, time.time()))
+            await self._insert(customer, CATALOG[(version - 1) % len(CATALOG)], order, key)
+            if self._rng.random() < INTERNAL_FRACTION:
+                await self._insert(customer, INTERNAL_TOPIC, order, uuid.uuid4().hex)
 
     async def _insert(self, customer: str, topic: str, order: int, key: str) -> None:
         payload = json.dumps({"order_id": order})

@@ -48,9 +48,9 @@ range AS MATERIALIZED (
     SELECT r.*
       FROM settings,
            unnest(%(destinations)s::text[], %(priorities)s::smallint[], %(retries)s::boolean[], %(free)s::integer[],
-                  %(retries_free)s::integer[], %(widths)s::integer[], %(after_run_at)s::timestamptz[],
+                  %(retries_free)s::integer[], %(batch_sizes)s::integer[], %(after_run_at)s::timestamptz[],
                   %(after_id)s::bigint[], %(max_bytes)s::bigint[])
-           WITH ORDINALITY AS r (destination, priority, retries, free, retries_free, width, after_run_at, after_id,
+           WITH ORDINALITY AS r (destination, priority, retries, free, retries_free, batch_size, after_run_at, after_id,
                                  max_bytes, ordinal)
      WHERE NOT EXISTS (SELECT FROM outbox.destination d WHERE d.name = r.destination AND d.paused_at IS NOT NULL)
 ),
@@ -68,7 +68,7 @@ due AS MATERIALIZED (
               AND d.run_at <= now()
               AND (d.run_at, d.id) > (coalesce(r.after_run_at, '-infinity'), r.after_id)
             ORDER BY d.run_at, d.id
-            LIMIT r.width
+            LIMIT r.batch_size
               FOR UPDATE SKIP LOCKED
            ) j
 ),

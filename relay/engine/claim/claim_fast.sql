@@ -1,12 +1,12 @@
 -- Claims the few jobs of one destination that became due on an idle system: the common case of claim.sql. It starts
--- due jobs without an entity key and due holders of lanes, at most `width` in each of the destination's eight ranges
+-- due jobs without an entity key and due holders of lanes, at most `batch_size` in each of the destination's eight ranges
 -- (four priorities, each with first attempts and retries), and changes no other row. The caller has a free slot for
 -- each of them.
 --
 -- This second copy of the claim exists for the latency from commit to receiver, and is worth keeping only while it
 -- saves a tenth of that. docs/design/scheduler.md has the measurement.
 --
--- If there are more `due` rows than started jobs, or at least `width`, claim.sql has to follow. A job behind the holder
+-- If there are more `due` rows than started jobs, or at least `batch_size`, claim.sql has to follow. A job behind the holder
 -- of its lane stays due, as it does in claim.sql while another session has locked the holder. So the lane protocol is
 -- the one described there.
 --
@@ -36,7 +36,7 @@ due AS MATERIALIZED (
               AND d.run_at <= now()
               AND num_nonnulls(d.payload, d.body) = 1
             ORDER BY d.run_at, d.id
-            LIMIT %(width)s::integer
+            LIMIT %(batch_size)s::integer
               FOR UPDATE SKIP LOCKED
            ) j
      WHERE NOT EXISTS (SELECT

@@ -8,9 +8,9 @@ import time
 from collections.abc import Callable
 from typing import Protocol
 
-from relay.database.connection.faults import raise_if_cancelled
+from relay.database.connection.errors import raise_if_cancelled
 from relay.database.connection.login import Dsn
-from relay.database.connection.notifications import LOST, SendProbe, listen
+from relay.database.connection.notifications import LISTEN_ERRORS, SendProbe, listen
 from relay.engine.claim.idle_flag import IdleFlag
 from relay.engine.claim.store import ClaimStore
 from relay.telemetry import event
@@ -59,7 +59,7 @@ class Listener:
         self._name = name
         self._rng = rng
         #: Whether NOTIFYs arrive now. While they do not, polling alone finds new jobs.
-        self.hears = False
+        self.is_listening = False
         #: Connections for LISTEN that failed or were lost, since the start.
         self.failures = 0
         self._loss_reported = False
@@ -70,15 +70,15 @@ class Listener:
         while True:
             try:
                 await self._listen()
-            except LOST as error:
+            except LISTEN_ERRORS as error:
                 raise_if_cancelled()
                 self._on_lost(error)
                 await asyncio.sleep(self._rng.uniform(0.5, 1.5))
 
-    def renew(self) -> None:
+    def reconnect(self) -> None:
         """Replaces the current connection, without reporting a failure."""
         if self._deadline is not None and not self._deadline.expired():
-            self.hears = False
+            self.is_listening = False
             self._deadline.reschedule(0)
 
     async def _listen(self) -> None:
@@ -96,7 +96,7 @@ class Listener:
                     on_commit=self._handler.on_commit,
                     on_read_only=self._handler.on_read_only,
                 )
-        except LOST:
+        except LISTEN_ERRORS:
             raise_if_cancelled()
             if not deadline.expired():
                 raise
@@ -104,7 +104,7 @@ class Listener:
             self._deadline = None
 
     def _on_connected(self, arrives: bool) -> None:  # noqa: FBT001 - the only argument
-        self.hears = arrives
+        self.is_listening = arrives
         if not arrives:
             advice = "point listen_dsn (base_listen_dsn for a listed database) at this database, bypassing poolers"
             event(logging.WARNING, "listen_hears_nothing", advice=advice)
@@ -114,7 +114,7 @@ class Listener:
         self._handler.on_connected()
 
     def _on_lost(self, error: Exception) -> None:
-        self.hears = False
+        self.is_listening = False
         self.failures += 1
         self._handler.on_disconnected()
         if not self._loss_reported:
@@ -127,34 +127,34 @@ class Listener:
 _CHECK_EVERY_S = 1.0
 
 
-class FlagKeeper:
+class IdleFlagWriter:
     """The loop "flag": it writes the idle flag as `IdleFlag` decides, and sends nothing while every job is announced.
 
     It is a loop apart from the claims, since producers go on while a receiver is down and nothing is claimed.
-    `on_lowered` is called when jobs begin to arrive unannounced.
+    `on_cleared` is called when jobs begin to arrive unannounced.
     """
 
-    def __init__(self, store: ClaimStore, flag: IdleFlag, *, on_lowered: Callable[[], None]) -> None:
+    def __init__(self, store: ClaimStore, flag: IdleFlag, *, on_cleared: Callable[[], None]) -> None:
         self._store = store
         self._flag = flag
-        self._on_lowered = on_lowered
+        self._on_lowered = on_cleared
 
     async def step(self) -> float:
         """Writes the flag or reads how busy the producers are, if needed; returns the seconds until the next step."""
         flag = self._flag
-        idle = flag.to_write(time.monotonic())
+        idle = flag.pending_write(time.monotonic())
         if idle is not None:
             await self._write(idle=idle)
-        elif flag.needs_producers:
-            producers = await self._store.producers(after_id=flag.last_id)
-            flag.on_producers(time.monotonic(), producers)
-            if flag.to_write(time.monotonic()) is not None:
+        elif flag.needs_producer_activity:
+            producers = await self._store.producer_activity(after_id=flag.last_job_id)
+            flag.on_producer_activity(time.monotonic(), producers)
+            if flag.pending_write(time.monotonic()) is not None:
                 return 0.0
-        return _CHECK_EVERY_S if flag.needs_producers else math.inf
+        return _CHECK_EVERY_S if flag.needs_producer_activity else math.inf
 
     async def _write(self, *, idle: bool) -> None:
-        if self._flag.raised and not idle:
-            self._flag.begin_lowering()
+        if self._flag.is_set and not idle:
+            self._flag.begin_clear()
             self._on_lowered()
-        await self._store.set_idle(idle=idle)
+        await self._store.set_idle_flag(idle=idle)
         self._flag.on_written(idle=idle)

@@ -5,9 +5,9 @@ import random
 from collections.abc import Sequence
 
 from relay.engine.claim.idle_flag import IdleFlag
-from relay.engine.claim.search import Search
+from relay.engine.claim.search import RangeSearch
 from relay.model.claim import FirstDue
-from relay.rules.backoff import doubled_s
+from relay.rules.backoff import next_backoff_s
 from relay.rules.cooldown import Cooldown
 
 _SHORTEST_PAUSE_S = 0.005
@@ -15,10 +15,10 @@ _SHORTEST_PAUSE_S = 0.005
 _PARKED_S = 60.0
 
 
-class Schedule:
+class ClaimSchedule:
     """The time of a destination's next claim, and every event that moves it. The first claim is due at once.
 
-    A turn begins with `begin_turn`, and ends with `skip_turn`, `park`, `continue_at`, `wait_for_capacity`, `pause` or
+    A turn begins with `begin_claim`, and ends with `skip_claim`, `park`, `continue_at`, `wait_for_capacity`, `pause` or
     `become_dormant`. If its claim fails, the turn does not end, so the claim stays due.
     """
 
@@ -31,22 +31,22 @@ class Schedule:
         "_pause_s",
         "_was_dormant",
         "_woken",
-        "asked_s",
         "full_claims",
-        "is_guess",
         "is_new",
+        "is_speculative",
+        "requested_s",
         "search",
     )
 
     def __init__(self, poll_s: float) -> None:
         #: Where the next claim searches.
-        self.search = Search()
+        self.search = RangeSearch()
         #: When it was last woken, or when due jobs were first found.
-        self.asked_s = 0.0
+        self.requested_s = 0.0
         #: How many claims in a row have used up the capacity.
         self.full_claims = 0
         #: Whether the next claim is planned only because a job may have arrived.
-        self.is_guess = False
+        self.is_speculative = False
         #: Whether no turn has ended yet.
         self.is_new = True
         self._next_claim_s = 0.0
@@ -67,7 +67,7 @@ class Schedule:
         return self._next_claim_s
 
     @property
-    def parked(self) -> bool:
+    def is_parked(self) -> bool:
         """Whether the destination's last turn ended with `park`."""
         return self._parked_until_s is not None
 
@@ -91,37 +91,37 @@ class Schedule:
 
     def wake(self, now_s: float) -> None:
         """Makes the next claim due at once, since a job may be due."""
-        self.asked_s = now_s
+        self.requested_s = now_s
         self._was_dormant = self._is_dormant and self._next_claim_s > now_s
         self._next_claim_s = 0.0
         self._pause_s = _SHORTEST_PAUSE_S
-        self._woken, self.is_guess = True, False
+        self._woken, self.is_speculative = True, False
 
-    def polled(self, due: FirstDue, now_s: float) -> bool:
-        """Like `has_due`, and also makes the next claim search from this row."""
-        self.search.include(due, now_s)
-        return self.has_due(now_s)
+    def on_polled(self, due: FirstDue, now_s: float) -> bool:
+        """Like `on_jobs_found`, and also makes the next claim search from this row."""
+        self.search.on_polled(due, now_s)
+        return self.on_jobs_found(now_s)
 
-    def has_due(self, now_s: float) -> bool:
+    def on_jobs_found(self, now_s: float) -> bool:
         """Makes the next claim due at once, unless no capacity is free. Returns whether that moved the claim."""
         if not self._found_by_poll:
-            self.asked_s = now_s
-        self._was_dormant, self._found_by_poll, self.is_guess = False, True, False
+            self.requested_s = now_s
+        self._was_dormant, self._found_by_poll, self.is_speculative = False, True, False
         if self._full or self.ignores_polls(now_s) or self._next_claim_s <= now_s:
             return False
         self._next_claim_s = 0.0
         return True
 
-    def begin_turn(self) -> None:
+    def begin_claim(self) -> None:
         """Records that the destination's claim is about to be planned."""
-        self._woken = self._full = self._is_dormant = self.is_guess = False
+        self._woken = self._full = self._is_dormant = self.is_speculative = False
         self._parked_until_s = None
 
-    def forget_dormancy(self) -> None:
+    def clear_was_dormant(self) -> None:
         """Makes the next claim an ordinary one, although it was dormant before this one."""
         self._was_dormant = False
 
-    def skip_turn(self, until_s: float) -> None:
+    def skip_claim(self, until_s: float) -> None:
         """Ends a turn without a claim, because no capacity is free."""
         self._full = True
         self._end_turn(until_s)
@@ -138,7 +138,7 @@ class Schedule:
 
     def continue_at(self, next_claim_s: float) -> None:
         """Ends a turn whose claim may have left due jobs for which capacity is free."""
-        self.is_guess = False
+        self.is_speculative = False
         self._end_turn(next_claim_s)
 
     def wait_for_capacity(self, until_s: float) -> None:
@@ -147,18 +147,18 @@ class Schedule:
         self._pause_s = _SHORTEST_PAUSE_S
         self._end_turn(until_s)
 
-    def pause(self, now_s: float, *, found: bool, skipped: bool, longest_s: float, rng: random.Random) -> None:
+    def back_off(self, now_s: float, *, found: bool, skipped: bool, max_delay_s: float, rng: random.Random) -> None:
         """Ends a turn whose claim left capacity free, while jobs may arrive without a wake-up.
 
         The pause is 5 ms if the claim `found` jobs, and otherwise twice the last one. If the claim after the longest
         pause finds nothing, the destination becomes dormant. If the claim has `skipped` a due row, the next one is no
         guess.
         """
-        if not found and self._pause_s >= longest_s:
+        if not found and self._pause_s >= max_delay_s:
             self.become_dormant()
             return
-        self._pause_s = _SHORTEST_PAUSE_S if found else doubled_s(self._pause_s, _SHORTEST_PAUSE_S, longest_s)
-        self.is_guess = not (skipped or self._woken)
+        self._pause_s = _SHORTEST_PAUSE_S if found else next_backoff_s(self._pause_s, _SHORTEST_PAUSE_S, max_delay_s)
+        self.is_speculative = not (skipped or self._woken)
         self._end_turn(now_s + self._pause_s * rng.uniform(0.9, 1.1))
 
     def become_dormant(self, until_s: float = math.inf) -> None:
@@ -177,7 +177,7 @@ _SHORTEST_POLL_PAUSE_S = 0.05
 _SHORTEST_MARKED_PAUSE_S = 0.25
 
 
-class Polls:
+class PollSchedule:
     """Sets the poller's pauses, which begin at 50 ms and double with each poll.
 
     The longest pause is `poll_s`, or `idle_poll_s` while a NOTIFY announces every new job. The pause returns to 50 ms
@@ -199,7 +199,7 @@ class Polls:
         """The seconds that must pass before the next poll, however often the poller is woken."""
         return max(0.0, self._earliest_s - now_s)
 
-    def stay_quick(self) -> None:
+    def reset_backoff(self) -> None:
         """Makes the next pause the shortest, because claims find the unannounced jobs before a poll can see them."""
         self._pause_s = 0.0
 
@@ -210,21 +210,23 @@ class Polls:
         *,
         next_due_s: float,
         took_s: float,
-        marked: bool,
-        hurry: bool = True,
+        used_watermark: bool,
+        reset_on_new_jobs: bool = True,
     ) -> float:
         """Records a poll that has just returned; returns the seconds until the next one.
 
         While polls are `marked`, only they find a late commit, so the pause is at most `poll_s`. The same limit applies
         while jobs stay due, since their rows may be locked. Without `hurry`, new due jobs do not shorten the pause.
         """
-        if hurry and first_due and first_due != self._first_due:
+        if reset_on_new_jobs and first_due and first_due != self._first_due:
             self._pause_s = 0.0
         self._first_due = first_due
-        longest_s = self._poll_s if marked or first_due or not self._flag.announces else self._idle_poll_s
-        self._pause_s = doubled_s(self._pause_s, _SHORTEST_POLL_PAUSE_S, longest_s)
+        longest_s = (
+            self._poll_s if used_watermark or first_due or not self._flag.notifies_all_jobs else self._idle_poll_s
+        )
+        self._pause_s = next_backoff_s(self._pause_s, _SHORTEST_POLL_PAUSE_S, longest_s)
         shortest_s = max(
-            _SHORTEST_MARKED_PAUSE_S if marked else _SHORTEST_POLL_PAUSE_S, self._cooldown_s(now_s, took_s)
+            _SHORTEST_MARKED_PAUSE_S if used_watermark else _SHORTEST_POLL_PAUSE_S, self._cooldown_s(now_s, took_s)
         )
         self._earliest_s = now_s + shortest_s
         return max(shortest_s, min(next_due_s, longest_s, self._pause_s * self._rng.uniform(0.9, 1.1)))
@@ -234,7 +236,7 @@ class Polls:
 
         It is at most the time since polls became slow, so that a short stall stays short.
         """
-        pause_s = self._cooldown.after(took_s)
+        pause_s = self._cooldown.pause_s(took_s)
         if pause_s <= _SHORTEST_POLL_PAUSE_S:
             self._slow_since_s = now_s - took_s
         return min(pause_s, now_s - self._slow_since_s)

@@ -15,13 +15,13 @@ from dataclasses import replace
 from datetime import datetime, timedelta
 from typing import NamedTuple
 
-from relay.model.claim import START, Capacity, Claimed, Cursor, FirstDue, Range, Scanned
+from relay.model.claim import START, Capacity, ClaimRange, ClaimResult, Cursor, FirstDue, ScannedRange
 from relay.text.times import EARLIEST
 
 _SHORT_S, _LONG_S = 0.1, 2.0
 
 
-class Reach(NamedTuple):
+class LookbackWindow(NamedTuple):
     """How far back one search reads. The search begins at `began_s`, and must cover the time from `since_s` on.
 
     `since_s` is `overlap_s` before the previous search began. If this search `is_long`, the previous long one counts.
@@ -33,7 +33,7 @@ class Reach(NamedTuple):
     since_s: float
 
 
-class Overlap:
+class Lookback:
     """Chooses the long overlap once in `long_every_s` seconds, from `now_s` on. All times are monotonic seconds."""
 
     __slots__ = ("_last_long_s", "_last_s", "_long_every_s")
@@ -42,13 +42,13 @@ class Overlap:
         self._long_every_s = long_every_s
         self._last_s = self._last_long_s = now_s
 
-    def reach(self, now_s: float, *, force_long: bool = False) -> Reach:
+    def next_window(self, now_s: float, *, force_long: bool = False) -> LookbackWindow:
         """Returns the overlap for a search that begins now."""
         is_long = force_long or now_s - self._last_long_s >= self._long_every_s
         last_s, overlap_s = (self._last_long_s, _LONG_S) if is_long else (self._last_s, _SHORT_S)
-        return Reach(now_s, is_long, overlap_s, last_s - overlap_s)
+        return LookbackWindow(now_s, is_long, overlap_s, last_s - overlap_s)
 
-    def record(self, reach: Reach) -> None:
+    def record(self, reach: LookbackWindow) -> None:
         """Counts a search. The next one also covers the time of a search that is not recorded."""
         self._last_s = reach.began_s
         if reach.is_long:
@@ -56,10 +56,10 @@ class Overlap:
 
 
 PRIORITIES = (0, 1, 2, 3)
-RANGES = 2 * len(PRIORITIES)
-WIDEST = 4_096
+RANGE_COUNT = 2 * len(PRIORITIES)
+MAX_BATCH_SIZE = 4_096
 # Every eighth claim begins with the ranges that have waited longest, so that none starves.
-_FAIR_TURNS = 8
+_FAIRNESS_INTERVAL = 8
 # Every third claim searches retries before first attempts, so that they share the rate tokens where those, not slots,
 # are scarce.
 _RETRY_TURNS = 3
@@ -88,12 +88,12 @@ class _RangeKey(NamedTuple):
     retries: bool
 
 
-_USUAL = _RangeKey(priority=1, retries=False)
+_DEFAULT_RANGE = _RangeKey(priority=1, retries=False)
 _FIRST_ATTEMPTS_FIRST = [_RangeKey(priority, retries) for priority in PRIORITIES for retries in (False, True)]
 _RETRIES_FIRST = [_RangeKey(priority, retries) for priority in PRIORITIES for retries in (True, False)]
 
 
-class Search:
+class RangeSearch:
     """Says where the next claim searches, and records how far claims have come."""
 
     __slots__ = (
@@ -102,31 +102,31 @@ class Search:
         "_continue_after",
         "_first_due",
         "_front_read_s",
-        "_led",
+        "_last_served",
         "_overlap",
         "_read_up_to",
         "_restart_s",
         "_starts",
         "_turn",
         "_width",
-        "has_served_all",
-        "only_usual",
+        "default_range_only",
+        "has_served_all_ranges",
     )
 
     def __init__(self) -> None:
         #: Whether the next claim may leave out all ranges but the first attempts of the default priority.
-        self.only_usual = False
+        self.default_range_only = False
         #: Whether each range in which the last claim found rows has led a claim.
-        self.has_served_all = False
+        self.has_served_all_ranges = False
         self._width = 0
         self._turn = 0
         # The last turn in which each range was the first one with due rows, and so could take all the capacity.
-        self._led: dict[_RangeKey, int] = {}
+        self._last_served: dict[_RangeKey, int] = {}
         # When a poll or a restart last read the front of the ranges.
         self._front_read_s = 0.0
         self._restart_s = math.inf
         self._began_s = 0.0
-        self._overlap = Overlap(long_every_s=_LONG_OVERLAP_EVERY_S)
+        self._overlap = Lookback(long_every_s=_LONG_OVERLAP_EVERY_S)
         # While a search goes on over several claims: the last row read in each range that has more.
         self._continue_after: dict[_RangeKey, Cursor] = {}
         # The `run_at` of the last row that the latest claim read.
@@ -152,34 +152,36 @@ class Search:
         """When a claim has to read what the latest one skipped while vacuum was held back; infinite if nothing."""
         return self._front_read_s + self._restart_s if {*self._starts.values()} - {START} else math.inf
 
-    def ranges(
-        self, name: str, capacity: Capacity, payload_bytes: int, *, skips_dead: bool, was_dormant: bool = False
-    ) -> list[Range]:
+    def next_ranges(
+        self, name: str, capacity: Capacity, payload_bytes: int, *, skip_dead_tuples: bool, was_dormant: bool = False
+    ) -> list[ClaimRange]:
         """Returns the ranges for the next claim; with `skips_dead`, they start behind the dead entries.
 
         If it `was_dormant`, no claim was planned until a NOTIFY came. Such claims are rare and take the long overlap.
         """
         self._turn += 1
-        reach = self._overlap.reach(self._began_s, force_long=was_dormant)
+        reach = self._overlap.next_window(self._began_s, force_long=was_dormant)
         self._overlap.record(reach)
         overlap = timedelta(seconds=reach.overlap_s)
         if not self._continue_after:
             self._starts = {}
-        ranges, only_usual, self.only_usual = [], self.only_usual and not self._continue_after, False
-        for key in [_USUAL] if only_usual else self._range_keys():
+        ranges, only_usual, self.default_range_only = [], self.default_range_only and not self._continue_after, False
+        for key in [_DEFAULT_RANGE] if only_usual else self._range_keys():
             width = self._rows(capacity, retries=key.retries)
             if width:
                 after = self._continue_after.get(key)
-                if after is None and skips_dead:
+                if after is None and skip_dead_tuples:
                     after = self._starts[key] = self._start(key, overlap)
                 elif after is None:
                     after = self._backlog.get(key, START)
                 ranges.append(
-                    Range(name, key.priority, capacity.jobs, width, after, payload_bytes, key.retries, capacity.retries)
+                    ClaimRange(
+                        name, key.priority, capacity.jobs, width, after, payload_bytes, key.retries, capacity.retries
+                    )
                 )
         return ranges
 
-    def record(self, scanned: Sequence[Scanned], capacity: Capacity, *, full: bool, retries_full: bool) -> bool:
+    def record(self, scanned: Sequence[ScannedRange], capacity: Capacity, *, full: bool, retries_full: bool) -> bool:
         """Records the rows that a claim read. Returns True in the two cases where the next one must follow at once.
 
         In the first case, the claim left capacity free although a range has more rows. The rows that it read then
@@ -192,8 +194,8 @@ class Search:
         """
         found = {_RangeKey(each.priority, each.retries) for each in scanned}
         if first := next(filter(found.__contains__, self._range_keys()), None):
-            self._led[first] = self._turn
-        self.has_served_all = self._led.keys() >= found
+            self._last_served[first] = self._turn
+        self.has_served_all_ranges = self._last_served.keys() >= found
         for key, start in self._starts.items():
             # Other ranges may have taken the capacity, so the rows that were read here may still be due.
             if key in found and key != first and (full or (key.retries and retries_full)):
@@ -212,10 +214,10 @@ class Search:
         if full or backlog_ended or not more:
             self._continue_after, self._width = {}, 0
             return backlog_ended
-        self._continue_after, self._width = more, min(WIDEST, 2 * max(self._width, capacity.jobs))
+        self._continue_after, self._width = more, min(MAX_BATCH_SIZE, 2 * max(self._width, capacity.jobs))
         return True
 
-    def include(self, due: FirstDue, now_s: float) -> None:
+    def on_polled(self, due: FirstDue, now_s: float) -> None:
         """Makes the next search of a range start no later than at its first due row, as the poller found it."""
         key = _RangeKey(due.priority, due.retries)
         self._first_due[key], self._front_read_s = due.before, now_s
@@ -225,10 +227,10 @@ class Search:
     def _range_keys(self) -> Sequence[_RangeKey]:
         """The ranges in the order in which the claim of this turn searches them."""
         keys = _FIRST_ATTEMPTS_FIRST if self._turn % _RETRY_TURNS else _RETRIES_FIRST
-        if self._turn % _FAIR_TURNS == 0:
+        if self._turn % _FAIRNESS_INTERVAL == 0:
             # The ranges that have led since the last such turn keep their usual order.
-            since = self._turn - _FAIR_TURNS + 1
-            return sorted(keys, key=lambda key: min(self._led.get(key, 0), since))
+            since = self._turn - _FAIRNESS_INTERVAL + 1
+            return sorted(keys, key=lambda key: min(self._last_served.get(key, 0), since))
         return [key for key in keys if key in self._continue_after] if self._continue_after else keys
 
     def _start(self, key: _RangeKey, overlap: timedelta) -> Cursor:
@@ -247,20 +249,20 @@ class Search:
     def _rows(self, capacity: Capacity, *, retries: bool) -> int:
         """How many rows of a range to read: none of retries if no retry may start."""
         wanted = capacity.retries if retries else capacity.jobs
-        return wanted and min(WIDEST, max(self._width, wanted))
+        return wanted and min(MAX_BATCH_SIZE, max(self._width, wanted))
 
 
-def with_newest(ranges: Sequence[Range], newest: Sequence[FirstDue]) -> Sequence[Range]:
+def prepend_newest_ranges(ranges: Sequence[ClaimRange], newest: Sequence[FirstDue]) -> Sequence[ClaimRange]:
     """Returns the ranges, behind a range of one row for each of the `newest` jobs."""
     if not newest:
         return ranges
     before = {(each.destination, each.priority, each.retries): each.before for each in newest}
     keyed = ((each, (each.destination, each.priority, each.retries)) for each in ranges)
-    return [*(replace(each, after=before[key], width=1) for each, key in keyed if key in before), *ranges]
+    return [*(replace(each, after=before[key], batch_size=1) for each, key in keyed if key in before), *ranges]
 
 
-def without_newest(claimed: Claimed, newest: Sequence[FirstDue]) -> Claimed:
-    """Leaves the ranges of `with_newest` out of what was scanned, since no search must continue behind them."""
+def drop_newest_ranges(claimed: ClaimResult, newest: Sequence[FirstDue]) -> ClaimResult:
+    """Leaves the ranges of `prepend_newest_ranges` out of what was scanned, since no search must continue behind them."""
     if not newest:
         return claimed
     ids = {each.before.id + 1 for each in newest}

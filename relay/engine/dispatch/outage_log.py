@@ -30,7 +30,7 @@ class OutageLog:
         """Whether a delivery from this database would end an outage."""
         return self._outage is not None and database in self._outage.failed_s
 
-    def failed(self, database: str, last: FailedAttempt, attempts: int, *, is_confirmed: bool) -> None:
+    def record_failure(self, database: str, last: FailedAttempt, attempts: int, *, is_confirmed: bool) -> None:
         """Records so many further failed attempts. They get a line only if the outage `is_confirmed`."""
         outage = self._outage = self._outage or _Outage(last.at_s)
         outage.attempts += attempts
@@ -46,12 +46,12 @@ class OutageLog:
         name, failure = self._destination, last.failure
         about = {"database": database, "job": last.job_id, "why": failure.detail, "trace_id": failure.trace_id}
         if outage.logged_s is None:
-            event(logging.WARNING, "destination_failing", fault=None, destination=name, **about)
+            event(logging.WARNING, "destination_failing", exc_info=None, destination=name, **about)
         else:
             so_far = {"attempts": outage.attempts, "for_s": round(last.at_s - outage.began_s)}
-            event(logging.WARNING, "destination_still_failing", fault=None, destination=name, **so_far, **about)
+            event(logging.WARNING, "destination_still_failing", exc_info=None, destination=name, **so_far, **about)
 
-    def delivered(self, database: str, at_s: float, attempts: int = 0) -> None:
+    def record_delivery(self, database: str, at_s: float, attempts: int = 0) -> None:
         """Records that any replica has delivered a job of this database, beside so many further failed attempts."""
         if (outage := self._outage) is None or at_s <= outage.failed_s.get(database, at_s):
             return

@@ -25,9 +25,9 @@ from collections.abc import Sequence
 from typing import NamedTuple
 
 from relay.engine.dispatch.failure_detector import FailedAttempt
-from relay.model.delivery import BodyFault, Failure, FailureMode
+from relay.model.delivery import AttemptError, BodyCheckError, FailureMode
 from relay.rules.outcomes.categories import REJECTED, UNSENDABLE, categorize, delivered_after_failure
-from relay.rules.outcomes.classify import body_fault_in
+from relay.rules.outcomes.classify import parse_body_error
 from relay.rules.outcomes.web_page import match_web_page
 
 _SEVERAL = 2
@@ -37,40 +37,42 @@ _QUIET_S = 10.0
 _LASTING_S = 60.0
 
 
-class Stored(NamedTuple):
+class StoredHealth(NamedTuple):
     """What a database knows of a destination: its last delivery, and which bad jobs have failed since."""
 
     delivered_s: float = -math.inf
-    bad_jobs: Sequence[int] = ()
+    poison_jobs: Sequence[int] = ()
     #: Since when it is failing.
-    failing_s: float = math.inf
+    failing_since_s: float = math.inf
     #: The failed jobs whose lanes have got two or more new jobs since the last delivery.
-    blocking: Sequence[int] = ()
+    blocking_jobs: Sequence[int] = ()
 
 
-class Verdict(NamedTuple):
-    """The `latest` failure that counts, if there is one, and the new value of `Stored.bad_jobs`."""
+class HealthDecision(NamedTuple):
+    """The `latest` failure that counts, if there is one, and the new value of `StoredHealth.poison_jobs`."""
 
-    latest: FailedAttempt | None
-    bad_jobs: Sequence[int]
+    latest_failure: FailedAttempt | None
+    poison_jobs: Sequence[int]
     #: Whether it is more than a failure that a first retry may mend.
     is_confirmed: bool = False
     #: Whether the destination has already used up its `failing_after_s`.
-    has_lasted: bool = False
+    is_sustained: bool = False
 
 
-def judge(failures: Sequence[tuple[FailedAttempt, float]], stored: Stored, failing_after_s: float) -> Verdict:
+def evaluate_failures(
+    failures: Sequence[tuple[FailedAttempt, float]], stored: StoredHealth, failing_after_s: float
+) -> HealthDecision:
     """Judges failed attempts. Each comes with the time at which its job has first failed in that way."""
     counted, doubtful, has_lasted = list[FailedAttempt](), list[FailedAttempt](), False
     for each, first_s in failures:
         if each.at_s <= stored.delivered_s:
             continue
-        if not (each.may_be_bad and delivered_after_failure(first_s, stored.delivered_s)):
+        if not (each.may_be_poison and delivered_after_failure(first_s, stored.delivered_s)):
             counted.append(each)
         elif _is_job_specific(each.failure):
             continue
         elif (
-            each.job_id in stored.blocking
+            each.job_id in stored.blocking_jobs
             and each.at_s >= stored.delivered_s + failing_after_s
             and not _is_rejected_by_body(each.failure)
         ):
@@ -78,26 +80,28 @@ def judge(failures: Sequence[tuple[FailedAttempt, float]], stored: Stored, faili
             has_lasted = True
         else:
             doubtful.append(each)
-    bad_jobs = list(dict.fromkeys([*stored.bad_jobs, *(each.job_id for each in doubtful)]))[:_SEVERAL]
+    bad_jobs = list(dict.fromkeys([*stored.poison_jobs, *(each.job_id for each in doubtful)]))[:_SEVERAL]
     late = [each for each in doubtful if each.at_s >= stored.delivered_s + failing_after_s]
     if late and len(bad_jobs) >= _SEVERAL:
         counted, has_lasted = counted + late, True
     if not counted:
-        return Verdict(None, bad_jobs)
+        return HealthDecision(None, bad_jobs)
     latest = max(counted, key=lambda each: each.at_s)
-    is_repeated = latest.at_s >= stored.failing_s + _LASTING_S or not all(each.is_first for each in counted)
+    is_repeated = latest.at_s >= stored.failing_since_s + _LASTING_S or not all(
+        each.is_first_failure for each in counted
+    )
     # The first failure of a new installation is probably a mistake in its configuration.
     is_confirmed = stored.delivered_s == -math.inf or (is_repeated and latest.at_s >= stored.delivered_s + _QUIET_S)
-    return Verdict(latest, bad_jobs, is_confirmed, has_lasted)
+    return HealthDecision(latest, bad_jobs, is_confirmed, has_lasted)
 
 
-def _is_job_specific(failure: Failure) -> bool:
+def _is_job_specific(failure: AttemptError) -> bool:
     # Retries treat every failed body check as a server error, but a 409 in `also_delivered` is still about one job.
-    mode = FailureMode(failure.status) if failure.status and body_fault_in(failure.detail) else failure.mode
+    mode = FailureMode(failure.status) if failure.status and parse_body_error(failure.detail) else failure.mode
     return categorize(mode) in {REJECTED, UNSENDABLE}
 
 
-def _is_rejected_by_body(failure: Failure) -> bool:
+def _is_rejected_by_body(failure: AttemptError) -> bool:
     """Whether a complete response failed `success_when`. A web page is more likely a maintenance page."""
-    is_complete = body_fault_in(failure.detail) not in {None, BodyFault.INCOMPLETE, BodyFault.TIMED_OUT}
+    is_complete = parse_body_error(failure.detail) not in {None, BodyCheckError.INCOMPLETE, BodyCheckError.TIMED_OUT}
     return is_complete and not match_web_page(failure.response)

@@ -1,8 +1,8 @@
 -- Says that this replica is alive, publishes its state, and returns one row for each live replica, this one included.
 -- Returns nothing if the replica's own row is missing or expired; join.sql writes it again.
 --
--- `knows` is whether that replica has read this one's row; see relay/engine/flow/fleet_rate_limit.py. `waits`, in this
--- replica's own row, has what stored_waits.sql would return of the other rows.
+-- `has_seen_us` is whether that replica has read this one's row; see relay/engine/flow/fleet_rate_limit.py. `waits`, in this
+-- replica's own row, has what stored_holds.sql would return of the other rows.
 --
 -- `started_us` and `unserved` decide which replica claims first; see relay/engine/claim/rotation.py.
 --
@@ -63,7 +63,7 @@ flag AS MATERIALIZED (
     SELECT setval('outbox.idle', CASE WHEN %(idle)s::boolean THEN extract(epoch FROM clock_timestamp())::bigint ELSE 0 END) AS value
      WHERE %(idle)s::boolean OR pg_sequence_last_value('outbox.idle') = 1
 )
-SELECT r.name, r.seen_at >= b.joined_at AS knows, r.rate_totals,
+SELECT r.name, r.seen_at >= b.joined_at AS has_seen_us, r.rate_totals,
        (extract(epoch FROM r.started_at) * 1000000)::bigint AS started_us,
        CASE WHEN r.destinations = b.destinations THEN '{}'
             ELSE ARRAY(SELECT unnest(b.destinations) EXCEPT SELECT unnest(r.destinations))

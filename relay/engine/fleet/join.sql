@@ -1,6 +1,6 @@
 -- Writes this replica's row when it starts, when its configuration has changed, and when the row was deleted or has
 -- expired. Deletes the rows of replicas that ended without leave.sql, unless they have a Retry-After that still
--- lasts (stored_waits.sql).
+-- lasts (stored_holds.sql).
 --
 -- The next heartbeat sets `joined_at`. It starts after this row is committed, so that every replica seen later has read
 -- it. The row has its `state` from the start, since `relay status` would otherwise show a healthy replica until then,

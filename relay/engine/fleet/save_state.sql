@@ -1,5 +1,5 @@
--- Leaves each long Retry-After behind for other replicas (stored_waits.sql), and the breakers and failures of a run for
--- the next one (outages.sql). It takes the place of leave.sql if there is such a wait, and follows the last outcome.
+-- Leaves each long Retry-After behind for other replicas (stored_holds.sql), and the breakers and failures of a run for
+-- the next one (failing_destinations_state.sql). It takes the place of leave.sql if there is such a wait, and follows the last outcome.
 --
 -- The row is too old to count as a live replica. join.sql deletes it after a minute, or when its last Retry-After ends.
 --

@@ -1,6 +1,6 @@
 -- Dead jobs that block their lane, at most `limit`, of destinations whose policy is now `skip`.
 --
--- locks   none; unblock_lanes.sql checks again.
+-- locks   none; skip_dead_holders.sql checks again.
 -- index   job_standing.
 SELECT j.id, j.destination, j.entity_key
   FROM outbox.job j

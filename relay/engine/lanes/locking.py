@@ -3,10 +3,10 @@
 import contextlib
 from collections.abc import AsyncIterator, Collection, Mapping
 
-from relay.database.connection.faults import CONFLICTS, UNAVAILABLE
+from relay.database.connection.errors import CONFLICT_ERRORS, UNAVAILABLE_ERRORS
 from relay.database.connection.pool import Database, Transaction
 from relay.database.statements import Parameters
-from relay.database.wake import wake
+from relay.database.wake import notify_replicas
 from relay.errors import LaneContentionError
 
 #: (destination, entity key)
@@ -16,10 +16,12 @@ _TRIES = 10
 
 
 @contextlib.asynccontextmanager
-async def locked(database: Database, lanes: Collection[Lane], *, patient: bool = True) -> AsyncIterator[Transaction]:
+async def lock(
+    database: Database, lanes: Collection[Lane], *, wait_for_locks: bool = True
+) -> AsyncIterator[Transaction]:
     """Opens a transaction that may change any job of these lanes, holder or not.
 
-    The transaction first locks every lane, and at its end unblocks the next job of each. If it is `patient`, it waits
+    The transaction first locks every lane, and at its end unblocks the next job of each. If it is `wait_for_locks`, it waits
     longer for a row lock. Raises LaneContentionError.
 
     After the commit, a second transaction locks and unblocks the lanes once more and changes nothing else. It covers a
@@ -29,23 +31,23 @@ async def locked(database: Database, lanes: Collection[Lane], *, patient: bool =
     that settle and sees its result. The sweep repairs the lane if the process dies between the two transactions, or if
     another session keeps the lane's next job locked.
     """
-    async with _locked(database, lanes, patient=patient) as transaction:
+    async with _locked(database, lanes, wait_for_locks=wait_for_locks) as transaction:
         yield transaction
     if lanes:
         # The change is committed, so the caller must not see a failure of the second transaction. That transaction
         # is always patient, because it may wait for a settle that itself waits up to 0.5 s for a row lock.
-        with contextlib.suppress(*CONFLICTS, *UNAVAILABLE, LaneContentionError):
-            async with _locked(database, lanes, patient=True):
+        with contextlib.suppress(*CONFLICT_ERRORS, *UNAVAILABLE_ERRORS, LaneContentionError):
+            async with _locked(database, lanes, wait_for_locks=True):
                 pass
 
 
 @contextlib.asynccontextmanager
-async def _locked(database: Database, lanes: Collection[Lane], *, patient: bool) -> AsyncIterator[Transaction]:
-    async with database.transaction(patient=patient) as transaction:
+async def _locked(database: Database, lanes: Collection[Lane], *, wait_for_locks: bool) -> AsyncIterator[Transaction]:
+    async with database.transaction(wait_for_locks=wait_for_locks) as transaction:
         await _lock(transaction, lanes)
         yield transaction
         unblocked = await unblock(transaction, lanes)
-    await wake(database, (destination for destination, _ in unblocked))
+    await notify_replicas(database, (destination for destination, _ in unblocked))
 
 
 async def _lock(transaction: Transaction, lanes: Collection[Lane]) -> None:

@@ -6,10 +6,10 @@ A lane is *stranded* if its first job is blocked although none of its jobs runs.
 from collections.abc import Sequence
 from typing import NamedTuple
 
-from relay.database.bisect import bisect
+from relay.database.bisect import apply_skipping_locked
 from relay.database.connection.pool import Database
 from relay.database.row import Row
-from relay.database.wake import wake
+from relay.database.wake import notify_replicas
 from relay.engine.lanes import locking as lanes
 from relay.model.destination import Destination
 
@@ -40,16 +40,16 @@ async def repair_stranded(
 async def unblock_stranded(database: Database, stranded: Sequence[lanes.Lane]) -> list[lanes.Lane]:
     """Unblocks those of these lanes that are still stranded, and returns them."""
 
-    async def unblock(some: Sequence[lanes.Lane], *, patient: bool) -> list[lanes.Lane]:
-        async with database.transaction(patient=patient) as transaction:
+    async def unblock(some: Sequence[lanes.Lane], *, wait_for_locks: bool) -> list[lanes.Lane]:
+        async with database.transaction(wait_for_locks=wait_for_locks) as transaction:
             unblocked = await lanes.unblock(transaction, some)
-        await wake(database, (destination for destination, _ in unblocked))
+        await notify_replicas(database, (destination for destination, _ in unblocked))
         return sorted(unblocked)
 
-    return await bisect(stranded, unblock)
+    return await apply_skipping_locked(stranded, unblock)
 
 
-async def unblock_lanes(database: Database, destinations: Sequence[str], *, limit: int) -> int:
+async def skip_dead_holders(database: Database, destinations: Sequence[str], *, limit: int) -> int:
     """Unblocks the lanes that dead jobs still block although their destination's policy is now `skip`.
 
     Handles at most `limit` dead jobs, and returns their number. Locked lanes are left for a later call.
@@ -57,13 +57,13 @@ async def unblock_lanes(database: Database, destinations: Sequence[str], *, limi
     parameters = {"destinations": list(destinations), "limit": limit}
     [blocking] = await database.transact(("blocking_dead", parameters))
 
-    async def unblock(some: Sequence[DeadJob], *, patient: bool) -> list[Row]:
+    async def unblock(some: Sequence[DeadJob], *, wait_for_locks: bool) -> list[Row]:
         # A dead job that blocks its lane need not be the holder: a lower id may have been committed late.
         touched = {(job.destination, job.entity_key) for job in some if job.entity_key is not None}
-        async with lanes.locked(database, touched, patient=patient) as transaction:
-            return await transaction.fetch("unblock_lanes", {"ids": [job.id for job in some]})
+        async with lanes.lock(database, touched, wait_for_locks=wait_for_locks) as transaction:
+            return await transaction.fetch("skip_dead_holders", {"ids": [job.id for job in some]})
 
-    return len(await bisect([row.into(DeadJob) for row in blocking], unblock))
+    return len(await apply_skipping_locked([row.into(DeadJob) for row in blocking], unblock))
 
 
 async def report_blocked(

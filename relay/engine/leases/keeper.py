@@ -6,7 +6,7 @@ import time
 from collections.abc import Callable, Container, Iterable
 
 from relay.engine.leases.store import LeaseStore
-from relay.model.delivery import Job, Token
+from relay.model.delivery import FencingToken, Job
 from relay.telemetry import event
 
 _BATCH = 1000
@@ -26,7 +26,7 @@ class LeaseKeeper:
         self,
         store: LeaseStore,
         lease_s: float,
-        being_settled: Callable[[], Container[Token]],
+        being_settled: Callable[[], Container[FencingToken]],
         jumped_s: Callable[[], float] = lambda: -math.inf,
     ) -> None:
         self._jumped_s = jumped_s
@@ -34,9 +34,9 @@ class LeaseKeeper:
         self._being_settled = being_settled
         self._lease_s = lease_s
         # By job id: the claim, and when its lease began or was last renewed.
-        self._leases: dict[int, tuple[Token, float]] = {}
+        self._leases: dict[int, tuple[FencingToken, float]] = {}
         #: Leases that renewals found lost, since the start.
-        self.lost = 0
+        self.lost_count = 0
 
     @property
     def count(self) -> int:
@@ -67,7 +67,7 @@ class LeaseKeeper:
             await self._renew(tokens[start : start + _BATCH])
         return self._lease_s / 3
 
-    async def _renew(self, tokens: list[Token]) -> None:
+    async def _renew(self, tokens: list[FencingToken]) -> None:
         since_s = time.monotonic()
         renewed, lost = await self._store.renew(tokens)
         # A lease that this replica's own settle has just ended looks lost. That settle reports a real loss.
@@ -81,9 +81,9 @@ class LeaseKeeper:
                 self._leases[id_] = token, since_s
             elif id_ in lost and token not in being_settled:
                 del self._leases[id_]
-                self.lost += 1
+                self.lost_count += 1
                 event(logging.WARNING, "lease_lost", job=id_, claims=claims, noticed_by="renew")
 
-    def _has(self, token: Token) -> bool:
+    def _has(self, token: FencingToken) -> bool:
         lease = self._leases.get(token[0])
         return lease is not None and lease[0] == token

@@ -2,13 +2,13 @@
 
 from collections.abc import Collection, Sequence
 
-from relay.database.bisect import bisect
+from relay.database.bisect import apply_skipping_locked
 from relay.database.statements import Parameters
-from relay.database.wake import wake
+from relay.database.wake import notify_replicas
 from relay.engine.lanes import locking as lanes
-from relay.engine.owner import LeaseOwner, token_parameters
-from relay.model.claim import Reclaimed
-from relay.model.delivery import Token
+from relay.engine.lease_owner import LeaseOwner, token_parameters
+from relay.model.claim import ReclaimedJob
+from relay.model.delivery import FencingToken
 from relay.model.destination import Destination
 
 
@@ -19,7 +19,7 @@ class LeaseStore:
         self.database = owner.database
         self.lease_s = owner.lease_s
 
-    async def renew(self, tokens: Sequence[Token]) -> tuple[set[int], set[int]]:
+    async def renew(self, tokens: Sequence[FencingToken]) -> tuple[set[int], set[int]]:
         """Extends leases. Returns the ids of those extended and of those lost.
 
         Ids in neither set have a locked row, and can be tried again.
@@ -32,7 +32,9 @@ class LeaseStore:
         [lost] = await self.database.transact(("lost_leases", leases))
         return renewed, {id_ for (id_,) in lost}
 
-    async def expired_leases(self, destinations: Sequence[Destination], *, limit: int) -> tuple[list[Token], float]:
+    async def expired_leases(
+        self, destinations: Sequence[Destination], *, limit: int
+    ) -> tuple[list[FencingToken], float]:
         """Returns claims with an expired lease whose row is not locked, at most `limit` of each destination.
 
         Also returns for how many seconds no lease can expire: a third of a lease if no job is running, otherwise 0.
@@ -49,27 +51,29 @@ class LeaseStore:
             row.id for row in await self.database.fetch("expired_ids", {"destinations": list(names), "limit": limit})
         ]
 
-    async def still_expired(self, ids: Sequence[int]) -> list[Token]:
+    async def still_expired(self, ids: Sequence[int]) -> list[FencingToken]:
         """Returns the claims of those of these jobs whose lease is expired and whose row is not locked."""
         [found] = await self.database.transact(("still_expired", {"ids": list(ids)})) if ids else [[]]
         return [(id_, claims, locked_by) for id_, claims, locked_by in found]
 
-    async def reclaim(self, destinations: Sequence[Destination], expired: Collection[Token]) -> list[Reclaimed]:
+    async def reclaim(
+        self, destinations: Sequence[Destination], expired: Collection[FencingToken]
+    ) -> list[ReclaimedJob]:
         """Reclaims the jobs of these claims if their leases are still expired. Locked jobs are left as they are."""
         policy = {**policy_parameters(destinations), "lease_s": self.lease_s}
 
-        async def reclaim_some(some: Sequence[Token], *, patient: bool) -> list[Reclaimed]:
-            async with self.database.transaction(patient=patient) as transaction:
+        async def reclaim_some(some: Sequence[FencingToken], *, wait_for_locks: bool) -> list[ReclaimedJob]:
+            async with self.database.transaction(wait_for_locks=wait_for_locks) as transaction:
                 found = await transaction.fetch("reclaim", {**token_parameters(some), **policy})
-                reclaimed = [row.into(Reclaimed) for row in found]
+                reclaimed = [row.into(ReclaimedJob) for row in found]
                 if dead := [job.id for job in reclaimed if job.status == "dead"]:
                     await transaction.fetch("dead_events", {"ids": dead, "required": False})
                 touched = {(job.destination, job.entity_key) for job in reclaimed if job.entity_key is not None}
                 unblocked = await lanes.unblock(transaction, touched)
-            await wake(self.database, (destination for destination, _ in unblocked))
+            await notify_replicas(self.database, (destination for destination, _ in unblocked))
             return reclaimed
 
-        return await bisect(sorted(expired), reclaim_some)
+        return await apply_skipping_locked(sorted(expired), reclaim_some)
 
 
 def policy_parameters(destinations: Sequence[Destination]) -> Parameters:

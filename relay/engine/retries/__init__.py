@@ -5,7 +5,7 @@ Such an *early try* is an ordinary due retry, which uses no attempt. So these fi
 | file        | has                                                                               |
 |-------------|-----------------------------------------------------------------------------------|
 | schedule.py | rule 1: a job waits a third of the time for which it has been failing             |
-| recovery.py | rule 2: a job that arrives brings others along, by bring_along.sql                |
+| recovery.py | rule 2: a job that arrives brings others along, by expedite_retries.sql                |
 | recent.py   | whether a receiver is full, so that its refusals are free                         |
 | loop.py     | applies the rules to the outcomes of one source                                   |
 """

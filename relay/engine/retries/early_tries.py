@@ -17,13 +17,13 @@ _TRIES_A_MINUTE, _OF_ALL_ENDPOINTS = 30, 300
 _COST_OF_HOLD = 10
 
 
-def new_budget(*, of_all_endpoints: bool = False) -> TokenBucket:
+def new_retry_budget(*, all_endpoints: bool = False) -> TokenBucket:
     """Returns the retry budget of one destination at one replica, or the one that its endpoints also share."""
-    tries = _OF_ALL_ENDPOINTS if of_all_endpoints else _TRIES_A_MINUTE
+    tries = _OF_ALL_ENDPOINTS if all_endpoints else _TRIES_A_MINUTE
     return TokenBucket(tries / 60, tries)
 
 
-def with_early_try(
+def add_early_try(
     settlement: Settlement,
     destination: Destination,
     budgets: list[TokenBucket],
@@ -39,15 +39,15 @@ def with_early_try(
     `is_recovering` says that a job has just arrived here which had failed like this one. `wakes_database` says
     that the job's database may be asleep when the try is due.
     """
-    failure, retry, earlier = settlement.failure, settlement.retry, settlement.job.failing
-    if failure is None or retry is None or settlement.refused or not destination.retry.early:
+    failure, retry, earlier = settlement.failure, settlement.retry, settlement.job.retry_state
+    if failure is None or retry is None or settlement.throttled or not destination.retry.early:
         return settlement
     if failure.status in destination.permanent_statuses:
         return settlement
-    failing_s = 0.0 if earlier is None or retry.begins else now_s - earlier.since_s
-    if earlier and (earlier.is_brought_along or is_recovering) and failing_s > _YOUNG_S:
+    failing_s = 0.0 if earlier is None or retry.is_first_failure else now_s - earlier.since_s
+    if earlier and (earlier.is_expedited or is_recovering) and failing_s > _YOUNG_S:
         # The outage may have returned, and a new one deserves the short waits again.
-        failing_s, retry = 0.0, retry._replace(begins=True)
+        failing_s, retry = 0.0, retry._replace(is_first_failure=True)
         settlement = replace(settlement, retry=retry)
     silent_s = now_s - max(delivered_s, earlier.delivered_s if earlier else -math.inf)
     is_job_specific = categorize(failure.mode).is_job_specific
@@ -55,7 +55,7 @@ def with_early_try(
     wait_s = _SHARE * failing_s
     if failing_s < _YOUNG_S:
         wait_s = min(wait_s, _LONGEST_YOUNG_S)
-    elif silent_s > wait_s and not is_job_specific and destination.tenancy is None and not wakes_database:
+    elif silent_s > wait_s and not is_job_specific and destination.endpoint_context is None and not wakes_database:
         # An endpoint may be abandoned for good, and thousands of those would use up the budget of the others.
         # A database that is woken every five minutes could hardly sleep during a long outage.
         wait_s = min(wait_s, _LONGEST_IN_OUTAGE_S)
@@ -72,7 +72,7 @@ def with_early_try(
     cost = math.ceil(_COST_OF_HOLD * asked_s) if stops_others else 1
     # The jobs that a receiver has judged one by one leave half of the budget to those of an outage.
     reserved = _TRIES_A_MINUTE // 2 if is_job_specific else 0
-    if any(budget.whole(now_s) < cost + reserved for budget in budgets):
+    if any(budget.available(now_s) < cost + reserved for budget in budgets):
         return settlement
     for budget in budgets:
         budget.take(now_s, cost)

@@ -1,13 +1,13 @@
--- Reads the next `width` retries of a destination that wait for more than `soon_s`, and makes those due that are within
--- `reach_s`: seconds of failing, by the kind of the last failure or `*`. They keep their planned attempt, so their next
+-- Reads the next `batch_size` retries of a destination that wait for more than `soon_s`, and makes those due that are within
+-- `max_ages_s`: seconds of failing, by the kind of the last failure or `*`. They keep their planned attempt, so their next
 -- request is an early try.
 --
--- No job becomes due before its `not_before`, and with `only_now` such a job is left alone.
+-- No job becomes due before its `not_before`, and with `immediate_only` such a job is left alone.
 --
 -- A retry that an earlier release has planned is within every reach, since its row does not say how it has failed. It
 -- waits `unknown_s` after its last failure, or is left alone if it may have been cut off, which leaves no failure.
 --
--- Returns the position of the next page, if there is one. The page ends early and `is_full` if `most` retries are due.
+-- Returns the position of the next page, if there is one. The page ends early and `is_full` if `max_due` retries are due.
 -- Nothing changes while a replica `is_older`, since it would charge the tries.
 --
 -- locks   the rows that change, SKIP LOCKED; their state is checked again.
@@ -15,7 +15,7 @@
 -- order   priority, run_at, id.
 WITH room AS MATERIALIZED (
     SELECT outbox.has_older_replica(%(destination)s::text, %(alive)s::interval) AS is_older,
-           greatest(0, %(most)s::integer - count(*)) AS jobs
+           greatest(0, %(max_due)s::integer - count(*)) AS jobs
       FROM unnest('{0,1,2,3}'::smallint[]) AS p (priority)
      CROSS JOIN LATERAL (
            SELECT
@@ -23,7 +23,7 @@ WITH room AS MATERIALIZED (
             WHERE k.status = 'pending' AND k.destination = %(destination)s::text AND k.priority = p.priority
               AND (k.attempts > 0) = true AND k.run_at <= now()
             ORDER BY k.run_at, k.id
-            LIMIT %(most)s::integer
+            LIMIT %(max_due)s::integer
            ) due
 ),
 page AS MATERIALIZED (
@@ -39,18 +39,18 @@ page AS MATERIALIZED (
                                                CASE WHEN p.priority = %(priority)s::integer THEN %(run_at)s::timestamptz END),
                                       %(id)s::bigint)
             ORDER BY k.run_at, k.id
-            LIMIT %(width)s::integer
+            LIMIT %(batch_size)s::integer
            ) j
      WHERE NOT (SELECT r.is_older FROM room r)
      ORDER BY j.priority, j.run_at, j.id
-     LIMIT %(width)s::integer
+     LIMIT %(batch_size)s::integer
 ),
 reached AS MATERIALIZED (
     SELECT j.*, n.is_alike, greatest(now(), n.at) AS due_at,
            row_number() OVER (ORDER BY j.priority, j.run_at, j.id) <= (SELECT r.jobs FROM room r) AS fits
       FROM page j
      CROSS JOIN LATERAL (
-           SELECT date_part('epoch', now() - j.failure_since) <= (%(reach_s)s::jsonb ->> j.failure_kind)::float8 AS is_alike,
+           SELECT date_part('epoch', now() - j.failure_since) <= (%(max_ages_s)s::jsonb ->> j.failure_kind)::float8 AS is_alike,
                   CASE WHEN j.is_known THEN j.not_before
                        ELSE coalesce((SELECT a.failed_at + greatest(a.retry_after_s, %(unknown_s)s::float8) * interval '1 s'
                                         FROM outbox.attempt a
@@ -60,8 +60,8 @@ reached AS MATERIALIZED (
            OFFSET 0
            ) n
      WHERE (n.is_alike OR NOT j.is_known
-            OR date_part('epoch', now() - j.failure_since) <= (%(reach_s)s::jsonb ->> '*')::float8)
-       AND n.at < CASE WHEN %(only_now)s::boolean THEN now() + interval '1 s' ELSE j.run_at END
+            OR date_part('epoch', now() - j.failure_since) <= (%(max_ages_s)s::jsonb ->> '*')::float8)
+       AND n.at < CASE WHEN %(immediate_only)s::boolean THEN now() + interval '1 s' ELSE j.run_at END
 ),
 moved AS (
     UPDATE outbox.job j
@@ -89,6 +89,6 @@ SELECT r.is_older, (SELECT count(*) FROM moved) AS jobs, next.*
                 FROM reached m WHERE NOT m.fits ORDER BY m.priority, m.run_at, m.id LIMIT 1)
               UNION ALL
              (SELECT false, j.priority, j.run_at, j.id
-                FROM page j ORDER BY j.priority, j.run_at, j.id OFFSET %(width)s::integer - 1)
+                FROM page j ORDER BY j.priority, j.run_at, j.id OFFSET %(batch_size)s::integer - 1)
               ORDER BY is_full DESC
               LIMIT 1) next ON true

@@ -5,7 +5,7 @@
 -- With `required` the transaction fails if this or a later event cannot be written; see outbox.write_event.
 --
 -- locks   none.
--- index   job_pkey, attempt_pkey. Without IS TRUE a planner may choose an index of dead letters; see unblock_lanes.sql.
+-- index   job_pkey, attempt_pkey. Without IS TRUE a planner may choose an index of dead letters; see skip_dead_holders.sql.
 -- order   destination.
 WITH mode AS MATERIALIZED (
     SELECT set_config('outbox.events', CASE WHEN %(required)s::boolean THEN 'required' ELSE '' END, true) AS setting

@@ -10,14 +10,14 @@ from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import replace
 from typing import Any
 
-from relay.database.connection.faults import CONFLICTS
+from relay.database.connection.errors import CONFLICT_ERRORS
 from relay.engine.settle.store import SettleStore
-from relay.model.claim import Settled
-from relay.model.delivery import Settlement, Token
+from relay.model.claim import SettleResult
+from relay.model.delivery import FencingToken, Settlement
 from relay.telemetry import event
 
 _BATCH = 500
-_MOST_QUEUED = 2 * _BATCH
+_MAX_QUEUED = 2 * _BATCH
 _RETRY_S = 0.5
 _STALLED_S = 1.0
 # The longest time that a claim waits for queued outcomes to be written.
@@ -38,10 +38,10 @@ class Settler:
         self,
         store: SettleStore,
         *,
-        on_settled: Callable[[Sequence[Settlement], Settled, float], None],
-        warns_of_dead: Callable[[str], bool] = lambda _name: True,
+        on_settled: Callable[[Sequence[Settlement], SettleResult, float], None],
+        warns_on_dead_letter: Callable[[str], bool] = lambda _name: True,
     ) -> None:
-        self._warns_of_dead = warns_of_dead
+        self._warns_of_dead = warns_on_dead_letter
         self._store = store
         self._on_settled = on_settled
         self._queue: deque[Settlement] = deque()
@@ -78,12 +78,12 @@ class Settler:
         self._queue.extend(self._lingering)
         self._lingering, self._lingering_until_s = [], math.inf
 
-    def put_unread(self, locked_by: str) -> None:
+    def put_unacked_claim(self, locked_by: str) -> None:
         """Releases the jobs of a claim whose result could not be read. It waits first, as the claim may commit."""
         self._unread.append((time.monotonic() + _RETRY_S, locked_by))
 
     @property
-    def empty(self) -> bool:
+    def is_empty(self) -> bool:
         """Whether every settlement is written."""
         return not (self._queue or self._lingering or self._postponed or self._unread or self._writing)
 
@@ -93,18 +93,18 @@ class Settler:
         is_slow = time.monotonic() - self._writing_since_s > _STALLED_S
         return bool(self._postponed or (self._writing and (self._tried_postponed or is_slow)))
 
-    def being_settled(self) -> set[Token]:
+    def settling_tokens(self) -> set[FencingToken]:
         """The claims whose outcome may be committed, although the reply has not come yet."""
         return {each.job.token for each in self._writing}
 
-    def hold_back(self, claim: Callable[[], Awaitable[float]]) -> Callable[[], Awaitable[float]]:
+    def apply_backpressure(self, claim: Callable[[], Awaitable[float]]) -> Callable[[], Awaitable[float]]:
         """Wraps the step `claim`, so that it first waits while more than two batches of outcomes are queued.
 
         Without that wait, outcomes would fill the memory when the database is slower than the receivers.
         """
 
         async def step() -> float:
-            if len(self._queue) > _MOST_QUEUED:
+            if len(self._queue) > _MAX_QUEUED:
                 await self._catch_up()
             return await claim()
 
@@ -113,7 +113,7 @@ class Settler:
     async def _catch_up(self) -> None:
         with contextlib.suppress(TimeoutError):
             async with asyncio.timeout(_LONGEST_HOLD_S):
-                while len(self._queue) > _MOST_QUEUED:
+                while len(self._queue) > _MAX_QUEUED:
                     self._stepped.clear()
                     await self._stepped.wait()
 
@@ -121,7 +121,7 @@ class Settler:
         """Writes one batch; returns the seconds until the next one may be due."""
         if time.monotonic() >= self._lingering_until_s:
             self._queue_lingering()
-        batch, patient = self._next_batch()
+        batch, wait_for_locks = self._next_batch()
         self._writing, self._writing_since_s = batch, time.monotonic()
         # Discards have a statement of their own.
         pieces = [each for each in ([s for s in batch if s.discard], [s for s in batch if not s.discard]) if each]
@@ -129,10 +129,10 @@ class Settler:
             while pieces:
                 sent_s = time.monotonic()
                 try:
-                    settled = await self._store.settle(pieces[-1], patient=patient)
-                except CONFLICTS as conflict:
+                    settled = await self._store.settle(pieces[-1], wait_for_locks=wait_for_locks)
+                except CONFLICT_ERRORS as conflict:
                     # Halves the batch until the locked row is alone, so that all other outcomes are written.
-                    patient = False
+                    wait_for_locks = False
                     pieces += self._divide(pieces.pop(), conflict)
                 else:
                     written = pieces.pop()
@@ -157,7 +157,9 @@ class Settler:
     async def _queue_unread(self) -> None:
         now_s = time.monotonic()
         if due := [locked_by for at_s, locked_by in self._unread if at_s <= now_s]:
-            self._queue.extend(Settlement(job, "pending", charged=False) for job in await self._store.unread(due))
+            self._queue.extend(
+                Settlement(job, "pending", counts_as_attempt=False) for job in await self._store.unacked_jobs(due)
+            )
             for _ in due:
                 self._unread.popleft()
 
@@ -184,7 +186,7 @@ class Settler:
         return [batch[middle:], batch[:middle]]
 
 
-def _log(batch: Sequence[Settlement], settled: Settled, warns_of_dead: Callable[[str], bool]) -> None:
+def _log(batch: Sequence[Settlement], settled: SettleResult, warns_of_dead: Callable[[str], bool]) -> None:
     """Logs lost leases, dead letters and paused destinations."""
     for settlement in batch:
         job = settlement.job
@@ -195,7 +197,7 @@ def _log(batch: Sequence[Settlement], settled: Settled, warns_of_dead: Callable[
         why = settlement.failure.detail if settlement.failure else ""
         if job.token not in settled.tokens:
             event(logging.WARNING, "lease_lost", **about, claims=job.claims, noticed_by="settle")
-        elif settlement.pauses:
+        elif settlement.pauses_destination:
             event(logging.WARNING, "destination_paused", **about, why=why)
         elif settlement.status == "dead" and not warns_of_dead(job.destination):
             event(logging.INFO, "job_dead", **about, attempts=job.attempts, why=why)

@@ -11,18 +11,18 @@ Marks only find work. No mark decides which job of a lane starts.
 
 import math
 
-from relay.model.marks import Mark, Sessions
+from relay.model.watermarks import TransactionSnapshot, Watermark
 from relay.rules.cooldown import Cooldown
 
 #: From so many dead rows on, a mark saves more than it costs.
-DEAD_ROWS = 10_000
+MIN_DEAD_TUPLES = 10_000
 # A mark that is older than this is ignored, since its reader would have to read all jobs since.
 _VALID_S = 300.0
 _FULL_PASS_FACTOR = 200
-_FULL_PASS_AT_LEAST_S = 60.0
+_MIN_FULL_SCAN_INTERVAL_S = 60.0
 
 
-def start(mark: Mark | None, sessions: Sessions) -> float | None:
+def resume_position(mark: Watermark | None, sessions: TransactionSnapshot) -> float | None:
     """Returns the position after which rows may have appeared since the mark was set; None if that is anywhere."""
     if mark is None or sessions.era is None or sessions.era != mark.era:
         return None
@@ -34,21 +34,21 @@ def start(mark: Mark | None, sessions: Sessions) -> float | None:
     return min([mark.position, *(began for began in ended if began is not None)])
 
 
-def moved(mark: Mark | None, sessions: Sessions, position: float) -> Mark:
+def advance_watermark(mark: Watermark | None, sessions: TransactionSnapshot, position: float) -> Watermark:
     """Returns the mark after a read that followed `sessions`. `position` must have been taken before `sessions`."""
     if mark is None or position < mark.position:
-        return Mark(sessions.at_s, sessions.era, position, dict.fromkeys(sessions.transactions))
+        return Watermark(sessions.at_s, sessions.era, position, dict.fromkeys(sessions.transactions))
     # PREPARE TRANSACTION changes a transaction's name, so a newly prepared one may be any of those that seem to have
     # ended.
-    renamed = start(mark, sessions)
+    renamed = resume_position(mark, sessions)
     began = {
         name: mark.open.get(name, renamed if prepared else mark.position)
         for name, prepared in sessions.transactions.items()
     }
-    return Mark(sessions.at_s, sessions.era, position, began)
+    return Watermark(sessions.at_s, sessions.era, position, began)
 
 
-class FullPasses:
+class FullScanSchedule:
     """When a reader ignores its mark, to find rows that were changed by hand. `now_s` is any monotonic clock.
 
     The pause is 200 times as long as a pass takes, and at least a minute. So full passes take half a percent of the
@@ -65,4 +65,4 @@ class FullPasses:
 
     def record(self, now_s: float, *, took_s: float) -> None:
         """Records a full pass that has just ended, or failed."""
-        self._next_s = now_s + max(_FULL_PASS_AT_LEAST_S, self._cooldown.times(_FULL_PASS_FACTOR, took_s))
+        self._next_s = now_s + max(_MIN_FULL_SCAN_INTERVAL_S, self._cooldown.scaled_pause_s(_FULL_PASS_FACTOR, took_s))

@@ -4,10 +4,10 @@ from collections import defaultdict
 from collections.abc import Iterable
 from typing import NamedTuple
 
-from relay.model.marks import Unfinished
+from relay.model.watermarks import UnfinishedJob
 
 
-class Counts(NamedTuple):
+class JobCounts(NamedTuple):
     """The unfinished jobs of one destination, as in status.sql."""
 
     due: int = 0
@@ -20,14 +20,14 @@ class Counts(NamedTuple):
     blocked_more: bool = False
 
 
-def counts(jobs: Iterable[Unfinished], *, cap: int) -> dict[str, Counts]:
+def count_by_destination(jobs: Iterable[UnfinishedJob], *, cap: int) -> dict[str, JobCounts]:
     """Returns the counts of each destination that has such jobs. A count stops at `cap`."""
     found = {}
     for name, own in _by_destination(jobs).items():
         ages_s = [job.due_for_s for job in own if job.due_for_s is not None]
         statuses = [job.status for job in own]
         later = [job.has_attempts for job in own if job.status == "pending" and job.due_for_s is None]
-        found[name] = Counts(
+        found[name] = JobCounts(
             due=min(cap, len(ages_s)),
             oldest_due_age_s=max(ages_s, default=None),
             later=min(cap, len(later)),
@@ -40,13 +40,13 @@ def counts(jobs: Iterable[Unfinished], *, cap: int) -> dict[str, Counts]:
     return found
 
 
-def followed(jobs: Iterable[Unfinished], *, limit: int) -> list[int]:
+def blocking_head_ids(jobs: Iterable[UnfinishedJob], *, limit: int) -> list[int]:
     """Returns the lowest id of each lane that has several jobs; for each destination the `limit` lowest of them."""
     firsts = _by_destination(first for first, *others in _lanes(jobs).values() if others)
     return [job.id for own in firsts.values() for job in own[:limit]]
 
 
-def stranded(jobs: Iterable[Unfinished]) -> list[tuple[str, str]]:
+def stranded_lanes(jobs: Iterable[UnfinishedJob]) -> list[tuple[str, str]]:
     """Returns the lanes whose first job is blocked although none of their jobs runs."""
     return [
         lane
@@ -55,20 +55,20 @@ def stranded(jobs: Iterable[Unfinished]) -> list[tuple[str, str]]:
     ]
 
 
-def expired(jobs: Iterable[Unfinished], destinations: Iterable[str], *, limit: int) -> list[int]:
+def expired_lease_ids(jobs: Iterable[UnfinishedJob], destinations: Iterable[str], *, limit: int) -> list[int]:
     """Returns the ids of the jobs whose lease has expired, at most `limit` for each of these destinations."""
     found = _by_destination(job for job in jobs if job.expired)
     return [job.id for name in destinations for job in found.get(name, [])[:limit]]
 
 
-def _by_destination(jobs: Iterable[Unfinished]) -> dict[str, list[Unfinished]]:
+def _by_destination(jobs: Iterable[UnfinishedJob]) -> dict[str, list[UnfinishedJob]]:
     found = defaultdict(list)
     for job in jobs:
         found[job.destination].append(job)
     return found
 
 
-def _lanes(jobs: Iterable[Unfinished]) -> dict[tuple[str, str], list[Unfinished]]:
+def _lanes(jobs: Iterable[UnfinishedJob]) -> dict[tuple[str, str], list[UnfinishedJob]]:
     """Returns the jobs of each lane in the order of their ids, and the lanes in the order of their first jobs."""
     found = defaultdict(list)
     for job in sorted(jobs, key=lambda job: job.id):

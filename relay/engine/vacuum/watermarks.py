@@ -6,41 +6,45 @@ from typing import Any
 
 from relay.database.connection.pool import Database, Transaction
 from relay.database.statements import as_jsonb
-from relay.engine.vacuum.positions import start
+from relay.engine.vacuum.positions import resume_position
 from relay.model.claim import Cursor, FirstDue
-from relay.model.delivery import LARGEST_ID
-from relay.model.marks import FirstPending, Listing, Mark, Sessions, Unfinished
+from relay.model.delivery import MAX_ID
+from relay.model.watermarks import FirstPending, TransactionSnapshot, UnfinishedJob, UnfinishedListing, Watermark
 from relay.text.times import EARLIEST
 
 #: A mark has the ids of fewer unfinished jobs than these.
-MOST_UNFINISHED = 20_000
+MAX_UNFINISHED = 20_000
 # Compatibility: replicas up to 1.12 take `ids` for the jobs of all destinations. So a mark that leaves some out has its
 # ids under this key, and those replicas read the indexes.
 _SOME_IDS = "some_ids"
 
 
-def stored(mark: Mark | None) -> object:
+def serialize(mark: Watermark | None) -> object:
     """Returns the parameter for the column `mark` of outbox.sample."""
     if mark is None:
         return None
-    keys = {field.name: getattr(mark, field.name) for field in fields(Mark)}
+    keys = {field.name: getattr(mark, field.name) for field in fields(Watermark)}
     return as_jsonb({**keys, "ids": None, _SOME_IDS: mark.ids} if mark.left_out else keys)
 
 
-def loaded(column: Mapping[str, Any] | None) -> Mark | None:
+def deserialize(column: Mapping[str, Any] | None) -> Watermark | None:
     """Returns the mark in that column. Keys that a later version may add are ignored."""
     if not column:
         return None
     ids = column.get(_SOME_IDS, column["ids"])
     # Compatibility: a full mark of a replica up to 1.12 has only the oldest jobs.
-    usable = ids if ids is not None and len(ids) < MOST_UNFINISHED else None
-    return Mark(column["at_s"], column["era"], column["position"], column["open"], usable, column.get("left_out", ()))
+    usable = ids if ids is not None and len(ids) < MAX_UNFINISHED else None
+    return Watermark(
+        column["at_s"], column["era"], column["position"], column["open"], usable, column.get("left_out", ())
+    )
 
 
-async def read_sessions(transaction: Transaction) -> Sessions:
+async def read_sessions(transaction: Transaction) -> TransactionSnapshot:
     """Returns the era and the open transactions. Jobs must be read by a later statement, with a newer snapshot."""
-    [now] = await transaction.fetch("era", {})
-    return Sessions(now.at_s, now.era, {row.id: row.prepared for row in await transaction.fetch("transactions", {})})
+    [now] = await transaction.fetch("watermark_epoch", {})
+    return TransactionSnapshot(
+        now.at_s, now.era, {row.id: row.prepared for row in await transaction.fetch("transactions", {})}
+    )
 
 
 async def first_pending(
@@ -64,16 +68,18 @@ async def first_pending(
     return [found[key] for key in sorted(found)]
 
 
-async def unfinished(
+async def list_unfinished(
     transaction: Transaction, ids: Sequence[int], after: float, left_out: Sequence[str]
-) -> Listing | None:
+) -> UnfinishedListing | None:
     """Returns the unfinished jobs among `ids` and after the id `after`; None if they are too many for a mark."""
-    parameters = {"ids": list(ids), "after": int(after), "left_out": list(left_out), "limit": MOST_UNFINISHED}
+    parameters = {"ids": list(ids), "after": int(after), "left_out": list(left_out), "limit": MAX_UNFINISHED}
     found = await transaction.fetch("unfinished", parameters)
-    return Listing([Unfinished(*row) for row in found], left_out) if len(found) < MOST_UNFINISHED else None
+    return UnfinishedListing([UnfinishedJob(*row) for row in found], left_out) if len(found) < MAX_UNFINISHED else None
 
 
-async def unfinished_since(database: Database, mark: Mark | None, *, older_than_s: float = 0.0) -> Listing | None:
+async def list_unfinished_since(
+    database: Database, mark: Watermark | None, *, older_than_s: float = 0.0
+) -> UnfinishedListing | None:
     """Returns the unfinished jobs, found from the mark of a sample; None if the caller has to read the indexes.
 
     Jobs that were committed in the last `older_than_s` seconds may be missing. A mark that is younger has the ids of
@@ -83,7 +89,7 @@ async def unfinished_since(database: Database, mark: Mark | None, *, older_than_
         return None
     async with database.transaction() as transaction:
         now = await read_sessions(transaction)
-        if (after := start(mark, now)) is None:
+        if (after := resume_position(mark, now)) is None:
             return None
         has_all = now.at_s - mark.at_s < older_than_s
-        return await unfinished(transaction, mark.ids, LARGEST_ID if has_all else after, mark.left_out)
+        return await list_unfinished(transaction, mark.ids, MAX_ID if has_all else after, mark.left_out)

@@ -15,17 +15,17 @@ import functools
 from collections.abc import Awaitable, Callable, Iterable
 
 from relay.errors import ConfigError
-from relay.http.auth.authenticator import EMPTY, Authenticator, Headers, Post, Request
-from relay.http.auth.cloud_identities import IdentityProvider, Vendors
+from relay.http.auth.authenticator import AUTHORIZATION_PLACEHOLDER, Authenticator, Headers, Post, Request
+from relay.http.auth.cloud_identities import CloudClients, IdentityProvider
 from relay.http.auth.httpx_flow import HttpxAuthenticator
 from relay.http.auth.oauth2 import OAuth2Provider
-from relay.http.auth.renewal import Provider, Renewal
+from relay.http.auth.renewal import CredentialCache, CredentialProvider
 from relay.http.httpx_transport import ClientTransport
-from relay.http.resources.cpu_wait import Wait
+from relay.http.resources.cpu_wait import CpuWait
 from relay.identity.aws import Signer
-from relay.model.delivery import Answer, Fault, Result
-from relay.model.destination import AwsIdentity, Destination, FixedAuth, Httpx, Identity, OAuth2
-from relay.rules.outcomes.redact import CREDENTIAL_LENGTH
+from relay.model.delivery import RequestError, RequestResult, Response
+from relay.model.destination import AwsIdentity, Destination, HttpxAuth, Identity, OAuth2, StaticAuth
+from relay.rules.outcomes.redact import MIN_CREDENTIAL_LENGTH
 from relay.rules.requests.aws_signing import canonical_target, signed_headers
 
 
@@ -34,15 +34,15 @@ class Authenticators:
 
     def __init__(self, transport: Callable[[Destination], ClientTransport]) -> None:
         self._transport = transport
-        self._vendors = Vendors()
-        self._renewals: dict[object, Renewal[str | Signer]] = {}
+        self._vendors = CloudClients()
+        self._renewals: dict[object, CredentialCache[str | Signer]] = {}
         self._flows: dict[object, HttpxAuthenticator] = {}
 
     @functools.cached_property
     def _stopping(self) -> asyncio.Future[None]:
         return asyncio.get_running_loop().create_future()
 
-    def of(self, destination: Destination) -> Authenticator | None:
+    def for_destination(self, destination: Destination) -> Authenticator | None:
         """Return None if the destination has no `auth`.
 
         Raises OSError if its TLS files cannot be used, and ConfigError if the code of its `httpx.auth` cannot.
@@ -50,9 +50,9 @@ class Authenticators:
         auth = destination.auth
         if auth is None:
             return None
-        if isinstance(auth, FixedAuth):
+        if isinstance(auth, StaticAuth):
             return _Fixed(auth)
-        if isinstance(auth, Httpx):
+        if isinstance(auth, HttpxAuth):
             return self._flow(destination, auth)
         return _Renewed(self._renewal(destination, auth), auth)
 
@@ -62,17 +62,17 @@ class Authenticators:
         A caller in another thread must pass the sender's event loop.
         """
         try:
-            if isinstance(destination.auth, Httpx):
+            if isinstance(destination.auth, HttpxAuth):
                 self._flow(destination, destination.auth, loop)
         except ConfigError as error:
             return str(error)
         return None
 
-    async def fault(self, destination: Destination, identity: Identity) -> Fault | None:
+    async def check_identity(self, destination: Destination, identity: Identity) -> RequestError | None:
         """Ask for the credential of the destination's identity, as a delivery would; return why there is none."""
         until_s = asyncio.get_running_loop().time() + destination.deadline_s
-        found = await self._renewal(destination, identity).next(until_s, Wait(destination))
-        return found if isinstance(found, Fault) else None
+        found = await self._renewal(destination, identity).wait_for_new(until_s, CpuWait(destination))
+        return found if isinstance(found, RequestError) else None
 
     def configure(self, destinations: Iterable[Destination]) -> None:
         """Keep the credentials of these destinations, and forget all others."""
@@ -89,7 +89,7 @@ class Authenticators:
             self._stopping.set_result(None)
 
     def _flow(
-        self, destination: Destination, auth: Httpx, loop: asyncio.AbstractEventLoop | None = None
+        self, destination: Destination, auth: HttpxAuth, loop: asyncio.AbstractEventLoop | None = None
     ) -> HttpxAuthenticator:
         client = _client(destination)
         if (found := self._flows.get(client)) is None:
@@ -97,23 +97,23 @@ class Authenticators:
             found = self._flows.setdefault(client, made)
         return found
 
-    def _renewal(self, destination: Destination, auth: OAuth2 | Identity) -> Renewal[str | Signer]:
+    def _renewal(self, destination: Destination, auth: OAuth2 | Identity) -> CredentialCache[str | Signer]:
         client = _client(destination)
         if client not in self._renewals:
-            provider: Provider[str | Signer]
+            provider: CredentialProvider[str | Signer]
             if isinstance(auth, OAuth2):
                 provider = OAuth2Provider(auth, self._transport(destination))
             else:
                 provider = IdentityProvider(auth, self._vendors)
-            self._renewals[client] = Renewal(provider, self._stopping)
+            self._renewals[client] = CredentialCache(provider, self._stopping)
         return self._renewals[client]
 
 
 class _Fixed:
-    def __init__(self, auth: FixedAuth) -> None:
+    def __init__(self, auth: StaticAuth) -> None:
         self._added = {"Authorization": f"{auth.scheme} {auth.credential}"}
 
-    def send(self, request: Request, post: Post, until_s: float, wait: Wait) -> Awaitable[Result]:
+    def send(self, request: Request, post: Post, until_s: float, wait: CpuWait) -> Awaitable[RequestResult]:
         del until_s, wait
         return post(request.target, _with(request.headers, self._added))
 
@@ -126,34 +126,34 @@ class _Renewed:
     library.
     """
 
-    def __init__(self, renewal: Renewal[str | Signer], auth: OAuth2 | Identity) -> None:
+    def __init__(self, renewal: CredentialCache[str | Signer], auth: OAuth2 | Identity) -> None:
         self._renewal = renewal
         self._shares_deadline = isinstance(auth, OAuth2)
         self._service = auth.service if isinstance(auth, AwsIdentity) else ""
 
-    async def send(self, request: Request, post: Post, until_s: float, wait: Wait) -> Result:
+    async def send(self, request: Request, post: Post, until_s: float, wait: CpuWait) -> RequestResult:
         withheld: tuple[str, ...] = ()
         is_repeat = False
         while True:
-            credential = self._renewal.valid() or await self._next(until_s, wait)
-            if isinstance(credential, Fault):
+            credential = self._renewal.get_valid() or await self._next(until_s, wait)
+            if isinstance(credential, RequestError):
                 return credential
             target, added = self._proof(credential, request)
             result = await post(target, _with(request.headers, added))
-            if isinstance(result, Fault):
+            if isinstance(result, RequestError):
                 return result
             withheld += _secrets(added)
-            if not self._renewal.refuse(credential, result.status, is_repeat=is_repeat):
-                return Answer(result.status, result.headers, result.body, withheld, full_body=result.full_body)
+            if not self._renewal.should_retry(credential, result.status, is_repeat=is_repeat):
+                return Response(result.status, result.headers, result.body, withheld, full_body=result.full_body)
             is_repeat = True
 
-    async def _next(self, until_s: float, wait: Wait) -> str | Signer | Fault:
+    async def _next(self, until_s: float, wait: CpuWait) -> str | Signer | RequestError:
         loop = asyncio.get_running_loop()
         began_s = loop.time()
-        found = await self._renewal.next(until_s, wait)
-        if not self._shares_deadline and not isinstance(found, Fault):
+        found = await self._renewal.wait_for_new(until_s, wait)
+        if not self._shares_deadline and not isinstance(found, RequestError):
             # At most half of the allowed waiting time is used here. The rest is left for the TLS handshake's queue.
-            wait.add(max(0.0, min(loop.time() - began_s, wait.left_s / 2)))
+            wait.add(max(0.0, min(loop.time() - began_s, wait.remaining_s / 2)))
         return found
 
     def _proof(self, credential: str | Signer, request: Request) -> tuple[str, dict[str, str]]:
@@ -167,7 +167,7 @@ class _Renewed:
 
 def _with(headers: Headers, added: dict[str, str]) -> Headers:
     """Returns the headers with `added`. Drops the empty Authorization, which only kept out a job's own one."""
-    return [*(each for each in headers if each != EMPTY), *added.items()]
+    return [*(each for each in headers if each != AUTHORIZATION_PLACEHOLDER), *added.items()]
 
 
 def _secrets(added: dict[str, str]) -> tuple[str, ...]:
@@ -177,14 +177,14 @@ def _secrets(added: dict[str, str]) -> tuple[str, ...]:
         return rest.rpartition("Signature=")[2], added.get("X-Amz-Security-Token", "")
     # A receiver may show a JWT in its parts, of which the signature is the secret one.
     last = rest.rpartition(".")[2]
-    return (rest, last) if len(last) >= CREDENTIAL_LENGTH else (rest,)
+    return (rest, last) if len(last) >= MIN_CREDENTIAL_LENGTH else (rest,)
 
 
 def _client(destination: Destination) -> object:
     """Return what destinations that share a credential have in common."""
-    if not isinstance(destination.auth, OAuth2 | Httpx):
+    if not isinstance(destination.auth, OAuth2 | HttpxAuth):
         return destination.auth
     timeouts_s = destination.deadline_s, destination.connect_timeout_s
     client = destination.auth, destination.tls, destination.proxy, destination.egress, timeouts_s
     # An httpx.Auth may remember a challenge or a session, which another receiver must not get.
-    return (*client, destination.name, destination.url) if isinstance(destination.auth, Httpx) else client
+    return (*client, destination.name, destination.url) if isinstance(destination.auth, HttpxAuth) else client

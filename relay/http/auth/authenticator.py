@@ -3,15 +3,15 @@
 from collections.abc import Awaitable, Callable
 from typing import NamedTuple, Protocol
 
-from relay.http.resources.cpu_wait import Wait
-from relay.model.delivery import Result
+from relay.http.resources.cpu_wait import CpuWait
+from relay.model.delivery import RequestResult
 
 Headers = list[tuple[str, str]]
 #: Serialises the request with this path and query and these headers, and sends it.
-Post = Callable[[str, Headers], Awaitable[Result]]
+Post = Callable[[str, Headers], Awaitable[RequestResult]]
 
 #: It only keeps out a job's own Authorization, and is never sent.
-EMPTY = ("Authorization", "")
+AUTHORIZATION_PLACEHOLDER = ("Authorization", "")
 
 
 class Request(NamedTuple):
@@ -27,5 +27,5 @@ class Request(NamedTuple):
 class Authenticator(Protocol):
     """One kind of authentication."""
 
-    def send(self, request: Request, post: Post, until_s: float, wait: Wait) -> Awaitable[Result]:
+    def send(self, request: Request, post: Post, until_s: float, wait: CpuWait) -> Awaitable[RequestResult]:
         """Authenticate the request and `post` it. Without a credential by `until_s`, return a fault."""

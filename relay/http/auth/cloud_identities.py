@@ -6,8 +6,8 @@ from collections.abc import Callable, Iterable
 from typing import Any
 
 from relay.errors import ShortageError
-from relay.http.auth.renewal import Issued
-from relay.http.resources.threads import Threads
+from relay.http.auth.renewal import IssuedCredential
+from relay.http.resources.threads import DaemonThreadPool
 from relay.identity.aws import Aws, Signer
 from relay.identity.azure import Azure
 from relay.identity.errors import IdentityError
@@ -16,21 +16,21 @@ from relay.model.destination import AwsIdentity, AzureIdentity, Cloud, GoogleIde
 from relay.rules.access import token_renewal
 
 #: How many calls to one cloud run at a time. Each cloud has its own threads, so a cloud that hangs delays no other.
-MOST_THREADS = 16
+MAX_THREADS = 16
 
 _LACKING: dict[Cloud, str] = {"aws": "no AWS credentials", "google": "no Google ID token", "azure": "no Entra token"}
 
-_Fetched = Issued[str | Signer] | str
+_Fetched = IssuedCredential[str | Signer] | str
 # What builds a vendor's object, and its arguments.
 _Principal = tuple[Callable[..., Any], tuple[str | None, ...]]
 
 
-class Vendors:
+class CloudClients:
     """The vendors' objects and threads. Identities that differ only in service or scope share an object."""
 
     def __init__(self) -> None:
-        self._threads = Threads("identity")
-        self._permits = {cloud: asyncio.Semaphore(MOST_THREADS) for cloud in _LACKING}
+        self._threads = DaemonThreadPool("identity")
+        self._permits = {cloud: asyncio.Semaphore(MAX_THREADS) for cloud in _LACKING}
         self._objects: dict[_Principal, Any] = {}
 
     async def start(self, identity: Identity) -> asyncio.Future[_Fetched]:
@@ -73,8 +73,8 @@ class IdentityProvider:
 
     waited_s = 0.0  # its connections are the library's, which do not queue for the replica's handshakes
 
-    def __init__(self, identity: Identity, vendors: Vendors) -> None:
-        self.lacking = _LACKING[identity.cloud]
+    def __init__(self, identity: Identity, vendors: CloudClients) -> None:
+        self.error_prefix = _LACKING[identity.cloud]
         self._identity = identity
         self._vendors = vendors
         self._abandoned: list[asyncio.Future[_Fetched]] = []
@@ -82,15 +82,15 @@ class IdentityProvider:
     async def fetch(self) -> _Fetched:
         """Return a new credential, or why there is none. Raises ShortageError."""
         self._abandoned = [each for each in self._abandoned if not each.done()]
-        if (hanging := len(self._abandoned)) >= token_renewal.MOST_ABANDONED:
+        if (hanging := len(self._abandoned)) >= token_renewal.MAX_ABANDONED:
             return f"{hanging} credential requests are hanging; fix the identity provider, and restart the replica"
         outcome = await self._vendors.start(self._identity)
-        await asyncio.wait([outcome], timeout=token_renewal.ABANDONED_S)
+        await asyncio.wait([outcome], timeout=token_renewal.ABANDON_AFTER_S)
         if outcome.done():
             return outcome.result()
         self._abandoned.append(outcome)
         self._vendors.forget(self._identity)
-        return f"no response within {token_renewal.ABANDONED_S:g} s"
+        return f"no response within {token_renewal.ABANDON_AFTER_S:g} s"
 
     def close(self) -> None:
         """Does nothing: this provider holds none of the replica's connections."""
@@ -112,12 +112,12 @@ def _fetch(vendor: Any, identity: Identity) -> _Fetched:
         if isinstance(identity, AwsIdentity):
             signer = vendor.signer(identity.service)
             # AWS answers 403 to a missing permission too, and botocore would return the same credentials.
-            return Issued(signer, signer.lifetime_s)
+            return IssuedCredential(signer, signer.lifetime_s)
         if isinstance(identity, GoogleIdentity):
             token = vendor.id_token(identity.audience)
         else:
             token = vendor.token(identity.scope)
-        return Issued(token.value, token.lifetime_s, (401,))
+        return IssuedCredential(token.value, token.lifetime_s, (401,))
     except IdentityError as error:
         return str(error)
     except BaseException as error:  # noqa: BLE001 - requests wait for an outcome; the error's text may quote a token

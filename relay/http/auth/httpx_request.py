@@ -5,8 +5,8 @@ from itertools import chain
 
 import httpx
 
-from relay.http.auth.authenticator import EMPTY, Headers, Request
-from relay.rules.outcomes.redact import CREDENTIAL_LENGTH
+from relay.http.auth.authenticator import AUTHORIZATION_PLACEHOLDER, Headers, Request
+from relay.rules.outcomes.redact import MIN_CREDENTIAL_LENGTH
 from relay.rules.requests.headers import is_safe
 
 # The sender writes these itself.
@@ -23,7 +23,7 @@ class JobRequest:
 
     def __init__(self, job: Request, url: httpx.URL) -> None:
         self._job = job
-        self._headers = [each for each in job.headers if each != EMPTY]
+        self._headers = [each for each in job.headers if each != AUTHORIZATION_PLACEHOLDER]
         self._url = url
         self._key = dict(self._headers).get("Idempotency-Key")
         # With a stream, httpx adds no headers, for which it would search and copy ours several times.
@@ -45,7 +45,7 @@ class JobRequest:
             raise FlowError("httpx.auth made a request with the job's headers, but another method, origin or body")
         return True
 
-    def written(self, request: httpx.Request) -> tuple[str, Headers]:
+    def target_and_headers(self, request: httpx.Request) -> tuple[str, Headers]:
         """Return the target and the headers of a request that `matches`, with the relay's headers that it lacks."""
         decoded = [(name.decode("latin-1"), value.decode("latin-1")) for name, value in request.headers.raw]
         headers = [each for each in decoded if each[0].lower() not in _FRAMING]
@@ -55,9 +55,9 @@ class JobRequest:
         lacking = [each for each in self._headers if each[0].lower() not in names]
         return request.url.raw_path.decode("ascii"), lacking + headers
 
-    def credentials(self, target: str, headers: Headers) -> tuple[str, ...]:
+    def added_secrets(self, target: str, headers: Headers) -> tuple[str, ...]:
         """Return the long words that the flow has added, such as a token, which the response may repeat."""
         own = set(self._headers)
         added = [each[1] for each in headers if each not in own]
         words = set(_SEPARATORS.split(" ".join([*added, target]))) - set(_SEPARATORS.split(self._job.target))
-        return tuple(word for word in words if len(word) >= CREDENTIAL_LENGTH)
+        return tuple(word for word in words if len(word) >= MIN_CREDENTIAL_LENGTH)

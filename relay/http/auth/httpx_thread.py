@@ -17,7 +17,7 @@ from typing import TypeVar
 import httpx
 
 from relay.errors import ConfigError
-from relay.http.auth.user_code import Factory, NoEventLoopError
+from relay.http.auth.user_code import AuthFactory, NoEventLoopError
 
 _NEVER_BLOCK = (httpx.Auth, httpx.BasicAuth, httpx.DigestAuth, httpx.NetRCAuth)
 _NO_AUTH = httpx.Auth()
@@ -26,7 +26,7 @@ _Call = Callable[[], None]
 _T = TypeVar("_T")
 
 
-def make_auth(factory: Factory, loop: asyncio.AbstractEventLoop | None) -> httpx.Auth:
+def make_auth(factory: AuthFactory, loop: asyncio.AbstractEventLoop | None) -> httpx.Auth:
     """Return what `factory` makes, with a thread unless it is one of httpx's own or was written for an event loop.
 
     `loop` will run the attempts; it is None if the caller is in that loop's thread. Blocks, and raises ConfigError.
@@ -34,9 +34,9 @@ def make_auth(factory: Factory, loop: asyncio.AbstractEventLoop | None) -> httpx
     A function may block, so it is called in a new thread first. If its result then turns out to belong to the event
     loop, or if it has asked for that loop, it is called again there.
     """
-    if factory.kind in _NEVER_BLOCK:
+    if factory.auth_class in _NEVER_BLOCK:
         return factory.make()
-    if factory.kind is None or factory.kind.async_auth_flow is httpx.Auth.async_auth_flow:
+    if factory.auth_class is None or factory.auth_class.async_auth_flow is httpx.Auth.async_auth_flow:
         with contextlib.suppress(NoEventLoopError):
             if (auth := _made_in_thread(factory)) is not None:
                 return auth
@@ -44,7 +44,7 @@ def make_auth(factory: Factory, loop: asyncio.AbstractEventLoop | None) -> httpx
     return _unblocking(auth, _Worker())
 
 
-def _made_in_thread(factory: Factory) -> httpx.Auth | None:
+def _made_in_thread(factory: AuthFactory) -> httpx.Auth | None:
     """Return None for an object with `async_auth_flow`, which is then freed in the thread that has made it."""
 
     def make() -> httpx.Auth | None:

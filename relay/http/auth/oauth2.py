@@ -10,17 +10,17 @@ from urllib.parse import parse_qsl, quote
 import httpx
 
 from relay import __version__
-from relay.http.auth.renewal import Issued
+from relay.http.auth.renewal import IssuedCredential
 from relay.http.connections.dial import authority
 from relay.http.httpx_transport import ClientTransport
-from relay.model.delivery import Answer
+from relay.model.delivery import Response
 from relay.model.destination import OAuth2
 from relay.rules.outcomes.classify import requested_wait_s
 
 # A longer lifetime may be in milliseconds, or a date.
-CREDIBLE_LIFETIME_S = 86_400.0
+MAX_PLAUSIBLE_LIFETIME_S = 86_400.0
 # Only a restart ends the wait that a provider has asked for, so a wrong Retry-After must not last for days.
-LONGEST_WAIT_S = 3_600.0
+MAX_RETRY_AFTER_S = 3_600.0
 
 _TOKEN = re.compile(r"[!-~]+")
 # Providers have many names for a bearer token, so only the types that need a proof of possession are refused.
@@ -60,7 +60,7 @@ class OAuth2Provider:
         self._quiet_until_s, self._quiet_why = -math.inf, ""
 
     @property
-    def lacking(self) -> str:
+    def error_prefix(self) -> str:
         """The start of a fault's detail."""
         return f"no access token from {authority(httpx.URL(self._oauth2.token_url))}"
 
@@ -69,7 +69,7 @@ class OAuth2Provider:
         """The total seconds that this provider's requests have waited for the replica's CPU."""
         return self._transport.waited_s
 
-    async def fetch(self) -> Issued[str] | str:
+    async def fetch(self) -> IssuedCredential[str] | str:
         """Return a new token, or why there is none. Raises ShortageError or UnsentError."""
         if time.monotonic() < self._quiet_until_s:
             return self._quiet_why
@@ -86,7 +86,7 @@ class OAuth2Provider:
         token, lifetime_s = found
         # Some receivers answer 403 to an expired token. If the token cannot have expired, a 403 has another cause, and
         # new tokens would only use up the provider's quota.
-        return Issued(token, lifetime_s, (401,) if lifetime_s <= CREDIBLE_LIFETIME_S else (401, 403))
+        return IssuedCredential(token, lifetime_s, (401,) if lifetime_s <= MAX_PLAUSIBLE_LIFETIME_S else (401, 403))
 
     def close(self) -> None:
         """Close the connections, once a request that is open has ended."""
@@ -119,8 +119,8 @@ def _read(response: httpx.Response) -> tuple[str, float] | str:
 
 
 def _wait_s(response: httpx.Response) -> float:
-    asked_s = requested_wait_s(Answer(response.status_code, response.headers, b""), time.time())
-    return min(asked_s or 0.0, LONGEST_WAIT_S)
+    asked_s = requested_wait_s(Response(response.status_code, response.headers, b""), time.time())
+    return min(asked_s or 0.0, MAX_RETRY_AFTER_S)
 
 
 def _fields(response: httpx.Response) -> Mapping[str, Any]:

@@ -22,7 +22,7 @@ class NoEventLoopError(ConfigError):
     """The callable has asked for an event loop in a thread that has none."""
 
 
-class Factory:
+class AuthFactory:
     """The callable `name` with its keyword arguments. Raises ConfigError if it cannot be imported or refuses them."""
 
     def __init__(self, name: str, arguments_json: str) -> None:
@@ -30,7 +30,7 @@ class Factory:
         self._callable = found = _imported(name)
         self._arguments_json = arguments_json
         #: The class that `name` is. None for a function, of which only a call shows what it makes.
-        self.kind = found if isinstance(found, type) and issubclass(found, httpx.Auth) else None
+        self.auth_class = found if isinstance(found, type) and issubclass(found, httpx.Auth) else None
         try:
             with contextlib.suppress(ValueError):  # some callables written in C have no signature
                 inspect.signature(found).bind(**json.loads(arguments_json))

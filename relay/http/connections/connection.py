@@ -9,14 +9,14 @@ import ssl
 import struct
 from collections.abc import Callable
 
-from relay.http.connections.response_parser import BODY_BYTES, MalformedError, Reader
-from relay.http.resources.shortage import shortage
-from relay.http.tls.protocol import Secured, unread
-from relay.model.codes import NEEDS_CLIENT_CERTIFICATE
-from relay.model.delivery import ErrorClass, Fault, Result
+from relay.http.connections.response_parser import MAX_BODY_BYTES, MalformedResponseError, ResponseReader
+from relay.http.resources.exhaustion import as_exhaustion_error
+from relay.http.tls.protocol import TlsProtocol, read_remaining
+from relay.model.delivery import ErrorClass, RequestError, RequestResult
+from relay.model.error_codes import NEEDS_CLIENT_CERTIFICATE
 
 # Most bytes given to the event loop at a time. The rest of a long body is not copied until the socket accepts it.
-PIECE_BYTES = 65_536
+WRITE_CHUNK_BYTES = 65_536
 # struct linger of <sys/socket.h>, on for 0 s: closing the socket resets the connection (RFC 9293, section 3.10.5).
 _RESET = struct.pack("ii", 1, 0)
 _NOTHING = memoryview(b"")
@@ -49,12 +49,12 @@ class Connection(asyncio.Protocol):
 
     _transport: asyncio.Transport
 
-    def __init__(self, body_bytes: int = BODY_BYTES, reader: type[Reader] = Reader) -> None:
-        self.old_at_s = math.inf  # the loop's time after which it carries no further request
+    def __init__(self, body_bytes: int = MAX_BODY_BYTES, reader: type[ResponseReader] = ResponseReader) -> None:
+        self.reusable_until_s = math.inf  # the loop's time after which it carries no further request
         self.on_lost: Callable[[Connection], None] | None = None
         self._loop = asyncio.get_running_loop()
         self._reader = reader(body_bytes)
-        self._result: asyncio.Future[Result] | None = None
+        self._result: asyncio.Future[RequestResult] | None = None
         self._unsent = _NOTHING
         self._paused = False
         # One timer serves many requests. If it was set for an earlier request's deadline, it sets itself again.
@@ -67,16 +67,16 @@ class Connection(asyncio.Protocol):
         return self._transport.is_closing()
 
     @property
-    def answered(self) -> bool:
+    def response_started(self) -> bool:
         """Whether any byte of a response has arrived since the last request began."""
-        return self._reader.began
+        return self._reader.started
 
     @property
     def phase(self) -> str:
         """What the request is doing, as the end of a sentence."""
         return "while sending the request" if self._sending else "while waiting for the response"
 
-    async def post(self, head: bytes, body: bytes, until_s: float) -> Result:
+    async def post(self, head: bytes, body: bytes, until_s: float) -> RequestResult:
         """Send `head` and `body`; return the response, or a fault if there is none.
 
         A response counts as soon as its headers are complete, even if its body never is. Raises TimeoutError with the
@@ -84,18 +84,18 @@ class Connection(asyncio.Protocol):
         ShortageError if the connection is lost for lack of memory.
         """
         if self.closed:
-            return Fault(ErrorClass.READ, "the receiver closed the connection before the request was sent")
-        self._reader.expect()
+            return RequestError(ErrorClass.READ, "the receiver closed the connection before the request was sent")
+        self._reader.reset()
         self._result = self._loop.create_future()
         self._until_s = until_s
         if until_s < self._timer_s:
             self._set_timer(until_s)
         try:
-            self._transport.write(head + body[:PIECE_BYTES])
+            self._transport.write(head + body[:WRITE_CHUNK_BYTES])
             if self.closed:  # Nothing was sent, so data that has arrived is not the response to this request.
-                return Fault(ErrorClass.WRITE, "the receiver reset the connection before the request was sent")
-            if len(body) > PIECE_BYTES:
-                self._unsent = memoryview(body)[PIECE_BYTES:]
+                return RequestError(ErrorClass.WRITE, "the receiver reset the connection before the request was sent")
+            if len(body) > WRITE_CHUNK_BYTES:
+                self._unsent = memoryview(body)[WRITE_CHUNK_BYTES:]
                 self._write_on()
             result = await self._result
         except BaseException:
@@ -104,7 +104,7 @@ class Connection(asyncio.Protocol):
             raise
         finally:
             self._result = None
-        if self._sending or not self._reader.keep:
+        if self._sending or not self._reader.keep_alive:
             self.abort()
         # Even an empty slice of a body would keep the whole body in memory as long as this connection is idle.
         self._unsent = _NOTHING
@@ -135,7 +135,7 @@ class Connection(asyncio.Protocol):
 
     def _write_on(self) -> None:
         while self._unsent and not self._paused and not self.closed:
-            piece, self._unsent = self._unsent[:PIECE_BYTES], self._unsent[PIECE_BYTES:]
+            piece, self._unsent = self._unsent[:WRITE_CHUNK_BYTES], self._unsent[WRITE_CHUNK_BYTES:]
             self._transport.write(piece)
 
     def _set_timer(self, at_s: float) -> None:
@@ -151,7 +151,7 @@ class Connection(asyncio.Protocol):
         if now_s < self._until_s:
             self._set_timer(self._until_s)
         elif self._reader.status:
-            self._result.set_result(self._reader.answer_at_deadline())
+            self._result.set_result(self._reader.response_at_deadline())
         else:
             self._result.set_exception(TimeoutError(self.phase))
 
@@ -168,9 +168,9 @@ class Connection(asyncio.Protocol):
             return
         try:
             if self._reader.feed(data):
-                self._result.set_result(self._reader.answer())
-        except MalformedError as fault:
-            self._result.set_result(Fault(ErrorClass.PROTOCOL, str(fault)))
+                self._result.set_result(self._reader.response())
+        except MalformedResponseError as fault:
+            self._result.set_result(RequestError(ErrorClass.PROTOCOL, str(fault)))
 
     def eof_received(self) -> None:
         """The receiver has stopped sending. Abort, since asyncio would first send everything that is buffered."""
@@ -183,21 +183,21 @@ class Connection(asyncio.Protocol):
             self.on_lost(self)
         if self._result is None or self._result.done():
             return
-        if not isinstance(self._transport, Secured):
-            for data in unread(self._transport):
+        if not isinstance(self._transport, TlsProtocol):
+            for data in read_remaining(self._transport):
                 self.data_received(data)
             if self._result.done():
                 return
         if self._reader.status:
-            self._result.set_result(self._reader.answer() if exc else self._reader.answer_at_close())
+            self._result.set_result(self._reader.response() if exc else self._reader.response_at_close())
             return
-        if lack := shortage(exc):
+        if lack := as_exhaustion_error(exc):
             self._result.set_exception(lack)
             return
         kind = ErrorClass.WRITE if self._sending else ErrorClass.READ
         if isinstance(exc, ssl.SSLError):  # with TLS 1.3, a client certificate is refused after the handshake
             kind = ErrorClass.TLS
-        self._result.set_result(Fault(kind, f"connection lost {self.phase}: {reason(exc)}"))
+        self._result.set_result(RequestError(kind, f"connection lost {self.phase}: {describe_error(exc)}"))
 
     def pause_writing(self) -> None:
         """The socket's buffer is full."""
@@ -209,7 +209,7 @@ class Connection(asyncio.Protocol):
         self._write_on()
 
 
-def reason(error: BaseException | None) -> str:
+def describe_error(error: BaseException | None) -> str:
     """Return why a connection failed, as the operating system or OpenSSL says it."""
     match error:
         case ssl.SSLCertVerificationError():

@@ -9,14 +9,14 @@ from collections.abc import Sequence
 from typing import Literal
 
 from relay.errors import ShortageError
-from relay.http.resources.shortage import raise_if_short, require_descriptor
-from relay.http.resources.threads import Threads
+from relay.http.resources.exhaustion import raise_if_exhausted, require_descriptor
+from relay.http.resources.threads import DaemonThreadPool
 from relay.rules.token_bucket import TokenBucket
 
 _Ending = Literal["found", "failed", "refused"]
 
-FRESH_S = 5.0  # how long the addresses of a name are reused for new connections
-MOST_THREADS = 2_048
+CACHE_TTL_S = 5.0  # how long the addresses of a name are reused for new connections
+MAX_THREADS = 2_048
 # Tenants can enter any number of names.
 _MOST_REMEMBERED = 100_000
 # A look-up may begin only while less than this fraction of the threads is busy. The key is how the name's last look-up
@@ -33,16 +33,16 @@ class Resolver:
 
     Each look-up has its own thread, so that a name that hangs does not delay others. At most `threads` run at a time,
     and never more than 2,048. A look-up cannot be cancelled, so some threads are reserved for names that did not fail
-    last time, and the last threads for names that were found. With `every_family`, it also finds the addresses of a
+    last time, and the last threads for names that were found. With `all_families`, it also finds the addresses of a
     family that this machine lacks, for a proxy to connect to.
     """
 
-    def __init__(self, threads: int, *, every_family: bool = False) -> None:
-        self._flags = 0 if every_family else socket.AI_ADDRCONFIG
-        self._threads = min(threads, MOST_THREADS)
-        self._workers = Threads("dns")
+    def __init__(self, threads: int, *, all_families: bool = False) -> None:
+        self._flags = 0 if all_families else socket.AI_ADDRCONFIG
+        self._threads = min(threads, MAX_THREADS)
+        self._workers = DaemonThreadPool("dns")
         self._running = 0
-        self._shared: dict[str, asyncio.Future[Sequence[str]]] = {}
+        self._lookups: dict[str, asyncio.Future[Sequence[str]]] = {}
         self._ended: dict[str, _Ending] = {}
         self._late_names = TokenBucket(_LATE_NAMES_PER_S, _LATE_NAMES_AT_ONCE)
 
@@ -51,7 +51,7 @@ class Resolver:
         try:
             return [str(ipaddress.ip_address(host))]
         except ValueError:
-            return await asyncio.shield(self._shared.get(host) or self._look_up(host))
+            return await asyncio.shield(self._lookups.get(host) or self._look_up(host))
 
     def _look_up(self, host: str) -> asyncio.Future[Sequence[str]]:
         if not self._has_thread(host):
@@ -64,11 +64,11 @@ class Resolver:
             if not isinstance(outcome, ShortageError):
                 self._remember(host, "failed" if isinstance(outcome, Exception) else "found")
             if isinstance(outcome, Exception):
-                del self._shared[host]
+                del self._lookups[host]
                 found.set_exception(outcome)
                 found.exception()  # If all callers have timed out, asyncio would log an exception never retrieved.
             else:
-                loop.call_later(FRESH_S, self._shared.pop, host)
+                loop.call_later(CACHE_TTL_S, self._lookups.pop, host)
                 found.set_result(outcome)
 
         def look_up() -> None:
@@ -85,7 +85,7 @@ class Resolver:
         except RuntimeError as error:
             raise ShortageError("threads") from error
         self._running += 1
-        self._shared[host] = found
+        self._lookups[host] = found
         return found
 
     def _has_thread(self, host: str) -> bool:
@@ -95,7 +95,7 @@ class Resolver:
         if ended is not None:
             return False
         now_s = time.monotonic()
-        if self._running + 1 <= self._threads * _PART_FOR_LATE_NAMES and self._late_names.whole(now_s) > 0:
+        if self._running + 1 <= self._threads * _PART_FOR_LATE_NAMES and self._late_names.available(now_s) > 0:
             self._late_names.take(now_s)
             return True
         self._remember(host, "refused")
@@ -112,7 +112,7 @@ def _addresses(host: str, flags: int) -> Sequence[str]:
         # Bytes bypass the idna codec, which raises UnicodeError for a label of 64 letters.
         found = socket.getaddrinfo(host.encode("ascii"), None, 0, socket.SOCK_STREAM, 0, flags)
     except OSError as error:
-        raise_if_short(error)
+        raise_if_exhausted(error)
         require_descriptor()
         raise
     return [str(address[0]) for *_, address in found]

@@ -10,12 +10,12 @@ import zlib
 
 import httptools
 
-from relay.model.delivery import Answer
+from relay.model.delivery import Response
 
-BODY_BYTES = 4096  # most of a receiver's body that is kept, both as received and decompressed
-HEAD_BYTES = 32_768  # most of header names and values; the limit of Node.js is 16 KiB
-READ_BYTES = 65_536  # most of a response in all: chunks, trailers and interim responses could go on for ever
-INTERIM_RESPONSES = 16  # most of them before the final response
+MAX_BODY_BYTES = 4096  # most of a receiver's body that is kept, both as received and decompressed
+MAX_HEAD_BYTES = 32_768  # most of header names and values; the limit of Node.js is 16 KiB
+MAX_READ_BYTES = 65_536  # most of a response in all: chunks, trailers and interim responses could go on for ever
+MAX_INTERIM_RESPONSES = 16  # most of them before the final response
 COMPRESSIONS = frozenset({"gzip", "x-gzip", "deflate"})
 
 _SWITCHING_PROTOCOLS = 101
@@ -29,20 +29,20 @@ _AROUND_VALUE_BYTES = len(": \r\n")
 _HEADERS_END = re.compile(rb"\n\r?\n")
 
 
-class MalformedError(Exception):
+class MalformedResponseError(Exception):
     """The data is not a response by RFC 9112. The message quotes nothing that the receiver sent."""
 
 
-class Reader:
+class ResponseReader:
     """Reads the responses of one connection, one after the other.
 
     It keeps `body_bytes` of each body. `status` is 0 until the headers of the final response are complete. `began` is
     whether any byte has arrived, `keep` whether the connection can be used for another request.
     """
 
-    _read_limit = READ_BYTES
+    _read_limit = MAX_READ_BYTES
 
-    def __init__(self, body_bytes: int = BODY_BYTES) -> None:
+    def __init__(self, body_bytes: int = MAX_BODY_BYTES) -> None:
         self._body_bytes = body_bytes
         self._parser = httptools.HttpResponseParser(self)
         # RFC 9112 allows a client to accept a bare LF, a folded header, a space after a chunk's size, and chunks that
@@ -53,13 +53,13 @@ class Reader:
             lenient_optional_cr_before_lf=True,
             lenient_spaces_after_chunk_size=True,
         )
-        self.expect()
+        self.reset()
 
-    def expect(self) -> None:
+    def reset(self) -> None:
         """Prepare for the response to a new request."""
         self.status = 0
-        self.began = False
-        self.keep = False
+        self.started = False
+        self.keep_alive = False
         self._read_bytes = 0
         self._pending = b""  # received before the final status line
         self._interim_responses = 0
@@ -73,60 +73,62 @@ class Reader:
     def feed(self, data: bytes) -> bool:
         """Read `data`; return whether the response is complete, or as much of it as is kept.
 
-        Raises MalformedError if the response is malformed before its headers are complete.
+        Raises MalformedResponseError if the response is malformed before its headers are complete.
         """
-        self.began = True
+        self.started = True
         self._read_bytes += len(data)
         try:
             self._parser.feed_data(data if self._final else self._skip_interim(data))
         except (httptools.HttpParserError, httptools.HttpParserUpgrade) as error:
             if not self.status:
-                raise MalformedError(self._fault(error)) from None
+                raise MalformedResponseError(self._fault(error)) from None
             self._complete = True
-            self.keep = False
+            self.keep_alive = False
         if self._complete or len(self._body) >= self._body_bytes:
             return True
-        if self._read_bytes > READ_BYTES and not self.status:
-            raise MalformedError(f"the response headers are not complete after {READ_BYTES} bytes")
+        if self._read_bytes > MAX_READ_BYTES and not self.status:
+            raise MalformedResponseError(f"the response headers are not complete after {MAX_READ_BYTES} bytes")
         return self._read_bytes > self._read_limit
 
-    def answer(self) -> Answer:
+    def response(self) -> Response:
         """Return the response, once there is a status, with as much of the body as was read."""
         encoding = self._headers.get("content-encoding", "")
         body = _decoded(self._body, encoding, self._body_bytes) if encoding else self._body
-        return Answer(self.status, self._headers, body, (), self._repeated)
+        return Response(self.status, self._headers, body, (), self._repeated)
 
-    def answer_at_deadline(self) -> Answer:
+    def response_at_deadline(self) -> Response:
         """Return the response when the deadline passes before its body has ended."""
-        return self.answer()
+        return self.response()
 
-    def answer_at_close(self) -> Answer:
+    def response_at_close(self) -> Response:
         """Return the response when the receiver closes the connection without an error."""
-        return self.answer()
+        return self.response()
 
     def _skip_interim(self, data: bytes) -> bytes:
         """Skip interim responses (RFC 9110, section 15.2); return the start of the final one, or b"" until it comes."""
         ahead = self._pending + data
         while not _begins_final(ahead):
             if not _begins_any(ahead + _EXAMPLE[len(ahead) :]):
-                raise MalformedError("the response does not begin with HTTP/1.0 or 1.1 and a status from 100 to 599")
+                raise MalformedResponseError(
+                    "the response does not begin with HTTP/1.0 or 1.1 and a status from 100 to 599"
+                )
             end = _HEADERS_END.search(ahead)
             interim_bytes = end.end() if end else len(ahead)
-            if interim_bytes > HEAD_BYTES:
-                raise MalformedError(f"an interim response (1xx) is longer than {HEAD_BYTES} bytes")
+            if interim_bytes > MAX_HEAD_BYTES:
+                raise MalformedResponseError(f"an interim response (1xx) is longer than {MAX_HEAD_BYTES} bytes")
             if end is None:
                 self._pending = ahead
                 return b""
             self._interim_responses += 1
-            if self._interim_responses > INTERIM_RESPONSES:
-                raise MalformedError(f"more than {INTERIM_RESPONSES} interim responses (1xx)")
+            if self._interim_responses > MAX_INTERIM_RESPONSES:
+                raise MalformedResponseError(f"more than {MAX_INTERIM_RESPONSES} interim responses (1xx)")
             ahead = ahead[interim_bytes:]
         self._final = True
         return ahead
 
     def _fault(self, error: Exception) -> str:
-        if self._head_bytes > HEAD_BYTES:
-            return f"the response headers are longer than {HEAD_BYTES} bytes"
+        if self._head_bytes > MAX_HEAD_BYTES:
+            return f"the response headers are longer than {MAX_HEAD_BYTES} bytes"
         return f"the response is not valid HTTP/1.1: {' '.join(str(error).split())[:200]}"
 
     def _reusable(self) -> bool:
@@ -148,15 +150,15 @@ class Reader:
     def on_message_begin(self) -> None:
         """Refuse a second response to one request."""
         if self._complete:
-            raise MalformedError
+            raise MalformedResponseError
 
     def on_header(self, name: bytes, value: bytes) -> None:
         """Keep a header; join repeated ones with a comma (RFC 9110, section 5.3). Trailers are ignored."""
         if self.status:
             return
         self._head_bytes += len(name) + len(value) + _AROUND_VALUE_BYTES
-        if self._head_bytes > HEAD_BYTES:
-            raise MalformedError
+        if self._head_bytes > MAX_HEAD_BYTES:
+            raise MalformedResponseError
         key, text = name.lower().decode("latin-1"), value.decode("latin-1").strip(" \t")
         if key in self._headers:
             self._repeated = self._repeated or {}
@@ -175,7 +177,7 @@ class Reader:
     def on_message_complete(self) -> None:
         """The response is complete."""
         self._complete = True
-        self.keep = self._reusable()
+        self.keep_alive = self._reusable()
 
 
 def _decoded(body: bytes, encoding: str, most_bytes: int) -> bytes:

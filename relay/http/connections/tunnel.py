@@ -7,7 +7,7 @@ from http import HTTPStatus
 
 import httpx
 
-HEAD_BYTES = 16_384  # most of a proxy's response
+MAX_HEAD_BYTES = 16_384  # most of a proxy's response
 
 _STATUS_LINE = re.compile(rb"HTTP/1\.[01] ([0-9]{3})\b")
 # RFC 9112, section 2.2, lets a recipient take a bare line feed for the end of a line.
@@ -43,7 +43,7 @@ class Tunnel(asyncio.Protocol):
         return is_temporary or self.status == HTTPStatus.TOO_MANY_REQUESTS
 
     @property
-    def wants_password(self) -> bool:
+    def requires_auth(self) -> bool:
         """Whether the proxy asks for credentials: by 407 with a challenge, or by 401 as tinyproxy does.
 
         Smokescreen's 407 has no challenge, and means a forbidden host.
@@ -58,7 +58,7 @@ class Tunnel(asyncio.Protocol):
     def data_received(self, data: bytes) -> None:
         """Read the proxy's response. Nothing follows its headers, since the receiver waits for our first bytes."""
         self._head += data
-        if _END_OF_HEAD.search(self._head) or len(self._head) > HEAD_BYTES:
+        if _END_OF_HEAD.search(self._head) or len(self._head) > MAX_HEAD_BYTES:
             self._answer(self._head)
 
     def connection_lost(self, exc: Exception | None) -> None:  # noqa: ARG002 - the signature is asyncio's
@@ -73,7 +73,7 @@ class Tunnel(asyncio.Protocol):
             self._answered.set_result(head)
 
 
-def credentials(proxy: httpx.URL) -> str:
+def proxy_auth_header(proxy: httpx.URL) -> str:
     """Return the Proxy-Authorization header line (RFC 7617), empty if the proxy's URL has no user."""
     if not proxy.userinfo:
         return ""

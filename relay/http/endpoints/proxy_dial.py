@@ -13,30 +13,38 @@ from typing import NamedTuple
 import httpx
 
 from relay.errors import ProxyDownError
-from relay.http.connections.connection import Connection, reason
-from relay.http.connections.dial import STAGGER_S, TURN_S, Dialler, alternating, authority, host, port_of
+from relay.http.connections.connection import Connection, describe_error
+from relay.http.connections.dial import (
+    SEQUENTIAL_TIMEOUT_S,
+    STAGGER_S,
+    Dialer,
+    authority,
+    effective_port,
+    host,
+    interleave_families,
+)
 from relay.http.connections.pool import Pool
 from relay.http.connections.resolver import Resolver
-from relay.http.connections.tunnel import Tunnel, credentials
-from relay.http.resources.cpu_wait import Wait
-from relay.http.resources.shortage import raise_if_short
-from relay.http.tls.handshakes import Handshakes
-from relay.model.delivery import ErrorClass, Fault
+from relay.http.connections.tunnel import Tunnel, proxy_auth_header
+from relay.http.resources.cpu_wait import CpuWait
+from relay.http.resources.exhaustion import raise_if_exhausted
+from relay.http.tls.handshakes import HandshakeScheduler
+from relay.model.delivery import ErrorClass, RequestError
 from relay.model.endpoints import EndpointProxy
 from relay.rules.access.egress import is_address
 
 # A tenant's name can have any number of addresses, and a proxy may keep trying each long after the relay has left.
-MOST_ADDRESSES = 4
+MAX_ADDRESSES = 4
 
 
-class Refusal(NamedTuple):
+class TunnelRejection(NamedTuple):
     """The proxy has opened no tunnel. `status` is None if it sent no HTTP response."""
 
     status: int | None
-    wants_password: bool = False
+    requires_auth: bool = False
 
 
-class ProxyAccess(NamedTuple):
+class ProxyContext(NamedTuple):
     """What the diallers of one proxy share.
 
     `resolver` looks up the proxy's name. It is separate, so that tenants' names that hang cannot take its threads.
@@ -49,19 +57,19 @@ class ProxyAccess(NamedTuple):
     on_slow: Callable[[], None]
 
 
-class ProxyDialler(Dialler):
+class ProxyDialer(Dialer):
     """Opens connections to the host of one URL through tunnels. The egress policy applies to that host."""
 
     def __init__(
         self,
         url: httpx.URL,
-        access: ProxyAccess,
+        access: ProxyContext,
         *,
         context: ssl.SSLContext | None,
         policy: str | tuple[str, ...],
         resolver: Resolver,
         pool: Pool,
-        handshakes: Handshakes,
+        handshakes: HandshakeScheduler,
     ) -> None:
         self._access = access
         self._via = httpx.URL(access.proxy.url)
@@ -69,19 +77,19 @@ class ProxyDialler(Dialler):
             url, self._via, context=context, policy=policy, resolver=resolver, pool=pool, handshakes=handshakes
         )
 
-    async def connect(self, wait: Wait) -> Connection | Fault:
+    async def connect(self, wait: CpuWait) -> Connection | RequestError:
         """Like `open`, but a refusal is a fault that tells a tenant nothing about the proxy or its network."""
         timer = asyncio.get_running_loop().call_later(self._access.slow_s, self._access.on_slow)
         try:
             opened = await self.open(wait)
         finally:
             timer.cancel()
-        if isinstance(opened, Refusal):
+        if isinstance(opened, TunnelRejection):
             why = "it is unreachable, or webhooks may not be sent to it"
-            return Fault(ErrorClass.CONNECT, f"cannot connect to {authority(self._url)}: {why}")
+            return RequestError(ErrorClass.CONNECT, f"cannot connect to {authority(self._url)}: {why}")
         return opened
 
-    async def open(self, wait: Wait) -> Connection | Fault | Refusal:
+    async def open(self, wait: CpuWait) -> Connection | RequestError | TunnelRejection:
         """Return a connection that is ready for a request, or why there is none.
 
         Raises ProxyDownError if the proxy is unreachable or overloaded, and ShortageError if this process lacks a
@@ -89,30 +97,30 @@ class ProxyDialler(Dialler):
         """
         name = host(self._url)
         by_name = self._access.proxy.enforces_egress and not is_address(name)
-        hosts = [name] if by_name else await self._allowed(self._url)
-        if isinstance(hosts, Fault):
+        hosts = [name] if by_name else await self._allowed_addresses(self._url)
+        if isinstance(hosts, RequestError):
             return hosts
-        targets = [f"[{each}]" if ":" in each else each for each in alternating(hosts)[:MOST_ADDRESSES]]
+        targets = [f"[{each}]" if ":" in each else each for each in interleave_families(hosts)[:MAX_ADDRESSES]]
         with self._pool.extra_sockets(len(targets) - 1) as together:
             tunnel = await (self._first if together and len(targets) > 1 else self._in_turn)(targets, wait)
-        if isinstance(tunnel, Refusal):
+        if isinstance(tunnel, TunnelRejection):
             return tunnel
         if tunnel.transport.is_closing():
-            return Refusal(tunnel.status)
-        return await self._through(tunnel, wait)
+            return TunnelRejection(tunnel.status)
+        return await self._connect_through(tunnel, wait)
 
-    async def _in_turn(self, targets: Sequence[str], wait: Wait) -> Tunnel | Refusal:
+    async def _in_turn(self, targets: Sequence[str], wait: CpuWait) -> Tunnel | TunnelRejection:
         """Return the first tunnel that opens, with one socket at a time: an unresponsive address costs a second."""
         for target in targets[:-1]:
             with contextlib.suppress(TimeoutError):
-                async with asyncio.timeout(TURN_S):
+                async with asyncio.timeout(SEQUENTIAL_TIMEOUT_S):
                     if isinstance(tunnel := await self._tunnel(target, wait), Tunnel):
                         return tunnel
         return await self._tunnel(targets[-1], wait)
 
-    async def _first(self, targets: Sequence[str], wait: Wait) -> Tunnel | Refusal:
+    async def _first(self, targets: Sequence[str], wait: CpuWait) -> Tunnel | TunnelRejection:
         """Return the first tunnel that opens, by Happy Eyeballs. The library races only its own sockets."""
-        left, tries, first = list(targets), list[asyncio.Task[Tunnel | Refusal]](), None
+        left, tries, first = list(targets), list[asyncio.Task[Tunnel | TunnelRejection]](), None
         try:
             while first is None and (left or not all(each.done() for each in tries)):
                 if left:
@@ -128,32 +136,32 @@ class ProxyDialler(Dialler):
         # If any try has raised, its address might have answered.
         return first or [each.result() for each in tries][-1]
 
-    async def _tunnel(self, target: str, wait: Wait) -> Tunnel | Refusal:
+    async def _tunnel(self, target: str, wait: CpuWait) -> Tunnel | TunnelRejection:
         tunnel = await self._reach(wait)
         with contextlib.ExitStack() as cleanup:
             cleanup.callback(tunnel.transport.abort)
-            if await tunnel.open(f"{target}:{port_of(self._url)}", credentials(self._via)):
+            if await tunnel.open(f"{target}:{effective_port(self._url)}", proxy_auth_header(self._via)):
                 if tunnel.is_overloaded:
                     raise ProxyDownError(f"it answers CONNECT with status {tunnel.status}", is_overloaded=True)
-                return Refusal(tunnel.status, tunnel.wants_password)
+                return TunnelRejection(tunnel.status, tunnel.requires_auth)
             cleanup.pop_all()
         return tunnel
 
-    async def _reach(self, wait: Wait) -> Tunnel:
+    async def _reach(self, wait: CpuWait) -> Tunnel:
         """Connect to the proxy. No tenant's input affects that, so a failure is the proxy's without a test."""
         step = "its name does not resolve"
         try:
             addresses = await self._access.resolver.resolve(host(self._via))
             step = "it accepts no connection"
-            sock = await self._socket(addresses, port_of(self._via))
+            sock = await self._open_socket(addresses, effective_port(self._via))
             step = "the TLS handshake with it failed"
-            return await self._attached(Tunnel(), sock, self._via, wait)
+            return await self._attach(Tunnel(), sock, self._via, wait)
         except OSError as error:
-            raise_if_short(error)
-            raise ProxyDownError(f"{step}: {reason(error)}") from None
+            raise_if_exhausted(error)
+            raise ProxyDownError(f"{step}: {describe_error(error)}") from None
 
 
-def _opened(attempt: asyncio.Task[Tunnel | Refusal]) -> Tunnel | None:
+def _opened(attempt: asyncio.Task[Tunnel | TunnelRejection]) -> Tunnel | None:
     if not attempt.done() or attempt.cancelled() or attempt.exception():
         return None
     return result if isinstance(result := attempt.result(), Tunnel) else None

@@ -2,13 +2,13 @@
 
 import httpx
 
-from relay.http.sender import Prepared, Sender, route_of
+from relay.http.sender import PreparedDestination, Sender, route_key
 from relay.model.destination import Destination
-from relay.model.endpoints import ProxyFault, origin_of
+from relay.model.endpoints import ProxyFailure, url_origin
 
 # How many more transports are kept than there can be connections. If a host's transport was dropped, its URL must be
 # parsed again at the next use.
-_MORE_HOSTS = 1_024
+_EXTRA_TRANSPORTS = 1_024
 
 
 class EndpointSender(Sender):
@@ -19,18 +19,18 @@ class EndpointSender(Sender):
     """
 
     @property
-    def proxy_fault(self) -> ProxyFault | None:
+    def proxy_error(self) -> ProxyFailure | None:
         """Why the proxy of the endpoints does not work; this sender has none."""
         return None
 
-    def _prepared_for(self, destination: Destination) -> Prepared:
-        origin = origin_of(destination.url)
-        route = route_of(destination, origin)
+    def _prepared_for(self, destination: Destination) -> PreparedDestination:
+        origin = url_origin(destination.url)
+        route = route_key(destination, origin)
         if transport := self._transports.pop(route, None):
             self._transports[route] = transport
         else:
             transport = self._transport(destination, httpx.URL(origin), None)
-            if len(self._transports) > self.pool.size + _MORE_HOSTS:
+            if len(self._transports) > self.pool.size + _EXTRA_TRANSPORTS:
                 self._transports.pop(next(iter(self._transports))).close()
         target, host = destination.url[len(origin) :], origin.partition("://")[2]
-        return Prepared(destination, transport, f"POST {target} HTTP/1.1\r\nHost: {host}\r\n")
+        return PreparedDestination(destination, transport, f"POST {target} HTTP/1.1\r\nHost: {host}\r\n")

@@ -10,14 +10,14 @@ from relay.errors import ShortageError
 from relay.model.destination import Destination
 
 # The request is signed before it waits, and receivers refuse a signature that is some minutes old.
-MOST_S = 30.0
+MAX_WAIT_S = 30.0
 # While an attempt waits, its time limit is checked no more often than this.
 _CHECK_AGAIN_S = 0.05
 
 _T = TypeVar("_T")
 
 
-class Wait:
+class CpuWait:
     """Adds up how long one attempt has waited for the replica's CPU, which may be `most_s` seconds in all.
 
     `due_s` is when the attempt's job became due.
@@ -27,17 +27,17 @@ class Wait:
 
     _timer: asyncio.TimerHandle
 
-    def __init__(self, destination: Destination, most_s: float = MOST_S, due_s: float = math.inf) -> None:
+    def __init__(self, destination: Destination, max_s: float = MAX_WAIT_S, due_s: float = math.inf) -> None:
         self.due_s = due_s
         self._destination = destination
-        self._most_s = most_s
+        self._most_s = max_s
         self._ended_s = 0.0
         self._since_s: float | None = None
 
     @property
     def owner(self) -> str:
         """The name under which the attempt takes turns: an endpoint's tenant, or else the destination."""
-        tenancy = self._destination.tenancy
+        tenancy = self._destination.endpoint_context
         return self._destination.name if tenancy is None else tenancy.tenant
 
     @property
@@ -46,9 +46,9 @@ class Wait:
         return self._ended_s if self._since_s is None else self._ended_s + time.monotonic() - self._since_s
 
     @property
-    def left_s(self) -> float:
+    def remaining_s(self) -> float:
         """The seconds that the attempt may still wait."""
-        return max(0.0, min(self._most_s, MOST_S)) - self.spent_s
+        return max(0.0, min(self._most_s, MAX_WAIT_S)) - self.spent_s
 
     def begin(self) -> None:
         """The attempt waits from now on."""
@@ -62,12 +62,12 @@ class Wait:
         """Count the waiting of another request, on which this attempt depends."""
         self._ended_s += seconds
 
-    def raise_if_over(self) -> None:
+    def raise_if_exceeded(self) -> None:
         """Raise ShortageError if the attempt has waited for longer than it may."""
-        if self.left_s < 0:
+        if self.remaining_s < 0:
             raise ShortageError("CPU time")
 
-    async def limited(self, work: Awaitable[_T], at_s: float) -> _T:
+    async def run_until(self, work: Awaitable[_T], at_s: float) -> _T:
         """Await `work`. Raises TimeoutError when the loop's clock reaches `at_s` plus the time that it has waited."""
         async with asyncio.timeout(None) as timeout:
             self._set_timer(timeout, at_s - self.spent_s, at_s)

@@ -16,7 +16,7 @@ _LACKS: dict[int, Resource] = {
 }
 
 
-def shortage(error: BaseException | None) -> ShortageError | None:
+def as_exhaustion_error(error: BaseException | None) -> ShortageError | None:
     """Return what the process lacks, if that is what `error` says."""
     match error:
         case ShortageError():
@@ -32,9 +32,9 @@ def shortage(error: BaseException | None) -> ShortageError | None:
     return None
 
 
-def raise_if_short(error: BaseException) -> None:
+def raise_if_exhausted(error: BaseException) -> None:
     """Raise ShortageError if `error` says that the process lacks something."""
-    if found := shortage(error):
+    if found := as_exhaustion_error(error):
         raise found from error
 
 
@@ -46,7 +46,7 @@ def require_descriptor() -> None:
     try:
         os.close(os.open(os.devnull, os.O_RDONLY))
     except OSError as error:
-        raise_if_short(error)
+        raise_if_exhausted(error)
 
 
 def raise_if_no_port(error: OSError, addresses: Sequence[str], port: int) -> None:

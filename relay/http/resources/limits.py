@@ -9,9 +9,9 @@ from pathlib import Path, PurePosixPath
 from relay.rules.connection_budget import ConnectionBudget, connection_budget
 
 
-def obtain_budget(setting: int | None, *, pool_size: int, endpoints: bool = False) -> ConnectionBudget:
+def obtain_connection_budget(setting: int | None, *, pool_size: int, endpoints: bool = False) -> ConnectionBudget:
     """Raise the soft limit of open files as far as the budget needs and the system allows; return the budget."""
-    memory = memory_bytes()
+    memory = memory_limit_bytes()
     wanted = connection_budget(setting, files=None, memory_bytes=memory, pool_size=pool_size)
     files = _raise_files(wanted.files_wanted)
     return connection_budget(setting, files=files, memory_bytes=memory, pool_size=pool_size, endpoints=endpoints)
@@ -33,7 +33,7 @@ def _raise_files(wanted: int) -> int | None:
     return soft
 
 
-def memory_bytes(root: Path = Path("/")) -> int:
+def memory_limit_bytes(root: Path = Path("/")) -> int:
     """Return the machine's memory, or the lowest limit of this process's control group and those above it."""
     limits = [os.sysconf("SC_PHYS_PAGES") * os.sysconf("SC_PAGE_SIZE")]
     for file in _limit_files(root):

@@ -4,10 +4,10 @@ import queue
 import threading
 from collections.abc import Callable
 
-IDLE_S = 5.0  # a thread without work ends after this time
+IDLE_TIMEOUT_S = 5.0  # a thread without work ends after this time
 
 
-class Threads:
+class DaemonThreadPool:
     """Gives each call an idle thread or a new one, so no call waits for another.
 
     Unlike those of `concurrent.futures` they are daemon threads, so that the process can exit while one hangs.
@@ -41,7 +41,7 @@ class Threads:
         with self._lock:
             self._idle[inbox] = None
         try:
-            return inbox.get(timeout=IDLE_S)
+            return inbox.get(timeout=IDLE_TIMEOUT_S)
         except queue.Empty:
             with self._lock:
                 self._idle.pop(inbox, None)

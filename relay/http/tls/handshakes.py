@@ -11,10 +11,10 @@ from collections.abc import Callable
 from typing import Any, TypeVar
 
 from relay.errors import ShortageError, UnsentError
-from relay.http.resources.cpu_wait import Wait
-from relay.http.tls.handshake_pace import HandshakePace
-from relay.http.tls.round_robin import Turns
-from relay.http.tls.sessions import Sessions
+from relay.http.resources.cpu_wait import CpuWait
+from relay.http.tls.handshake_rate import HandshakeRateLimiter
+from relay.http.tls.round_robin import RoundRobinQueue
+from relay.http.tls.sessions import SessionCache
 
 _T = TypeVar("_T")
 
@@ -24,7 +24,7 @@ Step = Callable[[], None]
 _SHORTEST_TIMER_S = 0.001
 
 
-class Handshakes:
+class HandshakeScheduler:
     """A sender's two wait queues: requests that want to open a connection, and handshake steps that want to run.
 
     In both, the owners (destinations or tenants) take turns. It also keeps at most `sessions` TLS sessions. Other
@@ -32,12 +32,12 @@ class Handshakes:
     """
 
     def __init__(self, sessions: int) -> None:
-        self.sessions = Sessions(sessions)
+        self.sessions = SessionCache(sessions)
         #: The completed handshakes since the start.
         self.full = self.resumed = 0
-        self._waiters: Turns[asyncio.Future[Any]] = Turns()
-        self._steps: Turns[Step] = Turns()
-        self._pace = HandshakePace()
+        self._waiters: RoundRobinQueue[asyncio.Future[Any]] = RoundRobinQueue()
+        self._steps: RoundRobinQueue[Step] = RoundRobinQueue()
+        self._pace = HandshakeRateLimiter()
         self._served_this_iteration = False
         self._timer: asyncio.TimerHandle | None = None
         self._stopping = False
@@ -47,7 +47,7 @@ class Handshakes:
         """How many requests wait for their turn to open a connection."""
         return len(self._waiters)
 
-    async def admission(self, waiter: asyncio.Future[_T | None], wait: Wait) -> _T | None:
+    async def wait_for_admission(self, waiter: asyncio.Future[_T | None], wait: CpuWait) -> _T | None:
         """Wait for permission to open a connection, and return None.
 
         If the caller sets a result on `waiter` first, such as a connection that has become idle, return that.
@@ -58,7 +58,7 @@ class Handshakes:
         self._serve(others_s=0.0)
         if waiter.done():
             return waiter.result()
-        over = asyncio.get_running_loop().call_later(wait.left_s, _fail, waiter, ShortageError("CPU time"))
+        over = asyncio.get_running_loop().call_later(wait.remaining_s, _fail, waiter, ShortageError("CPU time"))
         wait.begin()
         try:
             if self._stopping:
@@ -78,7 +78,7 @@ class Handshakes:
         """Remove a step from the queue, if it still waits there."""
         self._steps.discard(owner, step)
 
-    def completed(self, took_s: float, *, resumed: bool) -> None:
+    def record_completed(self, took_s: float, *, resumed: bool) -> None:
         """Count a handshake whose steps took `took_s` seconds."""
         self.resumed += resumed
         self.full += not resumed
@@ -97,7 +97,7 @@ class Handshakes:
         """
         if self._served_this_iteration:
             return
-        now_s, share = time.monotonic(), self._pace.share(others_s)
+        now_s, share = time.monotonic(), self._pace.iteration_quota(others_s)
         admitted = self._admit(min(share, self._pace.admissible(now_s, len(self._steps))), now_s)
         if admitted or self._steps:
             self._served_this_iteration = True

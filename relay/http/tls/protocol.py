@@ -12,8 +12,8 @@ import time
 from collections.abc import Callable, Iterator
 from typing import Any, cast
 
-from relay.http.resources.cpu_wait import Wait
-from relay.http.tls.handshakes import Handshakes
+from relay.http.resources.cpu_wait import CpuWait
+from relay.http.tls.handshakes import HandshakeScheduler
 from relay.http.tls.sessions import Peer
 
 _READ_BYTES = 65_536
@@ -26,7 +26,7 @@ _EXCUSED_STEPS = 12
 _NOBODY = asyncio.Protocol()
 
 
-class Secured(asyncio.Protocol, asyncio.Transport):
+class TlsProtocol(asyncio.Protocol, asyncio.Transport):
     """Client-side TLS: a protocol for the transport below it, and a transport for the protocol above it.
 
     Each step of its handshake waits for a turn at `handshakes`, and `wait` counts that time.
@@ -34,7 +34,7 @@ class Secured(asyncio.Protocol, asyncio.Transport):
 
     _below: asyncio.Transport
 
-    def __init__(self, above: asyncio.Protocol, peer: Peer, handshakes: Handshakes, wait: Wait) -> None:
+    def __init__(self, above: asyncio.Protocol, peer: Peer, handshakes: HandshakeScheduler, wait: CpuWait) -> None:
         super().__init__()
         self._above = above
         self._peer = peer
@@ -53,7 +53,7 @@ class Secured(asyncio.Protocol, asyncio.Transport):
         self._unsent = b""
         self._fault: ssl.SSLError | None = None
 
-    async def established(self) -> None:
+    async def wait_for_handshake(self) -> None:
         """Wait until the handshake is complete. Raises OSError if it fails."""
         try:
             await self._handshake
@@ -118,7 +118,7 @@ class Secured(asyncio.Protocol, asyncio.Transport):
 
     def connection_lost(self, exc: Exception | None) -> None:
         """The connection has ended; first read what arrived before."""
-        for data in unread(self._below):
+        for data in read_remaining(self._below):
             self.data_received(data)
         if self._open:
             self._suspend_sessions()
@@ -169,7 +169,7 @@ class Secured(asyncio.Protocol, asyncio.Transport):
         self._steps_s += time.monotonic() - began_s
         self._is_queued = False
         if self._open:
-            self._handshakes.completed(self._steps_s, resumed=self._tls.session_reused)
+            self._handshakes.record_completed(self._steps_s, resumed=self._tls.session_reused)
             self._try(self._read_on)
         elif self._lost is not None:
             self._fail(self._lost)
@@ -194,7 +194,7 @@ class Secured(asyncio.Protocol, asyncio.Transport):
                 return
             if not self._answered:
                 self._answered = True
-                self._handshakes.sessions.keep(self._peer, self._offered, self._tls)
+                self._handshakes.sessions.store(self._peer, self._offered, self._tls)
             self._above.data_received(data)
 
     def _write_on(self) -> None:
@@ -219,7 +219,7 @@ class Secured(asyncio.Protocol, asyncio.Transport):
             self._below.write(data)
 
 
-def unread(transport: asyncio.Transport) -> Iterator[bytes]:
+def read_remaining(transport: asyncio.Transport) -> Iterator[bytes]:
     """Yield the data that a lost connection had received: after a failed write, event loops do not read it."""
     descriptor = transport.get_extra_info("socket").fileno()
     with contextlib.suppress(OSError):

@@ -10,12 +10,12 @@ from collections import OrderedDict
 from collections.abc import Hashable
 from typing import Generic, TypeVar
 
-EARLY_TURNS = 4
+PRIORITY_TURNS = 4
 
 _Entry = TypeVar("_Entry", bound=Hashable)
 
 
-class Turns(Generic[_Entry]):
+class RoundRobinQueue(Generic[_Entry]):
     """A queue in which owners take turns. The entries of one owner are served in order."""
 
     def __init__(self) -> None:
@@ -56,7 +56,7 @@ class Turns(Generic[_Entry]):
         owner = max(self._newest_s, key=self._newest_s.__getitem__) if newest else next(iter(self._owners))
         self._owners.move_to_end(owner)
         self._turns_had[owner] += 1
-        if self._turns_had[owner] == EARLY_TURNS:
+        if self._turns_had[owner] == PRIORITY_TURNS:
             del self._newest_s[owner]
         entry = next(iter(self._owners[owner]))
         self.discard(owner, entry)

@@ -11,9 +11,9 @@ from typing import NamedTuple
 from relay.http.tls.certificate import expiry_epoch_s
 
 #: Earlier versions of Python leak 6 KiB each time a session is read (gh-116810), so nothing is resumed there.
-SUPPORTED = sys.version_info >= (3, 13, 1) or (3, 12, 7) <= sys.version_info < (3, 13)
+RESUMPTION_SUPPORTED = sys.version_info >= (3, 13, 1) or (3, 12, 7) <= sys.version_info < (3, 13)
 #: How long the verification of a certificate stands for the sessions that descend from its handshake.
-VERIFIED_S = 3_600.0
+VERIFICATION_TTL_S = 3_600.0
 
 
 class Peer(NamedTuple):
@@ -35,7 +35,7 @@ class Verification:
     def until_epoch_s(self) -> float:
         """When a full handshake is due again. Computed lazily, since few hosts get a second connection in time."""
         try:
-            return min(self._at_epoch_s + VERIFIED_S, *map(expiry_epoch_s, self._chain))
+            return min(self._at_epoch_s + VERIFICATION_TTL_S, *map(expiry_epoch_s, self._chain))
         except ValueError:  # OpenSSL also accepts some encodings that are not DER
             return self._at_epoch_s
 
@@ -55,26 +55,26 @@ class Session(NamedTuple):
     verification: Verification
 
 
-class Sessions:
+class SessionCache:
     """The latest session of each of the `most` peers that were connected to last."""
 
-    def __init__(self, most: int) -> None:
-        self._most = most
+    def __init__(self, max_size: int) -> None:
+        self._most = max_size
         # A number in place of a session is the time until which the peer is offered none.
-        self._kept: OrderedDict[Peer, Session | float] = OrderedDict()
+        self._entries: OrderedDict[Peer, Session | float] = OrderedDict()
 
     def get(self, peer: Peer) -> Session | None:
         """Return the session to offer. The clock is the system's, as in OpenSSL's own check of a certificate."""
-        kept = self._kept.get(peer)
+        kept = self._entries.get(peer)
         until_epoch_s = kept.verification.until_epoch_s if isinstance(kept, Session) else kept
         if until_epoch_s is not None and time.time() >= until_epoch_s:
-            del self._kept[peer]
+            del self._entries[peer]
             return None
         return kept if isinstance(kept, Session) else None
 
-    def keep(self, peer: Peer, offered: Session | None, tls: ssl.SSLObject) -> None:
+    def store(self, peer: Peer, offered: Session | None, tls: ssl.SSLObject) -> None:
         """Keep the session of a connection on which the peer has answered; with TLS 1.3, its ticket comes that late."""
-        if not SUPPORTED or isinstance(self._kept.get(peer), float) or (state := tls.session) is None:
+        if not RESUMPTION_SUPPORTED or isinstance(self._entries.get(peer), float) or (state := tls.session) is None:
             return
         if state.has_ticket or (state.id and tls.version() != "TLSv1.3"):
             verification = offered.verification if offered and tls.session_reused else Verification(tls)
@@ -82,15 +82,15 @@ class Sessions:
 
     def suspend(self, peer: Peer) -> None:
         """Offer the peer no session for a while. Some servers fail on a session instead of ignoring it."""
-        self._put(peer, time.time() + VERIFIED_S)
+        self._put(peer, time.time() + VERIFICATION_TTL_S)
 
     def forget(self, contexts: Container[ssl.SSLContext]) -> None:
         """Forget the sessions of contexts that are no longer used, which they would keep in memory."""
-        for peer in [each for each in self._kept if each.context in contexts]:
-            del self._kept[peer]
+        for peer in [each for each in self._entries if each.context in contexts]:
+            del self._entries[peer]
 
     def _put(self, peer: Peer, value: Session | float) -> None:
-        self._kept[peer] = value
-        self._kept.move_to_end(peer)
-        if len(self._kept) > self._most:
-            self._kept.popitem(last=False)
+        self._entries[peer] = value
+        self._entries.move_to_end(peer)
+        if len(self._entries) > self._most:
+            self._entries.popitem(last=False)

@@ -2,14 +2,14 @@
 
 from collections.abc import Collection, Iterable
 
-from relay.model.finding import Code, Finding
-from relay.operator.findings.of_destination import LATE_S
+from relay.model.finding import Finding, FindingCode
+from relay.operator.findings.destination_rules import LATE_S
 from relay.operator.status.snapshot import DestinationStatus, Status
-from relay.rules.diagnosis.incidents import Backlog, Problem, Waiting
-from relay.text.escaping import escaped
+from relay.rules.diagnosis.incidents import BacklogSample, Problem, Waiting
+from relay.text.escaping import printable
 
 #: The findings that open an incident. Each needs a symptom below, or in sample_scope.sql.
-OPENING: frozenset[Code] = frozenset(
+INCIDENT_CODES: frozenset[FindingCode] = frozenset(
     {
         "jobs_failing",
         "jobs_overdue",
@@ -23,7 +23,7 @@ OPENING: frozenset[Code] = frozenset(
     }
 )
 # These findings have their own events, and hide the destination's other findings about waiting jobs.
-_ESCALATED: frozenset[Code] = frozenset({"destination_failing", "destination_paused"})
+_ESCALATED: frozenset[FindingCode] = frozenset({"destination_failing", "destination_paused"})
 # The value from which each gauge suggests one of the opening findings.
 _SYMPTOMS = {
     "relay.backlog.age": LATE_S,
@@ -50,7 +50,7 @@ def has_symptoms(sample: Collection[tuple[str, str, str, float]], *, before_slee
 
 def affected_destinations(findings: Iterable[Finding]) -> list[str]:
     """Returns the destinations that have an opening finding."""
-    return [each.subject for each in findings if each.destination and each.code in OPENING]
+    return [each.subject for each in findings if each.destination and each.code in INCIDENT_CODES]
 
 
 def observe(status: Status, *, only_events: Collection[str], now_s: float) -> dict[str, Problem | Waiting]:
@@ -59,9 +59,9 @@ def observe(status: Status, *, only_events: Collection[str], now_s: float) -> di
     found: dict[str, Problem | Waiting] = {}
     # The worst finding of a subject comes first.
     for each in status.findings:
-        if each.code in OPENING and each.destination is None:
+        if each.code in INCIDENT_CODES and each.destination is None:
             found.setdefault(_subject(each), Problem(each))
-        elif each.code in OPENING and each.subject not in only_events:
+        elif each.code in INCIDENT_CODES and each.subject not in only_events:
             found.setdefault(each.subject, _of_destination(each, destinations[each.subject], status, now_s))
         elif each.code in _ESCALATED or (each.code == "dead_letters" and _blocks_jobs(destinations[each.subject])):
             found.setdefault(each.subject, Waiting())
@@ -70,7 +70,7 @@ def observe(status: Status, *, only_events: Collection[str], now_s: float) -> di
 
 def _subject(finding: Finding) -> str:
     # A destination can be named `routing`, but its name cannot contain a colon.
-    return f"table:{escaped(finding.subject)}" if finding.code == "capture_broken" else f"outbox:{finding.subject}"
+    return f"table:{printable(finding.subject)}" if finding.code == "capture_broken" else f"outbox:{finding.subject}"
 
 
 def _blocks_jobs(destination: DestinationStatus) -> bool:
@@ -86,7 +86,7 @@ def _of_destination(
     if (outlook := destination.outlook) is None or status.counted_at is None:
         return Waiting()  # the trend is unknown until the backlog has been counted
     is_shrinking = (outlook.change_per_s or 0.0) < 0
-    return Problem(finding, Backlog(outlook.waiting - outlook.stuck, status.counted_at.timestamp(), is_shrinking))
+    return Problem(finding, BacklogSample(outlook.waiting - outlook.stuck, status.counted_at.timestamp(), is_shrinking))
 
 
 def _is_working_through_backlog(finding: Finding, destination: DestinationStatus, now_s: float) -> bool:

@@ -7,13 +7,13 @@ from datetime import UTC, datetime
 from typing import Any, NamedTuple
 
 from relay.config import Settings
-from relay.database.connection.faults import ERRORS, raise_if_cancelled
+from relay.database.connection.errors import DATABASE_ERRORS, raise_if_cancelled
 from relay.database.connection.pool import Database
 from relay.database.statements import as_jsonb
 from relay.maintenance.incidents.observations import affected_destinations, observe
-from relay.operator.findings.facts import Expected
-from relay.operator.findings.of_destination import LATE_S
-from relay.operator.findings.reading import examine
+from relay.operator.findings.destination_rules import LATE_S
+from relay.operator.findings.diagnosis import diagnose
+from relay.operator.findings.facts import ExpectedConfig
 from relay.operator.status.snapshot import Status
 from relay.rules.diagnosis.incidents import Incident, Observation, Problem, decide, next_check_s
 from relay.telemetry import event
@@ -27,7 +27,7 @@ _FIELDS = frozenset(each.name for each in fields(Incident))
 Event = dict[str, object]
 
 
-class Checked(NamedTuple):
+class IncidentCheck(NamedTuple):
     """The result of a check. `status` is None if the findings could not be read."""
 
     status: Status | None
@@ -40,22 +40,22 @@ class IncidentTracker:
     def __init__(self, database: Database, name: str, settings: Callable[[], Settings]) -> None:
         self._database, self._name, self._settings = database, name, settings
 
-    async def check(self) -> Checked:
+    async def check(self) -> IncidentCheck:
         """Runs one check. A database error is only logged, because the next check makes up for this one."""
         try:
             return await self._check()
-        except ERRORS as error:
+        except DATABASE_ERRORS as error:
             raise_if_cancelled()
             report_failure(error)
-            return Checked(None)
+            return IncidentCheck(None)
 
-    async def _check(self) -> Checked:
+    async def _check(self) -> IncidentCheck:
         # The state is read first, so that the write is rejected if another replica has stored a check since.
         [state] = await self._database.fetch("incident_read", {})
         # Without this replica's configuration, all replicas see the same findings.
-        status = await examine(self._database, Expected({}, 0))
+        status = await diagnose(self._database, ExpectedConfig({}, 0))
         if not status.is_served:
-            return Checked(status)  # `no_replica` hides other findings, which would look like a recovery
+            return IncidentCheck(status)  # `no_replica` hides other findings, which would look like a recovery
         incidents: dict[str, Incident] = {}
         events: list[Event] = []
         now_s, follows_up = state.now.timestamp(), False
@@ -73,7 +73,7 @@ class IncidentTracker:
                 "events": as_jsonb(events),
             },
         )
-        return Checked(status, has_events=bool(written))
+        return IncidentCheck(status, has_events=bool(written))
 
     async def _only_events(self, status: Status) -> set[str]:
         if not (names := affected_destinations(status.findings)):

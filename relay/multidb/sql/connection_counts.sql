@@ -3,7 +3,7 @@
 -- every session. The view pg_stat_activity would take longer to plan.
 --
 -- locks   none.
-SELECT current_setting('max_connections')::integer AS most,
+SELECT current_setting('max_connections')::integer AS max_connections,
        current_setting('max_connections')::integer - current_setting('superuser_reserved_connections')::integer
            - coalesce(current_setting('reserved_connections', true)::integer, 0) AS allowed,
        count(*) AS used,

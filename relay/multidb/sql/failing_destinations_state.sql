@@ -1,5 +1,5 @@
 -- What is known of failing destinations, for a run that starts without any memory: the rows of replicas, alive or not
--- (leave_state.sql), and the destinations whose last attempts in this database have failed. The columns after the name
+-- (save_state.sql), and the destinations whose last attempts in this database have failed. The columns after the name
 -- are those of `FlowState`.
 --
 -- A destination begins with a probe if a replica's breaker was not closed, or if nothing but its failure is known.

@@ -1,5 +1,5 @@
 -- The last visit of a replica, unless the visits have stopped: one may fail, and the next may be 30 s late.
--- last_beats.sql has the same limit. A visit that is as far in the future is from before the clock was set back.
+-- last_heartbeats.sql has the same limit. A visit that is as far in the future is from before the clock was set back.
 --
 -- `breakers` are those of visit_breakers.sql, unless an operator has ended the wait since. `others` are the
 -- visitors with other destinations whose visits have not stopped either (visit.sql).

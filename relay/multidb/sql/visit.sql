@@ -2,7 +2,7 @@
 -- statement costs much more than this one, nearly all of it for planning.
 --
 -- `change_token` is null while a job is pending or running, or other work exists. Otherwise it is a text that changes
--- with the newest job, operation and sample, with the next timer, when the sample becomes `tidy_s` old (the interval of
+-- with the newest job, operation and sample, with the next timer, when the sample becomes `maintenance_every_s` old (the interval of
 -- maintenance), and when another database answers.
 --
 -- `findings` are those of this replica about itself, or null. They count for as long as its visit does
@@ -49,7 +49,7 @@ RETURNING CASE WHEN NOT (EXISTS (SELECT FROM outbox.job j WHERE j.status = 'pend
                THEN ROW((SELECT j.id FROM outbox.job j ORDER BY j.id DESC LIMIT 1),
                         (SELECT o.id FROM outbox.operation o ORDER BY o.id DESC LIMIT 1),
                         (SELECT min(t.run_at) FROM outbox.timer t WHERE t.failed_at IS NULL),
-                        (SELECT ROW(m.taken_at, m.taken_at < now() - %(tidy_s)s::float8 * interval '1 s')
+                        (SELECT ROW(m.taken_at, m.taken_at < now() - %(maintenance_every_s)s::float8 * interval '1 s')
                            FROM outbox.sample m),
                         (SELECT b.oid FROM pg_database b WHERE b.datname = current_database()),
                         pg_postmaster_start_time())::text

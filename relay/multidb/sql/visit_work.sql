@@ -11,10 +11,10 @@
 -- seconds until its first job is due. `resumed` is that of heartbeat.sql, and `paused` has the paused destinations.
 -- `failing` says for how many seconds each destination has been failing.
 --
--- `untidy` asks for a round of maintenance, which ends with a sample. It is true if a job or an operation is newer than
--- the sample, or if the sample is missing or `tidy_s` old and a row exists that may have reached an age. So a new
+-- `needs_maintenance` asks for a round of maintenance, which ends with a sample. It is true if a job or an operation is newer than
+-- the sample, or if the sample is missing or `maintenance_every_s` old and a row exists that may have reached an age. So a new
 -- database without a job or a pause never wakes. It is also true while a dead letter blocks a lane of the destinations
--- that are `skipping`. `attended` says that another replica with the same `destinations` is connected, and so will do
+-- that are `skipping`. `has_active_peer` says that another replica with the same `destinations` is connected, and so will do
 -- that maintenance.
 --
 -- locks   none.
@@ -119,7 +119,7 @@ SELECT (SELECT extract(epoch FROM d.at - now())::float8 FROM due d WHERE isfinit
        (n.job_at > s.taken_at AND n.job_at <= now()
         OR (SELECT o.at FROM outbox.operation o ORDER BY o.id DESC LIMIT 1) BETWEEN s.taken_at AND now()
            AND (isfinite(s.taken_at) OR r.paused IS NOT NULL)
-        OR s.taken_at NOT BETWEEN now() - %(tidy_s)s::float8 * interval '1 s' AND clock_timestamp()
+        OR s.taken_at NOT BETWEEN now() - %(maintenance_every_s)s::float8 * interval '1 s' AND clock_timestamp()
            AND (n.job_at IS NOT NULL
                 OR (SELECT a.failed_at FROM outbox.attempt a ORDER BY a.failed_at LIMIT 1) IS NOT NULL
                 OR EXISTS (SELECT FROM outbox.endpoint e WHERE e.state = 'paused')
@@ -128,21 +128,21 @@ SELECT (SELECT extract(epoch FROM d.at - now())::float8 FROM due d WHERE isfinit
               FROM unnest(%(skipping)s::text[]) AS k (name)
              CROSS JOIN LATERAL (
                    SELECT FROM outbox.job j WHERE j.status = 'dead' AND j.holds_lane AND j.destination = k.name LIMIT 1) h
-             LIMIT 1)) IS TRUE AS untidy,
+             LIMIT 1)) IS TRUE AS needs_maintenance,
        EXISTS (SELECT
                  FROM outbox.replica o
                 WHERE o.name <> %(name)s
                   AND o.seen_at BETWEEN now() - %(alive)s::interval AND statement_timestamp() + %(alive)s::interval
-                  AND o.destinations = %(destinations)s::text[]) AS attended,
+                  AND o.destinations = %(destinations)s::text[]) AS has_active_peer,
        coalesce((SELECT m.gauges FROM outbox.sample m), '[]') AS gauges,
        (SELECT concat_ws(' ', extract(epoch FROM pg_postmaster_start_time()), b.oid)
           FROM pg_database b
          WHERE b.datname = current_database()) AS identity,
        (SELECT max(m.version) FROM outbox.migration m) AS schema,
-       row_security_active('outbox.job') AS guarded,
+       row_security_active('outbox.job') AS has_row_security,
        coalesce(greatest(r.generation, c.generation), 0) AS generation,
        r.subscribed IS TRUE AS subscribed,
-       c.generation IS NOT NULL AS has_catalogue
+       c.generation IS NOT NULL AS has_catalog
   FROM registry r,
        (SELECT (SELECT e.generation FROM outbox.endpoint_setting e) AS generation) c,
        (SELECT coalesce((SELECT m.taken_at FROM outbox.sample m), '-infinity') AS taken_at OFFSET 0) s,

@@ -2,14 +2,14 @@
 
 from collections.abc import Collection, Sequence
 
-from relay.operator.operations.report import Report, fitting
-from relay.operator.operations.summary import JobSummary
+from relay.operator.bulk.report import Report, filter_jobs
+from relay.operator.bulk.summary import JobSummary
 
 # The statuses in which many jobs can be cancelled at once.
 CANCELLABLE = ["pending", "blocked", "unrouted"]
 
 
-def cancellable(
+def filter_cancellable(
     report: Report, jobs: Sequence[JobSummary], *, backfilled: Collection[str | None] = ()
 ) -> list[JobSummary]:
     """Returns the jobs that are neither started nor finished, and counts the others as refused.
@@ -21,4 +21,4 @@ def cancellable(
         jobs = [job for job in jobs if job.destination not in backfilled]
         reason = "a backfill would copy some of the jobs again; cancel them after the backfill finishes"
         report.reasons += [reason] if reason not in report.reasons else []
-    return fitting(report, jobs, lambda job: job.status in CANCELLABLE, "cannot be cancelled")
+    return filter_jobs(report, jobs, lambda job: job.status in CANCELLABLE, "cannot be cancelled")

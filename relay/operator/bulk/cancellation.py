@@ -4,25 +4,25 @@ from dataclasses import replace
 from functools import partial
 from typing import Unpack
 
-from relay.operator.bulk.batches import Bulk, How, discard_jobs
+from relay.operator.bulk.batches import BulkOperation, BulkOptions, discard_jobs
+from relay.operator.bulk.cancel_rules import CANCELLABLE, filter_cancellable
+from relay.operator.bulk.report import Report
+from relay.operator.bulk.summary import JobSummary
 from relay.operator.jobs.search.executor import Budget, Search
 from relay.operator.jobs.search.facts import load_facts
 from relay.operator.jobs.search.plan import Facts, Scan, has_tenant_index, plan, status_scans
 from relay.operator.jobs.search.query import JobQuery
 from relay.operator.jobs.selection import Selection
-from relay.operator.operations.cancel import CANCELLABLE, cancellable
-from relay.operator.operations.report import Report
-from relay.operator.operations.summary import JobSummary
-from relay.replay.backfills import being_backfilled
+from relay.replay.backfills import backfilling_destinations
 
 # The count of running jobs stops here; see count_running.sql.
 _RUNNING_CAP = 1_000
 
 
-class WaitingJobs(Bulk):
+class WaitingJobs(BulkOperation):
     """Cancels jobs that are pending, blocked or unrouted."""
 
-    async def cancel(self, selection: Selection, **how: Unpack[How]) -> Report:
+    async def cancel(self, selection: Selection, **how: Unpack[BulkOptions]) -> Report:
         """Cancels the selected jobs and advances their lanes in the same transaction. Refuses running jobs.
 
         Jobs with an entity key come first, by destination, entity key and id; then jobs without one. Those of a tenant
@@ -31,10 +31,10 @@ class WaitingJobs(Bulk):
         report = Report("cancel", how.get("dry_run", False))
         pinned = await self.pin(selection)
         await self._refuse_running(report, pinned)
-        backfilled = await being_backfilled(self._database)
+        backfilled = await backfilling_destinations(self._database)
         parameters = {"verb": "cancel", "statuses": CANCELLABLE, "actor": self._actor, "why": how.get("why")}
         act = partial(discard_jobs, self._database, parameters)
-        return await self._change(pinned, report, partial(cancellable, backfilled=backfilled), act, how)
+        return await self._apply(pinned, report, partial(filter_cancellable, backfilled=backfilled), act, how)
 
     async def select(self, selection: Selection) -> list[int]:
         """Returns the selected jobs, followed by the running ones, so that a preview reports those as refused."""

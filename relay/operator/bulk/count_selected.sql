@@ -1,7 +1,7 @@
 -- Groups the jobs of one step of a bulk change by everything that decides whether a job may be changed.
 --
 -- `retry_at` is null unless the jobs of the group wait for their retry, or for the next probe of their endpoint.
--- `max_ages_s` is that of by_id.sql.
+-- `max_ages_s` is that of job_summaries.sql.
 --
 -- locks   none.
 -- index   job_pkey; endpoint_pkey.

@@ -6,15 +6,15 @@ from typing import Any, NamedTuple
 
 from relay.database.connection.pool import Database
 from relay.operator.bulk.id_set import IdSet
-from relay.operator.operations.report import Report, explain
-from relay.operator.operations.summary import JobSummary
+from relay.operator.bulk.report import Report, add_summary_reasons
+from relay.operator.bulk.summary import JobSummary
 
 #: Returns those of some jobs that may be changed, and counts the others in the report as refused.
-Rule = Callable[[Report, Sequence[JobSummary]], list[JobSummary]]
+EligibilityRule = Callable[[Report, Sequence[JobSummary]], list[JobSummary]]
 _UNREAD: dict[str, Any] = {"topic": "", "attempts": 0, "finished_at": None, "error": None}
 
 
-class Alike(NamedTuple):
+class JobGroup(NamedTuple):
     """A selected job, and the number of selected `jobs` that every rule treats like it."""
 
     job: JobSummary
@@ -29,7 +29,7 @@ async def count_batch(
     limit: int | None,
     max_ages_s: object,
     record: IdSet | None = None,
-) -> list[Alike]:
+) -> list[JobGroup]:
     """Counts the first `limit` eligible jobs in a batch of ids, and adds their ids to `record`."""
     rows = await database.fetch("count_selected", {"ids": batch, "max_ages_s": max_ages_s}) if batch else []
     jobs = [row.into(JobSummary, id=row.ids[0], entity_key="" if row.is_ordered else None, **_UNREAD) for row in rows]
@@ -40,10 +40,10 @@ async def count_batch(
         groups = [(job, first.intersection(ids)) for job, ids in groups]
     if record is not None:
         record.update(each for _, ids in groups for each in ids)
-    return [Alike(job, len(ids)) for job, ids in groups if ids]
+    return [JobGroup(job, len(ids)) for job, ids in groups if ids]
 
 
-def foreseen(report: Report, selected: Sequence[Alike], allowed: Rule) -> Report:
+def predict_report(report: Report, selected: Sequence[JobGroup], allowed: EligibilityRule) -> Report:
     """Completes the report of a dry run."""
     redrives, refused = report.verb == "redrive", list[JobSummary]()
     for job, jobs in selected:
@@ -58,5 +58,5 @@ def foreseen(report: Report, selected: Sequence[Alike], allowed: Rule) -> Report
             report.destinations[job.destination] = report.destinations.get(job.destination, 0) + jobs
     # The rule gets all refused jobs at once, since the reason that it adds to the report may state their number.
     allowed(report, refused)
-    explain(report)
+    add_summary_reasons(report)
     return report

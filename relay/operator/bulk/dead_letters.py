@@ -5,10 +5,13 @@ from dataclasses import dataclass, replace
 from functools import partial
 from typing import Unpack
 
-from relay.endpoints.labels import labelled
+from relay.endpoints.labels import add_endpoint_labels
 from relay.errors import RelayError
 from relay.operator.bulk import batches
-from relay.operator.bulk.batches import Bulk, How, discard_jobs, make_due
+from relay.operator.bulk.batches import BulkOperation, BulkOptions, discard_jobs, make_due
+from relay.operator.bulk.redrive_rules import filter_eligible
+from relay.operator.bulk.report import Report
+from relay.operator.bulk.summary import JobSummary
 from relay.operator.jobs.search.cursor import Position
 from relay.operator.jobs.search.executor import Budget, Search
 from relay.operator.jobs.search.facts import load_facts
@@ -16,12 +19,9 @@ from relay.operator.jobs.search.plan import IndexScan, Scan, dead_scan, plan
 from relay.operator.jobs.search.query import JobQuery
 from relay.operator.jobs.selection import Selection, resolve_range
 from relay.operator.jobs.single import JobDetails, Jobs
-from relay.operator.operations.redrive import accepted
-from relay.operator.operations.report import Report
-from relay.operator.operations.summary import JobSummary
 from relay.text.times import TimeRange
 
-# The count of jobs behind a dead letter stops here; see behind.sql.
+# The count of jobs behind a dead letter stops here; see count_behind.sql.
 BEHIND_CAP = 100
 
 
@@ -33,7 +33,7 @@ class DeadLetterDetails(JobDetails):
 
 
 @dataclass(frozen=True, slots=True)
-class Page:
+class DeadLetterPage:
     """Some of the selected dead letters, and the position of the next page; None after the last one."""
 
     jobs: list[JobSummary]
@@ -41,7 +41,7 @@ class Page:
     range: TimeRange | None
 
 
-class DeadLetters(Bulk):
+class DeadLetters(BulkOperation):
     """Lists, redrives and discards dead letters."""
 
     async def find(self, selection: Selection) -> list[JobSummary]:
@@ -57,10 +57,10 @@ class DeadLetters(Bulk):
         selection: Selection,
         *,
         after: Position | None,
-        most: int,
+        limit: int,
         behind_cap: int,
         max_batches: int | None = None,
-    ) -> Page:
+    ) -> DeadLetterPage:
         """Returns at most `most` of the selected dead letters after a position.
 
         Counts the jobs behind each, up to `behind_cap`. Only the last page is short, and it can be empty, unless the
@@ -70,9 +70,9 @@ class DeadLetters(Bulk):
         pinned = await self.pin(selection)
         scan = replace(await self._dead_scan(pinned), after=after)
         search, found = Search(self._database, [scan], Budget(batches.SCAN_SIZE, max_batches)), list[JobSummary]()
-        while search.can_continue and len(found) < most:
-            found += await self._eligible(pinned, await search.next_batch(most - len(found)))
-        return Page(
+        while search.can_continue and len(found) < limit:
+            found += await self._load_eligible(pinned, await search.next_batch(limit - len(found)))
+        return DeadLetterPage(
             await self._listed(found, behind_cap), search.cursor.position if search.cursor else None, time_range
         )
 
@@ -88,7 +88,7 @@ class DeadLetters(Bulk):
         return DeadLetterDetails(details.why, details.job, details.timeline, details.content, behind.get(job_id))
 
     async def redrive(
-        self, selection: Selection, *, force: bool = False, delivered: bool = True, **how: Unpack[How]
+        self, selection: Selection, *, force: bool = False, delivered: bool = True, **how: Unpack[BulkOptions]
     ) -> Report:
         """Makes dead letters due again, with the same idempotency key and all their attempts.
 
@@ -99,14 +99,14 @@ class DeadLetters(Bulk):
         delivered = delivered and bool(selection.ids)
         parameters = {"force": force, "delivered": delivered, "actor": self._actor, "why": how.get("why")}
         act = partial(make_due, self._database, "redrive", parameters)
-        allowed = partial(accepted, force=force, delivered=delivered)
-        return await self._change(selection, Report("redrive", how.get("dry_run", False)), allowed, act, how)
+        allowed = partial(filter_eligible, force=force, delivered=delivered)
+        return await self._apply(selection, Report("redrive", how.get("dry_run", False)), allowed, act, how)
 
-    async def discard(self, selection: Selection, **how: Unpack[How]) -> Report:
+    async def discard(self, selection: Selection, **how: Unpack[BulkOptions]) -> Report:
         """Discards dead letters and advances the lanes that they blocked, in the same transaction."""
         parameters = {"verb": "discard", "statuses": ["dead"], "actor": self._actor, "why": how.get("why")}
         act = partial(discard_jobs, self._database, parameters)
-        return await self._change(selection, Report("discard", how.get("dry_run", False)), accepted, act, how)
+        return await self._apply(selection, Report("discard", how.get("dry_run", False)), filter_eligible, act, how)
 
     async def _plan(self, pinned: Selection) -> list[Scan]:
         if pinned.discard_reason is None:
@@ -116,7 +116,7 @@ class DeadLetters(Bulk):
         return plan(query, await load_facts(self._database, query))
 
     async def _dead_scan(self, pinned: Selection) -> IndexScan:
-        selection = replace(pinned, without_endpoints=leaves_out_endpoints(pinned))
+        selection = replace(pinned, without_endpoints=excludes_endpoints(pinned))
         query = JobQuery(selection, "dead", time_column="finished_at")
         return dead_scan(query, await load_facts(self._database, query))
 
@@ -126,13 +126,13 @@ class DeadLetters(Bulk):
     async def _listed(self, jobs: Sequence[JobSummary], cap: int) -> list[JobSummary]:
         """Returns the jobs with their `behind` and `endpoint`."""
         behind = await self._behind([job.id for job in jobs if job.holds_lane], cap)
-        return await labelled(self._database, [replace(job, behind=behind.get(job.id)) for job in jobs])
+        return await add_endpoint_labels(self._database, [replace(job, behind=behind.get(job.id)) for job in jobs])
 
     async def _behind(self, ids: Sequence[int], cap: int) -> dict[int, int]:
-        [rows] = await self._database.transact(("behind", {"ids": list(ids), "cap": cap}))
+        [rows] = await self._database.transact(("count_behind", {"ids": list(ids), "cap": cap}))
         return dict(rows)
 
 
-def leaves_out_endpoints(selection: Selection) -> bool:
+def excludes_endpoints(selection: Selection) -> bool:
     """Whether a selection of dead letters leaves out those of endpoints, which concern their tenants."""
     return not (selection.ids or selection.destination or selection.tenant or selection.discard_reason)

@@ -2,12 +2,12 @@
 
 from collections.abc import Sequence
 
-from relay.operator.operations.report import Report
-from relay.operator.operations.summary import JobSummary
-from relay.text.counts import counted
+from relay.operator.bulk.report import Report
+from relay.operator.bulk.summary import JobSummary
+from relay.text.counts import pluralize
 
 
-def erasable(report: Report, jobs: Sequence[JobSummary], *, discard: bool) -> list[JobSummary]:
+def filter_erasable(report: Report, jobs: Sequence[JobSummary], *, discard: bool) -> list[JobSummary]:
     """Returns the jobs whose content may be erased, and counts the others as refused.
 
     `discard` allows it for undelivered jobs, which are discarded as well.
@@ -26,6 +26,6 @@ def erasable(report: Report, jobs: Sequence[JobSummary], *, discard: bool) -> li
 def locked_responses_reason(deleted_jobs: int) -> str:
     """Explains that the error responses of this number of deleted jobs remain."""
     return (
-        f"the error responses of {counted(deleted_jobs, 'deleted job')} were not cleared and may contain the erased "
+        f"the error responses of {pluralize(deleted_jobs, 'deleted job')} were not cleared and may contain the erased "
         "data: another session has locked them in outbox.attempt; try again after its transaction ends"
     )

@@ -8,16 +8,16 @@ from typing import Unpack
 from relay.database import orphaned_responses
 from relay.database.statements import Parameters
 from relay.engine.lanes import locking as lanes
-from relay.operator.bulk.batches import Bulk, Changed, How
+from relay.operator.bulk.batches import BulkOperation, BulkOptions, ChangedJob
+from relay.operator.bulk.erase_rules import filter_erasable, locked_responses_reason
+from relay.operator.bulk.report import Report
+from relay.operator.bulk.summary import JobSummary
 from relay.operator.jobs.search.facts import load_facts
 from relay.operator.jobs.search.plan import Scan, plan
 from relay.operator.jobs.search.query import JobQuery
 from relay.operator.jobs.selection import Selection
-from relay.operator.operations.erase import erasable, locked_responses_reason
-from relay.operator.operations.report import Report
-from relay.operator.operations.summary import JobSummary
 from relay.operator.timers import DeletedTimers, Timers, TimerSelection
-from relay.text.counts import counted
+from relay.text.counts import pluralize
 
 _REMAINS = (
     "ids, idempotency keys, topics, timestamps and trace ids are kept; erasure does not affect receivers, logs, "
@@ -25,13 +25,13 @@ _REMAINS = (
 )
 
 
-class Erasure(Bulk):
+class Erasure(BulkOperation):
     """Erases body, headers, entity key and stored responses of jobs: by id, entity key or idempotency key."""
 
     #: Whether the latest erasure reached its limit, and may therefore be incomplete.
     stopped_at_limit = False
 
-    async def erase(self, selection: Selection, *, discard: bool = False, **how: Unpack[How]) -> Report:
+    async def erase(self, selection: Selection, *, discard: bool = False, **how: Unpack[BulkOptions]) -> Report:
         """Erases the selected jobs, by id. Refuses undelivered ones, or with `discard` discards them too.
 
         The timers of the entity or the key are undelivered too, and `discard` deletes them.
@@ -44,7 +44,7 @@ class Erasure(Bulk):
             await self._delete_timers(selection, timers, how.get("why"))
             selection = replace(selection, until=None)
         report.timers = timers.changed if discard else 0
-        await self._change(selection, report, partial(erasable, discard=discard), act, how)
+        await self._apply(selection, report, partial(filter_erasable, discard=discard), act, how)
         self.stopped_at_limit = not selection.ids and report.matched == selection.limit
         if self.stopped_at_limit:
             report.reasons.append("stopped at --limit, so more jobs may match; run the command again")
@@ -74,15 +74,17 @@ class Erasure(Bulk):
         timers = Timers(self._database, chosen, self.progress)
         await timers.delete(deleted, "erase", actor=self._actor, why=why, stop=self.stop)
 
-    async def _erase(self, parameters: Parameters, batch: Sequence[JobSummary], *, patient: bool) -> list[Changed]:
+    async def _erase(
+        self, parameters: Parameters, batch: Sequence[JobSummary], *, wait_for_locks: bool
+    ) -> list[ChangedJob]:
         touched = {(each.destination, each.entity_key) for each in batch if each.destination and each.entity_key}
         jobs = {"ids": [each.id for each in batch], "destinations": [each.destination for each in batch]}
-        async with lanes.locked(self._database, touched, patient=patient) as transaction:
-            erased = [row.into(Changed) for row in await transaction.fetch("erase", {**jobs, **parameters})]
+        async with lanes.lock(self._database, touched, wait_for_locks=wait_for_locks) as transaction:
+            erased = [row.into(ChangedJob) for row in await transaction.fetch("erase", {**jobs, **parameters})]
             await transaction.fetch("erase_attempts", {"ids": [each.id for each in erased]})
         return erased
 
-    def _reads_all_jobs(self, pinned: Selection) -> bool:
+    def _needs_full_scan(self, pinned: Selection) -> bool:
         return not pinned.ids
 
     async def _plan(self, pinned: Selection) -> list[Scan]:
@@ -97,4 +99,4 @@ def _add_timers(report: Report, timers: DeletedTimers, *, discard: bool) -> None
     report.reasons += timers.reasons
     if timers.matched and not discard:
         report.refused += timers.matched
-        report.reasons.append(f"{counted(timers.matched, 'timer')} not fired: pass --discard to delete timers too")
+        report.reasons.append(f"{pluralize(timers.matched, 'timer')} not fired: pass --discard to delete timers too")

@@ -17,8 +17,8 @@ have locked its row.
 
 from collections.abc import Sequence
 
-from relay.operator.operations.report import Report, instead
-from relay.operator.operations.summary import JobSummary
+from relay.operator.bulk.report import Report, suggest_command
+from relay.operator.bulk.summary import JobSummary
 
 # The reasons of discarded jobs that no destination could get.
 _NOWHERE = {
@@ -27,7 +27,7 @@ _NOWHERE = {
 }
 
 
-def accepted(
+def filter_eligible(
     report: Report, jobs: Sequence[JobSummary], *, force: bool = False, delivered: bool = False
 ) -> list[JobSummary]:
     """Returns the jobs that `report.verb` may change, and counts the others as refused.
@@ -44,7 +44,7 @@ def accepted(
 
     def refusal(job: JobSummary) -> str:
         nowhere = _NOWHERE.get(job.discard_reason or "") if redrives else None
-        return f"job {job.id} {nowhere or f'is {job.status}, {wanted}{instead(report, job)}'}"
+        return f"job {job.id} {nowhere or f'is {job.status}, {wanted}{suggest_command(report, job)}'}"
 
     report.reasons += [refusal(job) for job in jobs if not fits(job)]
     known = [job for job in jobs if fits(job)]

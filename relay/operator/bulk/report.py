@@ -4,8 +4,8 @@ from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field
 from typing import Literal
 
-from relay.operator.operations.summary import JobSummary
-from relay.text.counts import counted
+from relay.operator.bulk.summary import JobSummary
+from relay.text.counts import pluralize
 
 _DONE = {
     "redrive": "redriven",
@@ -41,22 +41,24 @@ class Report:
     timers: int = 0
 
     @property
-    def done(self) -> str:
+    def past_tense(self) -> str:
         """The operation's verb as a past participle, for use in a sentence."""
         return _DONE[self.verb]
 
 
-def fitting(
+def filter_jobs(
     report: Report, jobs: Sequence[JobSummary], fits: Callable[[JobSummary], bool], otherwise: str
 ) -> list[JobSummary]:
     """Returns the jobs that fit. Each other one is counted as refused, with a reason that ends in `otherwise`."""
     refused = [job for job in jobs if not fits(job)]
     report.refused += len(refused)
-    report.reasons += [f"job {job.id} is {job.status}, and {otherwise}{instead(report, job)}" for job in refused]
+    report.reasons += [
+        f"job {job.id} is {job.status}, and {otherwise}{suggest_command(report, job)}" for job in refused
+    ]
     return [job for job in jobs if fits(job)]
 
 
-def instead(report: Report, job: JobSummary) -> str:
+def suggest_command(report: Report, job: JobSummary) -> str:
     """Returns the end of a refusal: the command that does for this job what `report.verb` was meant to, if any."""
     if report.verb in {"retry", "redrive"}:
         if job.status in {"dead", "done"}:
@@ -72,13 +74,15 @@ def instead(report: Report, job: JobSummary) -> str:
     return ""
 
 
-def explain(report: Report) -> None:
+def add_summary_reasons(report: Report) -> None:
     """Adds the reasons that apply to many jobs at once."""
     if report.overtaken:
         whose, them = ("its entity", "it") if report.overtaken == 1 else ("their entities", "them")
         report.reasons.append(
-            f"{counted(report.overtaken, 'job')} refused: later jobs of {whose} may already have been delivered. "
+            f"{pluralize(report.overtaken, 'job')} refused: later jobs of {whose} may already have been delivered. "
             f"--force sends {them} anyway, with Relay-Redrive: true."
         )
     if report.left:
-        report.reasons.append(f"{counted(report.left, 'job')} skipped: locked or changed by another session; try again")
+        report.reasons.append(
+            f"{pluralize(report.left, 'job')} skipped: locked or changed by another session; try again"
+        )

@@ -2,9 +2,9 @@
 
 from collections.abc import Sequence
 
-from relay.operator.operations.report import Report, fitting
-from relay.operator.operations.summary import JobSummary
-from relay.text.counts import counted
+from relay.operator.bulk.report import Report, filter_jobs
+from relay.operator.bulk.summary import JobSummary
+from relay.text.counts import pluralize
 
 
 def waits_for_retry(job: JobSummary) -> bool:
@@ -12,12 +12,12 @@ def waits_for_retry(job: JobSummary) -> bool:
     return job.retry_at is not None
 
 
-def retryable(report: Report, jobs: Sequence[JobSummary]) -> list[JobSummary]:
+def filter_retryable(report: Report, jobs: Sequence[JobSummary]) -> list[JobSummary]:
     """Returns the jobs that wait for a retry, and counts the others as refused."""
-    return fitting(report, jobs, waits_for_retry, "is not waiting for a retry")
+    return filter_jobs(report, jobs, waits_for_retry, "is not waiting for a retry")
 
 
-def leave_waiting(report: Report, endpoint: str, jobs: int) -> None:
+def report_locked_probe(report: Report, endpoint: str, jobs: int) -> None:
     """Counts retried jobs as left instead, since their endpoint keeps its planned probe."""
     report.changed -= jobs
     report.left += jobs
@@ -25,6 +25,6 @@ def leave_waiting(report: Report, endpoint: str, jobs: int) -> None:
     if not report.destinations[endpoint]:
         del report.destinations[endpoint]
     report.reasons.append(
-        f"{counted(jobs, 'job')} due, but still waiting for the next probe of {endpoint}, which another session has "
+        f"{pluralize(jobs, 'job')} due, but still waiting for the next probe of {endpoint}, which another session has "
         f"locked; try again, or run `relay endpoint retry {endpoint}`"
     )

@@ -7,17 +7,17 @@ from dataclasses import dataclass, field
 from itertools import count
 from typing import NamedTuple
 
-from relay.database.bisect import bisect
+from relay.database.bisect import apply_skipping_locked
 from relay.database.connection.pool import Database
-from relay.database.wake import wake
+from relay.database.wake import notify_replicas
 from relay.errors import RelayError, StoppedError
 from relay.model.endpoints import ALL_ENDPOINTS, is_endpoint
 from relay.operator.jobs.search import executor
-from relay.operator.progress import Progress, unobserved
+from relay.operator.progress import ProgressCallback, no_progress
 from relay.replay.backfills import Backfill
 
 # How many rows one statement scans. Each row can become one job for each subscriber of its topic.
-_WIDTH = 100
+_BATCH_SIZE = 100
 
 
 @dataclass(slots=True)
@@ -58,14 +58,14 @@ class Routed:
 class _Unrouted(NamedTuple):
     """An unrouted job. `subscribers` is None if its topic was not selected.
 
-    Routing discards a job that is `in_catalogue` and has no subscriber, as its INSERT would.
+    Routing discards a job that is `in_catalog` and has no subscriber, as its INSERT would.
     """
 
     id: int
     topic: str
     entity_key: str | None
     subscribers: list[str] | None
-    in_catalogue: bool
+    in_catalog: bool
 
 
 async def route(
@@ -75,11 +75,11 @@ async def route(
     actor: str,
     topic: str | None = None,
     why: str | None = None,
-    most: int | None = None,
+    limit: int | None = None,
     after: int = 0,
-    most_steps: int | None = None,
+    max_batches: int | None = None,
     stop: asyncio.Event | None = None,
-    progress: Progress = unobserved,
+    progress: ProgressCallback = no_progress,
 ) -> int | None:
     """Routes unrouted jobs in the order of their ids. `topic` is a topic or a pattern, as in a subscription.
 
@@ -97,9 +97,9 @@ async def route(
     def stays(job: _Unrouted) -> bool:
         return any(job.id == each.id or job.entity_key == each.entity_key is not None for each in locked)
 
-    async def route_some(some: Sequence[_Unrouted], *, patient: bool) -> list[tuple[int, list[str]]]:
+    async def route_some(some: Sequence[_Unrouted], *, wait_for_locks: bool) -> list[tuple[int, list[str]]]:
         ids = [job.id for job in some if not stays(job)]
-        async with database.transaction(patient=patient) as transaction:
+        async with database.transaction(wait_for_locks=wait_for_locks) as transaction:
             # In each transaction, since a backfill may begin between two, and waits for those that are open.
             backfills = [row.into(Backfill) for row in await transaction.fetch("backfills", {})]
             if names := [each.destination for each in backfills if not each.ended]:
@@ -107,26 +107,26 @@ async def route(
                     f"jobs cannot be routed during the backfill of {', '.join(names)}; try again when it finishes"
                 )
             rows = await transaction.fetch("route", {"ids": ids, "actor": actor, "why": why})
-        await wake(database, (name for _, names in rows for name in names))
+        await notify_replicas(database, (name for _, names in rows for name in names))
         return [(job_id, destinations) for job_id, destinations in rows]
 
     await _take_skipped(database, dry_run=report.dry_run)
-    total = None if progress is unobserved else await _total(database)
+    total = None if progress is no_progress else await _total(database)
     examined = 0
-    for _ in count() if most_steps is None else range(most_steps):
-        [found] = await database.transact(("routable", {"after": after, "topic": topic, "width": _WIDTH}))
+    for _ in count() if max_batches is None else range(max_batches):
+        [found] = await database.transact(("routable", {"after": after, "topic": topic, "batch_size": _BATCH_SIZE}))
         scanned = [row.into(_Unrouted, subscribers=row.names) for row in found]
-        wanted = [job for job in scanned if job.subscribers or (job.subscribers == [] and job.in_catalogue)]
+        wanted = [job for job in scanned if job.subscribers or (job.subscribers == [] and job.in_catalog)]
         routed = {job.id: job.subscribers or [] for job in wanted}
         if not report.dry_run:
-            routed = dict(await bisect(wanted, route_some, locked))
+            routed = dict(await apply_skipping_locked(wanted, route_some, locked))
         _count(report, scanned, routed, stays)
         examined += len(scanned)
         progress("jobs examined", examined, total)
-        if len(scanned) < _WIDTH:
+        if len(scanned) < _BATCH_SIZE:
             return None
         after = scanned[-1].id
-        if most is not None and report.routed >= most:
+        if limit is not None and report.routed >= limit:
             break
         if stop is not None and stop.is_set():
             raise StoppedError(
@@ -135,7 +135,7 @@ async def route(
     return began if locked else after
 
 
-async def subscriptions(database: Database) -> str:
+async def subscription_digest(database: Database) -> str:
     """Returns a digest of what decides whether a job stays unrouted: the destinations' topics, and the catalogue."""
     registry, catalogue = await database.transact(("registry", {}), ("routed_topics", {}))
     topics = [(row.name, row.topics, row.retired) for row in registry], sorted(row.name for row in catalogue)
@@ -160,5 +160,5 @@ def _count(
 
 async def _take_skipped(database: Database, *, dry_run: bool) -> None:
     """Sets the status `unrouted` on the jobs whose INSERT fired no trigger, as a replica would."""
-    while not dry_run and await database.transact(("route_skipped", {"width": _WIDTH})) != [[(0,)]]:
+    while not dry_run and await database.transact(("route_skipped", {"batch_size": _BATCH_SIZE})) != [[(0,)]]:
         pass

@@ -1,4 +1,4 @@
--- Sets the status `unrouted` on at most `width` jobs whose INSERT fired no trigger, and returns their number. Such a
+-- Sets the status `unrouted` on at most `batch_size` jobs whose INSERT fired no trigger, and returns their number. Such a
 -- job is pending without a destination, so no claim finds it. It gets a row in outbox.routing_failure, and
 -- route_failed.sql then routes it.
 --
@@ -13,7 +13,7 @@ WITH skipped AS (
      WHERE j.id = ANY (ARRAY(SELECT k.id
                                FROM outbox.job k
                               WHERE k.status = 'pending' AND k.destination IS NULL
-                              LIMIT %(width)s
+                              LIMIT %(batch_size)s
                                 FOR UPDATE SKIP LOCKED))
     RETURNING j.id, j.entity_key
 ),

@@ -6,19 +6,19 @@ from decimal import Decimal
 
 from relay.model.captures import EVENTS, CaptureDefinition
 from relay.model.destination import Destination
-from relay.model.filter import Comparison, Junction, OneOf, Path, Predicate, Prefix
-from relay.operator.verdict import Verdict
-from relay.rules.matching.json_path import path_text
+from relay.model.filter import Comparison, JsonPath, Junction, OneOf, Predicate, Prefix
+from relay.operator.check_result import CheckResult
+from relay.rules.matching.json_path import format_path
 from relay.rules.matching.topics import matches
-from relay.rules.requests.method_and_path import form_of
-from relay.text.escaping import escaped
+from relay.rules.requests.method_and_path import find_template
+from relay.text.escaping import printable
 
 #: The JSON type of each column, or None if it is unknown.
 Columns = Mapping[str, str | None]
 _Test = OneOf | Comparison | Prefix
 
 _MISSING = "missing"
-_ROW_PATHS: dict[str, Path] = {"change": ("row",), "supabase": ("record",)}
+_ROW_PATHS: dict[str, JsonPath] = {"change": ("row",), "supabase": ("record",)}
 # to_jsonb writes these numbers as strings.
 _NOT_FINITE = frozenset({"NaN", "Infinity", "-Infinity"})
 _TYPE_FIXES = {
@@ -28,34 +28,36 @@ _TYPE_FIXES = {
 }
 
 
-def mismatched_conditions(destination: Destination, capture: CaptureDefinition, columns: Columns) -> Iterator[Verdict]:
+def mismatched_conditions(
+    destination: Destination, capture: CaptureDefinition, columns: Columns
+) -> Iterator[CheckResult]:
     """Warns if `when` compares a path that the table's payloads never contain, or a value of the wrong type."""
     if destination.filter is not None:  # It may discard this table's events before `when` applies.
         return
-    # conditions_on_deleted_rows reports the empty payload of a deleted row.
+    # check_deleted_row_conditions reports the empty payload of a deleted row.
     topics = [f"{capture.topic}.{event}" for event in EVENTS if (capture.shape, event) != ("row", "deleted")]
-    entries = [form_of(destination.requests, topic) for topic in topics if matches(destination.topics, topic)]
+    entries = [find_template(destination.requests, topic) for topic in topics if matches(destination.topics, topic)]
     for key, when in {entry.topic: entry.when for entry in entries if entry.when}.items():
         for problem in _problems(when.predicate, capture, columns):
             sentence = f"destinations.{destination.name}.requests.{key}.when {problem}"
-            yield Verdict("configuration", "warning", escaped(sentence))
+            yield CheckResult("configuration", "warning", printable(sentence))
 
 
 def _problems(predicate: Predicate, capture: CaptureDefinition, columns: Columns) -> Iterator[str]:
-    layout, by_path = _layout(capture, columns), defaultdict[Path, list[_Test]](list)
+    layout, by_path = _layout(capture, columns), defaultdict[JsonPath, list[_Test]](list)
     for test in _tests(predicate):
         by_path[test.path].append(test)
     for path, tests in by_path.items():
         json_type = _type_at(path, layout)
         if json_type == _MISSING:
             yield (
-                f"reads {path_text(path)}, which is not in the payloads of {capture.table} (shape "
+                f"reads {format_path(path)}, which is not in the payloads of {capture.table} (shape "
                 f'"{capture.shape}"), so these jobs become dead letters: {_path_fix(path, capture, layout)}'
             )
         # A condition may accept two types on purpose, for example while a column's type changes.
         elif json_type and not any(_accepts(test, json_type) for test in tests):
             yield (
-                f"compares {path_text(path)} with a value of the wrong type. It is a {json_type} in the payloads of "
+                f"compares {format_path(path)} with a value of the wrong type. It is a {json_type} in the payloads of "
                 f"{capture.table}, so the comparison never matches: {_TYPE_FIXES[json_type]}"
             )
 
@@ -83,7 +85,7 @@ def _layout(capture: CaptureDefinition, columns: Columns) -> object:
     }.get(capture.shape)
 
 
-def _type_at(path: Path, layout: object) -> str | None:
+def _type_at(path: JsonPath, layout: object) -> str | None:
     for step in path:
         if layout is None:
             return None
@@ -91,12 +93,12 @@ def _type_at(path: Path, layout: object) -> str | None:
     return layout if isinstance(layout, str) else None
 
 
-def _path_fix(path: Path, capture: CaptureDefinition, layout: object) -> str:
+def _path_fix(path: JsonPath, capture: CaptureDefinition, layout: object) -> str:
     is_wrapped = len(path) > 1 and path[:1] in _ROW_PATHS.values()
     moved = (*_ROW_PATHS.get(capture.shape, ()), *(path[1:] if is_wrapped else path))
     if _type_at(moved, layout) == _MISSING:
         return "correct the path, or include the column in the capture"
-    return f"use {path_text(moved)}" + ("" if is_wrapped else ', or capture the table with shape "row"')
+    return f"use {format_path(moved)}" + ("" if is_wrapped else ', or capture the table with shape "row"')
 
 
 def _accepts(test: _Test, json_type: str) -> bool:

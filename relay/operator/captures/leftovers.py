@@ -5,11 +5,11 @@ from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 
 from relay.database.connection.pool import Database
-from relay.model.captures import FAULT_DESTINATION
-from relay.operator.verdict import Verdict
-from relay.text.counts import counted, some_of
+from relay.model.captures import ERROR_DESTINATION
+from relay.operator.check_result import CheckResult
+from relay.text.counts import join_names, pluralize
 from relay.text.escaping import printable_sql
-from relay.text.sentences import Sentence
+from relay.text.messages import Message
 
 
 @dataclass(frozen=True, slots=True)
@@ -23,11 +23,11 @@ class _Trigger:
     detaching_from: str | None
 
 
-async def check_leftover_triggers(database: Database) -> list[Verdict]:
+async def check_leftover_triggers(database: Database) -> list[CheckResult]:
     """Returns warnings that end with the SQL to remove the triggers. They are not faults, because delivery works."""
     triggers = [row.into(_Trigger) for row in await database.fetch("leftover_triggers", {})]
     # As a Sentence, the text is not searched for commands, which a table name with backticks could imitate.
-    return [Verdict("captures", "warning", Sentence(each)) for each in _warnings(triggers)]
+    return [CheckResult("captures", "warning", Message(each)) for each in _warnings(triggers)]
 
 
 def _warnings(triggers: Sequence[_Trigger]) -> Iterator[str]:
@@ -39,13 +39,13 @@ def _warnings(triggers: Sequence[_Trigger]) -> Iterator[str]:
         (by_table[each.table] if each.table in inserting else by_owner[each.owner]).append(each)
     for table, found in by_table.items():
         yield (
-            f"{table} has capture triggers but no capture definition, so its jobs go to {FAULT_DESTINATION}: if you "
+            f"{table} has capture triggers but no capture definition, so its jobs go to {ERROR_DESTINATION}: if you "
             f"need its events, capture the table again; otherwise, {_removal(found)}"
         )
     for found in by_owner.values():
         tables = list(dict.fromkeys(each.table for each in found))
         yield (
-            f"leftover capture trigger on {counted(len(tables), 'uncaptured table')} ({some_of(tables, 3)}), so "
+            f"leftover capture trigger on {pluralize(len(tables), 'uncaptured table')} ({join_names(tables, 3)}), so "
             f"restoring a dump into a database without the outbox fails: before you archive, {_removal(found)}"
         )
 

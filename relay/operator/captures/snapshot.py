@@ -10,22 +10,22 @@ from collections.abc import Callable
 from dataclasses import dataclass
 
 from relay.captures.explanation import dismiss_command
-from relay.database.connection.faults import CONFLICTS
+from relay.database.connection.errors import CONFLICT_ERRORS
 from relay.database.row import Row
 from relay.errors import RelayError, StoppedError
-from relay.operator.captures.tables import Table, capture_of
-from relay.text.counts import counted, some_of
-from relay.text.sentences import Advice, Sentence
+from relay.operator.captures.tables import Table, get_capture
+from relay.text.counts import join_names, pluralize
+from relay.text.messages import Advice, Message
 
 #: How many jobs may wait for a receiver. The events of new changes wait behind them.
-BACKLOG = 2_000
+DEFAULT_MAX_BACKLOG = 2_000
 _ROWS_OF_A_STEP = 500
 _PAUSE_S = 0.1
 _PROGRESS_S = 5.0
 
 
 @dataclass(frozen=True, slots=True)
-class Snapshotted:
+class SnapshotResult:
     """A finished snapshot. It has `sent` so many rows, of which earlier commands had sent `sent_before`."""
 
     table: str
@@ -37,22 +37,22 @@ class Snapshotted:
 class Snapshot:
     """The snapshot of a table for one destination, or for all subscribers. `tell` gets sentences for the operator."""
 
-    def __init__(self, table: Table, destination: str | None, tell: Callable[[str], object]) -> None:
+    def __init__(self, table: Table, destination: str | None, report: Callable[[str], object]) -> None:
         #: Ends `run` after its current step.
         self.stop = asyncio.Event()
         self._table = table
         self._destination = destination
-        self._tell = tell
+        self._tell = report
         self._sent = self._sent_before = 0
         self._told_s = time.monotonic()
         self._obstacles: set[str] = set()
 
-    async def run(self, backlog: int = BACKLOG) -> Snapshotted:
+    async def run(self, backlog: int = DEFAULT_MAX_BACKLOG) -> SnapshotResult:
         """Begins the snapshot or continues it, and returns when every row has its job.
 
         Raises StoppedError after `stop`, and RelayError if nobody would get the jobs.
         """
-        for problem in (await capture_of(self._table)).problems:
+        for problem in (await get_capture(self._table)).problems:
             if problem.kind == "replaced":
                 raise RelayError(problem.sentence)
             if problem.kind == "truncated":
@@ -63,17 +63,17 @@ class Snapshot:
                 )
                 self._tell(Advice(problem.cause, remedy))
             else:
-                self._tell(Sentence("warning: ", problem.sentence))
+                self._tell(Message("warning: ", problem.sentence))
         await self._busiest(backlog)
         [started] = await self._fetch("snapshot_start")
         self._sent = self._sent_before = started.sent
         if started.is_new:
             await self._outwait_writers()
         else:
-            self._tell(f"{self._table.name}: continuing after {counted(self._sent, 'row')}")
+            self._tell(f"{self._table.name}: continuing after {pluralize(self._sent, 'row')}")
         while not await self._send(await self._wait_for_capacity(backlog)):
             pass
-        return Snapshotted(self._table.name, self._destination, self._sent, self._sent_before)
+        return SnapshotResult(self._table.name, self._destination, self._sent, self._sent_before)
 
     async def abort(self) -> bool:
         """Forgets an unfinished snapshot, and returns whether there was one. Its jobs stay."""
@@ -89,7 +89,7 @@ class Snapshot:
         while writers:
             await self._pause()
             if writers := writers & set(await self._fetch("table_writers")):
-                pids = some_of(sorted(str(each.pid or "prepared") for each in writers))
+                pids = join_names(sorted(str(each.pid or "prepared") for each in writers))
                 self._report(
                     "writers",
                     f"waiting for transactions that wrote to the table before the snapshot started (pid {pids})",
@@ -102,7 +102,7 @@ class Snapshot:
             busiest = await self._busiest(backlog)
             if (capacity := int(backlog - busiest.waiting)) >= min(_ROWS_OF_A_STEP, (backlog + 1) // 2):
                 return capacity
-            waiting = counted(busiest.waiting, "job", cap=backlog)
+            waiting = pluralize(busiest.waiting, "job", cap=backlog)
             self._report("backlog", f"waiting while {busiest.receiver} has {waiting} to deliver; see `relay status`")
             # With many endpoints a count is slow, and must not take most of the time.
             await self._pause(max(_PAUSE_S, 2 * (time.monotonic() - began_s)))
@@ -115,7 +115,7 @@ class Snapshot:
                 f"the destination {self._destination} is not registered, or is retired: configure it, and run "
                 "`relay sync`"
             )
-        topic = (await capture_of(self._table)).topic
+        topic = (await get_capture(self._table)).topic
         raise RelayError(
             f"no destination subscribes to {topic}.created: add {topic}.* to the topics of a destination, and run "
             "`relay sync`"
@@ -124,7 +124,7 @@ class Snapshot:
     async def _send(self, capacity: int) -> bool:
         """Sends up to `capacity` rows. Returns whether the snapshot is finished."""
         while capacity > 0:
-            [step] = await self._fetch("snapshot_step", most=min(capacity, _ROWS_OF_A_STEP))
+            [step] = await self._fetch("snapshot_step", limit=min(capacity, _ROWS_OF_A_STEP))
             if step.sent is None:
                 raise RelayError(
                     f"the snapshot of {self._table.name} was aborted, or the capture's topic has changed; run the "
@@ -139,7 +139,7 @@ class Snapshot:
             if step.finished:
                 return True
             if step.locked and not step.sent_now:
-                self._report("rows", f"waiting for {counted(step.locked, 'row')} that other transactions have locked")
+                self._report("rows", f"waiting for {pluralize(step.locked, 'row')} that other transactions have locked")
                 await self._pause()
                 return False
             self._report()
@@ -150,12 +150,12 @@ class Snapshot:
         """Runs a statement in a transaction of its own, as often as a lock or a row that moves makes it fail."""
         parameters = {"id": self._table.id, "destination": self._destination, **more}
         while not self.stop.is_set():
-            with contextlib.suppress(*CONFLICTS):
+            with contextlib.suppress(*CONFLICT_ERRORS):
                 [rows] = await self._table.database.transact((statement, parameters))
                 return rows
             self._report("table", "waiting for a lock that another transaction holds")
             await self._pause()
-        raise StoppedError(f"interrupted after {counted(self._sent, 'row')}; run the same command again to continue")
+        raise StoppedError(f"interrupted after {pluralize(self._sent, 'row')}; run the same command again to continue")
 
     async def _pause(self, seconds: float = _PAUSE_S) -> None:
         with contextlib.suppress(TimeoutError):
@@ -167,5 +167,5 @@ class Snapshot:
             self._obstacles.add(obstacle)
             self._told_s = time.monotonic()
             total = self._table.estimated_rows
-            sent = f"{self._sent:,} of about {total:,} rows" if total > self._sent else counted(self._sent, "row")
+            sent = f"{self._sent:,} of about {total:,} rows" if total > self._sent else pluralize(self._sent, "row")
             self._tell("; ".join(filter(None, [f"{self._table.name}: {sent} sent", sentence])))

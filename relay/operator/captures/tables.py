@@ -7,16 +7,16 @@ from datetime import datetime
 
 from relay.captures.listing import defined_captures
 from relay.config.sections import DatabaseSection
-from relay.database.connection.faults import CONFLICTS
+from relay.database.connection.errors import CONFLICT_ERRORS
 from relay.database.connection.pool import Database
-from relay.database.connection.raised import as_refusals
 from relay.database.connection.session import open_session
+from relay.database.connection.user_errors import translate_user_errors
 from relay.database.row import Row
 from relay.errors import RelayError, SchemaError
 from relay.model.captures import Capture
-from relay.text.commands import shell_word
+from relay.text.commands import shell_quote
 from relay.text.escaping import printable_sql
-from relay.text.sentences import worded
+from relay.text.messages import format_message
 
 _NAME = "relay capture"
 
@@ -41,7 +41,7 @@ class Table:
 
 
 @dataclass(frozen=True, slots=True)
-class Dismissed:
+class DismissResult:
     """The latest TRUNCATE that was dismissed, if any, and whether a complete snapshot was sent after it."""
 
     table: str
@@ -50,7 +50,7 @@ class Dismissed:
 
 
 @contextlib.asynccontextmanager
-async def connected(
+async def connect(
     section: DatabaseSection, warn: Callable[[str], None] | None = None
 ) -> AsyncIterator[tuple[Database, User]]:
     """Opens a connection for a user with any of the three roles. Raises SchemaError if the schema is too old."""
@@ -80,10 +80,10 @@ async def owned_table(
 
     `warn` is told if a new definition ends the events of a subscriber.
     """
-    async with connected(section, warn) as (database, user):
-        with as_refusals():
+    async with connect(section, warn) as (database, user):
+        with translate_user_errors():
             [[found]] = await database.transact(("find_table", {"name": name}))
-            [rows] = await database.transact(("table_facts", {"id": found.id}))
+            [rows] = await database.transact(("table_info", {"id": found.id}))
             if not rows:
                 raise RelayError(
                     f"table {name} was not found in the search_path of {user.name} ({found.path}): use the "
@@ -92,7 +92,7 @@ async def owned_table(
             [facts] = rows
             if not facts.is_owned:
                 raise RelayError(
-                    f"{user.name} does not own {facts.name}: pass --user {shell_word(facts.owner)}, with that user's "
+                    f"{user.name} does not own {facts.name}: pass --user {shell_quote(facts.owner)}, with that user's "
                     "password in PGPASSWORD"
                 )
             if not user.may_capture:
@@ -103,12 +103,14 @@ async def owned_table(
             yield facts.into(Table, database=database)
 
 
-async def capture_of(table: Table) -> Capture:
+async def get_capture(table: Table) -> Capture:
     """Returns the capture of a table. Raises RelayError if the table is not captured."""
     for each in await defined_captures(table.database):
         if each.table == table.name:
             return each
-    raise RelayError(worded("{name} is not captured; run `relay capture` to list the captured tables", name=table.name))
+    raise RelayError(
+        format_message("{name} is not captured; run `relay capture` to list the captured tables", name=table.name)
+    )
 
 
 async def add(
@@ -124,7 +126,7 @@ async def add(
     """Captures the table, or replaces its definition. An empty list stands for the default."""
     lists = {"columns": list(columns) or None, "changed": list(changed) or None, "as_text": list(as_text) or None}
     await _unless_locked(table, "capture_add", topic=topic, tenant=tenant, shape=shape, **lists)
-    return await capture_of(table)
+    return await get_capture(table)
 
 
 async def remove(table: Table) -> bool:
@@ -133,15 +135,15 @@ async def remove(table: Table) -> bool:
     return bool(removed)
 
 
-async def dismiss(table: Table) -> Dismissed:
+async def dismiss(table: Table) -> DismissResult:
     """Deletes the record of the table's TRUNCATE. Raises RelayError if the table is not captured."""
     [row] = await _unless_locked(table, "capture_dismiss")
-    return row.into(Dismissed, table=table.name)
+    return row.into(DismissResult, table=table.name)
 
 
-async def example(table: Table) -> str:
+async def example_payload(table: Table) -> str:
     """Returns the JSON that an INSERT of one of the table's rows would send; of a row of nulls if it is empty."""
-    await capture_of(table)
+    await get_capture(table)
     [(payload,)] = await _unless_locked(table, "capture_example")
     if payload is None:
         raise RelayError(
@@ -158,7 +160,7 @@ async def _unless_locked(table: Table, statement: str, **parameters: object) -> 
     """
     try:
         [rows] = await table.database.transact((statement, {"id": table.id, **parameters}))
-    except CONFLICTS as error:
+    except CONFLICT_ERRORS as error:
         raise RelayError(
             f"nothing was changed: another transaction holds a lock on {table.name}; try again when that transaction "
             "ends"

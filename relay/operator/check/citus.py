@@ -5,10 +5,10 @@ from dataclasses import dataclass
 
 from relay.config import Settings
 from relay.config.sections import DatabaseSection
-from relay.database.connection.faults import ERRORS, PRIVILEGE_MISSING, SCHEMA_MISSING, raise_if_cancelled
+from relay.database.connection.errors import DATABASE_ERRORS, PRIVILEGE_ERRORS, SCHEMA_ERRORS, raise_if_cancelled
 from relay.database.connection.pool import Database
-from relay.database.schema.citus_cluster import COORDINATOR, Cluster, Node, Served, Writer, judge
-from relay.operator.verdict import Verdict
+from relay.database.schema.citus_cluster import COORDINATOR, Cluster, JobWriter, Node, ServedNodes, check_cluster
+from relay.operator.check_result import CheckResult
 
 
 @dataclass(frozen=True, slots=True)
@@ -22,7 +22,7 @@ class _Member:
     has_endpoints: bool
 
 
-class CitusSurvey:
+class CitusChecker:
     """Collects the databases that are nodes, and compares each of their clusters with the configuration."""
 
     def __init__(self, settings: Settings) -> None:
@@ -35,26 +35,26 @@ class CitusSurvey:
         try:
             if member := await _member(section):
                 self._clusters[member.cluster].append(member)
-        except ERRORS:
+        except DATABASE_ERRORS:
             raise_if_cancelled()
             self._all_answered = False
 
-    async def verdicts(self, *, has_all: bool) -> list[Verdict]:
+    async def results(self, *, is_complete: bool) -> list[CheckResult]:
         """Returns what each cluster shows. `has_all` says that every database of the configuration was added."""
         found = []
         for _, members in sorted(self._clusters.items()):
-            served = Served(
+            served = ServedNodes(
                 {each.group for each in members},
-                is_complete=has_all and self._all_answered,
+                is_complete=is_complete and self._all_answered,
                 is_single=not self._settings.databases.is_present,
                 notify=self._settings.replica.notify,
             )
             try:
-                verdicts = judge(await _cluster(members), served)
-            except ERRORS as error:
+                verdicts = check_cluster(await _cluster(members), served)
+            except DATABASE_ERRORS as error:
                 raise_if_cancelled()
                 verdicts = [("warning", f"the nodes were not checked: {' '.join(str(error).split())}")]
-            found += [Verdict("citus", level, sentence) for level, sentence in verdicts]
+            found += [CheckResult("citus", level, sentence) for level, sentence in verdicts]
         return found
 
 
@@ -66,7 +66,7 @@ async def _member(section: DatabaseSection) -> _Member | None:
         [[row]] = await database.transact(("citus_self", {}))
         try:
             [[(has_endpoints,)]] = await database.transact(("has_endpoints", {}))
-        except (*SCHEMA_MISSING, *PRIVILEGE_MISSING):
+        except (*SCHEMA_ERRORS, *PRIVILEGE_ERRORS):
             has_endpoints = False
         return row.into(_Member, section=section, has_endpoints=has_endpoints)
 
@@ -76,11 +76,11 @@ async def _cluster(members: list[_Member]) -> Cluster:
     asked = min(members, key=lambda each: each.group)
     timeout = f"{round(asked.section.connect_timeout_s * 1000)}ms"
     async with _open(asked.section) as database, database.transaction() as transaction:
-        await transaction.fetch("citus_patience", {"timeout": timeout})
+        await transaction.fetch("citus_timeout", {"timeout": timeout})
         return Cluster(
             asked.version,
             [row.into(Node) for row in await transaction.fetch("citus_nodes", {})],
-            [row.into(Writer) for row in await transaction.fetch("citus_writers", {})],
+            [row.into(JobWriter) for row in await transaction.fetch("citus_writers", {})],
             {each.group for each in members if each.has_endpoints and each.group != COORDINATOR},
         )
 

@@ -7,78 +7,78 @@ from relay.database.connection.pool import Database
 from relay.endpoints import counts as endpoint_counts
 from relay.errors import ConfigError
 from relay.model.destination import Destination
-from relay.model.finding import Code, Finding
+from relay.model.finding import Finding, FindingCode
 from relay.operator.captures.check import check_captures
 from relay.operator.captures.leftovers import check_leftover_triggers
-from relay.operator.check.findings import verdict_of, with_the_rest
+from relay.operator.check.findings import add_unreported_findings, finding_to_result
+from relay.operator.check_result import CheckResult
 from relay.operator.destinations.registry import Destinations, RegisteredDestination
 from relay.operator.destinations.shared_retention import retention_warning
-from relay.operator.endpoints import checkup
-from relay.operator.findings.facts import Expected
-from relay.operator.findings.reading import examine
-from relay.operator.verdict import Verdict
-from relay.replay.backfills import Backfill, all_backfills
-from relay.text.copy_advice import unless_copy
+from relay.operator.endpoints import check
+from relay.operator.findings.diagnosis import diagnose
+from relay.operator.findings.facts import ExpectedConfig
+from relay.replay.backfills import Backfill, list_backfills
+from relay.text.copy_advice import with_copy_warning
 
 _SHARED_NAME = "if another service uses the same destination name, rename one of the destinations first"
 
 
 async def check_deployment(
     database: Database, settings: Settings, destinations: tuple[Destination, ...]
-) -> list[Verdict]:
+) -> list[CheckResult]:
     """Compares the configuration with the registry and the running replicas, and adds the findings."""
     registry = Destinations(database)
     registered = await registry.registered()
-    ignored = await registry.ignored_rules(destinations)
-    status = await examine(database, Expected.by(settings), may_count=True)
+    ignored = await registry.unsupported_settings_error(destinations)
+    status = await diagnose(database, ExpectedConfig.from_settings(settings), may_count=True)
     tenants = status.endpoints if settings.endpoints.is_present else None
     verdicts = [
         _registry(registered, destinations, settings, status.findings),
-        *_unserved(registered, await registry.served(), settings, status.findings),
-        *(_unfinished(each) for each in await all_backfills(database) if not each.ended),
-        *([Verdict("replicas", "warning", ignored)] if ignored else []),
+        *_unserved(registered, await registry.served_names(), settings, status.findings),
+        *(_unfinished(each) for each in await list_backfills(database) if not each.ended),
+        *([CheckResult("replicas", "warning", ignored)] if ignored else []),
         *await _endpoints(database, settings),
-        *([Verdict("tenants", "ok", endpoint_counts.line(tenants.counts))] if tenants else []),
-        *(verdict_of(each) for each in status.findings if each.code == "capture_broken"),
+        *([CheckResult("tenants", "ok", endpoint_counts.format_summary(tenants.counts))] if tenants else []),
+        *(finding_to_result(each) for each in status.findings if each.code == "capture_broken"),
         *await check_captures(database, destinations),
         *await check_leftover_triggers(database),
         *await _two_phase(database, settings),
         *_shared_retention(registered, settings),
     ]
     # The checks of the tables have reported these.
-    return list(with_the_rest(verdicts, [each for each in status.findings if each.code != "tables_unusable"]))
+    return list(add_unreported_findings(verdicts, [each for each in status.findings if each.code != "tables_unusable"]))
 
 
-def _among(findings: Sequence[Finding], code: Code, subjects: Container[str]) -> tuple[Finding, ...]:
+def _among(findings: Sequence[Finding], code: FindingCode, subjects: Container[str]) -> tuple[Finding, ...]:
     return tuple(each for each in findings if each.code == code and each.subject in subjects)
 
 
-def _shared_retention(registered: Sequence[RegisteredDestination], settings: Settings) -> list[Verdict]:
+def _shared_retention(registered: Sequence[RegisteredDestination], settings: Settings) -> list[CheckResult]:
     others = {each.name for each in registered if not each.retired} - settings.destination_names()
     warning = retention_warning(settings.retention, others)
-    return [Verdict("retention", "warning", warning)] if warning else []
+    return [CheckResult("retention", "warning", warning)] if warning else []
 
 
-async def _two_phase(database: Database, settings: Settings) -> list[Verdict]:
+async def _two_phase(database: Database, settings: Settings) -> list[CheckResult]:
     [[(allowed,)]] = await database.transact(("two_phase", {}))
     sentence = (
         "the server allows prepared transactions, but inserting a job sends a NOTIFY while a replica is idle, which "
         "makes PREPARE TRANSACTION fail: if producers use two-phase commit, set replica.notify to false on all "
         "replicas"
     )
-    return [Verdict("two-phase", "warning", sentence)] if allowed and settings.replica.notify else []
+    return [CheckResult("two-phase", "warning", sentence)] if allowed and settings.replica.notify else []
 
 
-async def _endpoints(database: Database, settings: Settings) -> list[Verdict]:
+async def _endpoints(database: Database, settings: Settings) -> list[CheckResult]:
     try:
         policy = settings.resolved_endpoints()
     except ConfigError:  # already reported as a fault of the configuration
         return []
     if policy is None:
-        results = await checkup.without_section(database)
+        results = await check.check_unconfigured(database)
     else:
-        results = await checkup.with_section(database, policy, generation=settings.registry.generation)
-    return [Verdict("endpoints", level, sentence) for level, sentence in results]
+        results = await check.check_configured(database, policy, generation=settings.registry.generation)
+    return [CheckResult("endpoints", level, sentence) for level, sentence in results]
 
 
 def _registry(
@@ -86,7 +86,7 @@ def _registry(
     destinations: Sequence[Destination],
     settings: Settings,
     findings: Sequence[Finding],
-) -> Verdict:
+) -> CheckResult:
     known = {r.name: (set(r.topics), r.on_dead) for r in registered if not r.retired}
     wanted = {d.name: (set(d.topics), d.on_dead) for d in destinations}
     outdated = {name for name in wanted.keys() & known.keys() if wanted[name] != known[name]}
@@ -102,14 +102,16 @@ def _registry(
             (
                 "registered, not configured",
                 known.keys() - names,
-                unless_copy("configure each one here, or run `relay sync --retire NAME`"),
+                with_copy_warning("configure each one here, or run `relay sync --retire NAME`"),
             ),
         )
         if found
     ]
     if not differences:
-        return Verdict("registry", "ok", "matches the configuration")
-    return Verdict("registry", "warning", "; ".join(differences), _among(findings, "destination_unregistered", wanted))
+        return CheckResult("registry", "ok", "matches the configuration")
+    return CheckResult(
+        "registry", "warning", "; ".join(differences), _among(findings, "destination_unregistered", wanted)
+    )
 
 
 def _unserved(
@@ -117,7 +119,7 @@ def _unserved(
     served: set[str] | None,
     settings: Settings,
     findings: Sequence[Finding],
-) -> Iterator[Verdict]:
+) -> Iterator[CheckResult]:
     """The registered destinations that no live or visiting replica has; `served` is None without such a replica.
 
     The check also runs before a deployment starts its replicas. So it is no fault that none runs, or that the running
@@ -128,9 +130,11 @@ def _unserved(
         none = _among(findings, "no_replica", {"replicas"})
         if settings.database.name:
             advice = "if replicas are running, look for database_unserved in their logs"
-            yield Verdict("served", "warning", f"no replica serves this database, so its jobs wait; {advice}", none)
+            yield CheckResult("served", "warning", f"no replica serves this database, so its jobs wait; {advice}", none)
         elif active or settings.endpoints.is_present:
-            yield Verdict("served", "warning", "no replica is running, so jobs wait until `relay run` starts one", none)
+            yield CheckResult(
+                "served", "warning", "no replica is running, so jobs wait until `relay run` starts one", none
+            )
         return
     configured = settings.destination_names()
     unserved = {each.subject: (each,) for each in findings if each.code == "destination_unserved"}
@@ -140,13 +144,13 @@ def _unserved(
         waiting = f"{each.name} is registered, but no running replica has it configured, so its jobs wait"
         found = unserved.get(each.name, ())
         if each.name in configured:
-            yield Verdict("served", "warning", f"{waiting} until a replica starts with this configuration", found)
+            yield CheckResult("served", "warning", f"{waiting} until a replica starts with this configuration", found)
         else:
-            advice = unless_copy(f"deploy it again, or stop routing to it with `relay sync --retire {each.name}`")
-            yield Verdict("served", "warning" if each.paused else "fault", f"{waiting}: {advice}", found)
+            advice = with_copy_warning(f"deploy it again, or stop routing to it with `relay sync --retire {each.name}`")
+            yield CheckResult("served", "warning" if each.paused else "fault", f"{waiting}: {advice}", found)
 
 
-def _unfinished(backfill: Backfill) -> Verdict:
+def _unfinished(backfill: Backfill) -> CheckResult:
     name = backfill.destination
     if backfill.aborted:
         cause = f"the backfill of {name} was aborted, but its jobs have not been removed yet"
@@ -155,4 +159,4 @@ def _unfinished(backfill: Backfill) -> Verdict:
             f"the backfill of {name} from {backfill.source} is incomplete, and retention will not delete finished "
             "jobs until it completes"
         )
-    return Verdict("backfill", "warning", f"{cause}; {backfill.remedy}")
+    return CheckResult("backfill", "warning", f"{cause}; {backfill.remedy}")

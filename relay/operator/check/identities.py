@@ -5,18 +5,20 @@ from collections.abc import Sequence
 
 from relay.http.sender import Sender
 from relay.model.destination import Destination, Identity
-from relay.operator.verdict import Verdict
-from relay.text.counts import some_of
+from relay.operator.check_result import CheckResult
+from relay.text.counts import join_names
 
 
-async def check_identities(destinations: Sequence[Destination]) -> list[Verdict]:
+async def check_identities(destinations: Sequence[Destination]) -> list[CheckResult]:
     """Asks once for each identity, and sends nothing to a receiver. Equal results share a verdict."""
     first: dict[Identity, Destination] = {}
     for each in destinations:
         if isinstance(each.auth, Identity):
             first.setdefault(each.auth, each)
     async with Sender() as sender:
-        found = await asyncio.gather(*(sender.authenticators.fault(each, identity) for identity, each in first.items()))
+        found = await asyncio.gather(
+            *(sender.authenticators.check_identity(each, identity) for identity, each in first.items())
+        )
     faults = dict(zip(first, found, strict=True))
     names: dict[tuple[str, str | None], list[str]] = {}
     for each in destinations:
@@ -26,8 +28,8 @@ async def check_identities(destinations: Sequence[Destination]) -> list[Verdict]
     return [_verdict(cloud, why, own) for (cloud, why), own in names.items()]
 
 
-def _verdict(cloud: str, why: str | None, names: list[str]) -> Verdict:
+def _verdict(cloud: str, why: str | None, names: list[str]) -> CheckResult:
     if why is not None:
-        return Verdict("identity", "fault", f"{some_of(names)}: {why}")
+        return CheckResult("identity", "fault", f"{join_names(names)}: {why}")
     advice = f"`relay ping {names[0]}` shows whether the receiver accepts them"
-    return Verdict("identity", "ok", f"{some_of(names)}: obtained credentials for auth.{cloud}; {advice}")
+    return CheckResult("identity", "ok", f"{join_names(names)}: obtained credentials for auth.{cloud}; {advice}")

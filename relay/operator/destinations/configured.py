@@ -75,10 +75,10 @@ class DestinationView:
     configured: Configured | None
 
 
-def configured(destination: Destination) -> Configured:
+def describe_config(destination: Destination) -> Configured:
     """Returns what may be shown of a destination's configuration."""
     return Configured(
-        shown_url(destination),
+        display_url(destination),
         destination.deadline_s,
         destination.max_in_flight,
         destination.max_in_flight_total,
@@ -99,7 +99,7 @@ def configured(destination: Destination) -> Configured:
     )
 
 
-def _shown_form(form: model.RequestForm) -> RequestForm:
+def _shown_form(form: model.RequestTemplate) -> RequestForm:
     return RequestForm(
         **asdict(_shown_branch(form)),
         when=form.when.text if form.when else None,
@@ -107,17 +107,17 @@ def _shown_form(form: model.RequestForm) -> RequestForm:
     )
 
 
-def _shown_branch(form: model.RequestForm) -> RequestBranch:
+def _shown_branch(form: model.RequestTemplate) -> RequestBranch:
     body = form.body.text if form.body else None
     check = form.success_when.text if form.success_when else None
     return RequestBranch(form.topic, form.method, form.path, form.also_delivered, body, form.content_type, check)
 
 
-def shown_url(destination: Destination) -> str:
+def display_url(destination: Destination) -> str:
     """Returns the URL without its query, which may have a credential; of a URL that is a secret, only the host."""
     scheme, _, rest = destination.url.partition("://")
     host, _, target = rest.partition("/")
-    if f"/{target}" in destination.withheld:
+    if f"/{target}" in destination.redactions:
         return f"{scheme}://{host.partition('?')[0]}/…"
     shown, has_query, _ = destination.url.partition("?")
     return f"{shown}?…" if has_query else shown

@@ -6,25 +6,25 @@ from dataclasses import dataclass, field
 from datetime import datetime
 from typing import Literal
 
-from relay.database.bisect import bisect
+from relay.database.bisect import apply_skipping_locked
 from relay.database.connection.pool import Database
 from relay.database.row import Row
 from relay.database.statements import as_jsonb
-from relay.database.wake import wake
-from relay.databases.sleep_status import asleep, is_visited, visited_every_s
+from relay.database.wake import notify_replicas
 from relay.errors import RelayError, UnknownDestinationError
 from relay.model.destination import Destination
 from relay.model.endpoints import ALL_ENDPOINTS, EndpointPolicy, is_endpoint
-from relay.model.notification import Command
-from relay.operator.destinations.remaining_jobs import Inherited, Remaining, remaining
-from relay.operator.endpoints.catalogue import refuse_obstacle, sync_catalogue, topics
-from relay.operator.endpoints.oversight import tenant_of
-from relay.operator.status.snapshot import Forecast, Status, forecast, status
-from relay.replay.backfills import being_backfilled
-from relay.rules.matching.discard import rules_of
-from relay.rules.matching.topics import uncovered
-from relay.text.escaping import escaped
-from relay.text.typos import corrected
+from relay.model.notification import NotifyCommand
+from relay.multidb.sleep_status import is_visited, sleep_status, visit_intervals_s
+from relay.operator.destinations.remaining_jobs import InheritedJobs, RemainingJobs, count_remaining
+from relay.operator.endpoints.administration import find_tenant
+from relay.operator.endpoints.catalog import list_topics, require_syncable, sync_catalog
+from relay.operator.status.snapshot import Forecast, Status, forecast, load_status
+from relay.replay.backfills import backfilling_destinations
+from relay.rules.matching.discard import enabled_rules
+from relay.rules.matching.topics import find_uncovered
+from relay.text.escaping import printable
+from relay.text.typos import suggest_name
 
 # The first release that knows the setting `requests`.
 _REQUESTS_SINCE = (1, 2)
@@ -47,7 +47,7 @@ class RegisteredDestination:
 
 
 @dataclass(frozen=True, slots=True)
-class Paused:
+class PauseResult:
     """The result of an operator's pause, which ends by itself at `until`.
 
     It is not `changed` if the destination had this very pause. `earlier_why` is the reason of the pause that it had. If
@@ -61,7 +61,7 @@ class Paused:
 
 
 @dataclass(frozen=True, slots=True)
-class Synced:
+class SyncResult:
     """The result of `relay sync`.
 
     `locked` destinations are unchanged, because another session holds their row locks. `not_configured` destinations
@@ -75,8 +75,8 @@ class Synced:
     retired: list[str]
     locked: list[str]
     not_configured: list[str]
-    left: list[Remaining]
-    inherited: list[Inherited]
+    left: list[RemainingJobs]
+    inherited: list[InheritedJobs]
     catalogue: bool = False
     dropped: dict[str, list[str]] = field(default_factory=dict)
     on_dead: dict[str, str] = field(default_factory=dict)
@@ -102,7 +102,7 @@ class Destinations:
         retire: Sequence[str],
         endpoints: EndpointPolicy | None = None,
         skip_locked: bool = True,
-    ) -> Synced:
+    ) -> SyncResult:
         """Registers `destinations` with this `generation`, and retires the destinations named in `retire`.
 
         Other destinations stay as they are. Raises RelayError and changes nothing if the registry has a higher
@@ -114,8 +114,8 @@ class Destinations:
         deploy = {"generation": generation, "actor": self._actor}
         replaced: dict[str, RegisteredDestination] = {}
 
-        async def write(some: Sequence[str], *, patient: bool) -> list[str]:
-            async with self._database.transaction(patient=patient) as transaction:
+        async def write(some: Sequence[str], *, wait_for_locks: bool) -> list[str]:
+            async with self._database.transaction(wait_for_locks=wait_for_locks) as transaction:
                 await transaction.fetch("registry_lock", {})
                 known = _registered(await transaction.fetch("registry", {}))
                 _refuse(set(configured), known, generation, retire)
@@ -135,23 +135,29 @@ class Destinations:
         # Checked even if there is nothing to write. `write` checks again under the lock, for concurrent deploys.
         before = await self.registered()
         _refuse(set(configured), before, generation, retire)
-        await self.refuse_ignored_rules(destinations)
+        await self.reject_unsupported_settings(destinations)
         if endpoints is not None:
-            await refuse_obstacle(self._database, endpoints, generation=generation)
+            await require_syncable(self._database, endpoints, generation=generation)
         # Counted first: replicas may begin to send them, and new jobs are routed, as soon as the name is registered.
         inherited = await self._inherited(_new_names(destinations, before))
         locked: list[str] = []
         names = sorted({*configured, *retire})
-        changed = sorted(await bisect(names, write, locked) if skip_locked else await write(names, patient=True))
+        changed = sorted(
+            await apply_skipping_locked(names, write, locked)
+            if skip_locked
+            else await write(names, wait_for_locks=True)
+        )
         others = {each.name for each in await self.registered() if not each.retired} - {*configured, *retire}
-        dropped = {name: uncovered(each.topics, configured[name].topics) for name, each in sorted(replaced.items())}
+        dropped = {
+            name: find_uncovered(each.topics, configured[name].topics) for name, each in sorted(replaced.items())
+        }
         catalogue, dropped[ALL_ENDPOINTS] = await self._sync_catalogue(endpoints, generation)
-        return Synced(
+        return SyncResult(
             registered=[name for name in changed if name in configured],
             retired=[name for name in changed if name not in configured],
             locked=locked,
             not_configured=sorted(others),
-            left=remaining(await self.status(), retire) if retire else [],
+            left=count_remaining(await self.status(), retire) if retire else [],
             inherited=[each for each in inherited if each.destination in changed],
             catalogue=catalogue,
             dropped={name: lost for name, lost in dropped.items() if lost},
@@ -167,11 +173,11 @@ class Destinations:
         """Returns whether the catalogue or the settings of endpoints were changed, and the topics that were removed."""
         if policy is None:
             return False, []
-        before = {each.name for each in await topics(self._database)}
-        changed = await sync_catalogue(self._database, policy, generation=generation, actor=self._actor)
+        before = {each.name for each in await list_topics(self._database)}
+        changed = await sync_catalog(self._database, policy, generation=generation, actor=self._actor)
         return changed, sorted(before - {each.name for each in policy.topics}) if changed else []
 
-    async def ignored_rules(self, destinations: Sequence[Destination]) -> str | None:
+    async def unsupported_settings_error(self, destinations: Sequence[Destination]) -> str | None:
         """Returns a sentence if these destinations have rules or `requests`, which a running replica would ignore."""
         return (
             await self._ignored_discards(destinations)
@@ -185,7 +191,7 @@ class Destinations:
         # A visitor counts beside connected replicas too, since it connects when it finds work.
         versions = {row.seen_by: row.version for row in (*earlier, *last)}
         versions |= {row.name: row.version for row in replicas}
-        return [escaped(name) for name, version in versions.items() if _release(version) < release]
+        return [printable(name) for name, version in versions.items() if _release(version) < release]
 
     async def _ignored_conditions(self, destinations: Sequence[Destination]) -> str | None:
         having = [each.name for each in destinations if any(form.has_when_or_query for form in each.requests)]
@@ -198,7 +204,7 @@ class Destinations:
         )
 
     async def _ignored_bodies(self, destinations: Sequence[Destination]) -> str | None:
-        having = [each.name for each in destinations if any(form.is_shaped for form in each.requests)]
+        having = [each.name for each in destinations if any(form.overrides_content for form in each.requests)]
         if not having or not (older := await self._replicas_before(_BODIES_SINCE)):
             return None
         return (
@@ -212,9 +218,11 @@ class Destinations:
             return None
         replicas, visits = await self._database.transact(("replicas", {}), ("last_visit", {}))
         versions = {row.name: row.version for row in replicas}
-        if sleep := asleep(visits, replicas):
+        if sleep := sleep_status(visits, replicas):
             versions[sleep.seen_by] = sleep.version
-        if not (older := [escaped(name) for name, version in versions.items() if _release(version) < _REQUESTS_SINCE]):
+        if not (
+            older := [printable(name) for name, version in versions.items() if _release(version) < _REQUESTS_SINCE]
+        ):
             return None
         return (
             f"{', '.join(having)}, but replicas of an earlier release are running ({', '.join(older)}) and would POST "
@@ -222,41 +230,41 @@ class Destinations:
         )
 
     async def _ignored_discards(self, destinations: Sequence[Destination]) -> str | None:
-        ruled = [f"{each.name} sets {' and '.join(rules)}" for each in destinations if (rules := rules_of(each))]
+        ruled = [f"{each.name} sets {' and '.join(rules)}" for each in destinations if (rules := enabled_rules(each))]
         [replicas] = await self._database.transact(("replicas", {})) if ruled else [[]]
-        if not (older := [escaped(row.name) for row in replicas if not row.knows_rules]):
+        if not (older := [printable(row.name) for row in replicas if not row.knows_rules]):
             return None
         return (
             f"{', '.join(ruled)}, but replicas of an earlier release are running ({', '.join(older)}) and would send "
             "the jobs that these settings discard; upgrade all replicas first, then add the settings"
         )
 
-    async def refuse_ignored_rules(self, destinations: Sequence[Destination]) -> None:
-        """Raises RelayError with the sentence of `ignored_rules`, if there is one."""
-        if sentence := await self.ignored_rules(destinations):
+    async def reject_unsupported_settings(self, destinations: Sequence[Destination]) -> None:
+        """Raises RelayError with the sentence of `unsupported_settings_error`, if there is one."""
+        if sentence := await self.unsupported_settings_error(destinations):
             raise RelayError(f"{sentence}; nothing was changed")
 
-    async def _inherited(self, names: Collection[str]) -> list[Inherited]:
+    async def _inherited(self, names: Collection[str]) -> list[InheritedJobs]:
         if not names:
             return []
-        found = remaining(await self.status(), names)
+        found = count_remaining(await self.status(), names)
         [[(now,)]] = await self._database.transact(("now", {}))
-        return [Inherited(each.destination, each.waiting, each.running, each.dead, each.cap, now) for each in found]
+        return [InheritedJobs(each.destination, each.waiting, each.running, each.dead, each.cap, now) for each in found]
 
-    async def refuse_unknown(self, destination: str, configured: Collection[str]) -> None:
+    async def reject_unknown(self, destination: str, configured: Collection[str]) -> None:
         """Raises RelayError for a destination that is neither configured nor registered, such as a misspelt one."""
         known = {*configured, *(r.name for r in await self.registered())}
         if destination not in known:
-            raise UnknownDestinationError(no_such_destination(destination, known))
+            raise UnknownDestinationError(unknown_destination_error(destination, known))
 
-    async def refuse_unknown_filter(self, destination: str, configured: Collection[str]) -> None:
-        """Like `refuse_unknown`, for a selection of jobs, which may also name an endpoint."""
+    async def reject_unknown_filter(self, destination: str, configured: Collection[str]) -> None:
+        """Like `reject_unknown`, for a selection of jobs, which may also name an endpoint."""
         if is_endpoint(destination):
-            await tenant_of(self._database, destination)
+            await find_tenant(self._database, destination)
         else:
-            await self.refuse_unknown(destination, configured)
+            await self.reject_unknown(destination, configured)
 
-    async def pause(self, destination: str, why: str, *, for_s: float | None = None) -> Paused:
+    async def pause(self, destination: str, why: str, *, for_s: float | None = None) -> PauseResult:
         """Stops every replica from claiming jobs of a destination, for `for_s` seconds or until `resume`.
 
         Requests in flight are finished. This replaces the reason and the end of any earlier pause.
@@ -265,7 +273,7 @@ class Destinations:
         _, _, [row] = await self._database.transact(
             ("destination_add", pause), ("destination_lock", pause), ("pause_set", pause)
         )
-        return row.into(Paused)
+        return row.into(PauseResult)
 
     async def resume(
         self, destination: str, *, now: bool = False, why: str | None = None, sends_retry: bool = True
@@ -279,10 +287,10 @@ class Destinations:
         resume = {"name": destination, "actor": self._actor, "why": why}
         await self._database.transact(("backfill_unpause", resume))
         await self._refuse_backfilled(destination)
-        retry = [("resume_try", resume)] if sends_retry else []
+        retry = [("resume_early_try", resume)] if sends_retry else []
         end_waits = [("resume_now", resume), *retry] if now else []
         found, *_ = await self._database.transact(("resume", resume), *end_waits)
-        await wake(self._database, [destination, Command.RESUME.value] if now else [destination])
+        await notify_replicas(self._database, [destination, NotifyCommand.RESUME.value] if now else [destination])
         return bool(found)
 
     async def forecast(
@@ -294,33 +302,33 @@ class Destinations:
         return forecast(await self.status(may_count=may_count), destination, verb, now=now)
 
     async def _refuse_backfilled(self, destination: str) -> None:
-        if destination in await being_backfilled(self._database):
+        if destination in await backfilling_destinations(self._database):
             raise RelayError(f"{destination} is being backfilled and will resume when the backfill finishes")
 
     async def status(self, *, may_count: bool = True) -> Status:
         """Returns a snapshot of the outbox. It `may_count` a large backlog by itself, where the replicas have not."""
-        return await status(self._database, len(await self.registered()), may_count=may_count)
+        return await load_status(self._database, len(await self.registered()), may_count=may_count)
 
     async def is_asleep(self) -> bool:
         """Whether replicas only visit the database."""
         replicas, visits = await self._database.transact(("replicas", {}), ("last_visit", {}))
-        return asleep(visits, replicas) is not None
+        return sleep_status(visits, replicas) is not None
 
-    async def served(self) -> set[str] | None:
+    async def served_names(self) -> set[str] | None:
         """Returns the destinations that a live or visiting replica has, or None if there is no such replica."""
         replicas, visits = await self._database.transact(("replicas", {}), ("last_visit", {}))
-        visited = {name for name in visited_every_s(visits) if is_visited(name, visits, replicas)}
+        visited = {name for name in visit_intervals_s(visits) if is_visited(name, visits, replicas)}
         return visited.union(*(row.destinations for row in replicas)) if replicas or visits else None
 
 
-def no_such_destination(destination: str, known: Collection[str]) -> str:
+def unknown_destination_error(destination: str, known: Collection[str]) -> str:
     """Returns the error message for an unknown destination, with the intended name or all known names."""
     if is_endpoint(destination):
         return (
             f"{destination} is an endpoint, but this operation requires a configured destination; see "
             "`relay endpoint -h`"
         )
-    near = corrected(destination, known)
+    near = suggest_name(destination, known)
     hint = f"did you mean {near}?" if near else f"known destinations: {', '.join(sorted(known)) or 'none'}"
     return f"there is no destination {destination}; {hint}"
 
@@ -343,7 +351,7 @@ def _new_names(configured: Sequence[Destination], known: Sequence[RegisteredDest
     return {each.name for each in configured if each.name not in topics or (each.topics and not topics[each.name])}
 
 
-def refuse_older(known: Sequence[RegisteredDestination], generation: int) -> None:
+def reject_older_generation(known: Sequence[RegisteredDestination], generation: int) -> None:
     """Raises RelayError if a newer deployment has registered one of these destinations."""
     newest = max((each.generation for each in known), default=0)
     if newest > generation:
@@ -356,7 +364,7 @@ def refuse_older(known: Sequence[RegisteredDestination], generation: int) -> Non
 def _refuse(
     configured: set[str], known: Sequence[RegisteredDestination], generation: int, retire: Sequence[str]
 ) -> None:
-    refuse_older(known, generation)
+    reject_older_generation(known, generation)
     if still := sorted(configured & set(retire)):
         raise RelayError(f"{', '.join(still)}: still configured; remove it from the configuration before you retire it")
     names = {each.name for each in known}

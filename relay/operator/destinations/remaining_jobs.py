@@ -6,7 +6,7 @@ from dataclasses import dataclass
 from datetime import UTC, datetime
 
 from relay.operator.status.snapshot import DestinationStatus, Status
-from relay.text.counts import counted
+from relay.text.counts import pluralize
 
 
 @dataclass(frozen=True, slots=True)
@@ -21,7 +21,7 @@ class _Leftovers:
 
     def _counts(self) -> str:
         counts = ((self.waiting, "waiting job"), (self.running, "running job"), (self.dead, "dead letter"))
-        return ", ".join(counted(number, noun, cap=self.cap) for number, noun in counts if number)
+        return ", ".join(pluralize(number, noun, cap=self.cap) for number, noun in counts if number)
 
     def _removals(self, options: str) -> list[str]:
         """Returns the commands that give these jobs up. `options` select the jobs."""
@@ -34,11 +34,11 @@ class _Leftovers:
 
 
 @dataclass(frozen=True, slots=True)
-class Remaining(_Leftovers):
+class RemainingJobs(_Leftovers):
     """The unfinished jobs and dead letters of a retired destination."""
 
     @property
-    def sentence(self) -> str:
+    def message(self) -> str:
         """A sentence with the counts of the remaining jobs, and the commands that remove them."""
         advice = []
         if self.waiting or self.running:
@@ -48,7 +48,7 @@ class Remaining(_Leftovers):
 
 
 @dataclass(frozen=True, slots=True)
-class Inherited(_Leftovers):
+class InheritedJobs(_Leftovers):
     """The jobs that a destination finds under its name, inserted `until` it was registered.
 
     They may have been meant for an earlier destination of that name.
@@ -57,7 +57,7 @@ class Inherited(_Leftovers):
     until: datetime
 
     @property
-    def sentence(self) -> str:
+    def message(self) -> str:
         """A sentence with the counts of the inherited jobs, and commands that select these jobs and no newer ones."""
         these = shlex.join(("--destination", self.destination, "--until", self.until.astimezone(UTC).isoformat()))
         advice = [f"`relay job list {these}` lists them", *self._removals(these)]
@@ -67,10 +67,10 @@ class Inherited(_Leftovers):
         )
 
 
-def remaining(status: Status, names: Collection[str]) -> list[Remaining]:
+def count_remaining(status: Status, names: Collection[str]) -> list[RemainingJobs]:
     """Returns what remains of these destinations, without those that have nothing left."""
     found = [
-        Remaining(
+        RemainingJobs(
             each.name,
             each.due + each.later + each.blocked,
             each.running,
@@ -85,5 +85,5 @@ def remaining(status: Status, names: Collection[str]) -> list[Remaining]:
 
 def _cap(each: DestinationStatus, cap: int) -> int:
     """Returns a cap that no true number reaches."""
-    is_capped = each.cap_of("due", "later", "running", "blocked", "dead") is not None
+    is_capped = each.display_cap("due", "later", "running", "blocked", "dead") is not None
     return cap if is_capped else max(cap, each.unfinished + 1, each.dead + 1)

@@ -3,7 +3,7 @@
 from collections.abc import Collection
 
 from relay.config.sections import RetentionSection
-from relay.text.counts import some_of
+from relay.text.counts import join_names
 from relay.text.times import exact_duration
 
 
@@ -15,6 +15,6 @@ def retention_warning(retention: RetentionSection, not_configured: Collection[st
         f"retention.done_s ({exact_duration(retention.done_s)}) and "
         f"retention.attempt_s ({exact_duration(retention.attempt_s)}) "
         "apply to the whole database, so this configuration also deletes the finished jobs and failed attempts of "
-        f"{some_of(sorted(not_configured))}; if another service uses this database, set the same values in both "
+        f"{join_names(sorted(not_configured))}; if another service uses this database, set the same values in both "
         "configurations, and do not retire that service's destinations"
     )

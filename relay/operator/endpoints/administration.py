@@ -7,22 +7,22 @@ from typing import Literal
 
 from relay.database.connection.pool import Database
 from relay.database.row import Row
-from relay.endpoints.scope import Scope, check_text, is_name
+from relay.endpoints.scope import TenantScope, check_text, is_endpoint_name
 from relay.errors import InvalidFieldError, NotFoundError
 from relay.model.endpoints import EndpointState
 from relay.operator.endpoints import viewing
 from relay.operator.endpoints.viewing import Endpoint
-from relay.operator.status.snapshot import share
-from relay.text.sentences import worded
+from relay.operator.status.snapshot import per_destination
+from relay.text.messages import format_message
 
 #: What a search can ask for: a state, or `failing` for an endpoint whose last attempt has failed.
 CONDITIONS = ("active", "paused", "disabled", "failing")
 #: How many endpoints one page scans.
-WIDTH = 20_000
+SCAN_SIZE = 20_000
 # The upper bound of `endpoints.max_per_tenant`.
 _MOST_OF_TENANT = 100
 # The cap of the counts of jobs: for all endpoints of a page together, and the minimum for one.
-_COUNTED = 4_000
+_TOTAL_COUNT_CAP = 4_000
 _COUNTED_OF_EACH = 20
 
 
@@ -62,7 +62,7 @@ async def find(
     tenant: str | None = None,
     condition: str | None = None,
     exact: bool = False,
-    most: int = 100,
+    limit: int = 100,
     cursor: str | None = None,
 ) -> FoundEndpoints:
     """Returns the endpoints whose tenant, origin or name contains `text`, in upper or lower case.
@@ -76,13 +76,19 @@ async def find(
     slot, _, after_tenant = (cursor or f"0:{tenant or ''}").partition(":")
     if not (slot.isascii() and slot.isdecimal() and len(slot) < 9):
         raise InvalidFieldError("cursor", "expected the cursor of the previous response")
-    width = WIDTH if tenant is None else _MOST_OF_TENANT
-    scan = {"after_tenant": after_tenant, "after_slot": int(slot), "width": width, "most": most + 1, "tenant": tenant}
+    batch_size = SCAN_SIZE if tenant is None else _MOST_OF_TENANT
+    scan = {
+        "after_tenant": after_tenant,
+        "after_slot": int(slot),
+        "batch_size": batch_size,
+        "limit": limit + 1,
+        "tenant": tenant,
+    }
     [rows] = await database.transact(
         ("endpoint_search", {"text": text, "condition": condition, "exact": exact, **scan})
     )
-    page = rows[:most]
-    more = len(rows) > most or (tenant is None and page and page[-1].is_last)
+    page = rows[:limit]
+    more = len(rows) > limit or (tenant is None and page and page[-1].is_last)
     found = await _with_backlogs(database, [row for row in page if row.matches])
     return FoundEndpoints(found, f"{page[-1].slot}:{page[-1].tenant}" if more else None)
 
@@ -90,34 +96,36 @@ async def find(
 async def _with_backlogs(database: Database, rows: Sequence[Row]) -> list[FoundEndpoint]:
     if not rows:
         return []
-    cap = min(viewing.COUNT_CAP, share(_COUNTED, len(rows), least=_COUNTED_OF_EACH))
+    cap = min(viewing.COUNT_CAP, per_destination(_TOTAL_COUNT_CAP, len(rows), minimum=_COUNTED_OF_EACH))
     [counts] = await database.transact(("endpoint_backlogs", {"names": [row.name for row in rows], "cap": cap}))
     jobs = {each.name: each for each in counts}
     return [row.into(FoundEndpoint, waiting=jobs[row.name].waiting, dead=jobs[row.name].dead, cap=cap) for row in rows]
 
 
-async def tenant_of(database: Database, name: str) -> str:
+async def find_tenant(database: Database, name: str) -> str:
     """Returns the tenant that owns an endpoint. Raises NotFoundError."""
-    [found] = await database.transact(("endpoint_tenant", {"name": name})) if is_name(name) else [[]]
+    [found] = await database.transact(("endpoint_tenant", {"name": name})) if is_endpoint_name(name) else [[]]
     if not found:
-        raise NotFoundError(worded("there is no endpoint {name!r}; search with `relay endpoint list`", name=name))
+        raise NotFoundError(
+            format_message("there is no endpoint {name!r}; search with `relay endpoint list`", name=name)
+        )
     return str(found[0].tenant)
 
 
-async def disable(scope: Scope, name: str) -> Endpoint:
+async def disable(scope: TenantScope, name: str) -> Endpoint:
     """Disables an endpoint until the operator enables it. Its tenant can read `scope.why`. Raises NotFoundError."""
     return await _set_state(scope, name, "disabled", "endpoint disable")
 
 
-async def enable(scope: Scope, name: str) -> Endpoint:
+async def enable(scope: TenantScope, name: str) -> Endpoint:
     """Makes an endpoint active, whoever has paused or disabled it. Raises NotFoundError."""
     return await _set_state(scope, name, "active", "endpoint enable")
 
 
-async def _set_state(scope: Scope, name: str, state: Literal["active", "disabled"], verb: str) -> Endpoint:
+async def _set_state(scope: TenantScope, name: str, state: Literal["active", "disabled"], verb: str) -> Endpoint:
     async with scope.transaction() as transaction:
-        row = await scope.lock(transaction, name)
+        row = await scope.lock_endpoint(transaction, name)
         if (row.state, state) != ("active", "active"):
             await transaction.fetch("endpoint_state", {"name": name, "state": state, "why": scope.why})
-            await scope.record(transaction, verb, name, was=row.state)
+            await scope.audit(transaction, verb, name, was=row.state)
     return await viewing.show(scope, name, with_url=False)

@@ -9,21 +9,21 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field, replace
 
 from relay.database.statements import as_jsonb
-from relay.database.wake import wake
+from relay.database.wake import notify_replicas
 from relay.endpoints import sealing
-from relay.endpoints.input import checked_filter, checked_headers, checked_secret, checked_url
-from relay.endpoints.scope import Scope, check_text, is_name, no_such_endpoint
+from relay.endpoints.scope import TenantScope, check_text, is_endpoint_name, no_such_endpoint
+from relay.endpoints.validation import validate_filter, validate_headers, validate_secret, validate_url
 from relay.errors import InvalidFieldError
-from relay.model.endpoints import Credentials, EndpointState, EndpointWarning, SigningSecret, origin_of
-from relay.operator.endpoints import allowance, retrying, viewing
+from relay.model.endpoints import Credentials, EndpointState, EndpointWarning, SigningSecret, url_origin
+from relay.operator.endpoints import quota, retrying, viewing
 from relay.operator.endpoints.viewing import Endpoint
 
-#: As `Fields.filter`, this removes the filter.
+#: As `EndpointFields.filter`, this removes the filter.
 NO_FILTER = "null"
 
 
 @dataclass(frozen=True, slots=True)
-class Fields:
+class EndpointFields:
     """What a tenant can set. None is the default when adding, and no change otherwise. `filter` is JSON text."""
 
     url: str | None = field(default=None, repr=False)
@@ -57,28 +57,34 @@ class Deleted:
     tenant: str
 
 
-async def add(scope: Scope, fields: Fields, *, secret: str | None = None, idempotency_key: str | None = None) -> Added:
+async def add(
+    scope: TenantScope, fields: EndpointFields, *, secret: str | None = None, idempotency_key: str | None = None
+) -> Added:
     """Adds an endpoint, with an imported `secret` or a new one. Raises InvalidFieldError."""
     check_text(secret=secret, idempotency_key=idempotency_key)
     fields = _checked(scope, fields)
     if fields.url is None:
         raise InvalidFieldError("url", "is required")
-    first = sealing.new_secret() if secret is None else SigningSecret(checked_secret(secret))
+    first = sealing.new_secret() if secret is None else SigningSecret(validate_secret(secret))
     credentials = Credentials(fields.url, tuple((fields.headers or {}).items()), (first,))
     async with scope.transaction() as transaction:
         arguments = {**_arguments(scope, fields), "idempotency_key": idempotency_key}
         [(name,)] = await transaction.fetch("endpoint_add", arguments)
         [(created,)] = await transaction.fetch("endpoint_is_new", {"name": name})
         if created:
-            await sealing.store(transaction, scope.keyring, [sealing.Change(name, scope.tenant, credentials)])
+            await sealing.store(
+                transaction, scope.keyring, [sealing.CredentialsUpdate(name, scope.tenant, credentials)]
+            )
         else:
-            credentials = scope.credentials(await scope.lock(transaction, name))
+            credentials = scope.credentials(await scope.lock_endpoint(transaction, name))
     endpoint = await viewing.show(scope, name, with_url=True)
     differs = [] if created else _differences(fields, secret, endpoint, credentials)
     return Added(endpoint, credentials.secrets[0].text, created, differs)
 
 
-async def change(scope: Scope, name: str, fields: Fields, *, state: EndpointState | None = None) -> Endpoint:
+async def change(
+    scope: TenantScope, name: str, fields: EndpointFields, *, state: EndpointState | None = None
+) -> Endpoint:
     """Changes an endpoint. A URL with another origin removes the headers, unless `fields` has new ones.
 
     A new URL, header or state brings a failing endpoint a probe at once, and another URL or header makes the jobs
@@ -89,10 +95,12 @@ async def change(scope: Scope, name: str, fields: Fields, *, state: EndpointStat
     return await viewing.show(scope, name, with_url=True)
 
 
-async def write_change(scope: Scope, name: str, fields: Fields, *, state: EndpointState | None = None) -> bool:
+async def write_change(
+    scope: TenantScope, name: str, fields: EndpointFields, *, state: EndpointState | None = None
+) -> bool:
     """Commits a `change`. Returns False if jobs keep waiting although it may have repaired the endpoint."""
     async with scope.transaction() as transaction:
-        row = await scope.lock(transaction, name)
+        row = await scope.lock_endpoint(transaction, name)
         if fields.filter == row.filter and row.fault is None:
             fields = replace(fields, filter=None)
         fields = _checked(scope, fields)
@@ -106,33 +114,33 @@ async def write_change(scope: Scope, name: str, fields: Fields, *, state: Endpoi
             credentials = _changed(before, fields, row.origin)
             filter_text = {None: row.filter, NO_FILTER: None}.get(fields.filter, fields.filter)
             # The new values have been checked above.
-            judged = sealing.judged(
-                sealing.Change(name, scope.tenant, credentials, row.fault), filter_text, scope.policy, ()
+            judged = sealing.validate_update(
+                sealing.CredentialsUpdate(name, scope.tenant, credentials, row.fault), filter_text, scope.policy, ()
             )
             await sealing.store(transaction, scope.keyring, [judged])
-            repaired = sealing.may_repair(before, judged)
+            repaired = sealing.may_fix_delivery(before, judged)
         if (fields.url, fields.headers) != (None, None) or state not in {None, row.state}:
-            counted = await allowance.count_probe(scope, transaction, row, active=(state or row.state) == "active")
+            counted = await quota.charge_probe(scope, transaction, row, active=(state or row.state) == "active")
         if not repaired:
             return True
-        waits_ended = await retrying.after_change(scope, transaction, name, counted=counted)
-    await wake(scope.database, [name])
+        waits_ended = await retrying.retry_after_change(scope, transaction, name, charged=counted)
+    await notify_replicas(scope.database, [name])
     return waits_ended
 
 
-async def pause(scope: Scope, name: str) -> Endpoint:
+async def pause(scope: TenantScope, name: str) -> Endpoint:
     """Keeps the endpoint's jobs, also new ones, until it is resumed."""
-    return await change(scope, name, Fields(), state="paused")
+    return await change(scope, name, EndpointFields(), state="paused")
 
 
-async def resume(scope: Scope, name: str) -> Endpoint:
+async def resume(scope: TenantScope, name: str) -> Endpoint:
     """Makes a paused or disabled endpoint active. Raises InvalidFieldError if the operator has disabled it."""
-    return await change(scope, name, Fields(), state="active")
+    return await change(scope, name, EndpointFields(), state="active")
 
 
-async def delete(scope: Scope, name: str) -> Deleted:
+async def delete(scope: TenantScope, name: str) -> Deleted:
     """Deletes an endpoint, whose waiting jobs a replica then discards. Raises NotFoundError."""
-    if not is_name(name):
+    if not is_endpoint_name(name):
         raise no_such_endpoint()
     async with scope.transaction() as transaction:
         [(deleted,)] = await transaction.fetch("endpoint_delete", {**scope.parameters, "name": name})
@@ -141,18 +149,18 @@ async def delete(scope: Scope, name: str) -> Deleted:
     return Deleted(name, scope.tenant)
 
 
-def _checked(scope: Scope, fields: Fields) -> Fields:
+def _checked(scope: TenantScope, fields: EndpointFields) -> EndpointFields:
     """Returns the fields with the URL in its stored form. The SQL functions check the topics and the lengths."""
     check_text(url=fields.url, description=fields.description, filter=fields.filter, on_dead=fields.on_dead)
     check_text(topics="".join(fields.topics or ()))
     if fields.headers is not None:
-        checked_headers(fields.headers, scope.policy)
+        validate_headers(fields.headers, scope.policy)
     if fields.filter is not None and fields.filter != NO_FILTER:
-        checked_filter(fields.filter)
-    return fields if fields.url is None else replace(fields, url=checked_url(fields.url, scope.policy))
+        validate_filter(fields.filter)
+    return fields if fields.url is None else replace(fields, url=validate_url(fields.url, scope.policy))
 
 
-def _differences(wanted: Fields, secret: str | None, endpoint: Endpoint, stored: Credentials) -> list[str]:
+def _differences(wanted: EndpointFields, secret: str | None, endpoint: Endpoint, stored: Credentials) -> list[str]:
     """Returns the names of the fields that differ in meaning. The defaults are those of outbox.add_endpoint."""
     pairs = {
         "url": (wanted.url, stored.url),
@@ -172,15 +180,15 @@ def _meaning(filter_text: str | None) -> object:
     if filter_text is None or filter_text == NO_FILTER:
         return None
     try:
-        return checked_filter(filter_text, in_force=True).predicate
+        return validate_filter(filter_text, stored=True).predicate
     except InvalidFieldError:  # SQL stores any JSON object
         return filter_text
 
 
-def _arguments(scope: Scope, fields: Fields) -> dict[str, object]:
+def _arguments(scope: TenantScope, fields: EndpointFields) -> dict[str, object]:
     return {
         **scope.parameters,
-        "origin": fields.url and origin_of(fields.url),
+        "origin": fields.url and url_origin(fields.url),
         "topics": None if fields.topics is None else list(fields.topics),
         "description": fields.description,
         "filter": fields.filter,
@@ -188,8 +196,8 @@ def _arguments(scope: Scope, fields: Fields) -> dict[str, object]:
     }
 
 
-def _changed(before: Credentials, fields: Fields, origin: str) -> Credentials:
-    moves = fields.url is not None and origin_of(fields.url) != origin
+def _changed(before: Credentials, fields: EndpointFields, origin: str) -> Credentials:
+    moves = fields.url is not None and url_origin(fields.url) != origin
     kept = () if moves else before.headers
     headers = kept if fields.headers is None else tuple(fields.headers.items())
     return Credentials(fields.url or before.url, headers, before.secrets)

@@ -4,16 +4,16 @@ import asyncio
 from dataclasses import dataclass, fields, replace
 
 from relay.config.url import host
-from relay.endpoints.scope import Scope
+from relay.endpoints.scope import TenantScope
 from relay.errors import ShortageError
 from relay.http.connections.resolver import Resolver
 from relay.model.endpoints import EndpointPolicy, EndpointWarning
 from relay.operator.endpoints import changes, viewing
-from relay.operator.endpoints.changes import Added, Fields
+from relay.operator.endpoints.changes import Added, EndpointFields
 from relay.operator.endpoints.viewing import Endpoint
-from relay.rules.access.egress import is_address, is_documentation_name, refusal
+from relay.rules.access.egress import address_error, is_address, is_documentation_name
 
-_LOOK_UP_S = 2.0
+_DNS_TIMEOUT_S = 2.0
 _LOOK_UPS_AT_ONCE = 32
 
 # A name that does not resolve gets the same warning as a refused one, or a tenant could probe for internal names.
@@ -35,7 +35,7 @@ class ChangedEndpoint(Endpoint):
     warnings: list[EndpointWarning]
 
 
-class Saving:
+class EndpointEditor:
     """Saves endpoints, and adds the warnings. It connects to no endpoint.
 
     It has resolvers of its own, so names that hang delay no delivery.
@@ -43,17 +43,22 @@ class Saving:
 
     def __init__(self) -> None:
         self._resolver = Resolver(_LOOK_UPS_AT_ONCE)
-        self._resolver_for_proxy = Resolver(_LOOK_UPS_AT_ONCE, every_family=True)
+        self._resolver_for_proxy = Resolver(_LOOK_UPS_AT_ONCE, all_families=True)
 
     async def add(
-        self, scope: Scope, wanted: Fields, *, secret: str | None = None, idempotency_key: str | None = None
+        self,
+        scope: TenantScope,
+        wanted: EndpointFields,
+        *,
+        secret: str | None = None,
+        idempotency_key: str | None = None,
     ) -> Added:
         """Like `changes.add`. A repeated request gets the warnings too, since the first response may have been lost."""
         before = await viewing.list_endpoints(scope, with_url=True)
         added = await changes.add(scope, wanted, secret=secret, idempotency_key=idempotency_key)
         return replace(added, warnings=await self._of_url(scope, added.endpoint, before))
 
-    async def change(self, scope: Scope, name: str, wanted: Fields) -> ChangedEndpoint:
+    async def change(self, scope: TenantScope, name: str, wanted: EndpointFields) -> ChangedEndpoint:
         """Like `changes.change`. Only a change that has a URL or headers gets warnings."""
         before = [] if wanted.url is None else await viewing.list_endpoints(scope, with_url=True)
         retried = await changes.write_change(scope, name, wanted)
@@ -67,7 +72,7 @@ class Saving:
         values = {each.name: getattr(changed, each.name) for each in fields(changed)}
         return ChangedEndpoint(**values, warnings=warnings)
 
-    async def _of_url(self, scope: Scope, saved: Endpoint, existing: list[Endpoint]) -> list[EndpointWarning]:
+    async def _of_url(self, scope: TenantScope, saved: Endpoint, existing: list[Endpoint]) -> list[EndpointWarning]:
         if saved.url is None:
             return []
         warnings = [_NO_ADDRESS] if await self._lacks_address(host(saved.url), scope.policy) else []
@@ -82,10 +87,10 @@ class Saving:
             return False
         resolver = self._resolver_for_proxy if policy.proxy else self._resolver
         try:
-            async with asyncio.timeout(_LOOK_UP_S):
+            async with asyncio.timeout(_DNS_TIMEOUT_S):
                 addresses = await resolver.resolve(name)
         except (TimeoutError, ShortageError):
             return False
         except OSError:
             return True
-        return all(refusal(each, policy.template.egress) for each in addresses)
+        return all(address_error(each, policy.template.egress) for each in addresses)

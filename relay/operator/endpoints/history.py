@@ -8,9 +8,9 @@ from datetime import datetime, timedelta
 from typing import Literal, cast, get_args
 
 from relay.database.row import Row
-from relay.endpoints.scope import Scope, check_text, position
+from relay.endpoints.scope import TenantScope, check_text, parse_id_cursor
 from relay.errors import InvalidFieldError, NotFoundError
-from relay.model.delivery import LARGEST_ID
+from relay.model.delivery import MAX_ID
 from relay.model.job_state import EarlierDelivery
 from relay.operator.jobs.search.cursor import Cursor, Order, Position
 from relay.operator.jobs.search.executor import Budget, Search
@@ -18,13 +18,13 @@ from relay.operator.jobs.search.facts import load_list_facts
 from relay.operator.jobs.search.plan import Facts, IndexScan, plan, resume
 from relay.operator.jobs.search.query import JobQuery
 from relay.operator.jobs.selection import Selection
-from relay.operator.jobs.single import DELIVERIES, readable
-from relay.rules.backoff import schedule_s
+from relay.operator.jobs.single import MAX_DELIVERIES, text_or_base64
+from relay.rules.backoff import retry_schedule_s
 
 EndpointJobStatus = Literal["pending", "running", "blocked", "done", "dead", "discarded"]
 STATUSES: tuple[EndpointJobStatus, ...] = get_args(EndpointJobStatus)
 #: The maximum page size.
-MOST = 200
+MAX_PAGE_SIZE = 200
 #: The number of jobs that one page scans.
 BATCH_SIZE = 5_000
 # The same for scans that read one batch from each endpoint and merge them.
@@ -32,7 +32,7 @@ _MERGE_SIZE = 1_000
 # The number of unfinished jobs that a page may sort. If there are more, it scans the tenant's jobs by id.
 _SORT_SIZE = 10_000
 _RESPONSE_BYTES = 4_096
-_ID_DIGITS = len(str(LARGEST_ID))
+_ID_DIGITS = len(str(MAX_ID))
 
 
 @dataclass(frozen=True, slots=True)
@@ -123,20 +123,22 @@ class EndpointJobDetails:
     schedule_s: list[float]
 
 
-async def list_jobs(scope: Scope, wanted: JobFilter, *, most: int = 50, cursor: str | None = None) -> EndpointJobPage:
+async def list_jobs(
+    scope: TenantScope, wanted: JobFilter, *, limit: int = 50, cursor: str | None = None
+) -> EndpointJobPage:
     """Returns at most `most` jobs, from the `cursor` of the previous page on. Raises InvalidFieldError."""
     check_text(**{name: value for name, value in asdict(wanted).items() if isinstance(value, str)})
     if wanted.status is not None and wanted.status not in STATUSES:
         raise InvalidFieldError("status", f"expected one of {', '.join(STATUSES)}")
-    if not 1 <= most <= MOST:
-        raise InvalidFieldError("limit", f"expected 1 to {MOST}")
+    if not 1 <= limit <= MAX_PAGE_SIZE:
+        raise InvalidFieldError("limit", f"expected 1 to {MAX_PAGE_SIZE}")
     query, after = await _query(scope, wanted), None if cursor is None else _parse_cursor(cursor)
     facts = await load_list_facts(scope.database, query, after)
-    merges = query.status == "dead" or (query.is_of_open_jobs and wanted.entity_key is not None)
+    merges = query.status == "dead" or (query.only_open_jobs and wanted.entity_key is not None)
     budget = Budget(_MERGE_SIZE if merges else BATCH_SIZE, max_batches=1, sort_size=_SORT_SIZE)
     scans = plan(query, facts)
     search = Search(scope.database, resume(scans, after), budget)
-    jobs = await find_jobs(scope, await search.take(most))
+    jobs = await find_jobs(scope, await search.take(limit))
     if search.cursor is None:
         return EndpointJobPage(jobs, None)
     last = search.cursor.position
@@ -144,27 +146,27 @@ async def list_jobs(scope: Scope, wanted: JobFilter, *, most: int = 50, cursor: 
         # Only stragglers remain. These cursors have no scan name, so move the main scan to its end instead.
         return EndpointJobPage(jobs, _format_cursor(0, last.id))
     is_entity_history = cursor is None and wanted.entity_key is not None and wanted.status is None
-    open_jobs = await _open_jobs(scope, query, facts, last, most) if is_entity_history else []
+    open_jobs = await _open_jobs(scope, query, facts, last, limit) if is_entity_history else []
     return EndpointJobPage(jobs, _format_cursor(last.id, facts.boundary_id), open_jobs)
 
 
-async def find_job(scope: Scope, job_id: int) -> EndpointJob:
+async def find_job(scope: TenantScope, job_id: int) -> EndpointJob:
     """Returns one job. Raises NotFoundError."""
     return (await _row(scope, job_id)).into(EndpointJob)
 
 
-async def find_jobs(scope: Scope, ids: list[int]) -> list[EndpointJob]:
+async def find_jobs(scope: TenantScope, ids: list[int]) -> list[EndpointJob]:
     """Returns those of these jobs that the tenant has, newest first."""
     return [row.into(EndpointJob) for row in await _rows(scope, ids)]
 
 
-async def show_job(scope: Scope, job_id: int) -> EndpointJobDetails:
+async def show_job(scope: TenantScope, job_id: int) -> EndpointJobDetails:
     """Returns one job with its payload and what happened to it. Raises NotFoundError."""
     row = await _row(scope, job_id)
     bodies, failures, deliveries = await scope.database.transact(
         ("body", {"ids": [job_id]}),
         ("attempts", {"ids": [job_id], "response_bytes": _RESPONSE_BYTES}),
-        ("deliveries", {"ids": [job_id], "most": DELIVERIES}),
+        ("deliveries", {"ids": [job_id], "most": MAX_DELIVERIES}),
     )
     if not bodies:
         raise _no_such_job()
@@ -172,14 +174,14 @@ async def show_job(scope: Scope, job_id: int) -> EndpointJobDetails:
     return EndpointJobDetails(
         row.into(EndpointJob),
         row.content_type,
-        *readable(bodies[0].body),
+        *text_or_base64(bodies[0].body),
         attempts=attempts,
         earlier_deliveries=[each.into(EarlierDelivery) for each in deliveries],
-        schedule_s=schedule_s(scope.policy.template.retry, row.max_attempts),
+        schedule_s=retry_schedule_s(scope.policy.template.retry, row.max_attempts),
     )
 
 
-async def as_time(scope: Scope, at: datetime | timedelta | None) -> datetime | None:
+async def resolve_time(scope: TenantScope, at: datetime | timedelta | None) -> datetime | None:
     """Returns an age as a time of the database's clock, and anything else as it is."""
     if not isinstance(at, timedelta):
         return at
@@ -187,20 +189,22 @@ async def as_time(scope: Scope, at: datetime | timedelta | None) -> datetime | N
     return cast("datetime", now) - at
 
 
-async def _query(scope: Scope, wanted: JobFilter) -> JobQuery:
+async def _query(scope: TenantScope, wanted: JobFilter) -> JobQuery:
     selection = Selection(
         tenant=scope.tenant,
         destination=wanted.endpoint,
         topic=wanted.topic,
         entity_key=wanted.entity_key,
         idempotency_key=wanted.idempotency_key,
-        since=await as_time(scope, wanted.since),
-        until=await as_time(scope, wanted.until),
+        since=await resolve_time(scope, wanted.since),
+        until=await resolve_time(scope, wanted.until),
     )
     return JobQuery(selection, cast("EndpointJobStatus | None", wanted.status), sort="newest", tenant_view=True)
 
 
-async def _open_jobs(scope: Scope, query: JobQuery, facts: Facts, after: Position, limit: int) -> list[EndpointJob]:
+async def _open_jobs(
+    scope: TenantScope, query: JobQuery, facts: Facts, after: Position, limit: int
+) -> list[EndpointJob]:
     """Returns the entity's next unfinished jobs, and its dead letters among one batch of the tenant's."""
     ids = set[int]()
     for statement in ("scan_entity_lanes_by_id", "scan_endpoints_dead"):
@@ -216,18 +220,18 @@ def _format_cursor(job_id: int, boundary_id: int | None) -> str:
 
 def _parse_cursor(text: str) -> Cursor:
     if len(text) != 2 * _ID_DIGITS:
-        return Cursor(Position(position(text, 0)))
-    return Cursor(Position(position(text[:_ID_DIGITS], 0)), boundary_id=position(text[_ID_DIGITS:], 0))
+        return Cursor(Position(parse_id_cursor(text, 0)))
+    return Cursor(Position(parse_id_cursor(text[:_ID_DIGITS], 0)), boundary_id=parse_id_cursor(text[_ID_DIGITS:], 0))
 
 
-async def _row(scope: Scope, job_id: int) -> Row:
-    rows = await _rows(scope, [job_id] if 0 < job_id <= LARGEST_ID else [])
+async def _row(scope: TenantScope, job_id: int) -> Row:
+    rows = await _rows(scope, [job_id] if 0 < job_id <= MAX_ID else [])
     if not rows:
         raise _no_such_job()
     return rows[0]
 
 
-async def _rows(scope: Scope, ids: list[int]) -> list[Row]:
+async def _rows(scope: TenantScope, ids: list[int]) -> list[Row]:
     which = {"tenant": scope.tenant, "ids": ids, "max_attempts": scope.policy.template.retry.max_attempts}
     [rows] = await scope.database.transact(("tenant_jobs_by_id", which)) if ids else [[]]
     return rows

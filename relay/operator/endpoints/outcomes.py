@@ -3,11 +3,11 @@
 from dataclasses import dataclass
 from datetime import datetime
 
-from relay.endpoints.scope import Scope
+from relay.endpoints.scope import TenantScope
 
 #: How many jobs of an endpoint are counted, and how many of the tenant are scanned for them.
-MOST = 100
-WIDTH = 2_000
+JOBS_PER_ENDPOINT = 100
+SCAN_SIZE = 2_000
 
 
 @dataclass(frozen=True, slots=True)
@@ -33,7 +33,9 @@ class TenantOutcomes:
     outcomes: list[RecentOutcomes]
 
 
-async def recent(scope: Scope) -> TenantOutcomes:
+async def recent_outcomes(scope: TenantScope) -> TenantOutcomes:
     """Returns the outcomes at all endpoints of the tenant."""
-    [rows] = await scope.database.transact(("tenant_outcomes", {"tenant": scope.tenant, "width": WIDTH, "most": MOST}))
+    [rows] = await scope.database.transact(
+        ("tenant_outcomes", {"tenant": scope.tenant, "batch_size": SCAN_SIZE, "limit": JOBS_PER_ENDPOINT})
+    )
     return TenantOutcomes([row.into(RecentOutcomes) for row in rows])

@@ -5,16 +5,16 @@ from dataclasses import dataclass, field
 from datetime import datetime
 from typing import NamedTuple
 
-from relay.config.portal import checked_return_url
+from relay.config.portal import validate_return_url
 from relay.config.portal_keys import PortalKeys
 from relay.database.connection.pool import Database
 from relay.database.statements import Parameters, as_jsonb
 from relay.endpoints.scope import check_tenant, check_text
 from relay.errors import InvalidFieldError
-from relay.model.portal import THEMES, Look, PortalPolicy
+from relay.model.portal import THEMES, Appearance, PortalPolicy
 
 #: How long a row outlasts its session, so that a page which was left open still leads to its link's `return_url`.
-REMEMBERED_S = 86_400.0
+SESSION_RETENTION_S = 86_400.0
 _BATCH = 1_000
 _LONGEST_NAME = 80
 
@@ -48,7 +48,7 @@ class Session:
     now: datetime
 
 
-class Opening(NamedTuple):
+class OpenResult(NamedTuple):
     """The result of using a link. `token` is that of the new session, or None if the link is used or has expired."""
 
     name: str
@@ -68,7 +68,7 @@ class PortalSessions:
         self._policy = policy
         self._keys = keys
 
-    async def link(
+    async def create_link(
         self,
         tenant: str,
         *,
@@ -87,14 +87,14 @@ class PortalSessions:
         if theme not in THEMES:
             raise InvalidFieldError("theme", "expected auto, light or dark")
         try:
-            return_url = None if return_url is None else checked_return_url(return_url)
+            return_url = None if return_url is None else validate_return_url(return_url)
         except ValueError as error:
             raise InvalidFieldError("return_url", str(error)) from None
         actor = f"{by} (portal)" if by else "portal"
         session = {"tenant": tenant, "read_only": read_only, "actor": actor, "label": label, "return_url": return_url}
-        return await self._link(session, look=Look(theme, hide_header).text)
+        return await self._link(session, look=Appearance(theme, hide_header).text)
 
-    async def link_for_operator(self, tenant: str, endpoint: str, *, actor: str, why: str | None) -> PortalLink:
+    async def create_operator_link(self, tenant: str, endpoint: str, *, actor: str, why: str | None) -> PortalLink:
         """Returns a read-only link for an operator, who came from the page of `endpoint`. Raises InvalidFieldError.
 
         A read-only session changes nothing, and so leaves no other trace in the audit log.
@@ -113,13 +113,13 @@ class PortalSessions:
         # Browsers send a fragment to no server, so the token is in no access log and in no Referer.
         return PortalLink(f"{self._policy.url}/open{query}#{token}", stored.expires_at)
 
-    async def open(self, link_token: str) -> Opening:
+    async def open(self, link_token: str) -> OpenResult:
         """Uses a link."""
         link_hash, token = _hash(link_token), self._keys.token(self._database)
         parameters = {"link_hash": link_hash, "session_hash": _hash(token), "session_s": self._policy.session_s}
         [found] = await self._pool.transact(("portal_open", parameters))
         opened, return_url = found[0] if found else (False, None)
-        return Opening(_name(link_hash), token if opened else None, return_url)
+        return OpenResult(_name(link_hash), token if opened else None, return_url)
 
     async def find(self, token: str) -> Session | None:
         """Returns the session of a token, which may have expired; None if it is revoked or forgotten."""
@@ -136,11 +136,11 @@ class PortalSessions:
         return PortalRevocation(found.revoked)
 
 
-async def forget_sessions(pool: Database) -> None:
+async def prune_sessions(pool: Database) -> None:
     """Deletes the rows that are no longer needed, in small transactions."""
     deleted = _BATCH
     while deleted == _BATCH:
-        [[(deleted,)]] = await pool.transact(("portal_forget", {"age_s": REMEMBERED_S, "limit": _BATCH}))
+        [[(deleted,)]] = await pool.transact(("portal_prune", {"age_s": SESSION_RETENTION_S, "limit": _BATCH}))
 
 
 def _hash(token: str) -> bytes:

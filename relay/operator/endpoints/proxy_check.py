@@ -5,11 +5,11 @@ from typing import Literal
 from relay.config import Settings
 from relay.errors import ConfigError
 from relay.http.endpoints.proxied_sender import ProxiedSender
-from relay.operator.verdict import Verdict
-from relay.rules.connection_budget import MOST
+from relay.operator.check_result import CheckResult
+from relay.rules.connection_budget import MAX_CONNECTIONS
 
 
-async def check_proxy(settings: Settings) -> list[Verdict]:
+async def check_proxy(settings: Settings) -> list[CheckResult]:
     """Tests the proxy of the endpoints, if there is one.
 
     Only refused credentials are a fault, because the network policy that lets replicas reach the proxy may arrive with
@@ -21,14 +21,16 @@ async def check_proxy(settings: Settings) -> list[Verdict]:
         return []
     if policy is None or policy.proxy is None:
         return []
-    async with ProxiedSender(MOST, policy.proxy, policy.template, lambda _: None) as sender:
+    async with ProxiedSender(MAX_CONNECTIONS, policy.proxy, policy.template, lambda _: None) as sender:
         fault = await sender.test()
     if fault is not None:
         level: Literal["fault", "warning"] = "fault" if fault.cause == "credentials" else "warning"
         return [
-            Verdict("proxy", level, f"from this machine, endpoints.proxy does not work: {fault.why}; {fault.remedy}")
+            CheckResult(
+                "proxy", level, f"from this machine, endpoints.proxy does not work: {fault.why}; {fault.remedy}"
+            )
         ]
     checker = (
         "only the proxy checks resolved addresses" if policy.proxy.enforces_egress else "the relay checks addresses"
     )
-    return [Verdict("proxy", "ok", f"endpoints.proxy_test_url is reachable through endpoints.proxy; {checker}")]
+    return [CheckResult("proxy", "ok", f"endpoints.proxy_test_url is reachable through endpoints.proxy; {checker}")]

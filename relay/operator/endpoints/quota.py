@@ -4,32 +4,34 @@ from typing import Literal
 
 from relay.database.connection.pool import Transaction
 from relay.database.row import Row
-from relay.endpoints.scope import Scope
-from relay.errors import AllowanceError
-from relay.text.counts import counted
-from relay.text.times import duration
+from relay.endpoints.scope import TenantScope
+from relay.errors import QuotaExceededError
+from relay.text.counts import pluralize
+from relay.text.times import format_duration
 
 _PERIOD_S = 3_600.0
 
 
-async def take(scope: Scope, transaction: Transaction, kind: Literal["test", "resend"], wanted: int = 1) -> int:
+async def consume(
+    scope: TenantScope, transaction: Transaction, kind: Literal["test", "resend"], wanted: int = 1
+) -> int:
     """Returns how many of `wanted` the tenant may start. They count if the transaction commits.
 
-    Raises AllowanceError if it may start none.
+    Raises QuotaExceededError if it may start none.
     """
     most = scope.policy.tests_per_hour if kind == "test" else scope.policy.resends_per_hour
     parameters = {"tenant": scope.tenant, "kind": kind, "wanted": wanted, "period_s": _PERIOD_S}
-    [(used_before, left_s)] = await transaction.fetch("allowance_take", parameters)
+    [(used_before, left_s)] = await transaction.fetch("quota_consume", parameters)
     if used_before >= most:
-        sentence = f"a tenant is limited to {counted(most, kind)} per hour; try again in {duration(left_s)}"
-        raise AllowanceError(sentence, retry_after_s=left_s)
+        sentence = f"a tenant is limited to {pluralize(most, kind)} per hour; try again in {format_duration(left_s)}"
+        raise QuotaExceededError(sentence, retry_after_s=left_s)
     return int(min(wanted, most - used_before))
 
 
-async def count_probe(scope: Scope, transaction: Transaction, before: Row, *, active: bool) -> bool:
+async def charge_probe(scope: TenantScope, transaction: Transaction, before: Row, *, active: bool) -> bool:
     """Charges a probe that a change has made due to the allowance for tests. If none is left, the probe is put off.
 
-    `before` is the row of `Scope.lock`. An endpoint that is not `active` after the change keeps its planned probe,
+    `before` is the row of `TenantScope.lock`. An endpoint that is not `active` after the change keeps its planned probe,
     which is counted when the endpoint is resumed. Returns whether a probe was granted and counted.
     """
     # After a 410 the endpoint is disabled without being probing, and its job is due again at once.
@@ -41,8 +43,8 @@ async def count_probe(scope: Scope, transaction: Transaction, before: Row, *, ac
         await transaction.fetch("endpoint_probe_later", later)
     elif before.state != "active" or before.probe_at is not None:
         try:
-            await take(scope, transaction, "test")
-        except AllowanceError as error:
+            await consume(scope, transaction, "test")
+        except QuotaExceededError as error:
             wait_s = min(error.retry_after_s, scope.policy.probe_cap_s)
             await transaction.fetch("endpoint_probe_later", {**later, "wait_s": wait_s})
         else:

@@ -2,19 +2,19 @@
 
 from dataclasses import dataclass, replace
 
-from relay.config.endpoints.keyring import Keyring, Sealed
+from relay.config.endpoints.keyring import Keyring, SealedCredentials
 from relay.database.connection.pool import Database
 from relay.database.statements import as_jsonb
 from relay.errors import UnreadableCredentialsError
 from relay.model.endpoints import EndpointPolicy
-from relay.operator.progress import Progress, unobserved
+from relay.operator.progress import ProgressCallback, no_progress
 
 #: How many endpoints one transaction scans.
-WIDTH = 500
+BATCH_SIZE = 500
 
 
 @dataclass(frozen=True, slots=True)
-class Rekeyed:
+class RekeyResult:
     """How many endpoints were encrypted with the key `key_id`, or would be, and how many still need another key.
 
     Another session held the rows of the `locked` ones. The key of the `unreadable` ones is missing, or their row is
@@ -35,17 +35,19 @@ async def rekey(
     actor: str,
     why: str | None = None,
     dry_run: bool = False,
-    progress: Progress = unobserved,
-) -> Rekeyed:
+    progress: ProgressCallback = no_progress,
+) -> RekeyResult:
     """Goes through all endpoints in small transactions. A second run skips what the first has done."""
     keyring = Keyring(policy.keys)
-    total = Rekeyed(keyring.ids[0], dry_run)
+    total = RekeyResult(keyring.ids[0], dry_run)
     examined = 0
     after: str | None = ""
     while after is not None:
         async with database.transaction() as transaction:
-            rows = await transaction.fetch("rekey_scan", {"after": after, "key_id": total.key_id, "width": WIDTH})
-            fresh, unreadable = dict[str, Sealed](), 0
+            rows = await transaction.fetch(
+                "rekey_scan", {"after": after, "key_id": total.key_id, "batch_size": BATCH_SIZE}
+            )
+            fresh, unreadable = dict[str, SealedCredentials](), 0
             for row in (row for row in rows if row.sealed is not None):
                 try:
                     credentials = keyring.open(row.name, row.tenant, row.key_id, row.sealed)
@@ -66,5 +68,5 @@ async def rekey(
         )
         examined += len(rows)
         progress("endpoints examined", examined, None)
-        after = rows[-1].name if len(rows) == WIDTH else None
+        after = rows[-1].name if len(rows) == BATCH_SIZE else None
     return total

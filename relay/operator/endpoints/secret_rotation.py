@@ -6,13 +6,13 @@ from dataclasses import dataclass, field, replace
 from datetime import UTC, datetime
 
 from relay.endpoints import sealing
-from relay.endpoints.input import checked_secret
-from relay.endpoints.scope import Scope, check_text
+from relay.endpoints.scope import TenantScope, check_text
+from relay.endpoints.validation import validate_secret
 from relay.errors import InvalidFieldError, RelayError
 from relay.model.endpoints import SigningSecret
 
 #: How many earlier secrets sign beside the current one. Each adds a signature to every request.
-MOST_PREVIOUS = 4
+MAX_PREVIOUS_SECRETS = 4
 
 
 @dataclass(frozen=True, slots=True)
@@ -24,15 +24,20 @@ class CurrentSecret:
     previous_until: list[datetime]
 
 
-async def show_secret(scope: Scope, name: str) -> CurrentSecret:
+async def show_secret(scope: TenantScope, name: str) -> CurrentSecret:
     """Returns the secret. Raises NotFoundError or UnreadableCredentialsError."""
     async with scope.transaction() as transaction:
-        row = await scope.lock(transaction, name)
+        row = await scope.lock_endpoint(transaction, name)
     return _current(name, scope.credentials(row).secrets, row.now_epoch_s)
 
 
 async def rotate(
-    scope: Scope, name: str, *, secret: str | None = None, overlap_s: float | None = None, replacing: str | None = None
+    scope: TenantScope,
+    name: str,
+    *,
+    secret: str | None = None,
+    overlap_s: float | None = None,
+    replacing: str | None = None,
 ) -> CurrentSecret:
     """Gives the endpoint a new or an imported secret. Importing the current one again changes nothing.
 
@@ -42,11 +47,11 @@ async def rotate(
     """
     longest_s = scope.policy.rotation_overlap_s
     async with scope.transaction() as transaction:
-        row = await scope.lock(transaction, name)
+        row = await scope.lock_endpoint(transaction, name)
         if overlap_s is not None and not 0 <= overlap_s <= longest_s:
             raise InvalidFieldError("overlap_s", f"expected 0 to {longest_s:.15g} seconds")
         check_text(secret=secret)
-        newest = sealing.new_secret() if secret is None else SigningSecret(checked_secret(secret))
+        newest = sealing.new_secret() if secret is None else SigningSecret(validate_secret(secret))
         before = scope.credentials(row)
         if replacing not in {None, before.secrets[0].text}:
             raise RelayError("the secret has just been rotated; nothing was changed")
@@ -58,17 +63,19 @@ async def rotate(
             for each in before.secrets
             if each.text != newest.text and _is_valid(each)
         ]
-        secrets = (newest, *_signing(ending, row.now_epoch_s)[:MOST_PREVIOUS])
-        rotated = sealing.Change(name, scope.tenant, replace(before, secrets=secrets), row.fault)
-        await sealing.store(transaction, scope.keyring, [sealing.judged(rotated, row.filter, scope.policy, ())])
-        await scope.record(transaction, "endpoint rotate", name, imported=secret is not None, overlap_s=overlap_s)
+        secrets = (newest, *_signing(ending, row.now_epoch_s)[:MAX_PREVIOUS_SECRETS])
+        rotated = sealing.CredentialsUpdate(name, scope.tenant, replace(before, secrets=secrets), row.fault)
+        await sealing.store(
+            transaction, scope.keyring, [sealing.validate_update(rotated, row.filter, scope.policy, ())]
+        )
+        await scope.audit(transaction, "endpoint rotate", name, imported=secret is not None, overlap_s=overlap_s)
     return _current(name, secrets, row.now_epoch_s)
 
 
 def _is_valid(secret: SigningSecret) -> bool:
     """Whether the secret can sign. One that was imported in SQL is stored even if it cannot."""
     try:
-        checked_secret(secret.text)
+        validate_secret(secret.text)
     except InvalidFieldError:
         return False
     return True

@@ -2,11 +2,11 @@
 
 from relay.config.portal_keys import PortalKeys
 from relay.database.connection.pool import Database
-from relay.endpoints.scope import Scope
+from relay.endpoints.scope import TenantScope
 from relay.errors import RelayError
 from relay.model.endpoints import EndpointPolicy
 from relay.model.portal import PortalPolicy
-from relay.operator.endpoints.oversight import tenant_of
+from relay.operator.endpoints.administration import find_tenant
 from relay.operator.endpoints.portal_links import PortalSessions
 
 
@@ -43,13 +43,13 @@ class Tenants:
             raise RelayError("this replica's configuration has no portal section")
         return PortalSessions(self._database, self._portal, keys, self._name)
 
-    def scope(self, tenant: str, actor: str = "", why: str | None = None) -> Scope:
-        """Returns the `Scope` for operations on one tenant's endpoints. Only a change needs an `actor`."""
-        return Scope(self._database, self._required_policy(), tenant, actor, why)
+    def scope(self, tenant: str, actor: str = "", why: str | None = None) -> TenantScope:
+        """Returns the `TenantScope` for operations on one tenant's endpoints. Only a change needs an `actor`."""
+        return TenantScope(self._database, self._required_policy(), tenant, actor, why)
 
-    async def owner(self, name: str, actor: str = "", why: str | None = None) -> Scope:
+    async def owner_scope(self, name: str, actor: str = "", why: str | None = None) -> TenantScope:
         """Returns the tenant that owns an endpoint. Raises NotFoundError."""
-        return self.scope(await tenant_of(self.database, name), actor, why)
+        return self.scope(await find_tenant(self.database, name), actor, why)
 
     def _required_policy(self) -> EndpointPolicy:
         if self._policy is None:

@@ -4,16 +4,16 @@ import json
 from dataclasses import dataclass
 
 from relay.database.connection.pool import Transaction
-from relay.endpoints.destination import as_destination
-from relay.endpoints.scope import Scope
+from relay.endpoints.destination import to_destination
+from relay.endpoints.scope import TenantScope
 from relay.errors import InvalidFieldError, RelayError
-from relay.http.endpoints.proxied_sender import sender_for
+from relay.http.endpoints.proxied_sender import create_endpoint_sender
 from relay.model.delivery import Job
 from relay.model.destination import Destination
-from relay.model.endpoints import StoredEndpoint, origin_of
+from relay.model.endpoints import StoredEndpoint, url_origin
 from relay.operator import direct_delivery
-from relay.operator.endpoints import allowance
-from relay.rules.matching.topics import patterns_of
+from relay.operator.endpoints import quota
+from relay.rules.matching.topics import matching_patterns
 
 
 @dataclass(frozen=True, slots=True)
@@ -36,24 +36,26 @@ class Trial:
     request_headers: dict[str, str]
 
 
-async def send_test(scope: Scope, name: str, topic: str | None = None) -> Trial:
+async def send_test(scope: TenantScope, name: str, topic: str | None = None) -> Trial:
     """Sends the catalogue's example of `topic`, by default of the first topic to which the endpoint subscribes.
 
     The request has the header `Relay-Test: true`. It is sent even if the endpoint is paused or disabled, unless the
-    operator has disabled it. Raises NotFoundError, InvalidFieldError, AllowanceError, ProxyDownError or RelayError.
+    operator has disabled it. Raises NotFoundError, InvalidFieldError, QuotaExceededError, ProxyDownError or RelayError.
     """
     async with scope.transaction() as transaction:
-        row = await scope.lock(transaction, name)
+        row = await scope.lock_endpoint(transaction, name)
         if row.state == "disabled" and row.state_by == "operator":
             raise RelayError("the operator has disabled this endpoint, so it cannot receive a test event")
         if row.fault:
             raise RelayError(f"the endpoint cannot receive requests until this error is fixed: {row.fault}")
         job = await _job(transaction, name, topic, row.topics)
         endpoint = row.into(StoredEndpoint)
-        destination = as_destination(endpoint, scope.credentials(row), None, scope.policy, row.now_epoch_s)
-        await allowance.take(scope, transaction, "test")
-        await scope.record(transaction, "endpoint test", name, topic=job.topic)
-    sent = await direct_delivery.send(destination, job, [("Relay-Test", "true")], through=sender_for(scope.policy))
+        destination = to_destination(endpoint, scope.credentials(row), None, scope.policy, row.now_epoch_s)
+        await quota.consume(scope, transaction, "test")
+        await scope.audit(transaction, "endpoint test", name, topic=job.topic)
+    sent = await direct_delivery.send(
+        destination, job, [("Relay-Test", "true")], via=create_endpoint_sender(scope.policy)
+    )
     return Trial(
         destination.name,
         job.topic,
@@ -70,14 +72,14 @@ async def send_test(scope: Scope, name: str, topic: str | None = None) -> Trial:
 async def _job(transaction: Transaction, name: str, topic: str | None, subscribed: list[str]) -> Job:
     examples = {row.name: row.example for row in await transaction.fetch("catalogue", {})}
     if topic is None:
-        topic = next((each for each in examples if set(patterns_of(each)) & set(subscribed)), "")
+        topic = next((each for each in examples if set(matching_patterns(each)) & set(subscribed)), "")
     if topic not in examples:
         raise InvalidFieldError("topic", "expected a topic from the catalog")
-    return direct_delivery.unstored_job(name, topic, examples[topic] or json.dumps({"type": topic}))
+    return direct_delivery.synthetic_job(name, topic, examples[topic] or json.dumps({"type": topic}))
 
 
 def _shown(destination: Destination, sent: list[tuple[str, str]], body: bytes) -> dict[str, str]:
     """Adds the two headers that the sender writes. Any header of the tenant may be a credential, however short."""
     own = {name: "[withheld]" for name, _ in destination.headers}
-    host = origin_of(destination.url).partition("://")[2]
+    host = url_origin(destination.url).partition("://")[2]
     return {"Host": host, **dict(sent), **own, "Content-Length": str(len(body))}

@@ -8,9 +8,9 @@ from typing import Any, Literal, TypeVar
 
 from relay.endpoints import explanation as endpoint_explanation
 from relay.endpoints import sealing
-from relay.endpoints.input import checked_filter, shown_filter
-from relay.endpoints.rows import EndpointRow, endpoint_rows
-from relay.endpoints.scope import Scope, is_name, no_such_endpoint
+from relay.endpoints.rows import EndpointRow, fetch_endpoint_rows
+from relay.endpoints.scope import TenantScope, is_endpoint_name, no_such_endpoint
+from relay.endpoints.validation import format_filter, validate_filter
 from relay.errors import InvalidFieldError, UnreadableCredentialsError
 from relay.model.destination import Learned
 from relay.model.endpoints import Credentials, EndpointState
@@ -68,26 +68,26 @@ class Endpoint:
 _Shown = TypeVar("_Shown", bound=Endpoint)
 
 
-async def list_endpoints(scope: Scope, *, with_url: bool) -> list[Endpoint]:
+async def list_endpoints(scope: TenantScope, *, with_url: bool) -> list[Endpoint]:
     """Returns the endpoints of the tenant, oldest first. Without `with_url` they contain no credential."""
     return await _read(scope, None, with_url=with_url)
 
 
-async def show(scope: Scope, name: str, *, with_url: bool) -> Endpoint:
+async def show(scope: TenantScope, name: str, *, with_url: bool) -> Endpoint:
     """Returns one endpoint. Raises NotFoundError."""
-    found = await _read(scope, name, with_url=with_url) if is_name(name) else []
+    found = await _read(scope, name, with_url=with_url) if is_endpoint_name(name) else []
     if not found:
         raise no_such_endpoint()
     return found[0]
 
 
-def withheld(endpoint: _Shown) -> _Shown:
+def redact(endpoint: _Shown) -> _Shown:
     """Returns the endpoint without its URL and the names of its headers."""
     return replace(endpoint, url=None, header_names=None)
 
 
-async def _read(scope: Scope, name: str | None, *, with_url: bool) -> list[Endpoint]:
-    read = partial(endpoint_rows, scope.database, scope.tenant, name, cap=COUNT_CAP, needs_credentials=with_url)
+async def _read(scope: TenantScope, name: str | None, *, with_url: bool) -> list[Endpoint]:
+    read = partial(fetch_endpoint_rows, scope.database, scope.tenant, name, cap=COUNT_CAP, needs_credentials=with_url)
     rows = await read()
     if with_url and (unsealed := [row.public.name for row in rows if not row.condition.sealed]):
         async with scope.transaction() as transaction:
@@ -101,15 +101,15 @@ def _filter(text: str | None) -> object:
     if text is None:
         return None
     try:
-        checked_filter(text, in_force=True)
+        validate_filter(text, stored=True)
     except InvalidFieldError:
         return None
-    return read_json(text, keep_repeated=False)
+    return read_json(text, keep_duplicates=False)
 
 
-def _endpoint(scope: Scope, found: EndpointRow, *, with_url: bool) -> Endpoint:
+def _endpoint(scope: TenantScope, found: EndpointRow, *, with_url: bool) -> Endpoint:
     row, private, condition = found.public, found.private, found.condition
-    why = endpoint_explanation.why(condition)
+    why = endpoint_explanation.explain_wait(condition)
     credentials: Credentials | None = None
     # Support staff have no keys, and so cannot tell which ones the replicas have.
     if scope.policy.keys and row.key_id is not None and row.key_id not in scope.keyring.ids:
@@ -125,8 +125,8 @@ def _endpoint(scope: Scope, found: EndpointRow, *, with_url: bool) -> Endpoint:
         url=credentials and credentials.url,
         header_names=credentials and [header for header, _ in credentials.headers],
         filter=_filter(row.filter),
-        filter_text=shown_filter(row.filter) or None,
+        filter_text=format_filter(row.filter) or None,
         next_try_at=endpoint_explanation.next_try_at(condition),
         why=why,
-        learned=condition.learned if endpoint_explanation.is_full(condition) else None,
+        learned=condition.learned if endpoint_explanation.is_at_capacity(condition) else None,
     )

@@ -6,22 +6,22 @@ from dataclasses import replace
 from datetime import datetime
 
 from relay.engine.flow.fleet_rate_limit import startup_delay_s
-from relay.model.captures import FAULT_DESTINATION
+from relay.model.captures import ERROR_DESTINATION
 from relay.model.delivery import ErrorClass
-from relay.model.finding import MOST_TOPICS, Code, Finding, finding
-from relay.operator.findings import sizes
-from relay.operator.findings.facts import Facts, FailingTopics, NamedJobs
-from relay.operator.ping_advice import remedy_for
+from relay.model.finding import MAX_TOPICS, Finding, FindingCode, make_finding
+from relay.operator.findings import headline_counts
+from relay.operator.findings.facts import ExampleJobs, FailingTopics, FindingFacts
+from relay.operator.ping_advice import suggest_remedy
 from relay.operator.status.snapshot import DestinationStatus, Status
-from relay.rules.diagnosis.destination_condition import LastError, obstacle
+from relay.rules.diagnosis.destination_condition import LastError, describe_blocker
 from relay.rules.diagnosis.expired_leases import LEASE_ADVICE
 from relay.rules.diagnosis.fingerprints import ROLLOUT_S
-from relay.rules.matching.topics import uncovered
+from relay.rules.matching.topics import find_uncovered
 from relay.rules.outcomes.categories import delivered_after_failure
-from relay.text.commands import shell_word
-from relay.text.copy_advice import unless_copy
-from relay.text.counts import counted, named_topics, some_of
-from relay.text.times import duration, instant
+from relay.text.commands import shell_quote
+from relay.text.copy_advice import with_copy_warning
+from relay.text.counts import format_topics, join_names, pluralize
+from relay.text.times import format_duration, format_time
 
 #: A job is late after this time. Normally a due job starts within seconds, and a first retry succeeds as quickly. For a
 #: sleeping database, the time between two visits is added.
@@ -29,7 +29,7 @@ LATE_S = 60.0
 #: For how long a single job may fail or hold up its entity while others are delivered.
 STUCK_S = 300.0
 #: This many failures count as a problem: of one job, or of several jobs without a delivery since.
-SEVERAL = 3
+MIN_FAILURES = 3
 # While other jobs are delivered, failures count if 5 minutes have this many, and this share of the attempts.
 _MANY_FAILURES, _FAILED_SHARE = 10, 0.25
 _SYNC = "run `relay sync`, then backfill the jobs that the destination missed"
@@ -52,19 +52,19 @@ _SETTINGS = {
 }
 
 
-def findings(status: Status, facts: Facts) -> Iterator[Finding]:
+def findings(status: Status, facts: FindingFacts) -> Iterator[Finding]:
     """Yields the findings of all destinations."""
     for name in facts.unregistered:
         cause = "configured but not registered, so no job is routed to it"
-        yield finding("destination_unregistered", name, cause, _SYNC)
+        yield make_finding("destination_unregistered", name, cause, _SYNC)
     for each in status.destinations:
-        if each.registered or each.name != FAULT_DESTINATION:
+        if each.registered or each.name != ERROR_DESTINATION:
             yield from _Rule(each, status, facts).findings()
 
 
-def last_error(destination: DestinationStatus, facts: Facts) -> LastError | None:
+def last_error(destination: DestinationStatus, facts: FindingFacts) -> LastError | None:
     """Returns the newest error that a replica or an undelivered job knows."""
-    jobs, condition = facts.jobs.get(destination.name, NamedJobs()), destination.condition
+    jobs, condition = facts.jobs.get(destination.name, ExampleJobs()), destination.condition
     known = filter(None, (jobs.failure, jobs.death, condition.error if condition else None))
     return max(known, key=lambda error: error.at, default=None)
 
@@ -79,12 +79,12 @@ class _Rule:
     Of the reasons for which its jobs wait, it reports only the first, which explains the others.
     """
 
-    def __init__(self, destination: DestinationStatus, status: Status, facts: Facts) -> None:
+    def __init__(self, destination: DestinationStatus, status: Status, facts: FindingFacts) -> None:
         self._it, self._status, self._facts = destination, status, facts
         self._row = facts.registry.get(destination.name)
-        self._jobs = facts.jobs.get(destination.name, NamedJobs())
+        self._jobs = facts.jobs.get(destination.name, ExampleJobs())
         self._topics = facts.failing_topics.get(destination.name, FailingTopics())
-        self._name = shell_word(destination.name)
+        self._name = shell_quote(destination.name)
         self._waiting = destination.due + destination.later + destination.running + destination.blocked
         every_s = facts.visited_every_s.get(destination.name, status.asleep.every_s if status.asleep else 0.0)
         self._late_s = LATE_S + every_s
@@ -108,14 +108,14 @@ class _Rule:
         )
 
     def _found(
-        self, code: Code, cause: str, remedy: str, since: datetime | None = None, advice: str | None = None
+        self, code: FindingCode, cause: str, remedy: str, since: datetime | None = None, advice: str | None = None
     ) -> Finding:
-        return finding(code, self._it.name, cause, remedy, since, advice=advice)
+        return make_finding(code, self._it.name, cause, remedy, since, advice=advice)
 
     def _sized(self, waits: Finding) -> Finding:
         if waits.code == "jobs_failing":
-            return waits.sized(sizes.held_by_failures(self._it, self._status, self._facts))
-        return waits.sized(sizes.waiting(self._it, scheduled=waits.code == "jobs_orphaned"))
+            return waits.with_size(headline_counts.describe_failing(self._it, self._status, self._facts))
+        return waits.with_size(headline_counts.describe_waiting(self._it, scheduled=waits.code == "jobs_orphaned"))
 
     # Why jobs wait
 
@@ -136,7 +136,7 @@ class _Rule:
         it, row = self._it, self._row
         if it.paused_why is None or row is None or (it.retired and not self._waiting):
             return None
-        wait = f", or wait until {instant(row.paused_until)}" if row.paused_until else ""
+        wait = f", or wait until {format_time(row.paused_until)}" if row.paused_until else ""
         remedy = f"when its receiver is ready, run `relay resume {self._name}`{wait}"
         advice = f"resume it when its receiver is ready{wait}"
         if backfill := self._facts.backfills.get(it.name):
@@ -150,7 +150,7 @@ class _Rule:
         # A rollout registers a destination before it starts the replicas that have it.
         if self._facts.age_s(row.synced_at) < ROLLOUT_S and not self._is_late():
             return None
-        remedy = unless_copy(
+        remedy = with_copy_warning(
             f"start replicas configured with this destination, or retire it with `relay sync --retire {self._name}`"
         )
         return self._found("destination_unserved", "no replica has it configured", remedy, self._due_since())
@@ -181,11 +181,11 @@ class _Rule:
             return None
         it, row, waits = self._it, self._row, self._has_waiting()
         error = it.last_error.detail if it.last_error else row.failing_why if row else None
-        cause = f"deliveries are failing ({error or obstacle(it.condition) or 'unknown error'})"
+        cause = f"deliveries are failing ({error or describe_blocker(it.condition) or 'unknown error'})"
         topics: tuple[str, ...] = ()
         if self._topics.topics and it.last_error and it.last_error.error_class == "status" and self._sends_untried():
-            topics = tuple(self._topics.topics[:MOST_TOPICS])
-            cause += f", so far for {named_topics(self._topics.topics)}"
+            topics = tuple(self._topics.topics[:MAX_TOPICS])
+            cause += f", so far for {format_topics(self._topics.topics)}"
         advice = self._against(it.last_error or error)
         subject = "the receiver" if _is_expired_lease(it.last_error) else "it"
         remedy = f"{advice}; test {subject} with `relay ping {self._name}`"
@@ -196,7 +196,7 @@ class _Rule:
 
     def _retry_now(self, topics: Sequence[str] = ()) -> str:
         # The option takes one topic.
-        only = f" --topic {shell_word(topics[0])}" if len(topics) == 1 else ""
+        only = f" --topic {shell_quote(topics[0])}" if len(topics) == 1 else ""
         then, condition = f"`relay job retry --destination {self._name}{only}`", self._it.condition
         # While the database sleeps, and between two runs, no live row shows a breaker or a Retry-After.
         if condition is not None and (condition.breaker != "closed" or condition.asleep):
@@ -244,7 +244,7 @@ class _Rule:
             or it.failing_since is None  # a resume has reset it after a long outage
             or (self._facts.age_s(it.failing_since) >= LATE_S and not is_over)
             or (condition is not None and condition.breaker == "half_open")
-            or (it.retrying >= SEVERAL and (condition is None or condition.breaker != "held"))
+            or (it.retrying >= MIN_FAILURES and (condition is None or condition.breaker != "held"))
         )
 
     def _awaits_first_retry(self) -> bool:
@@ -264,26 +264,26 @@ class _Rule:
         share = 1 - traffic.success_ratio if traffic else 0.0
         is_frequent = traffic and share >= _FAILED_SHARE and round(share * traffic.attempts) >= _MANY_FAILURES
         is_frequent = is_frequent and not self._is_full()
-        lasts_s = LATE_S if (jobs.failing_attempts or 0) >= SEVERAL else STUCK_S
+        lasts_s = LATE_S if (jobs.failing_attempts or 0) >= MIN_FAILURES else STUCK_S
         is_lasting = self._facts.age_s(jobs.failing_since) >= lasts_s and not self._awaits_first_retry()
         of_topics = self._topics.other_at is not None or self._sifts() or self._has_stopped()
         topics: Sequence[str] = ()
         if of_topics and self._delivers_others() and (is_frequent or is_lasting or self._has_stopped()):
             topics = self._topics.topics
             cause = (
-                f"jobs with {named_topics(topics)} are failing while others are delivered; see job {jobs.failing_id}"
+                f"jobs with {format_topics(topics)} are failing while others are delivered; see job {jobs.failing_id}"
             )
         elif is_frequent:
             cause = f"{100 * share:.0f}% of attempts failed in the last 5 minutes; see job {jobs.failing_id}"
         elif is_lasting and not self._is_full():
-            cause = f"job {jobs.failing_id} has failed {counted(jobs.failing_attempts or 1, 'attempt')}"
+            cause = f"job {jobs.failing_id} has failed {pluralize(jobs.failing_attempts or 1, 'attempt')}"
         else:
             return None
         cause += f" ({error})" if error else ""
         behind = sum(lane.behind for lane in self._status.lanes if lane.holder == jobs.failing_id)
         # Beside the size of the headline, the jobs behind one example would mislead.
         if behind and not (topics or is_frequent):
-            cause += f", with {counted(behind, 'job', cap=self._status.cap)} behind it"
+            cause += f", with {pluralize(behind, 'job', cap=self._status.cap)} behind it"
         advice = self._against(jobs.failure)
         shows = "names the replica" if _is_expired_lease(jobs.failure) else "prints the responses"
         remedy = (
@@ -293,8 +293,8 @@ class _Rule:
         found = self._found("jobs_failing", cause, remedy, jobs.failing_since, advice + _BY_THEMSELVES)
         if not topics:
             return found
-        headline = f"{some_of(topics, MOST_TOPICS)} {'are' if topics[1:] else 'is'} failing"
-        return replace(found, headline=headline, topics=tuple(topics[:MOST_TOPICS]))
+        headline = f"{join_names(topics, MAX_TOPICS)} {'are' if topics[1:] else 'is'} failing"
+        return replace(found, headline=headline, topics=tuple(topics[:MAX_TOPICS]))
 
     def _overdue(self) -> Finding | None:
         it, facts = self._it, self._facts
@@ -308,7 +308,7 @@ class _Rule:
             )
             return self._found("jobs_overdue", cause, remedy, self._jobs.lease_end)
         if self._is_late():
-            cause = f"jobs are delayed ({why})" if (why := obstacle(it.condition)) else "jobs are delayed"
+            cause = f"jobs are delayed ({why})" if (why := describe_blocker(it.condition)) else "jobs are delayed"
             remedy = self._against_lateness()
             advice = _AWAIT_RECEIVER if remedy.startswith(_AWAIT_RECEIVER) else None
             return self._found("jobs_overdue", cause, remedy, self._due_since(), advice)
@@ -317,12 +317,12 @@ class _Rule:
                 cause = (
                     f"the entity of job {job_id} has a backlog, because an entity's jobs are delivered one at a time"
                 )
-                return self._found("jobs_overdue", cause, _ONE_BY_ONE, facts.before(age_s))
+                return self._found("jobs_overdue", cause, _ONE_BY_ONE, facts.time_ago(age_s))
         return None
 
     def _moving_lanes(self) -> list[tuple[int, float]]:
         """Returns a job and the lateness of lanes that advance. Only a full count is sure to find the worst."""
-        if self._it.outlook is not None and (count := self._facts.counted.get(self._it.name)):
+        if self._it.outlook is not None and (count := self._facts.full_counts.get(self._it.name)):
             is_waiting = self._it.due + self._it.running + self._it.blocked > 1
             return [(count.queued_id, count.queued_s)] if is_waiting and count.queued_id and count.queued_s else []
         own = [lane for lane in self._status.lanes if lane.destination == self._it.name]
@@ -338,7 +338,7 @@ class _Rule:
         if self._facts.visit_s is not None and (total := self._limits().get("rate_per_s_total")):
             return (
                 f"raise {self._setting('rate_per_s_total')} if the receiver can handle more load; with this limit, "
-                f"`relay run --until-idle` sends nothing in its first {duration(startup_delay_s(total))}, so increase "
+                f"`relay run --until-idle` sends nothing in its first {format_duration(startup_delay_s(total))}, so increase "
                 "`--time-limit` or use `rate_per_s` instead"
             )
         return self._against_limit() or self._against_slowness()
@@ -382,18 +382,18 @@ class _Rule:
         return " or ".join(known or (f"`{name}`" for name in names))
 
     def _against(self, error: LastError | str | None) -> str:
-        return remedy_for(error).replace("`deadline_s`", self._setting("deadline_s"))
+        return suggest_remedy(error).replace("`deadline_s`", self._setting("deadline_s"))
 
     def _is_late(self) -> bool:
         """Whether a due job is late. Its age includes the time before a redrive, which only a count leaves out."""
-        age_s, count = self._it.oldest_due_age_s or 0.0, self._facts.counted.get(self._it.name)
+        age_s, count = self._it.oldest_due_age_s or 0.0, self._facts.full_counts.get(self._it.name)
         if count is not None and count.free_s is not None:
             age_s = min(age_s, count.free_s + self._facts.age_s(self._status.counted_at))
         return age_s > self._late_s
 
     def _due_since(self) -> datetime | None:
         age_s = self._it.oldest_due_age_s
-        return None if age_s is None else self._facts.before(age_s)
+        return None if age_s is None else self._facts.time_ago(age_s)
 
     # What can be wrong besides
 
@@ -403,10 +403,10 @@ class _Rule:
         if row is None or self._it.retired or not (row.plain_at and row.page_at) or row.page_at <= row.plain_at:
             return None
         cause = (
-            f"since its last normal response at {instant(row.plain_at)}, the receiver has returned a web page or a "
+            f"since its last normal response at {format_time(row.plain_at)}, the receiver has returned a web page or a "
             "fatal error with a success status, so jobs may be marked done without being processed"
         )
-        replay = f"relay replay --destination {self._name} --since {instant(row.plain_at).replace(' ', 'T')}"
+        replay = f"relay replay --destination {self._name} --since {format_time(row.plain_at).replace(' ', 'T')}"
         remedy = (
             f"`relay ping {self._name}` shows the page; fix the receiver, then run `{replay}`; save that command now, "
             "because the next normal response clears this finding"
@@ -416,21 +416,23 @@ class _Rule:
     def _expired(self) -> Finding | None:
         if not (jobs := self._it.discarded_last_hour.get("expired")):
             return None
-        cause = f"in the last hour, {counted(jobs, 'job')} expired before delivery"
+        cause = f"in the last hour, {pluralize(jobs, 'job')} expired before delivery"
         now = f" (now {self._setting('max_age_s')})" if "max_age_s" in self._limits() else ""
         remedy = (
             f"fix the cause of the delay, or allow more time with `max_age_s`{now} or `expires_at`; this finding "
             "clears after an hour"
         )
-        return self._found("jobs_expired", cause, remedy).sized(f"{jobs:,} in the last hour")
+        return self._found("jobs_expired", cause, remedy).with_size(f"{jobs:,} in the last hour")
 
     def _dead(self) -> Finding | None:
         it, jobs = self._it, self._jobs
         if not it.dead:
             return None
-        cause = counted(it.dead, "dead letter", cap=it.cap_of("dead"))
+        cause = pluralize(it.dead, "dead letter", cap=it.display_cap("dead"))
         if it.standing_lanes:
-            cause += f", blocking {counted(it.standing_lanes, 'entity', 'entities', cap=it.cap_of('standing_lanes'))}"
+            cause += (
+                f", blocking {pluralize(it.standing_lanes, 'entity', 'entities', cap=it.display_cap('standing_lanes'))}"
+            )
         cause += f" (job {jobs.dead_id}: {jobs.death.detail})" if jobs.death else ""
         fix = f"{LEASE_ADVICE}; fix the cause" if _is_expired_lease(jobs.death) else "fix the cause"
         remedy = (
@@ -441,7 +443,8 @@ class _Rule:
         advice = f"{fix} and redrive {pronoun}, or discard {pronoun}"
         found = self._found("dead_letters", cause, remedy, jobs.dead_since, advice)
         return replace(
-            found, headline=f"{it.name} has {sizes.at_least(it.dead, 'dead letter', more='dead' in it.capped)}"
+            found,
+            headline=f"{it.name} has {headline_counts.format_count(it.dead, 'dead letter', more='dead' in it.capped)}",
         )
 
     def _overwritten(self) -> Finding | None:
@@ -449,10 +452,10 @@ class _Rule:
         row = self._row
         if row is None or self._it.retired or self._facts.age_s(row.synced_at) < ROLLOUT_S:
             return None
-        if not (missing := uncovered(row.wanted, row.topics)):
+        if not (missing := find_uncovered(row.wanted, row.topics)):
             return None
         cause = (
-            f"running replicas are configured with topics that are not registered ({some_of(missing)}), so those jobs "
+            f"running replicas are configured with topics that are not registered ({join_names(missing)}), so those jobs "
             "are not routed to it"
         )
         generation = f"with a registry.generation of at least {row.generation}, " if row.generation else ""
@@ -468,9 +471,9 @@ class _Rule:
             return None
         if self._it.retired:
             return self._found("destination_unregistered", "configured but retired", _SYNC)
-        if missing := uncovered(topics, row.topics):
+        if missing := find_uncovered(topics, row.topics):
             cause = (
-                f"configured with topics that are not registered ({some_of(missing)}), so those jobs are not routed "
+                f"configured with topics that are not registered ({join_names(missing)}), so those jobs are not routed "
                 "to it"
             )
             return self._found("destination_unregistered", cause, f"{_SHARED_NAME}; then {_SYNC}")
@@ -482,7 +485,7 @@ class _Rule:
         what = " and ".join({"url": "URLs", "secrets": "signing secrets"}[each] for each in found.about)
         groups = " versus ".join(", ".join(group) for group in found.groups)
         cause = (
-            f"replicas have had different {what} for {duration(found.for_s)} ({groups}), so a job's delivery depends "
+            f"replicas have had different {what} for {format_duration(found.for_s)} ({groups}), so a job's delivery depends "
             "on which replica claims it"
         )
         remedy = "give all replicas the same configuration, stop any stray replicas, or use two destination names"
@@ -491,4 +494,4 @@ class _Rule:
                 " (a different cloud identity, or `body`, `when` or `query` on only some replicas, also counts as a "
                 "different URL)"
             )
-        return self._found("replicas_disagree", cause, remedy, self._facts.before(found.for_s))
+        return self._found("replicas_disagree", cause, remedy, self._facts.time_ago(found.for_s))

@@ -5,25 +5,33 @@ from collections.abc import Mapping
 from dataclasses import replace
 from datetime import datetime
 
-from relay.captures.listing import captures_with_faults, truncated_captures
-from relay.database.connection.faults import PRIVILEGE_MISSING
+from relay.captures.listing import captures_with_errors, truncated_captures
+from relay.database.connection.errors import PRIVILEGE_ERRORS
 from relay.database.connection.pool import Database
 from relay.database.row import Row
-from relay.database.schema.problems import sequence_problems, stopping_problems
+from relay.database.schema.problems import fatal_problems, sequence_problems
 from relay.database.statements import Parameters, as_jsonb
-from relay.databases.sleep_status import visited_every_s
 from relay.model.endpoints import ALL_ENDPOINTS
-from relay.model.finding import Finding, worst_first
+from relay.model.finding import Finding, sort_by_severity
+from relay.multidb.sleep_status import visit_intervals_s
 from relay.operator.destinations.registry import Destinations
-from relay.operator.findings import of_destination, of_outbox, of_table
-from relay.operator.findings.facts import Expected, Facts, FailingTopics, MissingTopic, NamedJobs, Registration, Retries
-from relay.operator.progress import Progress, unobserved
-from relay.operator.status.snapshot import COUNTED_OF_EACH, Status, share, status_and_count
-from relay.replay.backfills import all_backfills
-from relay.rules.diagnosis.backlog import Count, Counted
+from relay.operator.findings import destination_rules, outbox_rules, table_rules
+from relay.operator.findings.facts import (
+    ExampleJobs,
+    ExpectedConfig,
+    FailingTopics,
+    FindingFacts,
+    MissingTopic,
+    Registration,
+    RetryCount,
+)
+from relay.operator.progress import ProgressCallback, no_progress
+from relay.operator.status.snapshot import MIN_CAP_PER_DESTINATION, Status, load_status_and_count, per_destination
+from relay.replay.backfills import list_backfills
+from relay.rules.diagnosis.backlog import BacklogCount, JobCounts
 from relay.rules.diagnosis.destination_condition import LastError
-from relay.rules.diagnosis.replica_findings import received
-from relay.text.sentences import Advice
+from relay.rules.diagnosis.replica_findings import parse_findings
+from relay.text.messages import Advice
 
 #: How many retries of one priority are read to count their entities, for all destinations together.
 RETRIES_CAP = 1_000
@@ -31,46 +39,48 @@ RETRIES_CAP = 1_000
 OPERATIONS_CAP = 10_000
 
 
-async def examine(
-    database: Database, expected: Expected, *, may_count: bool = False, progress: Progress = unobserved
+async def diagnose(
+    database: Database, expected: ExpectedConfig, *, may_count: bool = False, progress: ProgressCallback = no_progress
 ) -> Status:
     """Returns the status with its `findings`, and the `last_error` of each destination.
 
     A command `may_count` the whole backlog by itself, where the replicas have not, and then tells its `progress`.
     """
     registered = len(await Destinations(database).registered())
-    status, count = await status_and_count(database, registered, may_count=may_count, progress=progress)
+    status, count = await load_status_and_count(database, registered, may_count=may_count, progress=progress)
     facts = await _facts(database, status, count, expected)
-    destinations = [replace(each, last_error=of_destination.last_error(each, facts)) for each in status.destinations]
+    destinations = [replace(each, last_error=destination_rules.last_error(each, facts)) for each in status.destinations]
     status = replace(status, destinations=destinations)
-    found = [*of_outbox.findings(status, facts), *of_destination.findings(status, facts)]
-    if of_vacuum := of_outbox.of_vacuum(status.vacuum_holder, await _aged_table(database)):
+    found = [*outbox_rules.findings(status, facts), *destination_rules.findings(status, facts)]
+    if of_vacuum := outbox_rules.vacuum_finding(status.vacuum_holder, await _aged_table(database)):
         found.append(of_vacuum)
-    return replace(status, findings=worst_first(found), next_timer_at=facts.next_timer_at)
+    return replace(status, findings=sort_by_severity(found), next_timer_at=facts.next_timer_at)
 
 
-async def sampled_jobs(database: Database) -> frozenset[int]:
-    """Returns the hashes by which `relay.databases.findings.copies` recognises a copy."""
+async def sample_job_hashes(database: Database) -> frozenset[int]:
+    """Returns the hashes by which `relay.multidb.findings.copies` recognises a copy."""
     [rows] = await database.transact(("sampled_jobs", {}))
     return frozenset(each for (each,) in rows)
 
 
-def may_have_findings(expected: Expected) -> tuple[str, Parameters]:
+def precheck_statement(expected: ExpectedConfig) -> tuple[str, Parameters]:
     """Returns the statement whose only value is false if `examine` would find nothing in a sleeping database."""
     return "may_have_findings", {
         "topics": as_jsonb({name: list(each) for name, each in expected.topics.items()}),
         "endpoint_topics": list(expected.endpoint_topics),
-        "sends_deletes": bool(expected.deleting),
-        "age": of_table.AGE,
-        "dead_rows": of_table.DEAD_ROWS,
-        "index_bytes": of_table.INDEX_BYTES,
-        "bytes_per_row": of_table.BYTES_PER_ROW,
+        "sends_deletes": bool(expected.delete_subscribers),
+        "age": table_rules.XID_AGE_THRESHOLD,
+        "dead_rows": table_rules.MIN_DEAD_ROWS,
+        "index_bytes": table_rules.MIN_INDEX_BYTES,
+        "bytes_per_row": table_rules.MAX_INDEX_BYTES_PER_ROW,
     }
 
 
-async def _facts(database: Database, status: Status, count: Count | None, expected: Expected) -> Facts:
+async def _facts(
+    database: Database, status: Status, count: BacklogCount | None, expected: ExpectedConfig
+) -> FindingFacts:
     with_jobs = [each.name for each in status.destinations if each.due or each.retrying or each.running or each.dead]
-    counted = [count.of(name) if count else Counted() for name in with_jobs]
+    counted = [count.for_destination(name) if count else JobCounts() for name in with_jobs]
     named = {
         "destinations": with_jobs,
         "failing_ids": [each.failing_id for each in counted],
@@ -88,13 +98,13 @@ async def _facts(database: Database, status: Status, count: Count | None, expect
     )
     registered = {row.name: row.into(Registration) for row in registry if row.topics is not None}
     wanted = {*expected.topics, *(row.name for row in registry), *(status.asleep.destinations if status.asleep else ())}
-    every_s = visited_every_s(visits)
-    backfills = await all_backfills(database) if any(each.paused_at for each in registered.values()) else []
-    captures = await captures_with_faults(database)
+    every_s = visit_intervals_s(visits)
+    backfills = await list_backfills(database) if any(each.paused_at for each in registered.values()) else []
+    captures = await captures_with_errors(database)
     return outbox.into(
-        Facts,
+        FindingFacts,
         endpoints_due_since=await _endpoints_due_since(database, status, every_s),
-        counted=count.counts if count and count.complete else {},
+        full_counts=count.counts if count and count.complete else {},
         failing_topics=await _failing_topics(database, status),
         retries=await _retries(database, [row.name for row in jobs if row.failing_id]),
         backfills={each.destination: each for each in backfills if not each.ended},
@@ -103,52 +113,53 @@ async def _facts(database: Database, status: Status, count: Count | None, expect
         registry=registered,
         unregistered=frozenset(wanted - registered.keys()),
         jobs={
-            row.name: row.into(NamedJobs, failure=_error(row, "failure_"), death=_error(row, "death_")) for row in jobs
+            row.name: row.into(ExampleJobs, failure=_error(row, "failure_"), death=_error(row, "death_"))
+            for row in jobs
         },
         captures=captures,
         truncated=await truncated_captures(database, captures),
         table_problems=await _table_problems(database),
         visited_every_s=every_s,
-        reported={row.replica: received(row.findings) for row in reported},
+        replica_findings={row.replica: parse_findings(row.findings) for row in reported},
     )
 
 
 async def _failing_topics(database: Database, status: Status) -> dict[str, FailingTopics]:
-    least = of_destination.SEVERAL
-    if not (names := [each.name for each in status.destinations if each.retrying + each.due >= least]):
+    min_retries = destination_rules.MIN_FAILURES
+    if not (names := [each.name for each in status.destinations if each.retrying + each.due >= min_retries]):
         return {}
-    [rows] = await database.transact(("finding_topics", {"destinations": names, "least": least}))
+    [rows] = await database.transact(("finding_topics", {"destinations": names, "min_retries": min_retries}))
     return {row.name: row.into(FailingTopics) for row in rows}
 
 
-async def _retries(database: Database, names: list[str]) -> dict[str, Retries]:
-    cap = share(RETRIES_CAP, len(names), least=COUNTED_OF_EACH)
-    rows = await database.fetch("story_retries", {"destinations": names, "cap": cap}) if names else []
-    return {row.name: row.into(Retries) for row in rows}
+async def _retries(database: Database, names: list[str]) -> dict[str, RetryCount]:
+    cap = per_destination(RETRIES_CAP, len(names), minimum=MIN_CAP_PER_DESTINATION)
+    rows = await database.fetch("timeline_retries", {"destinations": names, "cap": cap}) if names else []
+    return {row.name: row.into(RetryCount) for row in rows}
 
 
 async def _endpoints_due_since(database: Database, status: Status, every_s: Mapping[str, float]) -> datetime | None:
     endpoints = status.endpoints
     if endpoints is None or endpoints.last_5_min is not None or not endpoints.counts.pending:
         return None
-    late_s = of_destination.STUCK_S + every_s.get(ALL_ENDPOINTS, status.asleep.every_s if status.asleep else 0.0)
+    late_s = destination_rules.STUCK_S + every_s.get(ALL_ENDPOINTS, status.asleep.every_s if status.asleep else 0.0)
     return next((row.run_at for row in await database.fetch("late_endpoint", {"late_s": late_s})), None)
 
 
 async def _aged_table(database: Database) -> Finding | None:
     [row] = await database.fetch("table_state", {})
-    table = row.into(of_table.TableState)
+    table = row.into(table_rules.TableState)
     if not table.is_suspect:
         return None
-    [use] = await database.fetch("table_use", {"vacuumed_at": table.vacuumed_at})
-    return of_table.aged(table, use.into(of_table.TableUse))
+    [use] = await database.fetch("table_activity", {"vacuumed_at": table.vacuumed_at})
+    return table_rules.aged_table_finding(table, use.into(table_rules.TableActivity))
 
 
 async def _table_problems(database: Database) -> list[Advice]:
-    found = await stopping_problems(database)
+    found = await fatal_problems(database)
     # The role outbox_reader lacks the privilege to read the sequences.
-    with contextlib.suppress(*PRIVILEGE_MISSING):
-        found = found or [each.sentence for each in await sequence_problems(database) if each.stops]
+    with contextlib.suppress(*PRIVILEGE_ERRORS):
+        found = found or [each.message for each in await sequence_problems(database) if each.is_fatal]
     return found
 
 

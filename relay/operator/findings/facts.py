@@ -14,16 +14,16 @@ from relay.model.captures import Capture
 from relay.model.destination import Destination
 from relay.model.finding import Finding
 from relay.replay.backfills import Backfill
-from relay.rules.diagnosis.backlog import Counted
+from relay.rules.diagnosis.backlog import JobCounts
 from relay.rules.diagnosis.destination_condition import LastError
-from relay.text.sentences import Advice
+from relay.text.messages import Advice
 
 _LIMITS = ("rate_per_s", "rate_per_s_total", "max_in_flight", "max_in_flight_total", "max_age_s", "deadline_s")
 _SHARED_LIMITS = ("replica.connection_budget", "database.max_awake")
 
 
 @dataclass(frozen=True, slots=True)
-class Expected:
+class ExpectedConfig:
     """The configuration of the process that reads the findings: each destination's topics and limits."""
 
     topics: Mapping[str, Sequence[str]]
@@ -34,10 +34,10 @@ class Expected:
     #: Whether the database is configured to sleep.
     sleeps: bool = False
     #: The destinations that send DELETE requests, and so may keep a copy of a captured table.
-    deleting: Sequence[Subscriber] = ()
+    delete_subscribers: Sequence[Subscriber] = ()
 
     @classmethod
-    def of(
+    def from_destinations(
         cls,
         destinations: Mapping[str, Destination] | Mapping[str, DestinationSettings],
         settings: Settings | None = None,
@@ -58,14 +58,14 @@ class Expected:
         ]
         deleting = [each for each in subscribers if any(form.may_delete for form in each.requests)]
         if settings is None:
-            return cls(topics, 0, limits, deleting=deleting)
+            return cls(topics, 0, limits, delete_subscribers=deleting)
         endpoint_topics = tuple(settings.endpoints.topics) if settings.endpoints.enabled else ()
         return cls(topics, settings.registry.generation, limits, endpoint_topics, settings.database.sleeps, deleting)
 
     @classmethod
-    def by(cls, settings: Settings) -> Self:
+    def from_settings(cls, settings: Settings) -> Self:
         """Returns the values of these settings."""
-        return cls.of(settings.destinations, settings)
+        return cls.from_destinations(settings.destinations, settings)
 
 
 @dataclass(frozen=True, slots=True)
@@ -99,7 +99,7 @@ class MissingTopic:
 
 
 @dataclass(frozen=True, slots=True)
-class NamedJobs:
+class ExampleJobs:
     """The jobs of one destination that finding_jobs.sql has chosen, and the last errors of two of them."""
 
     failing_id: int | None = None
@@ -122,8 +122,8 @@ class FailingTopics:
 
 
 @dataclass(frozen=True, slots=True)
-class Retries:
-    """The pending retries of a destination, and their entities; see story_retries.sql."""
+class RetryCount:
+    """The pending retries of a destination, and their entities; see timeline_retries.sql."""
 
     jobs: int = 0
     entities: int = 0
@@ -131,7 +131,7 @@ class Retries:
 
 
 @dataclass(frozen=True, slots=True)
-class Facts:
+class FindingFacts:
     """What the rules of the findings read. The first four fields and the last two come from finding_outbox.sql."""
 
     now: datetime
@@ -139,18 +139,18 @@ class Facts:
     unrouted_topic: str | None
     unrouted_since: datetime | None
     endpoints_due_since: datetime | None
-    expected: Expected
+    expected: ExpectedConfig
     registry: Mapping[str, Registration]
     #: The names that a replica or `expected` has, and the registry lacks.
     unregistered: frozenset[str]
-    jobs: Mapping[str, NamedJobs]
+    jobs: Mapping[str, ExampleJobs]
     captures: Sequence[Capture]
     #: A sentence for each problem of the relay's tables that stops a replica.
     table_problems: Sequence[Advice]
     #: What each replica reports about itself.
-    reported: Mapping[str, Sequence[Finding]]
+    replica_findings: Mapping[str, Sequence[Finding]]
     #: The jobs of each destination in a complete count; empty without one.
-    counted: Mapping[str, Counted]
+    full_counts: Mapping[str, JobCounts]
     #: How long the jobs of each destination may wait for a visit or a run; `ep.*` stands for the endpoints.
     visited_every_s: Mapping[str, float] = field(default_factory=dict)
     visited_at: datetime | None = None
@@ -161,7 +161,7 @@ class Facts:
     timer_topic: str | None = None
     timer_error: str | None = None
     failing_topics: Mapping[str, FailingTopics] = field(default_factory=dict)
-    retries: Mapping[str, Retries] = field(default_factory=dict)
+    retries: Mapping[str, RetryCount] = field(default_factory=dict)
     #: The backfills that have not ended, by destination. They are read only while a destination is paused.
     backfills: Mapping[str, Backfill] = field(default_factory=dict)
     missing_topics: Sequence[MissingTopic] = ()
@@ -172,7 +172,7 @@ class Facts:
         """The seconds since a time; 0 for None."""
         return (self.now - at).total_seconds() if at else 0.0
 
-    def before(self, age_s: float) -> datetime | None:
+    def time_ago(self, age_s: float) -> datetime | None:
         """The time so many seconds ago; None if a producer's `created_at` lies before the year 1."""
         try:
             return self.now - timedelta(seconds=age_s)

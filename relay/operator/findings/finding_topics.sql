@@ -1,4 +1,4 @@
--- For each of the `destinations` that has at `least` so many retries, due or not: their topics, the most frequent first,
+-- For each of the `destinations` that has at `min_retries` so many retries, due or not: their topics, the most frequent first,
 -- and when it last delivered a job of another topic. Both come from samples: 25 retries at each end of each range, and
 -- the newest 1,000 jobs of all destinations.
 --
@@ -35,4 +35,4 @@ SELECT n.name, failing.topics,
                         LIMIT 25)) e
                 GROUP BY e.topic) t
        ) failing
- WHERE failing.jobs >= %(least)s
+ WHERE failing.jobs >= %(min_retries)s

@@ -5,26 +5,26 @@ from collections.abc import Iterator
 from dataclasses import replace
 from datetime import datetime
 
-from relay.captures.listing import about_faulty_jobs
-from relay.captures.truncation import mirrors, stale_copies
-from relay.model.captures import FAULT_DESTINATION
-from relay.model.finding import Code, Finding, finding
-from relay.operator.findings import of_destination, of_table, sizes
-from relay.operator.findings.facts import Facts
+from relay.captures.listing import faulty_jobs_advice
+from relay.captures.truncation import find_mirrors, stale_copy_advice
+from relay.model.captures import ERROR_DESTINATION
+from relay.model.finding import Finding, FindingCode, make_finding
+from relay.operator.findings import destination_rules, headline_counts, table_rules
+from relay.operator.findings.facts import FindingFacts
 from relay.operator.status.snapshot import Status
 from relay.operator.status.vacuum import VacuumHolder
 from relay.rules.diagnosis.fingerprints import ROLLOUT_S
-from relay.text.copy_advice import unless_copy
-from relay.text.counts import counted, some_of
-from relay.text.sentences import Advice
-from relay.text.times import duration, exact_duration
+from relay.text.copy_advice import with_copy_warning
+from relay.text.counts import join_names, pluralize
+from relay.text.messages import Advice
+from relay.text.times import exact_duration, format_duration
 
 
-def findings(status: Status, facts: Facts) -> Iterator[Finding]:
+def findings(status: Status, facts: FindingFacts) -> Iterator[Finding]:
     """Yields the findings about the database as a whole."""
-    yield from map(of_tables, facts.table_problems)
+    yield from map(tables_unusable_finding, facts.table_problems)
     if not status.is_served:
-        yield _no_replica(facts).sized(sizes.waiting_anywhere(status))
+        yield _no_replica(facts).with_size(headline_counts.describe_total_waiting(status))
     yield from _reported(facts)
     if status.unrouted:
         yield _unrouted(status, facts)
@@ -34,48 +34,48 @@ def findings(status: Status, facts: Facts) -> Iterator[Finding]:
     yield from _missing_topics(facts)
 
 
-def of_vacuum(holder: VacuumHolder | None, aged: Finding | None) -> Finding | None:
+def vacuum_finding(holder: VacuumHolder | None, aged: Finding | None) -> Finding | None:
     """Returns the finding about vacuum. A backup or another holder of vacuum does no harm to a healthy table."""
     # Neither VACUUM nor REINDEX helps before the holder is gone.
-    if holder is not None and (aged or holder.dead_rows >= of_table.DEAD_ROWS):
-        return finding("vacuum_held_back", "vacuum", holder.cause, holder.remedy)
+    if holder is not None and (aged or holder.dead_rows >= table_rules.MIN_DEAD_ROWS):
+        return make_finding("vacuum_held_back", "vacuum", holder.cause, holder.remedy)
     return aged
 
 
-def of_tables(advice: Advice) -> Finding:
+def tables_unusable_finding(advice: Advice) -> Finding:
     """Returns the finding for a problem of the relay's tables that stops a replica."""
     return _advised("tables_unusable", "outbox", advice)
 
 
-def _advised(code: Code, subject: str, advice: Advice, since: datetime | None = None) -> Finding:
-    return finding(code, subject, advice.cause, advice.remedy, since)
+def _advised(code: FindingCode, subject: str, advice: Advice, since: datetime | None = None) -> Finding:
+    return make_finding(code, subject, advice.cause, advice.remedy, since)
 
 
-def _no_replica(facts: Facts) -> Finding:
+def _no_replica(facts: FindingFacts) -> Finding:
     cause = "no replica serves this database"
     remedy = "start one with `relay run`; if replicas are already running, check their logs for database errors"
     if facts.visit_s is None:
-        return finding("no_replica", "replicas", cause, remedy, facts.sampled_at)
+        return make_finding("no_replica", "replicas", cause, remedy, facts.sampled_at)
     cause += f", and the runs or visits that were expected every {exact_duration(facts.visit_s)} have stopped"
     remedy += (
         f"; for `relay run --until-idle`, check that its schedule matches `database.visit_s: {facts.visit_s:.15g}`"
     )
-    return finding("no_replica", "replicas", cause, remedy, facts.visited_at)
+    return make_finding("no_replica", "replicas", cause, remedy, facts.visited_at)
 
 
-def _reported(facts: Facts) -> Iterator[Finding]:
+def _reported(facts: FindingFacts) -> Iterator[Finding]:
     """Yields what replicas report about themselves: one finding for each code, however many report it."""
-    by_code = defaultdict[Code, dict[str, Finding]](dict)
-    for replica, reported in facts.reported.items():
+    by_code = defaultdict[FindingCode, dict[str, Finding]](dict)
+    for replica, reported in facts.replica_findings.items():
         for each in reported:
             by_code[each.code][replica] = each
     for by_replica in by_code.values():
         first = min(by_replica.values(), key=lambda each: each.since or facts.now)
-        yield replace(first, cause=f"on {some_of(list(by_replica), 3)}, {first.cause}")
+        yield replace(first, cause=f"on {join_names(list(by_replica), 3)}, {first.cause}")
 
 
-def _unrouted(status: Status, facts: Facts) -> Finding:
-    jobs = counted(status.unrouted, "unrouted job", cap=0 if status.unrouted_more else None)
+def _unrouted(status: Status, facts: FindingFacts) -> Finding:
+    jobs = pluralize(status.unrouted, "unrouted job", cap=0 if status.unrouted_more else None)
     cause = f"{jobs}, the first with the topic {facts.unrouted_topic}" if facts.unrouted_topic else jobs
     remedy = (
         "add the topic to a destination, then run `relay sync` and `relay route`; or cancel the jobs with "
@@ -83,68 +83,70 @@ def _unrouted(status: Status, facts: Facts) -> Finding:
     )
     options = "route the job, or cancel it" if status.unrouted == 1 else "route the jobs, or cancel them"
     advice = f"add the topic to a destination, run `relay sync` and {options}"
-    found = finding("jobs_unrouted", "routing", cause, remedy, facts.unrouted_since, advice=advice)
-    size = sizes.at_least(status.unrouted, "job", more=status.unrouted_more)
+    found = make_finding("jobs_unrouted", "routing", cause, remedy, facts.unrouted_since, advice=advice)
+    size = headline_counts.format_count(status.unrouted, "job", more=status.unrouted_more)
     return replace(found, headline=f"{size} {'has' if status.unrouted == 1 else 'have'} no destination")
 
 
-def _timers(status: Status, facts: Facts) -> Iterator[Finding]:
+def _timers(status: Status, facts: FindingFacts) -> Iterator[Finding]:
     late_s = facts.age_s(facts.next_timer_at)
-    if status.is_served and late_s >= of_destination.LATE_S + max(facts.visited_every_s.values(), default=0.0):
-        cause = f"a timer has been due for {duration(late_s)} but has not fired"
+    if status.is_served and late_s >= destination_rules.LATE_S + max(facts.visited_every_s.values(), default=0.0):
+        cause = f"a timer has been due for {format_duration(late_s)} but has not fired"
         remedy = (
             "upgrade the replicas if they are older than 1.9; otherwise end the transaction that holds a lock on the "
             "first timer in `relay timer list`"
         )
-        yield finding("timers_overdue", "timers", cause, remedy, facts.next_timer_at)
+        yield make_finding("timers_overdue", "timers", cause, remedy, facts.next_timer_at)
     if facts.timer_failed_at:
         cause = f"timers could not fire, the first with the topic {facts.timer_topic} ({facts.timer_error})"
         remedy = (
             "list them with `relay timer list --set-aside`; fix the cause and run `UPDATE outbox.timer SET failed_at "
             "= NULL, error = NULL WHERE failed_at IS NOT NULL`, or cancel them with `relay timer cancel --set-aside`"
         )
-        yield finding("timers_set_aside", "timers", cause, remedy, facts.timer_failed_at)
+        yield make_finding("timers_set_aside", "timers", cause, remedy, facts.timer_failed_at)
 
 
-def _captures(status: Status, facts: Facts) -> Iterator[Finding]:
+def _captures(status: Status, facts: FindingFacts) -> Iterator[Finding]:
     for capture in facts.captures:
-        yield from (finding("capture_broken", capture.table, each.cause, each.remedy) for each in capture.problems)
+        yield from (make_finding("capture_broken", capture.table, each.cause, each.remedy) for each in capture.problems)
     for capture in facts.truncated:
-        if stale := mirrors(capture, facts.expected.deleting):
-            yield _advised("capture_truncated", capture.table, stale_copies(capture, stale), capture.truncated_at)
+        if stale := find_mirrors(capture, facts.expected.delete_subscribers):
+            yield _advised("capture_truncated", capture.table, stale_copy_advice(capture, stale), capture.truncated_at)
     for each in status.destinations:
-        if each.name == FAULT_DESTINATION and not each.registered and (jobs := each.due + each.later):
-            since = facts.before(each.oldest_due_age_s or 0.0)
-            advice = about_faulty_jobs(jobs, cap=each.cap_of("due", "later"))
+        if each.name == ERROR_DESTINATION and not each.registered and (jobs := each.due + each.later):
+            since = facts.time_ago(each.oldest_due_age_s or 0.0)
+            advice = faulty_jobs_advice(jobs, cap=each.display_cap("due", "later"))
             yield _advised("capture_rows_unusable", "captures", advice, since)
 
 
-def _endpoints(status: Status, facts: Facts) -> Iterator[Finding]:
+def _endpoints(status: Status, facts: FindingFacts) -> Iterator[Finding]:
     """Yields the problems of endpoints that the operator has to repair. A customer's outage is not one."""
     if (endpoints := status.endpoints) is None:
         return
     if endpoints.proxy_down:
-        remedy = unless_copy("fix the proxy and test it with `relay check`; endpoint jobs wait until then")
-        yield finding("proxy_down", "endpoints", endpoints.proxy_down, remedy)
+        remedy = with_copy_warning("fix the proxy and test it with `relay check`; endpoint jobs wait until then")
+        yield make_finding("proxy_down", "endpoints", endpoints.proxy_down, remedy)
     if isinstance(endpoints.outage, Advice):
         yield _advised("endpoints_failing", "endpoints", endpoints.outage)
-    is_unusable = any(each.code == "endpoints_unusable" for reported in facts.reported.values() for each in reported)
+    is_unusable = any(
+        each.code == "endpoints_unusable" for reported in facts.replica_findings.values() for each in reported
+    )
     if facts.endpoints_due_since and status.is_served and not (endpoints.proxy_down or is_unusable):
         cause = "healthy endpoints have due jobs, but no endpoint has received a request for 5 minutes"
-        remedy = unless_copy(
+        remedy = with_copy_warning(
             "start replicas whose configuration includes the endpoints section; if they are already running, check "
             "their logs"
         )
-        yield finding("endpoints_overdue", "endpoints", cause, remedy, facts.endpoints_due_since)
+        yield make_finding("endpoints_overdue", "endpoints", cause, remedy, facts.endpoints_due_since)
 
 
-def _missing_topics(facts: Facts) -> Iterator[Finding]:
+def _missing_topics(facts: FindingFacts) -> Iterator[Finding]:
     # During a rollout, the old replicas still list the topics that the new configuration removed.
     if not (missing := [each for each in facts.missing_topics if facts.age_s(each.since) >= ROLLOUT_S]):
         return
     cause = (
         "replicas are configured with endpoint topics that are missing or disabled in the catalog "
-        f"({some_of([each.name for each in missing])}), so customers do not receive those events"
+        f"({join_names([each.name for each in missing])}), so customers do not receive those events"
     )
     remedy = (
         "unless the replicas are outdated, give all services that use this database the same endpoints.topics and "
@@ -153,4 +155,4 @@ def _missing_topics(facts: Facts) -> Iterator[Finding]:
     if generation := missing[0].generation:
         remedy += f" with a registry.generation of at least {generation}"
     since = min(each.since for each in missing if each.since)
-    yield finding("endpoint_topics_missing", "endpoints", cause, remedy, since)
+    yield make_finding("endpoint_topics_missing", "endpoints", cause, remedy, since)

@@ -10,7 +10,7 @@ from relay.operator.jobs.search.facts import load_facts
 from relay.operator.jobs.search.plan import dead_scan
 from relay.operator.jobs.search.query import JobQuery
 from relay.operator.jobs.selection import UNKNOWN_ERROR, Selection, resolve_range
-from relay.operator.progress import Progress, unobserved
+from relay.operator.progress import ProgressCallback, no_progress
 
 
 @dataclass(frozen=True, slots=True)
@@ -42,10 +42,10 @@ async def dead_groups(
     database: Database,
     selection: Selection,
     *,
-    most: int,
+    limit: int,
     after: Position | None = None,
     max_batches: int | None = None,
-    progress: Progress = unobserved,
+    progress: ProgressCallback = no_progress,
 ) -> tuple[DeadGroups, Position | None]:
     """Returns the `most` largest groups of the selected dead letters after a position.
 
@@ -62,7 +62,7 @@ async def dead_groups(
             group = row.into(DeadGroup, error=row.error or UNKNOWN_ERROR)
             name = (group.destination, group.topic, group.error)
             groups[name] = _joined(groups[name], group) if name in groups else group
-    largest = sorted(groups, key=lambda name: (-groups[name].jobs, name))[:most]
+    largest = sorted(groups, key=lambda name: (-groups[name].jobs, name))[:limit]
     return DeadGroups(
         [groups[name] for name in largest], len(groups)
     ), search.cursor.position if search.cursor else None

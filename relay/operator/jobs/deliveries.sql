@@ -1,4 +1,4 @@
--- The earlier deliveries of some jobs: the newest `most` of each.
+-- The earlier deliveries of some jobs: the newest `limit` of each.
 --
 -- locks   none.
 -- index   delivery_pkey.
@@ -6,6 +6,6 @@
 SELECT d.job_id, d.delivered_at, d.attempt, d.status, d.duration_s
   FROM unnest(%(ids)s::bigint[]) AS i (id)
  CROSS JOIN LATERAL (
-       SELECT k.* FROM outbox.delivery k WHERE k.job_id = i.id ORDER BY k.delivered_at DESC LIMIT %(most)s
+       SELECT k.* FROM outbox.delivery k WHERE k.job_id = i.id ORDER BY k.delivered_at DESC LIMIT %(limit)s
        ) d
  ORDER BY d.job_id, d.delivered_at

@@ -4,67 +4,67 @@ from collections.abc import Sequence
 
 from relay.endpoints import explanation as endpoint_explanation
 from relay.endpoints.explanation import EndpointCondition
-from relay.model.captures import FAULT_DESTINATION
+from relay.model.captures import ERROR_DESTINATION
 from relay.model.discard import DiscardReason
 from relay.model.endpoints import is_endpoint
 from relay.model.job_state import DisabledEndpoint, Holder, JobState
-from relay.model.story import Story
-from relay.operator.story.wording import elapsed
-from relay.rules.diagnosis.destination_condition import FOR_VISIT, Condition, obstacle
+from relay.model.timeline import Story
+from relay.operator.timeline.wording import format_elapsed
+from relay.rules.diagnosis.destination_condition import WAITS_FOR_VISIT, Condition, describe_blocker
 from relay.rules.diagnosis.expired_leases import LEASE_ADVICE
-from relay.rules.matching.discard import described
-from relay.text.counts import counted
-from relay.text.sentences import Sentence, worded
-from relay.text.times import duration, instant
+from relay.rules.matching.discard import describe_discard
+from relay.text.counts import pluralize
+from relay.text.messages import Message, format_message
+from relay.text.times import format_duration, format_time
 
 _NO_RECORD = "its attempt records have been deleted"
-_ASLEEP = f"the database is sleeping, so the job {FOR_VISIT}"
+_ASLEEP = f"the database is sleeping, so the job {WAITS_FOR_VISIT}"
 
 
-def why(job: JobState, *, budget: int | None, condition: Condition | None, replicas: int) -> str:
+def explain_job(job: JobState, *, max_attempts: int | None, condition: Condition | None, replicas: int) -> str:
     """Returns one sentence that says why a job is not delivered yet, or how it ended.
 
     `budget` is the destination's `max_attempts`, None if this configuration does not have the destination. `condition`
     is what the live replicas know of the destination, None if no replica is connected or visits the database.
     `replicas` is the number of live replicas, whether or not they have the destination.
     """
-    return Sentence(_situation(job, budget, condition, replicas), _expired_leases(job), _missed(job))
+    return Message(_situation(job, max_attempts, condition, replicas), _expired_leases(job), _missed(job))
 
 
-def why_of_endpoint(
-    job: JobState, endpoint: EndpointCondition | None, *, budget: int | None, replicas: int, asleep: bool = False
+def explain_endpoint_job(
+    job: JobState, endpoint: EndpointCondition | None, *, max_attempts: int | None, replicas: int, asleep: bool = False
 ) -> str:
     """Returns the sentence for a job of an endpoint, which is None if the job's tenant no longer has it.
 
     With `asleep`, no replica is connected, but one that serves endpoints visits the database.
     """
     if job.status not in {"pending", "blocked"}:
-        return why(job, budget=budget, condition=None, replicas=replicas)
+        return explain_job(job, max_attempts=max_attempts, condition=None, replicas=replicas)
     if endpoint is None:
         return f"endpoint {job.destination} was deleted, so a replica will discard the job"
-    position, sendable = _position(job, budget)
-    if phrase := endpoint_explanation.obstacle(endpoint):
+    position, sendable = _position(job, max_attempts)
+    if phrase := endpoint_explanation.blocked_reason(endpoint):
         position = f"endpoint {job.destination} {phrase}; {position}"
     elif sendable and asleep:
         position += f"; {_ASLEEP}"
     elif sendable:
-        position += f"; {_for_slot(job) if replicas else obstacle(None)}"
-    return Sentence(position, _expired_leases(job), _missed(job))
+        position += f"; {_for_slot(job) if replicas else describe_blocker(None)}"
+    return Message(position, _expired_leases(job), _missed(job))
 
 
 def _situation(job: JobState, budget: int | None, condition: Condition | None, replicas: int) -> str:
     match job.status:
         case "done":
-            return f"delivered at {instant(job.finished_at)}{_longest_wait(job.story)}"
+            return f"delivered at {format_time(job.finished_at)}{_longest_wait(job.story)}"
         case "discarded":
             return _discarded(job)
         case "dead":
             blocking = "; it blocks the later jobs of its entity" if job.holds_lane else ""
             detail = job.failures[-1].detail if job.failures else _NO_RECORD
-            return f"dead since {instant(job.finished_at)}: {detail}{blocking}; redrive or discard it"
+            return f"dead since {format_time(job.finished_at)}: {detail}{blocking}; redrive or discard it"
         case "unrouted":
             missing = f"no destination subscribed to topic {job.topic} when the job was inserted"
-            return Sentence(missing, worded("; `relay route` sends it to the current subscribers"))
+            return Message(missing, format_message("; `relay route` sends it to the current subscribers"))
         case "running":
             return _running(job, budget)
     return _waiting(job, budget, condition, replicas)
@@ -74,14 +74,14 @@ def _longest_wait(story: Story) -> str:
     """Returns a clause that says why a delivered job was late, unless it was not."""
     deliveries = [each for each in story.requests if each.outcome == "delivered"]
     if len(deliveries) > 1:
-        return f"; first delivered at {instant(deliveries[0].ended_at)}"
+        return f"; first delivered at {format_time(deliveries[0].ended_at)}"
     longest = max(story.waits, key=lambda each: each.duration_s, default=None)
     if longest is None or story.took_s is None:
         return ""
     if longest.reason == "unknown":
-        return f"; delivery took {elapsed(story.took_s)}, and the main cause of the delay was not recorded"
+        return f"; delivery took {format_elapsed(story.took_s)}, and the main cause of the delay was not recorded"
     cause = "main delay" if len(story.waits) > 1 else "delay"
-    return f"; delivery took {elapsed(story.took_s)}; {cause}: {longest.text}"
+    return f"; delivery took {format_elapsed(story.took_s)}; {cause}: {longest.text}"
 
 
 def _expired_leases(job: JobState) -> str:
@@ -94,7 +94,7 @@ def _expired_leases(job: JobState) -> str:
     if not any(expired):
         return ""
     advice = f": {LEASE_ADVICE}" if expired[-1] and job.status not in {"done", "discarded"} else ""
-    return f"; {counted(sum(expired), 'lease')} expired without a recorded outcome{advice}"
+    return f"; {pluralize(sum(expired), 'lease')} expired without a recorded outcome{advice}"
 
 
 def _missed(job: JobState) -> str:
@@ -111,25 +111,27 @@ def _were_disabled(endpoints: Sequence[DisabledEndpoint]) -> str:
 def _discarded_by_rule(job: JobState, reason: DiscardReason) -> str:
     if reason == "no subscriber":
         cause = _were_disabled(job.missed_by) if job.missed_by else "none of the tenant's endpoints subscribed to it"
-        return f"discarded at {instant(job.finished_at)}: no subscriber, because {cause}"
+        return f"discarded at {format_time(job.finished_at)}: no subscriber, because {cause}"
     if reason == "endpoint deleted":
-        return f"discarded at {instant(job.finished_at)}, because its endpoint was deleted"
+        return f"discarded at {format_time(job.finished_at)}, because its endpoint was deleted"
     if reason == "forbidden":
         detail = "its topic was not in the catalog, or the endpoint belongs to another tenant"
-        return f"discarded at {instant(job.finished_at)} as forbidden, because {detail}"
+        return f"discarded at {format_time(job.finished_at)} as forbidden, because {detail}"
     detail = ""
     if reason == "filtered":
         detail = f", because its payload did not pass the filter of {job.destination}"
     elif reason == "expired" and job.expires_at and job.finished_at and job.expires_at <= job.finished_at:
-        detail = f", because its expires_at was {instant(job.expires_at)}"
+        detail = f", because its expires_at was {format_time(job.expires_at)}"
     elif reason == "expired" and is_endpoint(job.destination or ""):
         detail = ", because it was older than endpoints.discard_after_s"
     elif reason == "expired":
         detail = f", because it was older than the max_age_s of {job.destination}"
-    ended = f"discarded at {instant(job.finished_at)} as {described(reason, job.superseded_by)}{detail}"
+    ended = f"discarded at {format_time(job.finished_at)} as {describe_discard(reason, job.superseded_by)}{detail}"
     if job.entity_key is None:
-        return Sentence(ended, worded(f"; `relay dead redrive {job.id}` sends it anyway"))
-    return Sentence(ended, worded(f"; `relay dead redrive {job.id} --force` sends it anyway, possibly out of order"))
+        return Message(ended, format_message(f"; `relay dead redrive {job.id}` sends it anyway"))
+    return Message(
+        ended, format_message(f"; `relay dead redrive {job.id} --force` sends it anyway, possibly out of order")
+    )
 
 
 def _discarded(job: JobState) -> str:
@@ -137,18 +139,18 @@ def _discarded(job: JobState) -> str:
         return _discarded_by_rule(job, job.discard_reason)
     operation = job.operation
     if operation is None:
-        return f"discarded at {instant(job.finished_at)}"
+        return f"discarded at {format_time(job.finished_at)}"
     verb = {"cancel": "cancelled", "erase": "erased"}.get(operation.verb, "discarded")
     reason = f": {operation.why}" if operation.why else ""
-    return f"{verb} at {instant(operation.at)} by {operation.actor}{reason}"
+    return f"{verb} at {format_time(operation.at)} by {operation.actor}{reason}"
 
 
 def _running(job: JobState, budget: int | None) -> str:
     left_s = job.lease_left_s or 0.0
     if left_s > 0:
-        lease = f"its lease expires in {duration(left_s)}"
+        lease = f"its lease expires in {format_duration(left_s)}"
     else:
-        lease = f"its lease expired {duration(-left_s)} ago, and the next sweep will reclaim the job"
+        lease = f"its lease expired {format_duration(-left_s)} ago, and the next sweep will reclaim the job"
     return f"running on replica {job.locked_by}, {_attempt(job.attempts, job.max_attempts, budget)}; {lease}"
 
 
@@ -157,7 +159,7 @@ def _waiting(job: JobState, budget: int | None, condition: Condition | None, rep
     position, sendable = _position(job, budget)
     reasons.append(position)
     if sendable and job.paused_why is None:
-        return Sentence(position, "; ", _unsent(job, budget, condition, replicas))
+        return Message(position, "; ", _unsent(job, budget, condition, replicas))
     return "; ".join(reasons)
 
 
@@ -167,7 +169,7 @@ def _position(job: JobState, budget: int | None) -> tuple[str, bool]:
     if holder is not None and holder.id != job.id:
         behind = f"waiting for job {holder.id} of the same entity, which {_holding(holder, budget)}"
         return behind, holder.status == "pending" and holder.due_in_s <= 0
-    return (f"due for {duration(-job.due_in_s)}", True) if job.due_in_s <= 0 else (_later(job), False)
+    return (f"due for {format_duration(-job.due_in_s)}", True) if job.due_in_s <= 0 else (_later(job), False)
 
 
 def _holding(holder: Holder, budget: int | None) -> str:
@@ -177,15 +179,15 @@ def _holding(holder: Holder, budget: int | None) -> str:
             return f"is running on replica {holder.locked_by}, {attempt}"
         case "dead":
             return (
-                f"became a dead letter at {instant(holder.finished_at)}: {holder.detail or _NO_RECORD}; redrive or "
+                f"became a dead letter at {format_time(holder.finished_at)}: {holder.detail or _NO_RECORD}; redrive or "
                 "discard that job"
             )
         case "blocked":
             return "is blocked until the next sweep"
-    when = f"due in {duration(holder.due_in_s)}" if holder.due_in_s > 0 else "due"
+    when = f"due in {format_duration(holder.due_in_s)}" if holder.due_in_s > 0 else "due"
     if holder.attempts == 0:
         return f"is {when}"
-    retry = f"will be retried in {duration(holder.due_in_s)}" if holder.due_in_s > 0 else "is due for a retry"
+    retry = f"will be retried in {format_duration(holder.due_in_s)}" if holder.due_in_s > 0 else "is due for a retry"
     return retry + (f"; last error: {holder.detail}" if holder.detail else "")
 
 
@@ -194,22 +196,22 @@ def _later(job: JobState) -> str:
     was_delivered = bool(job.story.requests) and job.story.requests[-1].outcome == "delivered"
     if job.attempts or (job.failures and not was_delivered):
         error = f"; last error: {job.failures[-1].detail}" if job.failures else ""
-        return f"next retry in {duration(job.due_in_s)}{error}"
-    return f"scheduled for {instant(job.run_at)}, in {duration(job.due_in_s)}"
+        return f"next retry in {format_duration(job.due_in_s)}{error}"
+    return f"scheduled for {format_time(job.run_at)}, in {format_duration(job.due_in_s)}"
 
 
 def _unsent(job: JobState, budget: int | None, condition: Condition | None, replicas: int) -> str:
     if budget is None and not job.registered:
-        if job.destination == FAULT_DESTINATION:
-            return worded(
+        if job.destination == ERROR_DESTINATION:
+            return format_message(
                 "the captured row has no usable key or tenant, or cannot be sent in full; run `relay capture` for "
                 "advice"
             )
         return f"destination {job.destination} is neither registered nor in this configuration: check the spelling"
     if condition and condition.asleep:
-        return obstacle(condition) or _ASLEEP
+        return describe_blocker(condition) or _ASLEEP
     everywhere = condition is None or condition.breaker == "closed" or condition.affected == condition.replicas
-    if everywhere and (reason := obstacle(condition)):
+    if everywhere and (reason := describe_blocker(condition)):
         return reason
     where = ""
     if condition is not None and condition.replicas < replicas:
@@ -218,7 +220,7 @@ def _unsent(job: JobState, budget: int | None, condition: Condition | None, repl
 
 
 def _for_slot(job: JobState) -> str:
-    behind = f", behind {counted(job.ahead, 'due job')} with the same priority" if job.ahead else ""
+    behind = f", behind {pluralize(job.ahead, 'due job')} with the same priority" if job.ahead else ""
     return f"waiting for a free slot at {job.destination}{behind}"
 
 

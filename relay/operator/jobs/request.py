@@ -4,13 +4,13 @@ import base64
 from collections.abc import Mapping
 from dataclasses import dataclass
 
-from relay.model.delivery import Fault, Job
-from relay.model.destination import Destination, RequestForm
+from relay.cooperative import run_cooperatively
+from relay.model.delivery import Job, RequestError
+from relay.model.destination import Destination, RequestTemplate
 from relay.model.job_state import JobState
-from relay.rules.requests.body import UnusableBodyError, shaped
+from relay.rules.requests.body import UnusableBodyError, render_body
 from relay.rules.requests.condition import choose_request
-from relay.rules.requests.method_and_path import filled, form_of
-from relay.slices import in_turns
+from relay.rules.requests.method_and_path import find_template, render_path
 
 
 @dataclass(frozen=True, slots=True)
@@ -42,36 +42,38 @@ class JobRequest:
     otherwise: str | None = None
 
 
-async def request_of(job: JobState, content: Content | None, destination: Destination, database: str) -> JobRequest:
+async def preview_request(
+    job: JobState, content: Content | None, destination: Destination, database: str
+) -> JobRequest:
     """Returns the request as a replica would make it. It has a body only if the job's `content` is given."""
-    entry = form_of(destination.requests, job.topic)
+    entry = find_template(destination.requests, job.topic)
     if content is None and entry.otherwise:
         return _either_request(entry, job, database)
     claimed = None if content is None else _claimed(job, content, database)
     form = entry if claimed is None else choose_request(entry, claimed.body)
-    if isinstance(form, Fault):
+    if isinstance(form, RequestError):
         return _either_request(entry, job, database, form.detail)
-    found = filled(form, job, database)
-    if isinstance(found, Fault):
+    found = render_path(form, job, database)
+    if isinstance(found, RequestError):
         return JobRequest(form.method, form.path, form.content_type, fault=found.detail)
     if form.body is None or claimed is None:
         return JobRequest(form.method, found.path, form.content_type)
     try:
-        sent = await in_turns(shaped(claimed, form, destination.key_suffix, with_secrets=False))
+        sent = await run_cooperatively(render_body(claimed, form, destination.key_suffix, with_secrets=False))
     except UnusableBodyError as why:
         return JobRequest(form.method, found.path, form.content_type, fault=str(why))
     return JobRequest(form.method, found.path, form.content_type, sent.body.decode())
 
 
-def _either_request(entry: RequestForm, job: JobState, database: str, fault: str | None = None) -> JobRequest:
+def _either_request(entry: RequestTemplate, job: JobState, database: str, fault: str | None = None) -> JobRequest:
     path, second = _shown_path(entry, job, database), entry.otherwise
     otherwise = f"{second.method} {_shown_path(second, job, database)}".strip() if second else None
     return JobRequest(entry.method, path, entry.content_type, fault=fault, otherwise=otherwise)
 
 
-def _shown_path(form: RequestForm, job: JobState, database: str) -> str:
-    found = filled(form, job, database)
-    return form.path if isinstance(found, Fault) else found.path
+def _shown_path(form: RequestTemplate, job: JobState, database: str) -> str:
+    found = render_path(form, job, database)
+    return form.path if isinstance(found, RequestError) else found.path
 
 
 def _claimed(job: JobState, content: Content, database: str) -> Job:
@@ -87,5 +89,5 @@ def _claimed(job: JobState, content: Content, database: str) -> Job:
         attempts=job.attempts,
         claims=job.claims,
         tenant=job.tenant,
-        source=database,
+        database_name=database,
     )

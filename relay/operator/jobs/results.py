@@ -5,7 +5,7 @@ from dataclasses import dataclass
 
 from relay.database.connection.pool import Database
 from relay.model.delivery import JobStatus
-from relay.operator.jobs.single import readable
+from relay.operator.jobs.single import text_or_base64
 from relay.text.excerpts import excerpt
 
 _RESPONSE_BYTES = 600
@@ -30,6 +30,6 @@ async def job_results(database: Database, ids: Collection[int], *, with_response
         return {}
     parameters = {"ids": sorted({*ids}), "response_bytes": _RESPONSE_BYTES if with_responses else 0}
     return {
-        row.id: row.into(JobResult, excerpt=excerpt(readable(row.response or b"", cut=True)[0] or ""))
+        row.id: row.into(JobResult, excerpt=excerpt(text_or_base64(row.response or b"", truncated=True)[0] or ""))
         for row in await database.fetch("job_results", parameters)
     }

@@ -51,7 +51,7 @@ class Selection:
         """The destination name at which an index scan for this selection begins; "" to begin at the start."""
         return PREFIX if self.destination == ALL_ENDPOINTS else self.destination or ""
 
-    def refuse_all_endpoints(self) -> None:
+    def reject_all_endpoints(self) -> None:
         """Raises RelayError if a change of the selected jobs would reach the endpoints of all tenants by a pattern."""
         if self.destination == ALL_ENDPOINTS and self.tenant is None:
             raise RelayError(

@@ -6,29 +6,29 @@ from collections.abc import AsyncIterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from typing import TypeVar
 
-from relay.database.connection.faults import CONFLICTS, raise_if_audit_id_used
+from relay.database.connection.errors import CONFLICT_ERRORS, raise_if_audit_id_used
 from relay.database.connection.pool import Database
 from relay.database.row import Row
-from relay.databases.sleep_status import asleep, unpublished
 from relay.endpoints.explanation import EndpointCondition
-from relay.endpoints.rows import endpoint_rows
+from relay.endpoints.rows import fetch_endpoint_rows
 from relay.engine.lanes import locking as lanes
 from relay.errors import RelayError
-from relay.model.delivery import LARGEST_ID, JobStatus
+from relay.model.delivery import MAX_ID, JobStatus
 from relay.model.destination import Destination
 from relay.model.endpoints import PREFIX, is_endpoint
 from relay.model.job_state import DisabledEndpoint, EarlierDelivery, FailedAttempt, Holder, JobState, LastOperation
-from relay.operator.jobs.explanation import why, why_of_endpoint
-from relay.operator.jobs.request import Content, JobRequest, request_of
-from relay.operator.jobs.search.keys import copies
-from relay.operator.jobs.timeline import Moment, timeline
-from relay.operator.operations.cancel import CANCELLABLE
-from relay.operator.progress import Progress, unobserved
+from relay.multidb.sleep_status import fallback_condition, sleep_status
+from relay.operator.bulk.cancel_rules import CANCELLABLE
+from relay.operator.jobs.explanation import explain_endpoint_job, explain_job
+from relay.operator.jobs.request import Content, JobRequest, preview_request
+from relay.operator.jobs.search.keys import find_ids_by_key
+from relay.operator.jobs.timeline import Moment, build_timeline
+from relay.operator.progress import ProgressCallback, no_progress
 from relay.operator.status.audit_log import Operation
-from relay.operator.story.reading import with_stories
-from relay.replay.backfills import being_backfilled
-from relay.rules.diagnosis.destination_condition import summarise
-from relay.text.sentences import worded
+from relay.operator.timeline.loader import add_stories
+from relay.replay.backfills import backfilling_destinations
+from relay.rules.diagnosis.destination_condition import summarize
+from relay.text.messages import format_message
 
 # How many jobs with the same key are explained at a time.
 _SHOWN_AT_ONCE = 20
@@ -37,7 +37,7 @@ _RESPONSE_BYTES = 4_096
 # How many operations on a job are shown, the newest.
 _OPERATIONS = 100
 #: The same for its earlier deliveries.
-DELIVERIES = 100
+MAX_DELIVERIES = 100
 
 
 @dataclass(frozen=True, slots=True)
@@ -94,25 +94,25 @@ class Jobs:
         budgets: Mapping[str, int],
         content: bool,
         in_id_order: bool = False,
-        progress: Progress = unobserved,
+        progress: ProgressCallback = no_progress,
     ) -> AsyncIterator[list[JobDetails]]:
         """Yields the job with this id or, if there is none, the jobs with this idempotency key as it finds them.
 
         `by_key` skips the search by id. `budgets` is that of `Settings.budgets`. Raises RelayError if no job matches.
         """
-        is_id = sought.isascii() and sought.isdecimal() and len(sought) < 20 and int(sought) <= LARGEST_ID
+        is_id = sought.isascii() and sought.isdecimal() and len(sought) < 20 and int(sought) <= MAX_ID
         if is_id and not by_key and (found := await self.details([int(sought)], budgets=budgets, content=content)):
             yield found
             return
         missing = True
-        async for ids in copies(self._database, sought, progress, in_id_order=in_id_order):
+        async for ids in find_ids_by_key(self._database, sought, progress, in_id_order=in_id_order):
             for start in range(0, len(ids), _SHOWN_AT_ONCE):
                 if found := await self.details(ids[start : start + _SHOWN_AT_ONCE], budgets=budgets, content=content):
                     missing = False
                     yield found
         if missing:
             raise RelayError(
-                worded(
+                format_message(
                     "no job has the id or idempotency key {key!r}; to search by entity, run "
                     "`relay job list --entity KEY`",
                     key=sought,
@@ -132,25 +132,25 @@ class Jobs:
             ("conditions", {"destinations": names}),
             *(("operations", {"destination": None, "job_id": job_id, "limit": _OPERATIONS}) for job_id in ids),
         )
-        known = {row.name: summarise(row.replicas, row.states, row.now_epoch_s) for row in published}
-        sleep = asleep(visits, replicas)
-        states = await with_stories(self._database, states)
+        known = {row.name: summarize(row.replicas, row.states, row.now_epoch_s) for row in published}
+        sleep = sleep_status(visits, replicas)
+        states = await add_stories(self._database, states)
         found = []
         for state, rows in zip(states, operations, strict=True):
             name = state.destination or ""
-            condition = known.get(name) or unpublished(name, visits, replicas)
+            condition = known.get(name) or fallback_condition(name, visits, replicas)
             if is_endpoint(name):
                 endpoint, visited = await self._endpoint(state), bool(sleep and sleep.endpoints)
-                reason = why_of_endpoint(
-                    state, endpoint, budget=budgets.get(PREFIX), replicas=len(replicas), asleep=visited
+                reason = explain_endpoint_job(
+                    state, endpoint, max_attempts=budgets.get(PREFIX), replicas=len(replicas), asleep=visited
                 )
             else:
-                reason = why(state, budget=budgets.get(name), condition=condition, replicas=len(replicas))
-            history = timeline(state, [row.into(Operation) for row in rows], reason)
+                reason = explain_job(state, max_attempts=budgets.get(name), condition=condition, replicas=len(replicas))
+            history = build_timeline(state, [row.into(Operation) for row in rows], reason)
             found.append(JobDetails(reason, state, history, contents.get(state.id)))
         return found
 
-    async def stored(self, ids: Sequence[int]) -> list[tuple[JobState, Content]]:
+    async def load_with_content(self, ids: Sequence[int]) -> list[tuple[JobState, Content]]:
         """Returns those of the jobs that exist, by id, each with its content."""
         states, contents = await self._states(ids), await self._contents(ids)
         return [(each, contents[each.id]) for each in states if each.id in contents]
@@ -163,16 +163,16 @@ class Jobs:
         """
         try:
             return await self._cancel(job_id, reason, dry_run=dry_run)
-        except CONFLICTS as conflict:
+        except CONFLICT_ERRORS as conflict:
             raise_if_audit_id_used(conflict)
             raise RelayError(f"job {job_id} or its entity is locked by another session; try again") from conflict
 
     async def _cancel(self, job_id: int, reason: str | None, *, dry_run: bool) -> Cancelled:
-        [found] = await self._database.transact(("lane_of", {"id": job_id}))
+        [found] = await self._database.transact(("job_lane_status", {"id": job_id}))
         if not found:
             raise RelayError(f"there is no job {job_id}")
         [(destination, entity_key, was)] = found
-        if destination in await being_backfilled(self._database):
+        if destination in await backfilling_destinations(self._database):
             raise RelayError(
                 f"a backfill of {destination} would copy job {job_id} again; cancel the job after the backfill finishes"
             )
@@ -181,29 +181,29 @@ class Jobs:
                 raise RelayError(_refusal(job_id, was))
             return Cancelled(job_id, destination, entity_key, was)
         lane = {(destination, entity_key)} if destination is not None and entity_key is not None else set()
-        async with lanes.locked(self._database, lane) as transaction:
+        async with lanes.lock(self._database, lane) as transaction:
             cancel = {"verb": "cancel", "statuses": [*CANCELLABLE, "dead"], "actor": self._actor, "why": reason or None}
             cancelled = await transaction.fetch("discard", {"ids": [job_id], "destinations": [destination], **cancel})
             if not cancelled:
-                found = await transaction.fetch("lane_of", {"id": job_id})
+                found = await transaction.fetch("job_lane_status", {"id": job_id})
                 raise RelayError(_refusal(job_id, found[0].status if found else "deleted"))
         return cancelled[0].into(Cancelled)
 
     async def _endpoint(self, job: JobState) -> EndpointCondition | None:
-        found = await endpoint_rows(self._database, job.tenant, job.destination, cap=0)
+        found = await fetch_endpoint_rows(self._database, job.tenant, job.destination, cap=0)
         return found[0].condition if found else None
 
     async def _states(self, ids: Sequence[int]) -> list[JobState]:
         found, attempts, deliveries, disabled, responses = await self._database.transact(
             ("show", {"ids": list(ids), "cap": _AHEAD_CAP}),
             ("attempts", {"ids": list(ids), "response_bytes": _RESPONSE_BYTES}),
-            ("deliveries", {"ids": list(ids), "most": DELIVERIES}),
+            ("deliveries", {"ids": list(ids), "limit": MAX_DELIVERIES}),
             ("missed_by", {"ids": list(ids)}),
             ("stored_responses", {"ids": list(ids), "response_bytes": _RESPONSE_BYTES}),
         )
         failures: dict[int, list[FailedAttempt]] = {}
         for row in attempts:
-            text, encoded = readable(row.response, cut=len(row.response) == _RESPONSE_BYTES)
+            text, encoded = text_or_base64(row.response, truncated=len(row.response) == _RESPONSE_BYTES)
             failures.setdefault(row.job_id, []).append(row.into(FailedAttempt, response=text, response_base64=encoded))
         missed_by: dict[int, list[DisabledEndpoint]] = {}
         for row in disabled:
@@ -218,7 +218,7 @@ class Jobs:
 
     async def _contents(self, ids: Sequence[int]) -> dict[int, Content]:
         [found] = await self._database.transact(("body", {"ids": list(ids)}))
-        return {job_id: Content(*readable(body), headers or {}) for job_id, body, headers in found}
+        return {job_id: Content(*text_or_base64(body), headers or {}) for job_id, body, headers in found}
 
 
 def _refusal(job_id: int, status: str) -> str:
@@ -233,30 +233,30 @@ def _refusal(job_id: int, status: str) -> str:
     return f"job {job_id} has just changed to {status}; try again"
 
 
-async def with_request(details: _Details, destinations: Mapping[str, Destination], database: str) -> _Details:
+async def add_request_preview(details: _Details, destinations: Mapping[str, Destination], database: str) -> _Details:
     """Returns the same job with its `request`, which has a body only if the job has its `content`."""
     own = destinations.get(details.job.destination or "")
     if own is None or not own.requests or details.job.is_erased:
         return details
-    return replace(details, request=await request_of(details.job, details.content, own, database))
+    return replace(details, request=await preview_request(details.job, details.content, own, database))
 
 
-def without_responses(details: JobDetails) -> JobDetails:
+def strip_responses(details: JobDetails) -> JobDetails:
     """Returns the same job without what receivers responded."""
     failures = [replace(each, response=None, response_base64=None) for each in details.job.failures]
     return replace(details, job=replace(details.job, failures=failures, response=None, response_base64=None))
 
 
-def readable(data: bytes, *, cut: bool = False) -> tuple[str | None, str | None]:
+def text_or_base64(data: bytes, *, truncated: bool = False) -> tuple[str | None, str | None]:
     """Returns (text, None) for UTF-8, else (None, base64). `cut` data can end within a character, which is dropped."""
     try:
-        return codecs.getincrementaldecoder("utf-8")().decode(data, final=not cut), None
+        return codecs.getincrementaldecoder("utf-8")().decode(data, final=not truncated), None
     except UnicodeDecodeError:
         return None, base64.b64encode(data).decode()
 
 
 def _with_response(job: JobState, body: bytes) -> JobState:
-    text, encoded = readable(body, cut=len(body) == _RESPONSE_BYTES)
+    text, encoded = text_or_base64(body, truncated=len(body) == _RESPONSE_BYTES)
     return replace(job, response=text, response_base64=encoded)
 
 

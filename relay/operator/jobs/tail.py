@@ -8,16 +8,16 @@ from datetime import datetime, timedelta
 
 from relay.database.connection.pool import Database
 from relay.database.row import Row
-from relay.endpoints.labels import labelled
+from relay.endpoints.labels import add_endpoint_labels
 from relay.model.discard import DiscardReason
 from relay.model.endpoints import EndpointLabel
-from relay.rules.matching.discard import described
+from relay.rules.matching.discard import describe_discard
 
 _POLL_S = 1.0
 # Attempts are dated when their transaction begins, and seen after its commit.
 _OVERLAP = timedelta(seconds=5)
 # How many failed and how many delivered ones are read each time.
-WIDTH = 1_000
+BATCH_SIZE = 1_000
 
 
 @dataclass(frozen=True, slots=True)
@@ -46,13 +46,13 @@ class EndedAttempt:
         return f"{self.job_id}-{self.claim}" + ("-discarded" if self.discard_reason else "")
 
 
-async def newest(
-    database: Database, *, destination: str | None, entity_key: str | None, most: int
+async def recent_attempts(
+    database: Database, *, destination: str | None, entity_key: str | None, limit: int
 ) -> list[EndedAttempt]:
     """Returns at most `most` of the last attempts that match, the newest first."""
-    filters = {"since": "-infinity", "destination": destination, "entity_key": entity_key, "width": WIDTH}
+    filters = {"since": "-infinity", "destination": destination, "entity_key": entity_key, "batch_size": BATCH_SIZE}
     [rows] = await database.transact(("tail", filters))
-    return await labelled(database, [_ended(row) for row in reversed(rows[-most:])])
+    return await add_endpoint_labels(database, [_ended(row) for row in reversed(rows[-limit:])])
 
 
 async def tail(
@@ -68,18 +68,18 @@ async def tail(
     since, known = began, set[str]()
     polled_at, was_skipping = began, False
     while not stop.is_set():
-        filters = {"since": since, "destination": destination, "entity_key": entity_key, "width": WIDTH}
+        filters = {"since": since, "destination": destination, "entity_key": entity_key, "batch_size": BATCH_SIZE}
         [[(now,)], rows, [(is_skipping,)]] = await database.transact(
-            ("now", {}), ("tail", filters), ("tail_overflow", {"since": polled_at, "width": WIDTH})
+            ("now", {}), ("tail", filters), ("tail_overflow", {"since": polled_at, "batch_size": BATCH_SIZE})
         )
         if is_skipping and not was_skipping:
             warn(
-                f"some attempts are not shown: more than {WIDTH:,} ended between two polls, across all destinations; "
+                f"some attempts are not shown: more than {BATCH_SIZE:,} ended between two polls, across all destinations; "
                 "use `relay job list` for a complete list"
             )
         polled_at, was_skipping = now, is_skipping
         ended = [_ended(row) for row in rows]
-        for each in await labelled(database, [each for each in ended if each.key not in known]):
+        for each in await add_endpoint_labels(database, [each for each in ended if each.key not in known]):
             yield each
         since, known = max(began, now - _OVERLAP), {each.key for each in ended}
         with contextlib.suppress(TimeoutError):
@@ -89,4 +89,4 @@ async def tail(
 def _ended(row: Row) -> EndedAttempt:
     if row.discard_reason is None:
         return row.into(EndedAttempt)
-    return row.into(EndedAttempt, error=f"discarded as {described(row.discard_reason, row.superseded_by)}")
+    return row.into(EndedAttempt, error=f"discarded as {describe_discard(row.discard_reason, row.superseded_by)}")

@@ -1,5 +1,5 @@
 -- The attempts that ended since `since`: failed ones, and the last one of each delivered job. Jobs that a rule has
--- discarded are returned like the latter. At most `width` failed attempts and as many finished jobs are read, the newest.
+-- discarded are returned like the latter. At most `batch_size` failed attempts and as many finished jobs are read, the newest.
 -- `destination` and `entity_key` select some; null selects all, and the destination `ep.*` all endpoints.
 --
 -- locks   none.
@@ -12,7 +12,7 @@ SELECT ended.*
                    FROM outbox.attempt k
                   WHERE k.failed_at >= %(since)s::timestamptz
                   ORDER BY k.failed_at DESC
-                  LIMIT %(width)s) a
+                  LIMIT %(batch_size)s) a
           CROSS JOIN LATERAL (
                 SELECT i.destination, i.tenant, i.topic, i.entity_key FROM outbox.job i WHERE i.id = a.job_id LIMIT 1) j)
          UNION ALL
@@ -22,7 +22,7 @@ SELECT ended.*
                    FROM outbox.job k
                   WHERE k.status IN ('done', 'discarded') AND k.finished_at >= %(since)s::timestamptz
                   ORDER BY k.finished_at DESC
-                  LIMIT %(width)s) d
+                  LIMIT %(batch_size)s) d
           WHERE d.status = 'done' OR d.discard_reason IS NOT NULL)) ended
  WHERE (%(destination)s::text IS NULL OR ended.destination = %(destination)s::text
         OR (%(destination)s::text = 'ep.*' AND starts_with(ended.destination, 'ep.')))

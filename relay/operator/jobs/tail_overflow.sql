@@ -1,4 +1,4 @@
--- Whether more than `width` attempts have failed, or more than `width` jobs have finished, since `since`. If so, tail.sql
+-- Whether more than `batch_size` attempts have failed, or more than `batch_size` jobs have finished, since `since`. If so, tail.sql
 -- cannot return them all.
 --
 -- locks   none.
@@ -8,9 +8,9 @@ SELECT (SELECT a.failed_at
           FROM outbox.attempt a
          WHERE a.failed_at >= %(since)s::timestamptz
          ORDER BY a.failed_at DESC
-        OFFSET %(width)s LIMIT 1) IS NOT NULL
+        OFFSET %(batch_size)s LIMIT 1) IS NOT NULL
        OR (SELECT j.finished_at
              FROM outbox.job j
             WHERE j.status IN ('done', 'discarded') AND j.finished_at >= %(since)s::timestamptz
             ORDER BY j.finished_at DESC
-           OFFSET %(width)s LIMIT 1) IS NOT NULL
+           OFFSET %(batch_size)s LIMIT 1) IS NOT NULL

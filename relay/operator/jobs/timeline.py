@@ -5,10 +5,10 @@ from dataclasses import dataclass
 from datetime import datetime
 
 from relay.model.job_state import FailedAttempt, JobState
-from relay.model.story import SentRequest
+from relay.model.timeline import SentRequest
 from relay.operator.status.audit_log import Operation
-from relay.operator.story import wording
-from relay.rules.matching.discard import described
+from relay.operator.timeline import wording
+from relay.rules.matching.discard import describe_discard
 from relay.rules.requests.headers import valid_traceparent
 
 # A response's original size is not stored, and redaction can shrink a truncated body to less than 4 KiB.
@@ -32,7 +32,7 @@ class Moment:
 
 
 @dataclass(frozen=True, slots=True)
-class Entry:
+class TimelineRow:
     """One row of a history for people: a moment, or several `moments` whose `requests` have failed alike."""
 
     moments: Sequence[Moment]
@@ -43,7 +43,7 @@ class Entry:
         """What happened."""
         if not self.requests:
             return self.moments[0].event
-        return f"{wording.numbers(self.requests)} {wording.outcome(self.requests[0])}"
+        return f"{wording.request_range(self.requests)} {wording.describe_outcome(self.requests[0])}"
 
     @property
     def attempts(self) -> str | None:
@@ -52,7 +52,7 @@ class Entry:
 
 
 @dataclass(frozen=True, slots=True)
-class Response:
+class ResponseGroup:
     """The start of a response, in base64 unless it `is_text`, and the numbers of the requests that got it."""
 
     body: str
@@ -73,9 +73,9 @@ class Response:
         return f"request{'s' * bool(rest)} {', '.join(map(str, self.numbers))}"
 
 
-def timeline(job: JobState, operations: Sequence[Operation], why: str) -> list[Moment]:
+def build_timeline(job: JobState, operations: Sequence[Operation], why: str) -> list[Moment]:
     """Returns the history of a job: its insert, requests and operations, and its end or `why` it waits now."""
-    moments = [Moment(job.created_at, "inserted", trace_id=trace_of(job))]
+    moments = [Moment(job.created_at, "inserted", trace_id=producer_trace_id(job))]
     if job.scheduled_at and (job.attempts or job.due_in_s <= 0):
         is_replayed = any(each.reason == "replay" for each in job.story.waits)
         moments.append(
@@ -87,32 +87,34 @@ def timeline(job: JobState, operations: Sequence[Operation], why: str) -> list[M
     if job.status == "dead":
         moments.append(Moment(job.finished_at, "became a dead letter"))
     elif job.discard_reason is not None:
-        moments.append(Moment(job.finished_at, f"discarded as {described(job.discard_reason, job.superseded_by)}"))
+        moments.append(
+            Moment(job.finished_at, f"discarded as {describe_discard(job.discard_reason, job.superseded_by)}")
+        )
     elif job.status == "discarded" and not operations:
         moments.append(Moment(job.finished_at, "discarded"))
     moments.sort(key=lambda each: each.at or job.created_at)
     return moments if job.finished_at else [*moments, Moment(None, why)]
 
 
-def trace_of(job: JobState) -> str | None:
+def producer_trace_id(job: JobState) -> str | None:
     """Returns the id of the producer's trace."""
     return job.traceparent.split("-")[1] if job.traceparent and valid_traceparent(job.traceparent) else None
 
 
-def folded(job: JobState, moments: Sequence[Moment]) -> list[Entry]:
+def collapse_timeline(job: JobState, moments: Sequence[Moment]) -> list[TimelineRow]:
     """Returns the rows of a timeline. Equal failures with nothing between them share one."""
     by_number = {each.number: each for each in job.story.requests}
-    entries: list[Entry] = []
+    entries: list[TimelineRow] = []
     for each in moments:
         request, last = by_number.get(each.request or 0), entries[-1] if entries else None
-        if request and last and last.requests and wording.continues(last.requests[-1], request):
-            entries[-1] = Entry([*last.moments, each], [*last.requests, request])
+        if request and last and last.requests and wording.is_repeat_failure(last.requests[-1], request):
+            entries[-1] = TimelineRow([*last.moments, each], [*last.requests, request])
         else:
-            entries.append(Entry([each], [request] if request else []))
+            entries.append(TimelineRow([each], [request] if request else []))
     return entries
 
 
-def responses(job: JobState) -> list[Response]:
+def group_responses(job: JobState) -> list[ResponseGroup]:
     """Returns each distinct stored response body. The latest one comes last."""
     numbers = {each.claim: each.number for each in job.story.failed}
     found: dict[tuple[str, bool], list[int]] = {}
@@ -121,11 +123,11 @@ def responses(job: JobState) -> list[Response]:
             found.setdefault((body, bool(each.response)), []).append(numbers[each.claim])
     if (body := job.response or job.response_base64) and job.story.requests:
         found.setdefault((body, bool(job.response)), []).append(job.story.requests[-1].number)
-    return sorted((Response(*key, got) for key, got in found.items()), key=lambda each: each.numbers[-1])
+    return sorted((ResponseGroup(*key, got) for key, got in found.items()), key=lambda each: each.numbers[-1])
 
 
 def _sent(request: SentRequest, failure: FailedAttempt | None) -> Moment:
-    event = f"request {request.number} {wording.outcome(request)}"
+    event = f"request {request.number} {wording.describe_outcome(request)}"
     if failure is not None:
         at, took_s = failure.failed_at, failure.duration_s
         return Moment(at, event, took_s, failure.replica, failure.trace_id, failure.claim, request.number)

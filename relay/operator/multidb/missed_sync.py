@@ -6,7 +6,7 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 from datetime import datetime
 
-from relay.database.connection.faults import CONFLICTS, raise_if_audit_id_used
+from relay.database.connection.errors import CONFLICT_ERRORS, raise_if_audit_id_used
 from relay.database.connection.pool import Database
 from relay.errors import RelayError
 from relay.model.destination import Destination
@@ -17,12 +17,12 @@ from relay.operator.destinations.registry import Destinations
 # must not prolong it without end.
 _OPEN_TRANSACTIONS_S = 5.0
 #: How many unrouted jobs one statement hands to the loop "route".
-NOTED_AT_ONCE = 10_000
+ROUTE_BATCH_SIZE = 10_000
 _POLL_S = 0.05
 
 
 @dataclass(frozen=True, slots=True)
-class CaughtUp:
+class CatchUpResult:
     """The result of `catch_up`. `gaps` names the destinations that may have missed jobs inserted before `until`.
 
     A database that had no registry has no gap: its jobs were all unrouted, and are routed now. `dropped` is that of
@@ -42,7 +42,7 @@ async def catch_up(
     *,
     generation: int,
     actor: str,
-) -> CaughtUp | None:
+) -> CatchUpResult | None:
     """Syncs a database that has no registry, or one of a lower generation; otherwise returns None. Retires nothing.
 
     At the same generation, an old replica and a new one would overwrite each other. Raises RelayError as `sync` does.
@@ -69,7 +69,7 @@ async def catch_up(
         synced = await registry.sync(
             destinations, generation=generation, retire=(), endpoints=endpoints, skip_locked=False
         )
-    except CONFLICTS as error:
+    except CONFLICT_ERRORS as error:
         raise_if_audit_id_used(error)
         raise RelayError(
             "another session holds a lock on the registry; find it in pg_locks and end its transaction"
@@ -79,7 +79,7 @@ async def catch_up(
     [[(now,)]] = await database.transact(("now", {}))
     routed = {name: set(each.topics) for name, each in known.items() if not each.retired}
     gaps = [each.name for each in destinations if set(each.topics) - routed.get(each.name, set())]
-    return CaughtUp(None, [], now) if is_new else CaughtUp(newest, gaps, now, synced.dropped)
+    return CatchUpResult(None, [], now) if is_new else CatchUpResult(newest, gaps, now, synced.dropped)
 
 
 async def _route_late_commits(database: Database) -> None:
@@ -98,7 +98,7 @@ async def _route_late_commits(database: Database) -> None:
 async def _route_later(database: Database) -> None:
     after: int | None = 0
     while after is not None:
-        [(after,)] = await database.fetch("route_later", {"after": after, "limit": NOTED_AT_ONCE})
+        [(after,)] = await database.fetch("route_later", {"after": after, "limit": ROUTE_BATCH_SIZE})
 
 
 async def _open_transactions(database: Database) -> set[str]:

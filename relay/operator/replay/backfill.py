@@ -26,33 +26,38 @@ from relay.database.connection.pool import Database
 from relay.database.statements import Parameters
 from relay.errors import RelayError
 from relay.model.destination import Destination
-from relay.operator.destinations.registry import Destinations, no_such_destination, refuse_older
+from relay.operator.destinations.registry import Destinations, reject_older_generation, unknown_destination_error
 from relay.operator.jobs.selection import Selection
-from relay.operator.progress import Progress, unobserved
-from relay.operator.replay.backfill_merge import Merge
-from relay.operator.replay.backfill_steps import Steps
+from relay.operator.progress import ProgressCallback, no_progress
+from relay.operator.replay.backfill_merge import BackfillMerge
+from relay.operator.replay.backfill_steps import BackfillSteps
 from relay.operator.replay.replays import Replays
-from relay.replay.backfills import Backfill, all_backfills
+from relay.replay.backfills import Backfill, list_backfills
 from relay.text.times import TimeRange
 
 # How many jobs of all destinations one step scans.
-_WIDTH = 2_000
+_BATCH_SIZE = 2_000
 # How many jobs one step of an abort removes. Each step reads the index entries of those that earlier ones removed.
-_REMOVED_AT_ONCE = 20_000
+_UNDO_BATCH_SIZE = 20_000
 
 
 class Backfiller:
     """Runs a backfill. `tell` gets sentences for the operator, and `stop` ends it after the current step."""
 
     def __init__(
-        self, database: Database, *, actor: str, tell: Callable[[str], object], progress: Progress = unobserved
+        self,
+        database: Database,
+        *,
+        actor: str,
+        report: Callable[[str], object],
+        progress: ProgressCallback = no_progress,
     ) -> None:
         self._database = database
         self._registry = Destinations(database, actor=actor)
         self._actor = actor
-        self._tell = tell
+        self._tell = report
         self.stop = asyncio.Event()
-        self._steps = Steps(database, actor=actor, tell=tell, stop=self.stop, progress=progress)
+        self._steps = BackfillSteps(database, actor=actor, report=report, stop=self.stop, progress=progress)
 
     async def run(
         self,
@@ -62,7 +67,7 @@ class Backfiller:
         generation: int,
         why: str | None,
         force: bool = False,
-        kept_s: float | None = None,
+        retention_s: float | None = None,
     ) -> Backfill:
         """Gives `new` the jobs of `selection.destination` that match its topic and `since`, the time of the insert.
 
@@ -82,17 +87,17 @@ class Backfiller:
         }
         earlier = await self.state(name)
         if earlier is not None and earlier.ended and not earlier.copied:
-            await self._database.transact(("backfill_forget_empty", {"destination": name}))
+            await self._database.transact(("backfill_delete_empty", {"destination": name}))
             earlier = None
         if earlier is None:
             await self._refuse(name, source)
-            await self._registry.refuse_ignored_rules([new])
+            await self._registry.reject_unsupported_settings([new])
             [[(now,)]] = await self._database.transact(("now", {}))
             since, _ = selection.bounds(now)
             asked = {**registration, "topic": selection.topic, "since": since}
             if known := [each for each in await self._registry.registered() if each.name == name]:
-                refuse_older(known, generation)
-                await self._merge(name, source).refuse(since, now, kept_s)
+                reject_older_generation(known, generation)
+                await self._merge(name, source).check_history(since, now, retention_s)
                 lock = ("destination_lock", {"name": name})
                 await self._database.transact(("registry_lock", {}), lock, ("merge_start", asked))
             else:
@@ -125,32 +130,32 @@ class Backfiller:
         if not found:
             raise RelayError(f"no backfill of {name} is in progress")
         # They may still route jobs to it.
-        await self._steps.others_ended()
+        await self._steps.wait_for_transactions()
         removed, jobs = 0, 1
         while jobs:
             self._steps.check_stop()
-            [[(jobs,)]] = await self._database.transact(("backfill_undo", {**by, "width": _REMOVED_AT_ONCE}))
+            [[(jobs,)]] = await self._database.transact(("backfill_undo", {**by, "batch_size": _UNDO_BATCH_SIZE}))
             removed += jobs
-            self._steps.removed(removed, state.copied if state else None)
+            self._steps.report_removed(removed, state.copied if state else None)
         return removed
 
     async def state(self, name: str) -> Backfill | None:
         """Returns the backfill of a destination, ended or not."""
-        return next((each for each in await all_backfills(self._database) if each.destination == name), None)
+        return next((each for each in await list_backfills(self._database) if each.destination == name), None)
 
-    def _merge(self, name: str, source: str) -> Merge:
-        return Merge(self._database, self._steps, destination=name, source=source, actor=self._actor)
+    def _merge(self, name: str, source: str) -> BackfillMerge:
+        return BackfillMerge(self._database, self._steps, destination=name, source=source, actor=self._actor)
 
     async def _refuse(self, name: str, source: str) -> None:
         """Raises RelayError if the backfill cannot begin."""
         known = {each.name: each for each in await self._registry.registered()}
         if source not in known:
-            raise RelayError(no_such_destination(source, known))
+            raise RelayError(unknown_destination_error(source, known))
         if source == name:
             raise RelayError(f"{name} cannot be backfilled from itself; `relay replay` sends its jobs again")
         if known[source].retired:
             raise RelayError(f"{source} is retired: no new jobs are routed to it")
-        for each in await all_backfills(self._database):
+        for each in await list_backfills(self._database):
             if each.destination == source and not each.ended:
                 raise RelayError(f"{source} is itself being backfilled; try again when that backfill finishes")
             if each.source == name and not each.ended:
@@ -184,16 +189,18 @@ class Backfiller:
     async def _register_and_copy(self, state: Backfill, registration: Parameters) -> None:
         name = state.destination
         if not state.registered:
-            await self._steps.others_ended()
+            await self._steps.wait_for_transactions()
             await self._database.transact(("registry_lock", {}), ("backfill_register", registration))
         if not state.cut:
-            await self._steps.others_ended()
-            await self._database.transact(("backfill_cut", {"destination": name}))
-        await self._steps.others_ended()
-        scanned, advance = 1, await self._steps.scan("for copying")
+            await self._steps.wait_for_transactions()
+            await self._database.transact(("backfill_cutoff", {"destination": name}))
+        await self._steps.wait_for_transactions()
+        scanned, advance = 1, await self._steps.start_scan("for copying")
         while scanned:
             self._steps.check_stop()
-            [[step]] = await self._database.transact(("backfill_copy", {"destination": name, "width": _WIDTH}))
+            [[step]] = await self._database.transact(
+                ("backfill_copy", {"destination": name, "batch_size": _BATCH_SIZE})
+            )
             scanned = step.scanned
             advance(scanned)
         await self._steps.end(name)

@@ -19,28 +19,28 @@ from datetime import datetime, timedelta
 
 from relay.database.connection.pool import Database
 from relay.errors import RelayError
-from relay.model.delivery import LARGEST_ID
-from relay.operator.replay.backfill_steps import Steps
+from relay.model.delivery import MAX_ID
+from relay.operator.replay.backfill_steps import BackfillSteps
 from relay.replay.backfills import Backfill
-from relay.text.counts import counted
-from relay.text.times import instant
+from relay.text.counts import pluralize
+from relay.text.times import format_time
 
 # How many jobs one step scans, and how many one step of an abort removes.
-_WIDTH = 2_000
-_REMOVED_AT_ONCE = 20_000
+_BATCH_SIZE = 2_000
+_UNDO_BATCH_SIZE = 20_000
 
 
-class Merge:
+class BackfillMerge:
     """Merges the jobs of `source` with those of `destination`. The audit log names `actor`."""
 
-    def __init__(self, database: Database, steps: Steps, *, destination: str, source: str, actor: str) -> None:
+    def __init__(self, database: Database, steps: BackfillSteps, *, destination: str, source: str, actor: str) -> None:
         self._database = database
         self._steps = steps
         self._name = destination
         self._source = source
-        self._parameters = {"destination": destination, "source": source, "actor": actor, "width": _WIDTH}
+        self._parameters = {"destination": destination, "source": source, "actor": actor, "batch_size": _BATCH_SIZE}
 
-    async def refuse(self, since: datetime | None, now: datetime, kept_s: float | None) -> None:
+    async def check_history(self, since: datetime | None, now: datetime, retention_s: float | None) -> None:
         """Raises RelayError if the destination's jobs cannot tell which events it got since `since`.
 
         Retention keeps its delivered jobs for `kept_s`.
@@ -52,12 +52,12 @@ class Merge:
                 f"{self._source} was backfilled after {name} was registered, so their jobs cannot be compared; "
                 f"backfill {name} from the same source as {self._source}"
             )
-        if kept_s is not None and max(since or routed_since, routed_since) <= now - timedelta(seconds=kept_s):
+        if retention_s is not None and max(since or routed_since, routed_since) <= now - timedelta(seconds=retention_s):
             # Somewhat less, since retention goes on until the backfill has begun.
-            age_s = int(0.99 * kept_s)
+            age_s = int(0.99 * retention_s)
             age = f"{age_s // 3_600}h" if age_s >= 3_600 else f"{age_s}s"
             raise RelayError(
-                f"{name} has been registered since {instant(routed_since)}, and retention may have deleted jobs that "
+                f"{name} has been registered since {format_time(routed_since)}, and retention may have deleted jobs that "
                 f"it already received, so a backfill could send duplicates; pass --since {age}, or backfill it under "
                 "a new name"
             )
@@ -67,14 +67,14 @@ class Merge:
         noted = 0
         if state.phase == "check":
             noted = await self._last_id()
-            await self._steps.others_ended()
-            await self._steps.requests_ended(self._name)
+            await self._steps.wait_for_transactions()
+            await self._steps.wait_for_running_jobs(self._name)
             await self._note(0, noted)
             if not force:
                 await self._refuse_late(noted)
             await self._database.transact(("merge_reserve", self._parameters))
         if state.phase in {"check", "copy"}:
-            await self._steps.others_ended()
+            await self._steps.wait_for_transactions()
             # Also above the reserved ids: the jobs of one event can have ids on both sides of them.
             await self._note(noted, await self._last_id())
             await self._copy()
@@ -91,11 +91,11 @@ class Merge:
         removed, more = 0, True
         while more:
             self._steps.check_stop()
-            undo = {**self._parameters, "width": _REMOVED_AT_ONCE}
+            undo = {**self._parameters, "batch_size": _UNDO_BATCH_SIZE}
             [[(copies, notes)]] = await self._database.transact(("merge_undo", undo))
             removed, more = removed + copies, bool(copies or notes)
-            self._steps.removed(removed, copied)
-        await self._steps.end(self._name, "merge_forget")
+            self._steps.report_removed(removed, copied)
+        await self._steps.end(self._name, "merge_delete")
         return removed
 
     async def _last_id(self) -> int:
@@ -105,17 +105,17 @@ class Merge:
     async def _note(self, after: int | None, up_to: int) -> None:
         [[history]] = await self._database.transact(("merge_history", self._parameters))
         scan = {**self._parameters, "up_to": up_to, "routed_since": history.since}
-        advance = await self._steps.scan(f"to find the existing jobs of {self._name}")
+        advance = await self._steps.start_scan(f"to find the existing jobs of {self._name}")
         while after is not None:
             self._steps.check_stop()
-            [[(after,)]] = await self._database.transact(("merge_note", {**scan, "after": after}))
-            advance(_WIDTH)
+            [[(after,)]] = await self._database.transact(("merge_record_jobs", {**scan, "after": after}))
+            advance(_BATCH_SIZE)
 
     async def _refuse_late(self, up_to: int) -> None:
         """Undoes the merge and raises RelayError if any copy would be late."""
         after: int | None = 0
         jobs, entities = 0, set[str]()
-        advance = await self._steps.scan("to check ordering")
+        advance = await self._steps.start_scan("to check ordering")
         while after is not None:
             self._steps.check_stop()
             scan = {**self._parameters, "after": after, "up_to": up_to}
@@ -127,13 +127,13 @@ class Merge:
         if jobs:
             await self.abort(why="past jobs would be out of order")
             raise RelayError(
-                f"{counted(jobs, 'past job')} of {counted(len(entities), 'entity', 'entities')}, such as "
+                f"{pluralize(jobs, 'past job')} of {pluralize(len(entities), 'entity', 'entities')}, such as "
                 f"{min(entities)!r}, would be out of order: {self._name} was already sent later jobs of the same "
                 "entity. Nothing was copied. --force copies all past jobs, and sends these with Relay-Redrive: true."
             )
 
     async def _copy(self) -> None:
-        advance = await self._steps.scan("for copying")
+        advance = await self._steps.start_scan("for copying")
         while True:
             self._steps.check_stop()
             async with self._database.transaction() as transaction:
@@ -149,13 +149,13 @@ class Merge:
             advance(len(missing.scanned_ids))
 
     async def _move(self) -> None:
-        before: int | None = LARGEST_ID
-        advance = await self._steps.scan("for reordering")
+        before: int | None = MAX_ID
+        advance = await self._steps.start_scan("for reordering")
         while before is not None:
             self._steps.check_stop()
             async with self._database.transaction() as transaction:
                 if not await transaction.fetch("merge_lock", {**self._parameters, "phase": "move"}):
                     return
                 [(before, _)] = await transaction.fetch("merge_move", {**self._parameters, "before": before})
-            advance(_WIDTH)
+            advance(_BATCH_SIZE)
         await self._steps.end(self._name)

@@ -5,35 +5,41 @@ import time
 from collections.abc import Awaitable, Callable
 
 from relay.database.connection.pool import Database
-from relay.database.wake import wake
+from relay.database.wake import notify_replicas
 from relay.errors import StoppedError
 from relay.operator.jobs.search.query import JobQuery
 from relay.operator.jobs.selection import Selection
-from relay.operator.progress import Progress, estimated_jobs
-from relay.text.counts import counted
+from relay.operator.progress import ProgressCallback, estimate_job_count
+from relay.text.counts import pluralize
 
 _POLL_S = 0.05
 # After this time, the operator is told what the backfill waits for.
-_PATIENCE_S = 3.0
+_REPORT_WAIT_AFTER_S = 3.0
 # The count of running jobs stops here; see count_running.sql.
 _RUNNING_CAP = 1_000
 
 
-class Steps:
+class BackfillSteps:
     """The steps that all backfills share. `tell` gets sentences for the operator, and `stop` ends every wait."""
 
     def __init__(
-        self, database: Database, *, actor: str, tell: Callable[[str], object], stop: asyncio.Event, progress: Progress
+        self,
+        database: Database,
+        *,
+        actor: str,
+        report: Callable[[str], object],
+        stop: asyncio.Event,
+        progress: ProgressCallback,
     ) -> None:
         self._database = database
         self._actor = actor
-        self._tell = tell
+        self._tell = report
         self._stop = stop
         self._progress = progress
 
-    async def scan(self, purpose: str) -> Callable[[int], None]:
+    async def start_scan(self, purpose: str) -> Callable[[int], None]:
         """Begins a walk through the table. Returns the function that gets the number of jobs of each step."""
-        total, examined = await estimated_jobs(self._database), 0
+        total, examined = await estimate_job_count(self._database), 0
 
         def advance(jobs: int) -> None:
             nonlocal examined
@@ -42,7 +48,7 @@ class Steps:
 
         return advance
 
-    def removed(self, jobs: int, copied: int | None) -> None:
+    def report_removed(self, jobs: int, copied: int | None) -> None:
         """Tells how many jobs an abort has removed so far, of about as many as were `copied`."""
         self._progress("jobs removed", jobs, copied or None)
 
@@ -51,7 +57,7 @@ class Steps:
         if self._stop.is_set():
             raise StoppedError("interrupted; run the same command again to continue")
 
-    async def others_ended(self) -> None:
+    async def wait_for_transactions(self) -> None:
         """Waits until every transaction that is open now has ended."""
         left: dict[str, str] | None = None
 
@@ -59,17 +65,17 @@ class Steps:
             nonlocal left
             [found] = await self._database.transact(("transactions", {}))
             left = {row.id: row.session for row in found if left is None or row.id in left}
-            return f"{counted(len(left), 'open transaction')}: {'; '.join(left.values())}" if left else None
+            return f"{pluralize(len(left), 'open transaction')}: {'; '.join(left.values())}" if left else None
 
         await self._wait(still_open)
 
-    async def requests_ended(self, destination: str) -> None:
+    async def wait_for_running_jobs(self, destination: str) -> None:
         """Waits until no job of a paused destination runs."""
         count = {**JobQuery(Selection(destination=destination)).parameters, "cap": _RUNNING_CAP}
 
         async def still_running() -> str | None:
             [[(jobs,)]] = await self._database.transact(("count_running", count))
-            running = counted(jobs, "running job", cap=_RUNNING_CAP)
+            running = pluralize(jobs, "running job", cap=_RUNNING_CAP)
             return f"{running} of {destination}, which a replica has to finish or reclaim" if jobs else None
 
         await self._wait(still_running)
@@ -83,13 +89,13 @@ class Steps:
                     await transaction.fetch("pause_restore", {"name": destination, "why": why, "until": until})
                 else:
                     await transaction.fetch("resume", {"name": destination, "actor": self._actor, "why": None})
-        await wake(self._database, [destination])
+        await notify_replicas(self._database, [destination])
 
     async def _wait(self, obstacle: Callable[[], Awaitable[str | None]]) -> None:
         """Polls until `obstacle` names nothing."""
         began_s, told = time.monotonic(), False
         while what := await obstacle():
-            if not told and time.monotonic() - began_s > _PATIENCE_S:
+            if not told and time.monotonic() - began_s > _REPORT_WAIT_AFTER_S:
                 self._tell(f"waiting for {what}")
                 told = True
             self.check_stop()

@@ -9,28 +9,28 @@ from typing import Literal, NamedTuple
 from relay.database.connection.pool import Database
 from relay.database.row import Row
 from relay.database.statements import Parameters
-from relay.database.wake import wake
+from relay.database.wake import notify_replicas
 from relay.errors import RelayError
-from relay.model.notification import Command
+from relay.model.notification import NotifyCommand
 from relay.operator.destinations.registry import Destinations
 from relay.operator.jobs.selection import Selection
-from relay.operator.progress import Progress, estimated_jobs, unobserved
-from relay.replay.backfills import all_backfills
+from relay.operator.progress import ProgressCallback, estimate_job_count, no_progress
+from relay.replay.backfills import list_backfills
 from relay.replay.scan import scan_delivered
-from relay.text.counts import counted
-from relay.text.escaping import escaped
-from relay.text.times import EARLIEST, TimeRange, instant
+from relay.text.counts import pluralize
+from relay.text.escaping import printable
+from relay.text.times import EARLIEST, TimeRange, format_time
 
 #: Entities with more delivered jobs in the range are refused: one transaction makes all of an entity's jobs due.
-MOST_OF_ONE_ENTITY = 10_000
-RATE_PER_S = 100.0
+MAX_JOBS_PER_ENTITY = 10_000
+DEFAULT_RATE_PER_S = 100.0
 # How many finished jobs one statement scans.
-_WIDTH = 10_000
+_BATCH_SIZE = 10_000
 #: How many such statements one request of a page runs.
-PART_STEPS = 20
+MAX_COUNT_BATCHES = 20
 _INSTANT = timedelta(microseconds=1)
 #: How many replays are listed.
-LISTED = 100
+LIST_LIMIT = 100
 # How many refused entities are named.
 _NAMED = 5
 
@@ -83,16 +83,16 @@ class Replay:
     dead: int
 
     @property
-    def if_stopped(self) -> str:
+    def stop_preview(self) -> str:
         """The effect that a stop would have, as a sentence."""
         sent = self.delivered + self.dead
         return (
-            f"replay {self.id} has sent {sent:,} of {counted(self.jobs, 'job')}; the other {self.jobs - sent:,} would "
+            f"replay {self.id} has sent {sent:,} of {pluralize(self.jobs, 'job')}; the other {self.jobs - sent:,} would "
             "not be resent, unless they are already running"
         )
 
 
-class Part(NamedTuple):
+class PartialCount(NamedTuple):
     """A count that has stopped early. It has found so many `jobs`, which were delivered `up_to` this time."""
 
     jobs: int
@@ -118,7 +118,7 @@ class Replays:
         self._configured = configured
         self._max_ages_s = max_ages_s or {}
 
-    async def plan(self, selection: Selection, progress: Progress = unobserved) -> Plan:
+    async def plan(self, selection: Selection, progress: ProgressCallback = no_progress) -> Plan:
         """Returns what a replay of the selected delivered jobs would send; `since` and `until` bound their delivery.
 
         Raises RelayError for an unknown or retired destination, or if no job matches.
@@ -133,27 +133,27 @@ class Replays:
         else:
             first, last = max(since or kept_since, kept_since), min(until or now, now)
             # The estimate assumes that jobs were delivered at an even rate.
-            jobs = await estimated_jobs(self._database) if progress is not unobserved and first < last else None
+            jobs = await estimate_job_count(self._database) if progress is not no_progress and first < last else None
             total = jobs and round(jobs * ((last - first) / (now - kept_since)))
             await self._count(plan, selection, first, last, lambda done: progress("jobs examined", done, total))
             if not plan.jobs or (since is not None and since < kept_since):
-                plan.remarks.append(f"no jobs delivered before {instant(kept_since)} are retained")
+                plan.remarks.append(f"no jobs delivered before {format_time(kept_since)} are retained")
         if plan.past_expiry:
-            plan.remarks.append(f"{counted(plan.past_expiry, 'job')} past their expiry would be sent too")
+            plan.remarks.append(f"{pluralize(plan.past_expiry, 'job')} past their expiry would be sent too")
         plan.remarks += [
-            f"rejected: entity {escaped(key)} has {counted(jobs, 'job')} in this range, more than the limit of "
-            f"{MOST_OF_ONE_ENTITY:,}"
+            f"rejected: entity {printable(key)} has {pluralize(jobs, 'job')} in this range, more than the limit of "
+            f"{MAX_JOBS_PER_ENTITY:,}"
             for key, jobs in sorted(plan.refused.items())[:_NAMED]
         ]
         if len(plan.refused) > _NAMED:
-            plan.remarks.append(f"rejected: {counted(len(plan.refused) - _NAMED, 'more entity', 'more entities')}")
+            plan.remarks.append(f"rejected: {pluralize(len(plan.refused) - _NAMED, 'more entity', 'more entities')}")
         if not plan.jobs:
             within = f" {plan.range.text}" if plan.range else ""
             raise RelayError("; ".join([f"no delivered job of {name} matches{within}", *plan.remarks]))
         return plan
 
-    async def count_part(self, selection: Selection, before: Part | None) -> tuple[Part, bool]:
-        """Continues a count for at most PART_STEPS. Returns how far it has come, and whether it has ended.
+    async def count_partial(self, selection: Selection, before: PartialCount | None) -> tuple[PartialCount, bool]:
+        """Continues a count for at most MAX_COUNT_BATCHES. Returns how far it has come, and whether it has ended.
 
         Raises RelayError if the destination cannot be replayed.
         """
@@ -165,8 +165,10 @@ class Replays:
         start = max(since or EARLIEST, EARLIEST + _INSTANT)
         jobs, first = (before.jobs, before.up_to + _INSTANT) if before else (0, start)
         rest = replace(selection, limit=selection.limit and max(0, selection.limit - jobs))
-        up_to = await self._count(plan, rest, first, min(until or now, now), lambda _: None, most_steps=PART_STEPS)
-        return Part(jobs + plan.jobs + sum(plan.refused.values()), up_to or now), up_to is None
+        up_to = await self._count(
+            plan, rest, first, min(until or now, now), lambda _: None, most_steps=MAX_COUNT_BATCHES
+        )
+        return PartialCount(jobs + plan.jobs + sum(plan.refused.values()), up_to or now), up_to is None
 
     async def start(self, plan: Plan, selection: Selection, *, rate_per_s: float, why: str | None) -> Replay:
         """Starts the replay of a plan. Raises RelayError if another one of this destination runs, or a backfill."""
@@ -188,7 +190,7 @@ class Replays:
                 f"another replay or a backfill of {plan.destination} is in progress; wait for it, or see relay replay "
                 "list"
             )
-        await wake(self._database, [Command.REPLAY.value])
+        await notify_replicas(self._database, [NotifyCommand.REPLAY.value])
         return await self.show(started[0].id)
 
     async def stop(self, replay_id: int, *, why: str | None, dry_run: bool = False) -> Replay:
@@ -202,7 +204,7 @@ class Replays:
             stops = replay.stopped_at is None and replay.ended_at is None
         else:
             stopped = await self._database.fetch("replay_stop", stop)
-            await wake(self._database, [Command.REPLAY.value])
+            await notify_replicas(self._database, [NotifyCommand.REPLAY.value])
             replay, stops = await self.show(replay_id), bool(stopped)
         if not stops:
             raise RelayError(f"replay {replay_id} is already {replay.state}")
@@ -217,16 +219,16 @@ class Replays:
 
     async def list(self) -> list[Replay]:
         """Returns the newest 100 replays, newest first."""
-        [found] = await self._database.transact(("replays", {"id": None, "limit": LISTED}))
+        [found] = await self._database.transact(("replays", {"id": None, "limit": LIST_LIMIT}))
         return [_replay(row) for row in found]
 
     async def _refuse(self, name: str) -> None:
         """Raises RelayError for a destination that cannot be replayed now."""
         registry = Destinations(self._database)
-        await registry.refuse_unknown(name, self._configured)
+        await registry.reject_unknown(name, self._configured)
         if any(each.retired for each in await registry.registered() if each.name == name):
             raise RelayError(f"{name} is retired: no replica sends to it")
-        backfills = await all_backfills(self._database)
+        backfills = await list_backfills(self._database)
         if any(name in {each.source, each.destination} and not each.ended for each in backfills):
             raise RelayError(f"{name} cannot be replayed while a backfill copies its jobs")
 
@@ -253,12 +255,12 @@ class Replays:
             "refused": [],
             "entity_key": selection.entity_key,
             "until": until,
-            "width": _WIDTH,
+            "batch_size": _BATCH_SIZE,
             "max_age_s": self._max_ages_s.get(plan.destination),
         }
-        after, scanned, left = since - _INSTANT, _WIDTH, selection.limit
+        after, scanned, left = since - _INSTANT, _BATCH_SIZE, selection.limit
         examined = steps = 0
-        while scanned >= _WIDTH and left != 0 and steps != most_steps:
+        while scanned >= _BATCH_SIZE and left != 0 and steps != most_steps:
             steps += 1
             *entities, summary = await scan_delivered(self._database, {**scan, "after": after, "left": left})
             after, scanned = summary.last_at, summary.scanned
@@ -270,11 +272,11 @@ class Replays:
                 left = None if left is None else left - row.jobs
                 plan.first_at = min(plan.first_at or row.first_at, row.first_at)
                 plan.last_at = max(plan.last_at or row.last_at, row.last_at)
-        plan.refused = {key: jobs for key, jobs in counts.items() if key and jobs > MOST_OF_ONE_ENTITY}
+        plan.refused = {key: jobs for key, jobs in counts.items() if key and jobs > MAX_JOBS_PER_ENTITY}
         plan.jobs = counts.total() - sum(plan.refused.values())
         plan.past_expiry = sum(jobs for key, jobs in expired.items() if key not in plan.refused)
         plan.entities = len(counts.keys() - plan.refused.keys() - {""})
-        return after if scanned >= _WIDTH and left != 0 else None
+        return after if scanned >= _BATCH_SIZE and left != 0 else None
 
 
 def _replay(row: Row) -> Replay:

@@ -6,14 +6,14 @@ from relay.database import clock
 from relay.database.connection.pool import Database
 from relay.database.statements import as_jsonb
 from relay.errors import RelayError
-from relay.operator.restore.overtaking_jobs import OvertakingJobs, overtaking_jobs
+from relay.operator.restore.overtaking_jobs import OvertakingJobs, find_overtaking_jobs
 
 #: The highest id that an operator can name. It leaves half of the ids that JavaScript represents exactly.
-HIGHEST_PAST = 2**52
+MAX_PAST_ID = 2**52
 
 
 @dataclass(frozen=True, slots=True)
-class Advanced:
+class AdvanceResult:
     """The sequence of job ids was at `from_id`, and new jobs get ids above `to_id`.
 
     `complete` is false if lost transactions may have used higher ids, since ids were ahead of the clock. `overtaking`
@@ -26,10 +26,10 @@ class Advanced:
     overtaking: OvertakingJobs | None
 
 
-async def advance_ids(database: Database, *, past: int | None, actor: str, why: str | None) -> Advanced:
+async def advance_ids(database: Database, *, past: int | None, actor: str, why: str | None) -> AdvanceResult:
     """Moves job ids to the database's clock, and above `past`. Raises RelayError if that clock may be wrong."""
     # A clock that is behind would miss ids, and the ids of one that is ahead could never be taken back.
-    if abs(offset_s := await clock.offset_s(database)) > clock.TOLERANCE_S:
+    if abs(offset_s := await clock.measure_offset_s(database)) > clock.MAX_CLOCK_SKEW_S:
         raise RelayError(
             "nothing was changed: new ids are derived from the database's clock, which differs from this machine's by "
             f"{abs(offset_s):.0f} s; find out which clock is wrong, and synchronize it with NTP"
@@ -40,4 +40,6 @@ async def advance_ids(database: Database, *, past: int | None, actor: str, why: 
         await transaction.fetch(
             "operation", {"actor": actor, "verb": "advance-ids", "job_id": None, "destination": None, "detail": detail}
         )
-    return Advanced(from_id, to_id, complete=not ahead or past is not None, overtaking=await overtaking_jobs(database))
+    return AdvanceResult(
+        from_id, to_id, complete=not ahead or past is not None, overtaking=await find_overtaking_jobs(database)
+    )

@@ -15,13 +15,13 @@ from relay.database.statements import as_jsonb
 from relay.errors import RelayError
 
 #: Where each count ends.
-COUNTED = 100_000
+COUNT_CAP = 100_000
 _POLL_S = 0.25
 _NAMED = 5
 
 
 @dataclass(frozen=True, slots=True)
-class Disarmed:
+class DisarmResult:
     """What was deleted, or with `dry_run` would be. `portal_sessions` includes the links. Counts end at COUNTED."""
 
     database: str
@@ -43,21 +43,21 @@ async def disarm_copy(
     despite_sessions: bool,
     actor: str,
     why: str | None,
-    tell: Callable[[str], object],
-) -> Disarmed:
+    on_message: Callable[[str], object],
+) -> DisarmResult:
     """Empties the outbox of the database `name` in one transaction. `tell` gets sentences for the operator.
 
     Raises RelayError, also in a dry run, if the database has another name or is in use.
     """
-    [[facts]] = await database.transact(("copy_facts", {"cap": COUNTED}))
+    [[facts]] = await database.transact(("copy_facts", {"cap": COUNT_CAP}))
     _refuse_wrong_database(facts, name, despite_sessions=despite_sessions)
     _refuse_obstacles(facts)
-    await _refuse_live_replicas(database, tell)
+    await _refuse_live_replicas(database, on_message)
     if not dry_run:
         detail = as_jsonb({"database": name, **({"why": why} if why else {})})
         operation = {"actor": actor, "verb": "disarm-copy", "job_id": None, "destination": None, "detail": detail}
-        await database.transact(("copy_empty", {}), ("operation", operation))
-    return facts.into(Disarmed, dry_run=dry_run)
+        await database.transact(("copy_truncate", {}), ("operation", operation))
+    return facts.into(DisarmResult, dry_run=dry_run)
 
 
 def _refuse_wrong_database(facts: Row, name: str, *, despite_sessions: bool) -> None:
@@ -89,7 +89,7 @@ async def _refuse_live_replicas(database: Database, tell: Callable[[str], object
 
     A fresh copy has the recent heartbeats or visit of production's replicas. So this watches whether they change.
     """
-    [first] = await database.transact(("last_beats", {}))
+    [first] = await database.transact(("last_heartbeats", {}))
     alive_s = max((row.alive_s for row in first), default=0.0)
     if alive_s > 0:
         tell(
@@ -99,7 +99,7 @@ async def _refuse_live_replicas(database: Database, tell: Callable[[str], object
     before, end_s = {(row.name, row.seen_at) for row in first}, time.monotonic() + alive_s
     while time.monotonic() < end_s:
         await asyncio.sleep(_POLL_S)
-        [rows] = await database.transact(("last_beats", {}))
+        [rows] = await database.transact(("last_heartbeats", {}))
         if changed := sorted({name for name, _ in before ^ {(row.name, row.seen_at) for row in rows}}):
             raise _refused(
                 f"this may be production, because replicas are running on it: {', '.join(changed[:_NAMED])}. If it is "

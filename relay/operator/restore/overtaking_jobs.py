@@ -3,8 +3,8 @@
 from dataclasses import dataclass
 
 from relay.database.connection.pool import Database
-from relay.text.counts import counted
-from relay.text.sentences import Advice
+from relay.text.counts import pluralize
+from relay.text.messages import Advice
 
 
 @dataclass(frozen=True, slots=True)
@@ -15,11 +15,11 @@ class OvertakingJobs:
     ids: list[int]
 
     @property
-    def sentence(self) -> Advice:
+    def message(self) -> Advice:
         """What would happen to them, and the remedy."""
         rest = "; then run `relay check` to list the remaining jobs" if self.jobs > len(self.ids) else ""
         return Advice(
-            f"producers inserted {counted(self.jobs, 'job')} while the id sequence was behind; such jobs overtake "
+            f"producers inserted {pluralize(self.jobs, 'job')} while the id sequence was behind; such jobs overtake "
             "older jobs of the same entity, or are dropped by receivers that compare Relay-Sequence",
             "keep replicas and producers stopped; once the ids are advanced, run "
             f"`relay job cancel ID` for {', '.join(map(str, self.ids))}, and insert these events again in that "
@@ -27,7 +27,7 @@ class OvertakingJobs:
         )
 
 
-async def overtaking_jobs(database: Database) -> OvertakingJobs | None:
+async def find_overtaking_jobs(database: Database) -> OvertakingJobs | None:
     """Returns these jobs, before and after `relay advance-ids`; None if there is none."""
     [row] = await database.fetch("overtaking_jobs", {})
     return row.into(OvertakingJobs) if row.jobs else None

@@ -5,30 +5,30 @@ from dataclasses import asdict, fields
 
 from relay.database.row import Row
 from relay.database.statements import Parameters, as_jsonb
-from relay.rules.diagnosis.backlog import Count, Counted, Point
+from relay.rules.diagnosis.backlog import BacklogCount, JobCounts, TrendPoint
 
 #: Where a count stops: at twice the largest backlog that it is meant for, so that dead letters fit in too.
-MOST = 10_000_000
+MAX_COUNTED_JOBS = 10_000_000
 #: The name under which a count has the unrouted jobs.
 UNROUTED = ""
-# These fields of a `Count` have no columns. They are keys of the unrouted jobs, which older replicas ignore.
+# These fields of a `BacklogCount` have no columns. They are keys of the unrouted jobs, which older replicas ignore.
 _EXTRAS = ("took_before_s", "stranded", "stamp", "changes_at_s", "counting_at_s")
-_FIELDS = frozenset(each.name for each in fields(Counted))
+_FIELDS = frozenset(each.name for each in fields(JobCounts))
 
 
-def loaded(rows: Sequence[Row]) -> Count | None:
+def deserialize(rows: Sequence[Row]) -> BacklogCount | None:
     """Converts the result of backlog.sql. Another version may have written keys that this one does not know."""
     if not rows:
         return None
     [row] = rows
-    counts = {name: Counted(**{key: each[key] for key in _FIELDS & each.keys()}) for name, each in row.counts.items()}
+    counts = {name: JobCounts(**{key: each[key] for key in _FIELDS & each.keys()}) for name, each in row.counts.items()}
     extras = {key: value for key, value in row.counts.get(UNROUTED, {}).items() if key in _EXTRAS}
     extras.setdefault("took_before_s", row.took_s)
-    earlier = [Point(*each) for each in row.earlier]
-    return Count(row.counted_at, row.age_s, row.took_s, row.complete, counts, earlier, **extras)
+    earlier = [TrendPoint(*each) for each in row.earlier]
+    return BacklogCount(row.counted_at, row.age_s, row.took_s, row.complete, counts, earlier, **extras)
 
 
-def stored(count: Count) -> Parameters:
+def serialize(count: BacklogCount) -> Parameters:
     """Returns the parameters of backlog_write.sql."""
     by_name = {name: asdict(each) for name, each in count.counts.items()}
     by_name.setdefault(UNROUTED, {}).update({key: getattr(count, key) for key in _EXTRAS})

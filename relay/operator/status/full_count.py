@@ -8,20 +8,27 @@ from dataclasses import replace
 from datetime import datetime
 from typing import Any, NamedTuple
 
-from relay.database.connection.faults import TOO_SLOW
+from relay.database.connection.errors import STATEMENT_TIMEOUT_ERRORS
 from relay.database.connection.pool import Database, Transaction
 from relay.database.row import Row
-from relay.model.delivery import LARGEST_ID
-from relay.operator.progress import Progress, unobserved
+from relay.model.delivery import MAX_ID
+from relay.operator.progress import ProgressCallback, no_progress
 from relay.operator.status.backlog import UNROUTED
-from relay.rules.diagnosis.backlog import BUSY_FROM, Count, Counted, Held, few, with_trend
+from relay.rules.diagnosis.backlog import (
+    BUSY_THRESHOLD,
+    BacklogCount,
+    BlockedLanes,
+    JobCounts,
+    limiting_lanes,
+    with_trend,
+)
 
 #: How many entries of an index one step reads.
-STEP = 10_000
+BATCH_SIZE = 10_000
 _PARTS = ("lanes", "pending", "dead", "unrouted", "skipped", "running")
 _START = {"destination": "", "entity_key": "", "priority": -1, "retries": False, "run_at": "-infinity", "id": 0}
 # The position behind all jobs of a destination.
-_END = {**_START, "priority": 4, "id": LARGEST_ID}
+_END = {**_START, "priority": 4, "id": MAX_ID}
 _STATES = ("due", "retrying", "scheduled", "running", "blocked", "dead")
 _SUMMED = (*_STATES, "standing_lanes", "due_retries", "due_early", "postponed")
 _SENDABLE = frozenset({"moving", "backoff"})
@@ -36,16 +43,16 @@ class _Range(NamedTuple):
     open_row: Row | None = None
 
 
-class FullCount:
+class FullCounter:
     """A count that is under way. It stops after `most` jobs, and its trend continues that of the `last` count.
 
     The first step reads all indexes, so a small backlog takes one statement. After it the large destinations take
     turns, so that a count that is cut short has a lower bound for each of them.
     """
 
-    def __init__(self, last: Count | None, *, most: int) -> None:
+    def __init__(self, last: BacklogCount | None, *, max_jobs: int) -> None:
         self._last = last
-        self._most = most
+        self._most = max_jobs
         self._ranges = deque([_Range(_PARTS, _START)])
         self._rows: list[Row] = []
         self._others: list[str] = []
@@ -56,7 +63,7 @@ class FullCount:
         self._began_s = time.monotonic()
 
     @property
-    def has_ended(self) -> bool:
+    def is_done(self) -> bool:
         """Whether no step is left."""
         return not self._ranges or self.jobs >= self._most
 
@@ -71,14 +78,14 @@ class FullCount:
             "parts": list(taken.parts),
             "until": taken.until,
             "open_lane": taken.open_row and taken.open_row.open_lane,
-            "limit": min(STEP, self._most - self.jobs),
+            "limit": min(BATCH_SIZE, self._most - self.jobs),
             "others": self._others,
-            "busy_from": BUSY_FROM,
+            "busy_from": BUSY_THRESHOLD,
             "at": self._at,
         }
         try:
             rows = await transaction.fetch("backlog_count", parameters)
-        except TOO_SLOW:
+        except STATEMENT_TIMEOUT_ERRORS:
             self._took_s += time.monotonic() - began_s
             raise
         # A busy replica reads the reply late. That wait costs the database nothing, so it must not make counts rarer.
@@ -94,7 +101,7 @@ class FullCount:
             open_row = next((row for row in rows if row.open_lane and part == "lanes"), None)
             self._ranges.append(_Range([part], rest, name, open_row))
 
-    def result(self) -> Count | None:
+    def result(self) -> BacklogCount | None:
         """Returns what the steps have found so far; None before the first has begun."""
         if self._at is None:
             return None
@@ -103,7 +110,7 @@ class FullCount:
         for row in rows:
             if row.is_known or row.name in others:
                 by_name[row.name].append(row)
-        count = Count(
+        count = BacklogCount(
             self._at,
             time.monotonic() - self._began_s,
             self._took_s,
@@ -118,13 +125,18 @@ class FullCount:
         return with_trend(count, self._last)
 
 
-async def count_within(
-    database: Database, last: Count | None, *, most: int, timeout_s: float, progress: Progress = unobserved
-) -> Count | None:
+async def count_with_timeout(
+    database: Database,
+    last: BacklogCount | None,
+    *,
+    max_jobs: int,
+    timeout_s: float,
+    progress: ProgressCallback = no_progress,
+) -> BacklogCount | None:
     """Counts without storing the result. After `timeout_s` it returns what it has found, unless `last` has more."""
-    counting, until_s = FullCount(last, most=most), time.monotonic() + timeout_s
-    with contextlib.suppress(*TOO_SLOW):
-        while not counting.has_ended and (left_s := until_s - time.monotonic()) > 0:
+    counting, until_s = FullCounter(last, max_jobs=max_jobs), time.monotonic() + timeout_s
+    with contextlib.suppress(*STATEMENT_TIMEOUT_ERRORS):
+        while not counting.is_done and (left_s := until_s - time.monotonic()) > 0:
             async with database.transaction() as transaction:
                 await counting.step(transaction, timeout_s=max(left_s, timeout_s / 2))
             progress("jobs counted", counting.jobs, None)
@@ -134,10 +146,10 @@ async def count_within(
     return found
 
 
-def _counted(rows: Sequence[Row]) -> Counted:
+def _counted(rows: Sequence[Row]) -> JobCounts:
     """Adds up the rows of one destination."""
     if rows[0].name == UNROUTED:
-        return Counted(unrouted=sum(row.jobs for row in rows))
+        return JobCounts(unrouted=sum(row.jobs for row in rows))
     sendable = [row for row in rows if row.why in _SENDABLE]
     moving = [row for row in rows if row.why == "moving"]
     queues = {why: [row for row in rows if row.why == why] for why in sorted({row.why for row in rows if row.queues})}
@@ -148,8 +160,8 @@ def _counted(rows: Sequence[Row]) -> Counted:
     queued = latest.get("moving")
     longest = max((row.longest for row in sendable), default=0)
     lanes = [each for row in sendable for each in zip(row.busy, row.busy_ids, strict=True)]
-    busy = few([(length, job_id) for length, job_id in lanes if 2 * length >= longest])
-    return Counted(
+    busy = limiting_lanes([(length, job_id) for length, job_id in lanes if 2 * length >= longest])
+    return JobCounts(
         **{name: sum(getattr(row, name) for row in rows) for name in _SUMMED},
         sendable=sum(row.jobs - row.dead - row.scheduled + row.postponed for row in sendable),
         behind=sum(row.queued for row in rows),
@@ -180,6 +192,6 @@ def _lateness(row: Row) -> float:
     return float(row.queued_s)
 
 
-def _held(rows: Sequence[Row]) -> Held:
+def _held(rows: Sequence[Row]) -> BlockedLanes:
     ages_s = [max(0.0, row.queued_s or 0.0) if row.why == "moving" else row.held_s for row in rows]
-    return Held(sum(row.queues for row in rows), sum(row.behind for row in rows), max(ages_s))
+    return BlockedLanes(sum(row.queues for row in rows), sum(row.behind for row in rows), max(ages_s))

@@ -1,6 +1,6 @@
 -- The lanes that have waited longest: the holder, why it does not finish, and the number of jobs behind it.
 --
--- Walks from lane to lane in job_lane, at most `walk` lanes of each destination, so that no destination hides another.
+-- Walks from lane to lane in job_lane, at most `max_lanes` lanes of each destination, so that no destination hides another.
 -- Dead holders are looked up separately, since they need a person. The lanes of the jobs in `late_ids` are added, which
 -- a full count has found to be the latest. Lanes with a dead holder or with jobs behind the holder remain, and `show` of
 -- them are returned, or all if that is null. Dead holders and the others take turns in the result, and so do the
@@ -9,7 +9,7 @@
 -- true.
 --
 -- The walk passes the dead entries of all lanes. A caller that knows the lanes from a mark
--- (relay/engine/vacuum/marks.py) gives the id of each lane's first job in `first_ids`, which replaces the walk
+-- (relay/engine/vacuum/watermarks.py) gives the id of each lane's first job in `first_ids`, which replaces the walk
 -- except for the destinations that the mark has `left_out`.
 --
 -- locks   none.
@@ -38,7 +38,7 @@ WITH RECURSIVE step AS (
             ORDER BY j.destination, j.entity_key, j.id
             LIMIT 1
            ) n
-     WHERE s.number < %(walk)s
+     WHERE s.number < %(max_lanes)s
 ),
 lane AS MATERIALIZED (
     -- A lane that was found both ways keeps the lower id.
@@ -74,7 +74,7 @@ lane AS MATERIALIZED (
                      FROM outbox.job j
                     WHERE j.status = 'dead' AND j.holds_lane AND j.destination = p.destination
                     ORDER BY j.id
-                    LIMIT %(walk)s
+                    LIMIT %(max_lanes)s
                    ) d) f
      ORDER BY f.destination, f.entity_key, f.id
 ),

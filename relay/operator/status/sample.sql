@@ -1,4 +1,4 @@
--- The latest sample of the gauges, its age and its mark (relay/engine/vacuum/marks.py). No row before the first, or if
+-- The latest sample of the gauges, its age and its mark (relay/engine/vacuum/watermarks.py). No row before the first, or if
 -- the clock was set back since.
 --
 -- Runs after sample_lock.sql as a statement of its own, so that it sees what the previous owner of the lock committed.

@@ -8,40 +8,40 @@ from typing import Literal
 from relay.database.connection.pool import Database
 from relay.database.row import Row
 from relay.database.statements import Parameters
-from relay.databases.sleep_status import Asleep, asleep, unpublished
-from relay.endpoints.summary import EndpointSummary, corrected_census, summary
-from relay.engine.fleet.fingerprints import FINGERPRINTS, disagreements
-from relay.engine.vacuum import marks, unfinished_jobs
-from relay.model.captures import FAULT_DESTINATION
+from relay.endpoints.summary import EndpointSummary, load_summary, merge_full_count
+from relay.engine.fleet.fingerprints import FINGERPRINTS_STATEMENT, find_disagreements
+from relay.engine.vacuum import unfinished_jobs, watermarks
+from relay.model.captures import ERROR_DESTINATION
 from relay.model.endpoints import ALL_ENDPOINTS
 from relay.model.finding import Finding
 from relay.model.fleet import HEARTBEAT_S, Disagreement
-from relay.model.marks import Listing
 from relay.model.traffic import LastDelivery, Traffic
-from relay.operator.progress import Progress, unobserved
+from relay.model.watermarks import UnfinishedListing
+from relay.multidb.sleep_status import Asleep, fallback_condition, sleep_status
+from relay.operator.progress import ProgressCallback, no_progress
 from relay.operator.status import backlog, full_count
 from relay.operator.status.backlog import UNROUTED
 from relay.operator.status.last_delivery import last_deliveries
-from relay.operator.status.traffic import discarded, recent
+from relay.operator.status.traffic import parse_discards, parse_recent_traffic
 from relay.operator.status.vacuum import VacuumHolder, vacuum_holder
-from relay.rules.diagnosis.backlog import Count, Counted, Outlook, outlook
-from relay.rules.diagnosis.destination_condition import Condition, LastError, obstacle, summarise
-from relay.text.counts import counted
+from relay.rules.diagnosis.backlog import BacklogCount, JobCounts, Outlook, build_outlook
+from relay.rules.diagnosis.destination_condition import Condition, LastError, describe_blocker, summarize
+from relay.text.counts import pluralize
 
 # The cap of each count in status.sql: for all destinations together, and the minimum for one destination. Each counted
 # row can be on a page of its own, and there are five such counts: with 100 destinations, status.sql reads fewer than
 # 20,000 pages.
-COUNTED = 2_000
-COUNTED_OF_EACH = 20
+COUNT_CAP = 2_000
+MIN_CAP_PER_DESTINATION = 20
 # How many lanes lanes.sql scans for all destinations together, at least one for each, and how many of them it returns.
-LANES_WALKED = 250
-LANES_SHOWN = 10
+MAX_LANES_SCANNED = 250
+MAX_LANES_SHOWN = 10
 # The limits of a full count that the caller takes itself. While no number has reached its cap, every caller counts
 # so many jobs, for so many seconds. Otherwise only a command counts, for longer.
 _SMALL_COUNT, _SMALL_COUNT_S = 50_000, 5.0
 _OWN_COUNT_S = 15.0
 # A backlog of so many jobs takes seconds to count, so its count can be many minutes old.
-_LARGE = 50_000
+_LARGE_BACKLOG = 50_000
 # The counts that are taken from a full count together, so that a job that has changed its state is counted once.
 _UNFINISHED = ("due", "later", "retrying", "scheduled", "running", "blocked")
 _DEAD = ("dead", "standing_lanes")
@@ -102,21 +102,21 @@ class DestinationStatus:
     @property
     def is_waiting_capped(self) -> bool:
         """Whether `waiting` means "or more"."""
-        return self.cap_of("due", "retrying", "running", "blocked") is not None
+        return self.display_cap("due", "retrying", "running", "blocked") is not None
 
-    def cap_of(self, *names: str) -> int | None:
+    def display_cap(self, *names: str) -> int | None:
         """The `cap` with which these numbers or their sum are printed: 0 if one means "or more", otherwise None."""
         return 0 if any(name in self.capped for name in names) else None
 
     @property
-    def remark(self) -> str | None:
+    def delay_reason(self) -> str | None:
         """Why replicas send nothing to it, or less than they could; None if nothing is wrong."""
         remarks = [
             f"paused: {self.paused_why}" if self.paused_why else "",
             "retired" if self.retired else "",
-            "" if self.registered else _FAULTS if self.name == FAULT_DESTINATION else "not registered",
+            "" if self.registered else _FAULTS if self.name == ERROR_DESTINATION else "not registered",
         ]
-        return ", ".join(filter(None, remarks)) or obstacle(self.condition)
+        return ", ".join(filter(None, remarks)) or describe_blocker(self.condition)
 
 
 @dataclass(frozen=True, slots=True)
@@ -154,7 +154,7 @@ class Status:
     sample of its others. `vacuum_holder` is None unless somebody holds back vacuum. `destinations` and `lanes` leave
     the endpoints out. `endpoints` has them all together, and is None if they are not enabled and none exists. `asleep`
     is None unless the database sleeps: then it has no `replicas`, and is served nevertheless. Only
-    `relay.operator.findings.reading.examine` fills `findings` and `next_timer_at`. `count_age_s` is the count's age.
+    `relay.operator.findings.diagnosis.examine` fills `findings` and `next_timer_at`. `count_age_s` is the count's age.
     """
 
     cap: int
@@ -178,7 +178,7 @@ class Status:
         return bool(self.replicas or self.asleep)
 
     @property
-    def has_large_numbers(self) -> bool:
+    def reaches_cap(self) -> bool:
         """Whether a number has reached `cap`, and so may be that of `counted_at`."""
         numbers = [self.unrouted, *(max(each.unfinished, each.dead) for each in self.destinations)]
         if self.endpoints:
@@ -201,75 +201,81 @@ class Forecast:
     sentence: str
 
 
-async def status(database: Database, registered: int, *, may_count: bool = False) -> Status:
-    """Returns the snapshot; see `status_and_count`."""
-    found, _ = await status_and_count(database, registered, may_count=may_count)
+async def load_status(database: Database, registered: int, *, may_count: bool = False) -> Status:
+    """Returns the snapshot; see `load_status_and_count`."""
+    found, _ = await load_status_and_count(database, registered, may_count=may_count)
     return found
 
 
-async def status_and_count(
-    database: Database, registered: int, *, may_count: bool, progress: Progress = unobserved
-) -> tuple[Status, Count | None]:
+async def load_status_and_count(
+    database: Database, registered: int, *, may_count: bool, progress: ProgressCallback = no_progress
+) -> tuple[Status, BacklogCount | None]:
     """Returns the snapshot, and the full count that it has used. `registered` is the number of destinations.
 
     The cost does not grow with the table, unless the caller `may_count` and the replicas have no count that helps.
     """
-    cap = share(COUNTED, registered, least=COUNTED_OF_EACH)
+    cap = per_destination(COUNT_CAP, registered, minimum=MIN_CAP_PER_DESTINATION)
     samples, [vacuum], setting, counts = await database.transact(
         ("sample", {}), ("vacuum", {}), ("endpoint_setting", {}), ("backlog", {})
     )
-    mark = marks.loaded(samples[0].mark) if samples else None
-    listing = await marks.unfinished_since(database, mark)
+    mark = watermarks.deserialize(samples[0].mark) if samples else None
+    listing = await watermarks.list_unfinished_since(database, mark)
     found, [(unrouted,)], replicas, visits, published, attempts, fingerprints = await database.transact(
-        ("status", what_to_count(listing, cap=cap, running=True)),
+        ("status", status_parameters(listing, cap=cap, running=True)),
         ("unrouted", {"cap": cap}),
         ("replicas", {}),
         ("last_visit", {}),
         ("conditions", {"destinations": None}),
         ("traffic_recent", {}),
-        FINGERPRINTS,
+        FINGERPRINTS_STATEMENT,
     )
-    known = {row.name: summarise(row.replicas, row.states, row.now_epoch_s) for row in published}
-    traffic, discards = recent(attempts), discarded(attempts)
-    disagreeing, sleep = disagreements(fingerprints), asleep(visits, replicas)
+    known = {row.name: summarize(row.replicas, row.states, row.now_epoch_s) for row in published}
+    traffic, discards = parse_recent_traffic(attempts), parse_discards(attempts)
+    disagreeing, sleep = find_disagreements(fingerprints), sleep_status(visits, replicas)
     last = await last_deliveries(database, [ALL_ENDPOINTS, *(row.name for row in found)])
     destinations = [
         replace(
             each,
             last_delivery=last[each.name],
-            condition=known.get(each.name) or unpublished(each.name, visits, replicas),
+            condition=known.get(each.name) or fallback_condition(each.name, visits, replicas),
             last_5_min=traffic.get((each.name, 5)),
             last_hour=traffic.get((each.name, 60)),
             disagreement=disagreeing.get(each.name),
             discarded_last_hour=discards.get(each.name, {}),
         )
-        for each in counted_destinations(found, listing, cap=cap)
+        for each in build_destination_statuses(found, listing, cap=cap)
     ]
     enabled = any(row.enabled for row in setting)
-    endpoints = replace(await summary(database, traffic), last_delivery=last[ALL_ENDPOINTS]) if setting else None
+    endpoints = replace(await load_summary(database, traffic), last_delivery=last[ALL_ENDPOINTS]) if setting else None
     snapshot = Status(
         cap=cap,
         destinations=destinations,
         lanes=[],
         unrouted=unrouted,
         replicas=[row.into(LiveReplica) for row in replicas],
-        vacuum_holder=vacuum_holder(vacuum, marked=mark is not None),
+        vacuum_holder=vacuum_holder(vacuum, has_watermark=mark is not None),
         endpoints_enabled=enabled,
         endpoints=endpoints if endpoints and (enabled or endpoints.counts.total) else None,
         asleep=sleep,
         unrouted_more=unrouted >= cap,
     )
     count = await _count_for(
-        database, snapshot, backlog.loaded(counts), may_count=may_count, marked=mark is not None, progress=progress
+        database, snapshot, backlog.deserialize(counts), may_count=may_count, marked=mark is not None, progress=progress
     )
-    some = lanes_to_read([each.name for each in destinations], listing, LANES_WALKED, count)
-    [lanes] = await database.transact(("lanes", {**some, "show": LANES_SHOWN, "cap": cap, "retired": True}))
+    some = lanes_parameters([each.name for each in destinations], listing, MAX_LANES_SCANNED, count)
+    [lanes] = await database.transact(("lanes", {**some, "show": MAX_LANES_SHOWN, "cap": cap, "retired": True}))
     return replace(_corrected(snapshot, count), lanes=[row.into(WaitingLane) for row in lanes]), count
 
 
 async def _count_for(
-    database: Database, snapshot: Status, shared: Count | None, *, may_count: bool, marked: bool, progress: Progress
-) -> Count | None:
+    database: Database,
+    snapshot: Status,
+    shared: BacklogCount | None,
+    *,
+    may_count: bool,
+    marked: bool,
+    progress: ProgressCallback,
+) -> BacklogCount | None:
     """Returns the full count for a snapshot. While vacuum is held back, even a small backlog is slow to count."""
     recent = shared if shared and shared.is_recent else None
     if not _is_capped(snapshot):
@@ -277,10 +283,10 @@ async def _count_for(
             return None
         if marked:
             return recent
-        return await full_count.count_within(database, shared, most=_SMALL_COUNT, timeout_s=_SMALL_COUNT_S)
+        return await full_count.count_with_timeout(database, shared, max_jobs=_SMALL_COUNT, timeout_s=_SMALL_COUNT_S)
     if may_count and _is_capped(_corrected(snapshot, recent)):
-        return await full_count.count_within(
-            database, shared, most=backlog.MOST, timeout_s=_OWN_COUNT_S, progress=progress
+        return await full_count.count_with_timeout(
+            database, shared, max_jobs=backlog.MAX_COUNTED_JOBS, timeout_s=_OWN_COUNT_S, progress=progress
         )
     return recent
 
@@ -288,22 +294,20 @@ async def _count_for(
 def _is_capped(snapshot: Status) -> bool:
     """Whether a count of jobs is only a lower bound."""
     census = snapshot.endpoints.counts if snapshot.endpoints else None
-    of_destinations = any(each.cap_of(*_UNFINISHED, *_DEAD) is not None for each in snapshot.destinations)
+    of_destinations = any(each.display_cap(*_UNFINISHED, *_DEAD) is not None for each in snapshot.destinations)
     return of_destinations or snapshot.unrouted_more or bool(census and (census.waiting_more or census.dead_more))
 
 
-def _corrected(snapshot: Status, count: Count | None) -> Status:
+def _corrected(snapshot: Status, count: BacklogCount | None) -> Status:
     if count is None:
         return snapshot
-    unrouted, more = (
-        corrected_unrouted(snapshot.unrouted, count) if snapshot.unrouted_more else (snapshot.unrouted, False)
-    )
+    unrouted, more = uncap_unrouted(snapshot.unrouted, count) if snapshot.unrouted_more else (snapshot.unrouted, False)
     if endpoints := snapshot.endpoints:
-        census, own = corrected_census(endpoints.counts, count), count.of(ALL_ENDPOINTS)
+        census, own = merge_full_count(endpoints.counts, count), count.for_destination(ALL_ENDPOINTS)
         is_known = count.complete and census.waiting and not census.waiting_more
-        known = outlook(own, census.waiting + own.running, is_sending=False) if is_known else None
+        known = build_outlook(own, census.waiting + own.running, is_sending=False) if is_known else None
         endpoints = replace(endpoints, counts=census, outlook=known)
-    destinations = [corrected(each, count) for each in snapshot.destinations]
+    destinations = [uncap_destination(each, count) for each in snapshot.destinations]
     return replace(
         snapshot,
         destinations=destinations,
@@ -315,14 +319,14 @@ def _corrected(snapshot: Status, count: Count | None) -> Status:
     )
 
 
-def corrected_unrouted(at_least: int, count: Count | None) -> tuple[int, bool]:
+def uncap_unrouted(at_least: int, count: BacklogCount | None) -> tuple[int, bool]:
     """Returns the number of unrouted jobs, whose count has reached its cap, and whether it still means "or more"."""
-    if count is None or (jobs := count.of(UNROUTED).unrouted) < at_least:
+    if count is None or (jobs := count.for_destination(UNROUTED).unrouted) < at_least:
         return at_least, True
     return jobs, not count.complete
 
 
-def corrected(each: DestinationStatus, count: Count | None) -> DestinationStatus:
+def uncap_destination(each: DestinationStatus, count: BacklogCount | None) -> DestinationStatus:
     """Returns a destination with its `outlook`, and the numbers of a full count in place of those that are capped.
 
     A count that has fewer jobs than have just been seen is out of date, and corrects nothing. So is one whose
@@ -330,42 +334,46 @@ def corrected(each: DestinationStatus, count: Count | None) -> DestinationStatus
     """
     if count is None:
         return each
-    own = count.of(each.name)
-    has_drained = "due" not in each.capped and own.due >= each.due + _LARGE
+    own = count.for_destination(each.name)
+    has_drained = "due" not in each.capped and own.due >= each.due + _LARGE_BACKLOG
     is_still_valid = own.unfinished >= each.unfinished and not has_drained
     for names, is_current in ((_UNFINISHED, is_still_valid), (_DEAD, own.dead >= each.dead)):
-        if is_current and each.cap_of(*names) is not None:
+        if is_current and each.display_cap(*names) is not None:
             numbers = {name: getattr(own, name) for name in names}
             capped = {*each.capped} - {*names} if count.complete else {*each.capped, *names}
             each = replace(each, **numbers, capped=sorted(capped), blocked_more="blocked" in capped)
-    if not (count.complete and each.unfinished and each.cap_of(*_UNFINISHED) is None):
+    if not (count.complete and each.unfinished and each.display_cap(*_UNFINISHED) is None):
         return each
     if each.unfinished == each.scheduled and own.unfinished != own.scheduled:
-        own = Counted()  # the late jobs were delivered since the count
+        own = JobCounts()  # the late jobs were delivered since the count
     own = replace(own, retrying=each.retrying, scheduled=each.scheduled)
-    is_sending = each.remark is None and each.failing_since is None
+    is_sending = each.delay_reason is None and each.failing_since is None
     attempt_s = each.last_5_min.p50_s if each.last_5_min else None
-    return replace(each, outlook=outlook(own, each.unfinished, is_sending=is_sending, attempt_s=attempt_s))
+    return replace(each, outlook=build_outlook(own, each.unfinished, is_sending=is_sending, attempt_s=attempt_s))
 
 
-def what_to_count(listing: Listing | None, *, cap: int, running: bool, count: Count | None = None) -> Parameters:
+def status_parameters(
+    listing: UnfinishedListing | None, *, cap: int, running: bool, count: BacklogCount | None = None
+) -> Parameters:
     """Returns the parameters of status.sql, which does not count what the `listing` already has.
 
-    The listing has the unfinished jobs as read from a mark, which skips dead rows; see `relay.engine.vacuum.marks`.
+    The listing has the unfinished jobs as read from a mark, which skips dead rows; see `relay.engine.vacuum.watermarks`.
     """
     known = count.counts if count and count.complete else {}
-    large = [name for name, each in known.items() if each.unfinished >= max(_LARGE, 2 * cap)]
-    return {"cap": cap, "running": running, "left_out": list(listing.left_out) if listing else None, "large": large}
+    large = [name for name, each in known.items() if each.unfinished >= max(_LARGE_BACKLOG, 2 * cap)]
+    return {"cap": cap, "running": running, "left_out": list(listing.excluded) if listing else None, "large": large}
 
 
-def counted_destinations(rows: Sequence[Row], listing: Listing | None, *, cap: int) -> list[DestinationStatus]:
+def build_destination_statuses(
+    rows: Sequence[Row], listing: UnfinishedListing | None, *, cap: int
+) -> list[DestinationStatus]:
     """Returns the rows of status.sql, with the counts that it left to the `listing`."""
-    counts = unfinished_jobs.counts(listing.jobs, cap=cap) if listing else {}
+    counts = unfinished_jobs.count_by_destination(listing.jobs, cap=cap) if listing else {}
 
     def filled(each: DestinationStatus) -> DestinationStatus:
-        if listing is None or each.name in listing.left_out:
+        if listing is None or each.name in listing.excluded:
             return each
-        return replace(each, **counts.get(each.name, unfinished_jobs.Counts())._asdict())
+        return replace(each, **counts.get(each.name, unfinished_jobs.JobCounts())._asdict())
 
     def with_capped(each: DestinationStatus, row: Row) -> DestinationStatus:
         caps = dict.fromkeys(_UNFINISHED, row.cap) | dict.fromkeys(_DEAD, cap)
@@ -376,15 +384,17 @@ def counted_destinations(rows: Sequence[Row], listing: Listing | None, *, cap: i
     return [with_capped(filled(row.into(DestinationStatus)), row) for row in rows]
 
 
-def lanes_to_read(names: Sequence[str], listing: Listing | None, lanes: int, count: Count | None) -> Parameters:
+def lanes_parameters(
+    names: Sequence[str], listing: UnfinishedListing | None, lanes: int, count: BacklogCount | None
+) -> Parameters:
     """Returns the parameters of lanes.sql with which these destinations share so many `lanes`."""
-    walk = share(lanes, len(names))
-    first_ids = None if listing is None else unfinished_jobs.followed(listing.jobs, limit=walk)
-    late_ids = [job_id for name in names for job_id in count.of(name).lane_ids] if count else []
-    left_out = list(listing.left_out) if listing else []
+    max_lanes = per_destination(lanes, len(names))
+    first_ids = None if listing is None else unfinished_jobs.blocking_head_ids(listing.jobs, limit=max_lanes)
+    late_ids = [job_id for name in names for job_id in count.for_destination(name).lane_ids] if count else []
+    left_out = list(listing.excluded) if listing else []
     return {
         "destinations": list(names),
-        "walk": walk,
+        "max_lanes": max_lanes,
         "first_ids": first_ids,
         "left_out": left_out,
         "late_ids": late_ids,
@@ -395,12 +405,12 @@ def forecast(status: Status, destination: str, verb: Literal["pause", "resume"],
     """Returns what a pause or resumption of the destination would do. With `now`, replicas also end their own waits."""
     found = next((each for each in status.destinations if each.name == destination), None)
     paused_why, due = (found.paused_why, found.due) if found else (None, 0)
-    jobs, effects = counted(due, "due job", cap=found.cap_of("due") if found else None), []
+    jobs, effects = pluralize(due, "due job", cap=found.display_cap("due") if found else None), []
     if verb == "pause":
         waits = f"{jobs} and all new jobs would wait"
         effects.append("pausing again would replace the reason and the end time" if paused_why else waits)
     if verb == "resume" and paused_why:
-        reason = None if now else obstacle(found.condition if found else None)
+        reason = None if now else describe_blocker(found.condition if found else None)
         when = " at the next visit or wake request" if status.asleep else ""
         effects.append(f"{jobs} could start" + (f", but {reason}" if reason else when))
     if now:
@@ -410,6 +420,6 @@ def forecast(status: Status, destination: str, verb: Literal["pause", "resume"],
     return Forecast(changes=bool(effects), sentence="; ".join([f"{destination} is {state}", *effects]))
 
 
-def share(total: int, destinations: int, *, least: int = 1) -> int:
+def per_destination(total: int, destinations: int, *, minimum: int = 1) -> int:
     """Returns the share of `total` for each destination, at least `least`."""
-    return max(least, total // max(1, destinations))
+    return max(minimum, total // max(1, destinations))

@@ -14,7 +14,7 @@
 -- While vacuum is held back, job_due and job_running keep a dead entry for every delivered job. This statement passes
 -- them once in job_due, and in job_running only if `running` is true. Otherwise it counts running jobs only for retired
 -- and unregistered destinations, and returns 0 for the others. A caller that knows unfinished jobs from a mark
--- (relay/engine/vacuum/marks.py) gives the destinations that it has `left_out`; otherwise that is null. Of all others
+-- (relay/engine/vacuum/watermarks.py) gives the destinations that it has `left_out`; otherwise that is null. Of all others
 -- the statement then counts no pending, running or blocked job, and passes no dead entry if they are registered.
 --
 -- locks   none.

@@ -6,9 +6,9 @@ from datetime import datetime
 
 from relay.database.connection.pool import Database
 from relay.database.row import Row
-from relay.model.discard import DISCARD_REASONS
+from relay.model.discard import RULE_REASONS
 from relay.model.traffic import Traffic
-from relay.telemetry.tally import ATTEMPT_S
+from relay.telemetry.counters import ATTEMPT_BUCKETS_S
 
 # The periods of a chart, each with its steps.
 PERIODS = {"1h": ("minute", 60), "24h": ("hour", 24), "7d": ("hour", 168)}
@@ -38,7 +38,7 @@ class Step:
 
 
 @dataclass(frozen=True, slots=True)
-class History:
+class TrafficHistory:
     """The steps of one of the PERIODS.
 
     `largest` has the `backlog` by time of the few destinations with the highest peak, the highest first. It is empty in
@@ -50,20 +50,20 @@ class History:
     largest: Mapping[str, Mapping[datetime, int]]
 
 
-async def history(database: Database, period: str, destination: str | None = None) -> History:
+async def load_traffic_history(database: Database, period: str, destination: str | None = None) -> TrafficHistory:
     """Returns what the charts show of one destination, or of all together."""
     step, steps = PERIODS[period]
     largest: dict[str, dict[datetime, int]] = {}
     if destination is None:
-        parameters = {"step": step, "steps": steps, "most": _LARGEST}
+        parameters = {"step": step, "steps": steps, "limit": _LARGEST}
         _, rows = await database.transact(("backlog_settings", {"timeout": None}), ("traffic_largest", parameters))
         for row in rows:
             largest.setdefault(row.destination, {})[row.at] = row.backlog
     # The totals are read last. Stored numbers only grow, so no total is below the sum of its parts.
-    return History(period, await traffic(database, period, destination), largest)
+    return TrafficHistory(period, await load_traffic(database, period, destination), largest)
 
 
-async def traffic(database: Database, period: str, destination: str | None = None) -> list[Step]:
+async def load_traffic(database: Database, period: str, destination: str | None = None) -> list[Step]:
     """Returns the steps of one of the PERIODS, oldest first, for one destination or for all together."""
     step, steps = PERIODS[period]
     [rows] = await database.transact(("traffic", {"step": step, "steps": steps, "destination": destination}))
@@ -78,7 +78,7 @@ async def traffic(database: Database, period: str, destination: str | None = Non
     ]
 
 
-def recent(rows: Sequence[Row]) -> dict[tuple[str, int], Traffic]:
+def parse_recent_traffic(rows: Sequence[Row]) -> dict[tuple[str, int], Traffic]:
     """Converts the rows of traffic_recent.sql: the traffic by destination and by minutes, 5 or 60."""
     return {
         (destination, minutes): Traffic(
@@ -92,10 +92,10 @@ def recent(rows: Sequence[Row]) -> dict[tuple[str, int], Traffic]:
     }
 
 
-def discarded(rows: Sequence[Row]) -> dict[str, dict[str, int]]:
+def parse_discards(rows: Sequence[Row]) -> dict[str, dict[str, int]]:
     """Converts the rows of traffic_recent.sql: the discards of the last hour, by destination and reason."""
     return {
-        row.destination: {reason: jobs for reason in DISCARD_REASONS if (jobs := getattr(row, reason))}
+        row.destination: {reason: jobs for reason in RULE_REASONS if (jobs := getattr(row, reason))}
         for row in rows
         if row.minutes == 60
     }
@@ -108,7 +108,7 @@ def percentile(buckets: Sequence[int | None], share: float) -> float | None:
     """
     counts = [count or 0 for count in buckets]
     wanted, reached, lower_s = share * sum(counts), 0, 0.0
-    for upper_s, count in zip(ATTEMPT_S, counts, strict=False):
+    for upper_s, count in zip(ATTEMPT_BUCKETS_S, counts, strict=False):
         if count and reached + count >= wanted:
             return lower_s + (upper_s - lower_s) * (wanted - reached) / count
         reached, lower_s = reached + count, upper_s

@@ -1,4 +1,4 @@
--- The waiting jobs in each of the last `steps` minutes or hours, of the `most` destinations with the highest peak.
+-- The waiting jobs in each of the last `steps` minutes or hours, of the `limit` destinations with the highest peak.
 --
 -- locks   none.
 -- index   traffic_pkey, one range. A bitmap scan (backlog_settings.sql) reads each page once, however the rows lie.
@@ -14,7 +14,7 @@ largest AS MATERIALIZED (
                    FROM waiting w
                   GROUP BY w.destination
                   ORDER BY max(w.backlog) DESC, w.destination
-                  LIMIT %(most)s) AS names
+                  LIMIT %(limit)s) AS names
 )
 SELECT w.destination, w.at, w.backlog
   FROM waiting w, largest l

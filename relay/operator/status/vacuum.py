@@ -4,12 +4,12 @@ from dataclasses import dataclass
 from typing import Literal
 
 from relay.database.row import Row
-from relay.text.counts import counted
+from relay.text.counts import pluralize
 from relay.text.escaping import printable_sql
-from relay.text.sentences import Sentence, worded
+from relay.text.messages import Message, format_message
 
 # Whoever holds vacuum back is reported once there are so many dead rows that replicas skip them by marks
-# (`relay.engine.vacuum.marks`), and otherwise when the transaction has reached one of these ages.
+# (`relay.engine.vacuum.watermarks`), and otherwise when the transaction has reached one of these ages.
 _HELD_S = 60.0
 _HELD_TRANSACTIONS = 100_000
 
@@ -54,17 +54,17 @@ class VacuumHolder:
         about = ", ".join(f"{what} {text}" for what, text in known.items() if text)
         who = f"{self.label} ({about})" if about else self.label
         return (
-            f"vacuum is held back by {who}, for {counted(self.transactions, 'transaction')} so far; "
-            f"{counted(self.dead_rows, 'dead row')} slow down claims"
+            f"vacuum is held back by {who}, for {pluralize(self.transactions, 'transaction')} so far; "
+            f"{pluralize(self.dead_rows, 'dead row')} slow down claims"
         )
 
 
-def vacuum_holder(row: Row, *, marked: bool) -> VacuumHolder | None:
+def vacuum_holder(row: Row, *, has_watermark: bool) -> VacuumHolder | None:
     """Returns the holder in a row of vacuum.sql; None if it does no harm yet. `marked`: the sample has a mark."""
-    if not ((marked and row.lasting) or row.held_s >= _HELD_S or row.held_transactions >= _HELD_TRANSACTIONS):
+    if not ((has_watermark and row.lasting) or row.held_s >= _HELD_S or row.held_transactions >= _HELD_TRANSACTIONS):
         return None
     gid, database = printable_sql(row.gid or ""), printable_sql(row.database or "")
-    remedy = worded(_REMEDIES[row.kind], name=row.name, gid=gid, database=database)
+    remedy = format_message(_REMEDIES[row.kind], name=row.name, gid=gid, database=database)
     if row.application == "pg_dump":
-        remedy = Sentence("let the backup finish; only if jobs fall too far behind, ", remedy)
+        remedy = Message("let the backup finish; only if jobs fall too far behind, ", remedy)
     return row.into(VacuumHolder, transactions=row.held_transactions, remedy=remedy)

@@ -9,11 +9,11 @@ from typing import Any, NamedTuple
 from relay.model.delivery import JobStatus
 from relay.model.discard import DiscardReason
 from relay.model.endpoints import EndpointLabel
-from relay.model.story import Story, Wait
+from relay.model.timeline import Story, Wait
 
 
 class StoredRequest(NamedTuple):
-    """A row of story_requests.sql. A delivery has neither `claim` nor `error`."""
+    """A row of timeline_requests.sql. A delivery has neither `claim` nor `error`."""
 
     claim: int | None
     attempt: int
@@ -25,7 +25,7 @@ class StoredRequest(NamedTuple):
 
 
 class JobOperation(NamedTuple):
-    """A row of story_operations.sql."""
+    """A row of timeline_operations.sql."""
 
     at: datetime
     actor: str
@@ -43,7 +43,7 @@ class Pause(NamedTuple):
 
 @dataclass(frozen=True, slots=True)
 class JobRecord:
-    """A row of story_jobs.sql, with the job's stored requests and operations in order."""
+    """A row of timeline_jobs.sql, with the job's stored requests and operations in order."""
 
     id: int
     destination: str | None
@@ -80,7 +80,7 @@ class JobRecord:
         return self.now if self.finished_at is None or self.status == "dead" else self.finished_at
 
 
-class Told(NamedTuple):
+class JobTimeline(NamedTuple):
     """A job and its story."""
 
     job: JobRecord

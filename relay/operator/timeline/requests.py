@@ -6,14 +6,14 @@ No row stores that. But a request that uses no attempt leaves its number to the 
 from collections.abc import Sequence
 from itertools import zip_longest
 
-from relay.model.story import SentRequest
-from relay.operator.story.record import JobRecord, StoredRequest
+from relay.model.timeline import SentRequest
+from relay.operator.timeline.record import JobRecord, StoredRequest
 
 # How many failures of a job are kept; see outbox.forget_attempts.
 _KEPT = 50
 
 
-def requests_of(job: JobRecord) -> list[SentRequest]:
+def number_requests(job: JobRecord) -> list[SentRequest]:
     """Returns the kept requests in order, with the one that is under way."""
     # The rows were read after the job, and a stopped replay can leave a row for the job's own delivery.
     rows = [
@@ -54,7 +54,7 @@ def _used_attempt(job: JobRecord, row: StoredRequest, following: StoredRequest |
     return job.attempts >= row.attempt if following is None else following.attempt != row.attempt
 
 
-def forgotten(job: JobRecord, requests: Sequence[SentRequest]) -> int:
+def count_pruned_requests(job: JobRecord, requests: Sequence[SentRequest]) -> int:
     """Returns how many requests at most are no longer kept; 0 if nothing shows that one is missing.
 
     A claim without a row proves nothing, since a replica may have returned the job unsent.

@@ -4,9 +4,9 @@ from collections import Counter
 from collections.abc import Mapping, Sequence
 from typing import NamedTuple
 
-from relay.operator.story.record import Told
-from relay.operator.story.wording import elapsed, first_took_s
-from relay.text.counts import counted
+from relay.operator.timeline.record import JobTimeline
+from relay.operator.timeline.wording import first_delivery_latency_s, format_elapsed
+from relay.text.counts import pluralize
 
 _MOST_HIGHLIGHTS = 3
 
@@ -14,11 +14,11 @@ _MOST_HIGHLIGHTS = 3
 class Highlight(NamedTuple):
     """A job that failed or held up others. `text` follows its name."""
 
-    told: Told
+    timeline: JobTimeline
     text: str
 
 
-def totals(told: Sequence[Told]) -> str:
+def format_totals(told: Sequence[JobTimeline]) -> str:
     """Returns a sentence such as `5 jobs: 3 delivered on time, 2 delivered late`."""
     kinds = Counter(_kind(each) for each in told)
     order = (
@@ -30,10 +30,10 @@ def totals(told: Sequence[Told]) -> str:
         "dead",
         "discarded",
     )
-    return f"{counted(len(told), 'job')}: " + ", ".join(f"{kinds[each]:,} {each}" for each in order if kinds[each])
+    return f"{pluralize(len(told), 'job')}: " + ", ".join(f"{kinds[each]:,} {each}" for each in order if kinds[each])
 
 
-def _kind(told: Told) -> str:
+def _kind(told: JobTimeline) -> str:
     job = told.job
     if job.status == "done":
         was_replayed = any(each.reason == "replay" for each in told.story.waits)
@@ -45,11 +45,11 @@ def _kind(told: Told) -> str:
     return "scheduled" if job.scheduled_at and job.scheduled_at > job.now else "waiting"
 
 
-def _late_s(told: Told) -> float:
+def _late_s(told: JobTimeline) -> float:
     return sum(each.duration_s for each in told.delays)
 
 
-def causes(told: Sequence[Told]) -> list[Told]:
+def find_delay_causes(told: Sequence[JobTimeline]) -> list[JobTimeline]:
     """Returns the jobs that explain most: first those that still fail, then those that took longest."""
     waited = _waited_for(told)
     found = [each for each in told if each.story.failed or (waited[each.job.id] and _was_scheduled(each))]
@@ -57,46 +57,46 @@ def causes(told: Sequence[Told]) -> list[Told]:
     return found[:_MOST_HIGHLIGHTS]
 
 
-def highlights(told: Sequence[Told], behind: Mapping[int, int | None], cap: int) -> list[Highlight]:
+def highlights(told: Sequence[JobTimeline], behind: Mapping[int, int | None], cap: int) -> list[Highlight]:
     """Describes the `causes`. `behind` has the number of jobs that now wait behind each, up to `cap`.
 
     The stories cannot tell that number, since a job that is also scheduled or paused has that as its reason.
     """
     waited, found = _waited_for(told), list[Highlight]()
-    for each in causes(told):
+    for each in find_delay_causes(told):
         if each.job.holds_lane:
             jobs = behind.get(each.job.id) or 0
-            others = f"Blocking {counted(jobs, 'later job', cap=cap)}"
+            others = f"Blocking {pluralize(jobs, 'later job', cap=cap)}"
         else:
             jobs = waited[each.job.id]
-            others = f"Delayed {counted(jobs, 'later job')}"
+            others = f"Delayed {pluralize(jobs, 'later job')}"
         found.append(Highlight(each, f"{_text(each)}. {others}." if jobs else f"{_text(each)}."))
     return found
 
 
-def _waited_for(told: Sequence[Told]) -> Counter[int | None]:
+def _waited_for(told: Sequence[JobTimeline]) -> Counter[int | None]:
     """Counts for each job the stories that name it as a reason."""
     return Counter(job_id for each in told for job_id in {wait.job_id for wait in each.story.waits})
 
 
-def _was_scheduled(told: Told) -> bool:
+def _was_scheduled(told: JobTimeline) -> bool:
     return any(each.reason == "scheduled" for each in told.story.waits)
 
 
-def _text(told: Told) -> str:
+def _text(told: JobTimeline) -> str:
     job, story = told
     if failed := story.failed:
-        times = counted(len(failed), "time") if failed[1:] else "once"
+        times = pluralize(len(failed), "time") if failed[1:] else "once"
         text = f"failed {'at least ' * bool(story.forgotten_requests)}{times} ({failed[-1].error})"
     else:
         text = "was scheduled for later"
-    if (took_s := first_took_s(job, story)) is not None:
-        text += f". {'Delivered' if took_s == story.took_s else 'First delivered'} after {elapsed(took_s)}"
+    if (took_s := first_delivery_latency_s(job, story)) is not None:
+        text += f". {'Delivered' if took_s == story.took_s else 'First delivered'} after {format_elapsed(took_s)}"
     elif job.status in {"dead", "discarded"}:
         text += ". Now a dead letter" if job.status == "dead" else ". Discarded"
     elif story.held_by == "paused":
         text += ". Destination paused"
     elif story.next_request_at and not story.held_by:
-        due_in = elapsed((story.next_request_at - job.now).total_seconds())
+        due_in = format_elapsed((story.next_request_at - job.now).total_seconds())
         text += f". Next retry in {due_in}" if failed else f". Due in {due_in}"
     return text

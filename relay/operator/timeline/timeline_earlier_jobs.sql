@@ -1,5 +1,5 @@
--- The earlier jobs of its lane for which the job `id` may have waited between `since` and `until`: the first `most` that
--- hold the lane now, and the last `most` that ended in that time.
+-- The earlier jobs of its lane for which the job `id` may have waited between `since` and `until`: the first `limit` that
+-- hold the lane now, and the last `limit` that ended in that time.
 --
 -- Only the optional index job_entity has the finished jobs of an entity; without `indexed`, its branch is planned and
 -- never run. Two ranges of `cap` jobs then stand in for it. A job usually starts as soon as the one before it has ended,
@@ -14,7 +14,7 @@
           WHERE j.holds_lane AND j.entity_key IS NOT NULL AND j.destination = %(destination)s::text
             AND (j.entity_key, j.id) > (%(entity_key)s::text, 0) AND j.entity_key <= %(entity_key)s::text
           ORDER BY j.entity_key, j.id
-          LIMIT %(most)s) l
+          LIMIT %(limit)s) l
   -- Filtered after the LIMIT, because older PostgreSQL versions scan past a row comparison that is an upper bound.
   WHERE l.id < %(id)s::bigint)
  UNION
@@ -42,4 +42,4 @@
   WHERE e.destination = %(destination)s::text AND e.entity_key = %(entity_key)s::text AND e.id < %(id)s::bigint
     AND e.finished_at > %(since)s::timestamptz
   ORDER BY e.id DESC
-  LIMIT %(most)s)
+  LIMIT %(limit)s)

@@ -1,4 +1,4 @@
--- The jobs of an entity among the `cap` jobs on each side of the job `id`: the nearest `most`, that job included.
+-- The jobs of an entity among the `cap` jobs on each side of the job `id`: the nearest `limit`, that job included.
 --
 -- locks   none.
 -- index   job_pkey.
@@ -9,4 +9,4 @@ SELECT n.id
         (SELECT j.id, j.entity_key, j.tenant FROM outbox.job j WHERE j.id >= %(id)s::bigint ORDER BY j.id LIMIT %(cap)s)) n
  WHERE n.entity_key = %(entity_key)s::text AND (%(tenant)s::text IS NULL OR n.tenant = %(tenant)s::text)
  ORDER BY abs(n.id - %(id)s::bigint)
- LIMIT %(most)s
+ LIMIT %(limit)s

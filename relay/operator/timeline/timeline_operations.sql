@@ -1,4 +1,4 @@
--- The newest `most` operations on each of some jobs.
+-- The newest `limit` operations on each of some jobs.
 --
 -- locks   none.
 -- index   operation_job.
@@ -10,5 +10,5 @@ SELECT i.id AS job_id, o.at, o.actor, o.verb, o.detail
          FROM outbox.operation p
         WHERE p.job_id = i.id
         ORDER BY p.job_id DESC, p.id DESC
-        LIMIT %(most)s) o
+        LIMIT %(limit)s) o
  ORDER BY o.id

@@ -1,4 +1,4 @@
--- The failed requests and the earlier deliveries of some jobs: the newest `most` of each kind and job. A delivery has no
+-- The failed requests and the earlier deliveries of some jobs: the newest `limit` of each kind and job. A delivery has no
 -- `claim`.
 --
 -- locks   none.
@@ -12,11 +12,11 @@ SELECT i.id AS job_id, r.claim, r.attempt, r.status, r.error, r.error_class, r.e
           FROM outbox.attempt a
          WHERE a.job_id = i.id
          ORDER BY a.claim DESC
-         LIMIT %(most)s)
+         LIMIT %(limit)s)
         UNION ALL
        (SELECT NULL, d.attempt, d.status, NULL, NULL, d.delivered_at, d.duration_s
           FROM outbox.delivery d
          WHERE d.job_id = i.id
          ORDER BY d.delivered_at DESC
-         LIMIT %(most)s)) r
+         LIMIT %(limit)s)) r
  ORDER BY i.id, r.ended_at, r.claim

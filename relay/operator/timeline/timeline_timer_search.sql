@@ -1,5 +1,5 @@
 -- Examines the next `cap` timers after a key. Returns one row with their number, the last key, and the keys of the first
--- `most` that belong to the entity. A key is an array of tenant, topic and name.
+-- `limit` that belong to the entity. A key is an array of tenant, topic and name.
 --
 -- locks   none.
 -- index   timer_pkey.
@@ -19,4 +19,4 @@ SELECT (SELECT count(*) FROM examined) AS timers,
                FROM examined e
               WHERE e.entity_key = %(entity_key)s::text AND (%(tenant)s::text IS NULL OR e.tenant = %(tenant)s::text)
               ORDER BY e.run_at
-              LIMIT %(most)s) AS found
+              LIMIT %(limit)s) AS found

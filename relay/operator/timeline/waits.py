@@ -17,15 +17,15 @@ from datetime import datetime
 from itertools import groupby
 from typing import Literal, NamedTuple
 
-from relay.model.story import Reason, SentRequest, Wait
-from relay.operator.story.record import JobOperation, JobRecord, Pause
+from relay.model.timeline import SentRequest, Wait, WaitReason
+from relay.operator.timeline.record import JobOperation, JobRecord, Pause
 from relay.rules.requests.unbuildable import is_unbuildable_event
-from relay.text.counts import counted
-from relay.text.times import LATEST, instant
+from relay.text.counts import pluralize
+from relay.text.times import LATEST, format_time
 
 #: A shorter wait for something else than the job's own history is the usual work, and is left out.
-NOTICEABLE_S = 0.5
-_ALWAYS_TOLD: frozenset[Reason] = frozenset({"failures", "dead", "redrive", "replay"})
+MIN_WAIT_S = 0.5
+_ALWAYS_TOLD: frozenset[WaitReason] = frozenset({"failures", "dead", "redrive", "replay"})
 
 
 class Span(NamedTuple):
@@ -33,7 +33,7 @@ class Span(NamedTuple):
 
     since: datetime
     until: datetime
-    reason: Reason
+    reason: WaitReason
     detail: str = ""
     job_id: int | None = None
     #: For `earlier_job`: when that job's transaction began, and the earliest time at which it was certainly committed.
@@ -41,7 +41,7 @@ class Span(NamedTuple):
     committed_by: datetime = LATEST
 
 
-def waits_of(
+def compute_waits(
     job: JobRecord, requests: Sequence[SentRequest], earlier: Sequence[Span], pauses: Sequence[Pause]
 ) -> list[Wait]:
     """Returns the waits of a job in order. `earlier` has the `lane_spans` of the jobs before it in its lane, by id."""
@@ -62,7 +62,7 @@ def waits_of(
     # The moment that a claim takes, as after `relay job retry`, must not divide a run of failures.
     spans = [each for each in spans if each.reason != "unknown" or _is_noticeable(each)]
     waits = [_wait(job, requests, list(run)) for _, run in groupby(spans, _kind)]
-    return [each for each in waits if each.reason in _ALWAYS_TOLD or each.duration_s >= NOTICEABLE_S]
+    return [each for each in waits if each.reason in _ALWAYS_TOLD or each.duration_s >= MIN_WAIT_S]
 
 
 def _after_commit(job: JobRecord, earlier: Sequence[Span]) -> list[Span]:
@@ -74,7 +74,7 @@ def _after_commit(job: JobRecord, earlier: Sequence[Span]) -> list[Span]:
     ]
 
 
-def held_by(earlier: Sequence[Span], pauses: Sequence[Pause]) -> Literal["paused", "earlier_job"] | None:
+def current_blocker(earlier: Sequence[Span], pauses: Sequence[Pause]) -> Literal["paused", "earlier_job"] | None:
     """Returns what keeps a waiting job from being sent now, even if it is due."""
     if any(each.until is None for each in pauses):
         return "paused"
@@ -158,7 +158,7 @@ def _replays_and_schedule(job: JobRecord, requests: Sequence[SentRequest]) -> It
             yield Span(sent.ended_at, until, "replay")
     if scheduled_at:
         # Earlier releases kept no row of the delivery before a replay.
-        reason: Reason = "replay" if job.revived and not redrives else "scheduled"
+        reason: WaitReason = "replay" if job.revived and not redrives else "scheduled"
         yield Span(job.created_at, min([scheduled_at, *redrives]), reason)
 
 
@@ -191,7 +191,7 @@ def _divided(since: datetime, until: datetime, reasons: Iterable[Span]) -> list[
 
 
 def _is_noticeable(span: Span) -> bool:
-    return (span.until - span.since).total_seconds() >= NOTICEABLE_S
+    return (span.until - span.since).total_seconds() >= MIN_WAIT_S
 
 
 def _kind(span: Span) -> object:
@@ -207,12 +207,12 @@ def _wait(job: JobRecord, requests: Sequence[SentRequest], run: Sequence[Span]) 
     [((job_id, detail), _)] = shares.most_common(1)
     ongoing = until >= job.now
     waited = "waiting" if ongoing else "waited"
-    texts: dict[Reason, str] = {
+    texts: dict[WaitReason, str] = {
         "failures": _failures(
             [each for each in requests if each.error is not None and since <= each.ended_at <= until]
         ),
         "earlier_job": _blockers(job_id, detail, len(shares) - 1, run[-1] if ongoing else None),
-        "scheduled": f"scheduled for {instant(job.scheduled_at)}",
+        "scheduled": f"scheduled for {format_time(job.scheduled_at)}",
         "paused": "destination paused" + (f": {detail}" if detail else ""),
         "dead": "dead letter" + (f" until {detail}" if detail else ""),
         "redrive": detail,
@@ -228,13 +228,13 @@ def _blockers(job_id: int | None, topic: str, others: int, current: Span | None)
     """Names the job that blocked longest, and keeps finished blockers apart from the `current` one."""
     longest = f"job {job_id} ({topic})"
     if current is None:
-        return f"waited for {longest}" + (f" and {counted(others, 'other')}" if others else "")
+        return f"waited for {longest}" + (f" and {pluralize(others, 'other')}" if others else "")
     if current.job_id == job_id:
-        return f"waiting for {longest}" + (f", previously for {counted(others, 'other')}" if others else "")
+        return f"waiting for {longest}" + (f", previously for {pluralize(others, 'other')}" if others else "")
     return f"{_blockers(job_id, topic, others - 1, None)}, now waiting for job {current.job_id} ({current.detail})"
 
 
 def _failures(failed: Sequence[SentRequest]) -> str:
     if not failed:
         return "retry delay"
-    return f"failed {counted(len(failed), 'time') if failed[1:] else 'once'}"
+    return f"failed {pluralize(len(failed), 'time') if failed[1:] else 'once'}"

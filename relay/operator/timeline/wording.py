@@ -5,9 +5,9 @@ from datetime import datetime
 from itertools import pairwise
 from typing import Protocol
 
-from relay.model.story import SentRequest, Story
-from relay.text.counts import counted
-from relay.text.times import duration
+from relay.model.timeline import SentRequest, Story
+from relay.text.counts import pluralize
+from relay.text.times import format_duration
 
 
 class _Listed(Protocol):
@@ -21,21 +21,21 @@ class _Listed(Protocol):
     def finished_at(self) -> datetime | None: ...
 
 
-def elapsed(seconds: float) -> str:
+def format_elapsed(seconds: float) -> str:
     """Returns a duration, which may be as short as a delivery."""
     if seconds < 0.9995:
         return f"{max(0.0, seconds) * 1000:.0f} ms"
-    return f"{seconds:.1f} s" if seconds < 9.95 else duration(seconds)
+    return f"{seconds:.1f} s" if seconds < 9.95 else format_duration(seconds)
 
 
-def took_s(job: _Listed) -> float | None:
+def delivery_latency_s(job: _Listed) -> float | None:
     """Returns the time from the INSERT of a delivered job to its latest delivery."""
     if job.status != "done" or job.finished_at is None:
         return None
     return max(0.0, (job.finished_at - job.created_at).total_seconds())
 
 
-def first_took_s(job: _Listed, story: Story) -> float | None:
+def first_delivery_latency_s(job: _Listed, story: Story) -> float | None:
     """Returns the time from the INSERT of a delivered job to its first recorded delivery."""
     first = next((each for each in story.requests if each.outcome == "delivered"), None)
     if job.status != "done" or first is None:
@@ -43,7 +43,7 @@ def first_took_s(job: _Listed, story: Story) -> float | None:
     return max(0.0, (first.ended_at - job.created_at).total_seconds())
 
 
-def numbers(requests: Sequence[SentRequest]) -> str:
+def request_range(requests: Sequence[SentRequest]) -> str:
     """Returns `request 3`, or `requests 1 to 8` for several that follow each other."""
     first, last = requests[0].number, requests[-1].number
     return f"request {first}" if first == last else f"requests {first} {'and' if last == first + 1 else 'to'} {last}"
@@ -57,7 +57,7 @@ def attempts_used(requests: Sequence[SentRequest]) -> str:
     first, last = used[0].attempt, used[-1].attempt
     attempts = f"attempt {first}" if len(used) == 1 else f"attempts {first} {'and' if len(used) == 2 else 'to'} {last}"
     uncounted = len(requests) - len(used)
-    return f"{attempts}, plus {counted(uncounted, 'uncounted request')}" if uncounted else attempts
+    return f"{attempts}, plus {pluralize(uncounted, 'uncounted request')}" if uncounted else attempts
 
 
 def attempts_left(used: int, limit: int) -> str:
@@ -72,32 +72,32 @@ def restart_note(story: Story) -> str | None:
     return "attempt numbers restart at 1 after a replay, redrive or reset"
 
 
-def runs(requests: Sequence[SentRequest]) -> list[list[SentRequest]]:
+def group_failures(requests: Sequence[SentRequest]) -> list[list[SentRequest]]:
     """Groups consecutive identical failures."""
     found: list[list[SentRequest]] = []
     for each in requests:
-        if found and continues(found[-1][-1], each):
+        if found and is_repeat_failure(found[-1][-1], each):
             found[-1].append(each)
         else:
             found.append([each])
     return found
 
 
-def continues(last: SentRequest, request: SentRequest) -> bool:
+def is_repeat_failure(last: SentRequest, request: SentRequest) -> bool:
     """Whether a request has failed like the one before it, and the count of attempts has not started again."""
     is_counted_on = request.attempt >= last.attempt + last.used_attempt
     return request.outcome == last.outcome == "failed" and request.error == last.error and is_counted_on
 
 
-def outcome(request: SentRequest) -> str:
+def describe_outcome(request: SentRequest) -> str:
     """Returns how a request ended, to follow its number."""
     if request.outcome == "delivered":
         return "succeeded" + (f" with status {request.status}" if request.status else "")
     return "is in progress" if request.outcome == "running" else f"failed: {request.error}"
 
 
-def forgotten_note(story: Story) -> str | None:
+def pruned_note(story: Story) -> str | None:
     """Says that some requests are missing, if they are."""
     if not (number := story.forgotten_requests):
         return None
-    return f"up to {counted(number, 'other request')} {'is' if number == 1 else 'are'} no longer stored"
+    return f"up to {pluralize(number, 'other request')} {'is' if number == 1 else 'are'} no longer stored"

@@ -5,22 +5,27 @@ import time
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass
 
+from relay.cooperative import run_blocking
 from relay.database.connection.pool import Database
 from relay.database.statements import as_jsonb
 from relay.errors import ConfigError
-from relay.model.delivery import Fault, Job
-from relay.model.destination import Auth, AwsIdentity, Destination, FixedAuth, Httpx, RequestForm
+from relay.model.delivery import Job, RequestError
+from relay.model.destination import Auth, AwsIdentity, Destination, HttpxAuth, RequestTemplate, StaticAuth
 from relay.operator import direct_delivery
 from relay.operator.client_certificates import check_destination_certificates
-from relay.operator.destinations.configured import shown_url
-from relay.operator.destinations.registry import no_such_destination
-from relay.operator.ping_advice import advice, challenge, probe_advice, with_certificate_advice
+from relay.operator.destinations.configured import display_url
+from relay.operator.destinations.registry import unknown_destination_error
+from relay.operator.ping_advice import (
+    add_certificate_advice,
+    describe_auth_challenge,
+    explain_options_result,
+    explain_result,
+)
 from relay.operator.trials import wrong_signature
-from relay.rules.outcomes.redact import credentials, redacted
-from relay.rules.requests.body import UnusableBodyError, shaped
-from relay.rules.requests.headers import headers
-from relay.rules.requests.method_and_path import PING_TOPIC, PROBE, filled, form_of, with_path
-from relay.slices import at_once
+from relay.rules.outcomes.redact import attempt_redactions, redact
+from relay.rules.requests.body import UnusableBodyError, render_body
+from relay.rules.requests.headers import build_headers
+from relay.rules.requests.method_and_path import PING_TEMPLATE, PING_TOPIC, append_path, find_template, render_path
 
 TOPIC = PING_TOPIC
 
@@ -61,19 +66,19 @@ class PingRequest:
         return "\n".join([*head, "", self.body])
 
 
-def request(destinations: Iterable[Destination], name: str, database: str = "") -> PingRequest:
+def preview_ping(destinations: Iterable[Destination], name: str, database: str = "") -> PingRequest:
     """Returns what `ping` would send."""
     destination = _find(destinations, name)
     job, form = _delivery(destination, database, with_secrets=False)
-    sent = headers(job, destination, int(time.time()))
-    shown = {header: redacted(value.encode(), credentials(destination)).decode() for header, value in sent}
-    if isinstance(destination.auth, Httpx):
+    sent = build_headers(job, destination, int(time.time()))
+    shown = {header: redact(value.encode(), attempt_redactions(destination)).decode() for header, value in sent}
+    if isinstance(destination.auth, HttpxAuth):
         # Only running the user's code would tell what it adds.
         if shown.get("Authorization") == "":
             del shown["Authorization"]
     elif destination.auth is not None:
         shown["Authorization"] = f"{_scheme(destination.auth)} [withheld]"
-    return PingRequest(name, with_path(shown_url(destination), form.path), shown, job.body.decode(), form.method)
+    return PingRequest(name, append_path(display_url(destination), form.path), shown, job.body.decode(), form.method)
 
 
 async def ping(destinations: Iterable[Destination], name: str, database: str = "") -> Pinged:
@@ -86,15 +91,19 @@ async def ping(destinations: Iterable[Destination], name: str, database: str = "
     job, form = _delivery(destination, database)
     sent = await direct_delivery.send(destination, job, form=form)
     result, outcome, auth = sent.result, sent.outcome, destination.auth
-    meaning = probe_advice(result, outcome, auth) if form == PROBE else advice(result, outcome, form.method, auth)
+    meaning = (
+        explain_options_result(result, outcome, auth)
+        if form == PING_TEMPLATE
+        else explain_result(result, outcome, form.method, auth)
+    )
     for certificate in check_destination_certificates([destination], time.time()):
-        meaning = with_certificate_advice(meaning, certificate, result, outcome)
+        meaning = add_certificate_advice(meaning, certificate, result, outcome)
     return Pinged(
         name,
         delivered=sent.delivered,
         status=sent.status,
         duration_s=sent.duration_s,
-        advice=f"{challenge(result, credentials(destination, result))} {meaning}".strip(),
+        advice=f"{describe_auth_challenge(result, attempt_redactions(destination, result))} {meaning}".strip(),
         response=sent.response,
         error_class=sent.error_class,
         detail=sent.detail,
@@ -104,7 +113,7 @@ async def ping(destinations: Iterable[Destination], name: str, database: str = "
 
 async def check_signature(
     destinations: Iterable[Destination], pinged: Pinged, database: str = ""
-) -> wrong_signature.Checked | None:
+) -> wrong_signature.SignatureCheck | None:
     """After a signed POST that was delivered, sends a wrongly signed one. Otherwise sends nothing, and returns None."""
     destination = _find(destinations, pinged.destination)
     if not (pinged.delivered and wrong_signature.applies(destination)):
@@ -113,7 +122,7 @@ async def check_signature(
     return await wrong_signature.check(destination, job)
 
 
-async def record(database: Database, pinged: Pinged, *, actor: str, why: str | None) -> None:
+async def record_ping(database: Database, pinged: Pinged, *, actor: str, why: str | None) -> None:
     """Writes the test delivery to the audit log."""
     detail = {"delivered": pinged.delivered, **({"why": why} if why else {})}
     operation = {"verb": "ping", "job_id": None, "destination": pinged.destination, "detail": as_jsonb(detail)}
@@ -123,24 +132,24 @@ async def record(database: Database, pinged: Pinged, *, actor: str, why: str | N
 def _find(destinations: Iterable[Destination], name: str) -> Destination:
     by_name = {each.name: each for each in destinations}
     if name not in by_name:
-        raise ConfigError(no_such_destination(name, by_name.keys()))
+        raise ConfigError(unknown_destination_error(name, by_name.keys()))
     return by_name[name]
 
 
 def _scheme(auth: Auth) -> str:
-    if isinstance(auth, FixedAuth):
+    if isinstance(auth, StaticAuth):
         return auth.scheme
     return "AWS4-HMAC-SHA256" if isinstance(auth, AwsIdentity) else "Bearer"
 
 
-def _delivery(destination: Destination, database: str, *, with_secrets: bool = True) -> tuple[Job, RequestForm]:
-    form = form_of(destination.requests, TOPIC)
-    body = "" if form is PROBE else json.dumps({"type": TOPIC, "destination": destination.name})
-    job = direct_delivery.unstored_job(destination.name, TOPIC, body, database)
-    found = filled(form, job, database)
-    if isinstance(found, Fault):
+def _delivery(destination: Destination, database: str, *, with_secrets: bool = True) -> tuple[Job, RequestTemplate]:
+    form = find_template(destination.requests, TOPIC)
+    body = "" if form is PING_TEMPLATE else json.dumps({"type": TOPIC, "destination": destination.name})
+    job = direct_delivery.synthetic_job(destination.name, TOPIC, body, database)
+    found = render_path(form, job, database)
+    if isinstance(found, RequestError):
         raise ConfigError(found.detail)
     try:
-        return at_once(shaped(job, found, destination.key_suffix, with_secrets=with_secrets)), found
+        return run_blocking(render_body(job, found, destination.key_suffix, with_secrets=with_secrets)), found
     except UnusableBodyError as why:
         raise ConfigError(f"destinations.{destination.name}.requests.{TOPIC}: {why}") from None

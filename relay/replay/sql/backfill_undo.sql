@@ -2,4 +2,4 @@
 --
 -- locks   the backfill's row, so two processes take turns.
 -- index   job_due, in outbox.undo_backfill.
-SELECT outbox.undo_backfill(%(destination)s, %(width)s::integer, %(actor)s, %(why)s)
+SELECT outbox.undo_backfill(%(destination)s, %(batch_size)s::integer, %(actor)s, %(why)s)

@@ -1,4 +1,4 @@
--- Scans `width` jobs of all destinations after the id `after`, for the selected jobs of the source whose events the
+-- Scans `batch_size` jobs of all destinations after the id `after`, for the selected jobs of the source whose events the
 -- merge's destination lacks. Returns the ids scanned, in order; the ids of these jobs; and the ids and entity keys of
 -- those that are late: a later job of their entity was sent. `lacking` counts those that are left out, since a rule has
 -- discarded them at the source.
@@ -20,7 +20,7 @@ scanned AS MATERIALIZED (
       FROM outbox.job j
      WHERE j.id > %(after)s::bigint AND j.id <= %(up_to)s::bigint
      ORDER BY j.id
-     LIMIT %(width)s
+     LIMIT %(batch_size)s
 ),
 found AS MATERIALIZED (
     SELECT c.*

@@ -1,4 +1,4 @@
--- Takes the last `width` notes of a merge before the id `before`, and moves each of their jobs that has to follow a
+-- Takes the last `batch_size` notes of a merge before the id `before`, and moves each of their jobs that has to follow a
 -- copy in its lane. Returns the lowest id taken; null if there was none. It takes fewer after 32 MB of content.
 --
 -- Later jobs move first. So the destination's own jobs are in order after every step, and no lane gets a blocked job as
@@ -12,7 +12,7 @@ WITH scanned AS MATERIALIZED (
       FROM outbox.backfill_job n
      WHERE n.job_id < %(before)s::bigint AND (n.destination = %(destination)s::text) IS TRUE
      ORDER BY n.job_id DESC
-     LIMIT %(width)s
+     LIMIT %(batch_size)s
 ),
 judged AS MATERIALIZED (
     SELECT s.job_id, behind.bytes

@@ -1,4 +1,4 @@
--- Scans `width` jobs of all destinations after the id `after`, and notes those of the merge's destination. Returns the
+-- Scans `batch_size` jobs of all destinations after the id `after`, and notes those of the merge's destination. Returns the
 -- last id scanned; null if there was none, or the merge is past this step.
 --
 -- A job counts as sent if its receiver may have processed it. Jobs that were discarded before `routed_since` are left
@@ -20,7 +20,7 @@ scanned AS MATERIALIZED (
       FROM outbox.job j
      WHERE j.id > %(after)s::bigint AND j.id <= %(up_to)s::bigint AND EXISTS (SELECT FROM merging)
      ORDER BY j.id
-     LIMIT %(width)s
+     LIMIT %(batch_size)s
 ),
 noted AS (
     INSERT INTO outbox.backfill_job (job_id, destination, topic, entity_key, idempotency_key, created_at, sent)

@@ -1,4 +1,4 @@
--- Deletes at most `width` copies and `width` notes of an aborted merge, and returns both numbers.
+-- Deletes at most `batch_size` copies and `batch_size` notes of an aborted merge, and returns both numbers.
 --
 -- The destination has been paused since before the first copy, so no job waits blocked behind one.
 --
@@ -19,7 +19,7 @@ copies AS (
             WHERE k.id BETWEEN (SELECT a.next_id FROM aborted a) AND (SELECT a.last_id FROM aborted a)
               AND (k.destination = %(destination)s::text) IS TRUE
             ORDER BY k.id
-            LIMIT %(width)s))
+            LIMIT %(batch_size)s))
     RETURNING j.id
 ),
 notes AS (
@@ -29,7 +29,7 @@ notes AS (
              FROM outbox.backfill_job k
             WHERE (k.destination = (SELECT a.destination FROM aborted a)) IS TRUE
             ORDER BY k.job_id
-            LIMIT %(width)s))
+            LIMIT %(batch_size)s))
     RETURNING n.job_id
 )
 SELECT (SELECT count(*) FROM copies), (SELECT count(*) FROM notes)

@@ -1,4 +1,4 @@
--- Removes ended jobs from a replay, and counts them. Scans `width` jobs after a position. While the replay is stopping,
+-- Removes ended jobs from a replay, and counts them. Scans `batch_size` jobs after a position. While the replay is stopping,
 -- it also removes the jobs that were never due.
 --
 -- Returns the number of delivered and of dead jobs; the entity keys and ids of waiting jobs, if the replay is stopping;
@@ -14,7 +14,7 @@ WITH found AS MATERIALIZED (
      WHERE r.replay_id = %(id)s
        AND (r.due, r.entity_key, r.job_id) > (%(after_due)s::boolean, %(after_entity_key)s::text, %(after_id)s::bigint)
      ORDER BY r.due, r.entity_key, r.job_id
-     LIMIT %(width)s
+     LIMIT %(batch_size)s
 ),
 state AS MATERIALIZED (
     -- A delivered job may be deleted already.

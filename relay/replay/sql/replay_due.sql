@@ -1,4 +1,4 @@
--- Makes the next jobs of a replay due: `width` of them, and the others of the last one's entity. They get the lowest
+-- Makes the next jobs of a replay due: `batch_size` of them, and the others of the last one's entity. They get the lowest
 -- priority, a new budget of attempts and the mark of a redrive, and become due one after the other at the replay's
 -- rate, in tenths of a second. They are `revived`, so no rule discards them. Their deliveries are kept in
 -- outbox.delivery.
@@ -22,7 +22,7 @@ WITH front AS MATERIALIZED (
       FROM outbox.replay_job r
      WHERE r.replay_id = %(id)s AND NOT r.due
      ORDER BY r.entity_key, r.job_id
-     LIMIT %(width)s
+     LIMIT %(batch_size)s
 ),
 taken AS MATERIALIZED (
     SELECT f.entity_key, f.job_id, f.finished_at FROM front f

@@ -1,4 +1,4 @@
--- The delivered jobs that a replay would send: scans `width` finished jobs after the time `after`, and those that
+-- The delivered jobs that a replay would send: scans `batch_size` finished jobs after the time `after`, and those that
 -- finished at the same time as the last of them. With a `replay_id` it adds the matching ones to the replay, at most
 -- `left`. Unless `ids` is null, it scans these jobs instead.
 --
@@ -19,7 +19,7 @@ WITH scanned AS MATERIALIZED (
               WHERE %(ids)s::bigint[] IS NULL AND k.status IN ('done', 'discarded')
                 AND k.finished_at > %(after)s::timestamptz AND k.finished_at <= %(until)s::timestamptz
               ORDER BY k.finished_at
-              FETCH FIRST (%(width)s::bigint) ROWS WITH TIES)
+              FETCH FIRST (%(batch_size)s::bigint) ROWS WITH TIES)
              UNION ALL
             SELECT k.*
               FROM outbox.job k

@@ -72,7 +72,7 @@ _NEVER: tuple[tuple[_Network, str], ...] = (
 )
 
 
-def refusal(address: str, policy: str | tuple[str, ...]) -> str | None:
+def address_error(address: str, policy: str | tuple[str, ...]) -> str | None:
     """Returns why a connection to `address` (an IP address as text, zone id allowed) is refused, or None if it is not.
 
     `policy` is `any`, `public` (only addresses that are routed on the Internet) or a tuple of CIDR networks. Raises
@@ -113,7 +113,7 @@ def canonical_host(host: str) -> str:
         return text
 
 
-def host_fault(host: str) -> str | None:
+def host_error(host: str) -> str | None:
     """Returns why nothing can be delivered to a URL's host under any policy, or None if it is valid.
 
     `host` has no brackets. Unusual notations of an address (WHATWG URL section 3.5) are refused, and the message names
@@ -121,7 +121,7 @@ def host_fault(host: str) -> str | None:
     """
     canonical = canonical_host(host)
     if is_address(canonical):
-        if never := refusal(canonical, "any"):
+        if never := address_error(canonical, "any"):
             return never
         if not is_address(host):
             return f"{host} is an unusual notation of {canonical}; write {canonical}"
@@ -141,7 +141,7 @@ def _name_fault(host: str, canonical: str) -> str | None:
     return f"{host} ends in a number but is not an IPv4 address, so it never resolves" if ends_in_number else None
 
 
-def within(address: str, cidrs: tuple[str, ...]) -> bool:
+def in_networks(address: str, cidrs: tuple[str, ...]) -> bool:
     """Whether an address is in one of these networks. An IPv4 address may be mapped to IPv6."""
     if not is_address(address):
         return False

@@ -6,7 +6,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass
 
 from relay.errors import ConfigError
-from relay.model.login import Provider
+from relay.model.database_identity import Provider
 
 #: What to do if a server refuses a valid token.
 REMEDIES: dict[Provider, str] = {
@@ -64,7 +64,7 @@ class Server:
         return not _is_local(self.host, self.hostaddr) and self.sslmode not in _VERIFYING
 
 
-def servers(provider: Provider, given: Mapping[str, str], defaults: Mapping[str, str]) -> list[Server]:
+def parse_servers(provider: Provider, given: Mapping[str, str], defaults: Mapping[str, str]) -> list[Server]:
     """Return the hosts of a connection string in their order, each with TLS unless it is on this machine.
 
     `given` has the string's parameters, and `defaults` what libpq adds. Raises ConfigError if no token may be sent.
@@ -104,7 +104,7 @@ def azure_scope(host: str) -> str:
     return f"https://ossrdbms-aad.{domain}/.default"
 
 
-def allows_strangers(pattern: str) -> bool:
+def matches_shared_domain(pattern: str) -> bool:
     """Whether an entry of `databases.listed.hosts` matches the servers of all customers of a cloud."""
     return pattern.startswith("*.") and any(_covers(_plain(pattern[2:]), each) for each in _SHARED_DOMAINS)
 

@@ -7,8 +7,8 @@ from datetime import datetime, timedelta
 from typing import NamedTuple, TypeVar
 
 from relay.rules.cooldown import Cooldown
-from relay.text.counts import counted
-from relay.text.times import duration
+from relay.text.counts import pluralize
+from relay.text.times import format_duration
 
 # From one count to the next, this many times its duration passes. So counting takes 2 % of the time.
 _PERIOD_FACTOR = 50
@@ -17,7 +17,7 @@ _RECENT_S = 90.0
 T = TypeVar("T")
 
 #: An entity with fewer waiting jobs does not count as busy.
-BUSY_FROM = 100
+BUSY_THRESHOLD = 100
 # More busy entities than these keep enough requests in flight for another limit to decide.
 _FEW = 16
 # The change is measured over about this time, and at least over `_SHORTEST_S`.
@@ -28,7 +28,7 @@ _BRIEF_S = 10.0
 _FEW_RETRIES = 10
 
 
-class Held(NamedTuple):
+class BlockedLanes(NamedTuple):
     """The lanes that wait for one reason, the jobs behind their first ones, and the age of the oldest first one."""
 
     lanes: int
@@ -37,13 +37,13 @@ class Held(NamedTuple):
 
 
 @dataclass(frozen=True, slots=True)
-class Counted:
+class JobCounts:
     """The jobs of one destination in a full count; see backlog_count.sql.
 
     `sendable` and `overdue_s` leave out scheduled jobs, and those behind such a job or a dead letter. `free_s` is
     `overdue_s` without the wait behind a job that was then redriven. `queued_s` and `queued_id` are about the latest
     lane that moves and has several jobs. `busy` has the lengths of the busy lanes if they are few. `held` has the
-    fields of a `Held` for each `why`, and `lane_ids` a job of the latest lane of each, and of each `busy` lane.
+    fields of a `BlockedLanes` for each `why`, and `lane_ids` a job of the latest lane of each, and of each `busy` lane.
     `behind` jobs wait for an earlier one of their lane, and `stuck` of those for a dead or a scheduled one.
     `urgent_s` is None unless jobs of priority 3 are due, and then the longest wait of a more urgent job that can move.
     """
@@ -91,7 +91,7 @@ class Counted:
         return self.due + self.later + self.running + self.blocked
 
 
-class Point(NamedTuple):
+class TrendPoint(NamedTuple):
     """An earlier count: its time in seconds since the epoch, and `sendable` and `longest` of each destination."""
 
     at_s: float
@@ -127,30 +127,30 @@ class Outlook:
     next_retry_in_s: float | None
 
 
-class End(NamedTuple):
+class DrainEta(NamedTuple):
     """When a backlog will be gone, in words. `in_s` orders several ends, and is infinite if none is in sight."""
 
     in_s: float
     text: str
 
 
-def end(outlook: Outlook | None, per_s: float, *, has_dead: bool, wait_s: float = 0.0) -> End:
+def estimate_drain(outlook: Outlook | None, per_s: float, *, has_dead: bool, wait_s: float = 0.0) -> DrainEta:
     """Returns the end of a backlog that is delivered at `per_s`, and whose next request has to wait for `wait_s`."""
     if outlook is None:
-        return End(math.inf, "not known yet")
+        return DrainEta(math.inf, "not known yet")
     retry_s = max(outlook.retry_in_s or 0.0, wait_s)
     found, first = _end_of_sendable(outlook, per_s, retry_s), "dead letters" if has_dead else "scheduled jobs"
     if outlook.stuck and not retry_s and (outlook.stuck >= outlook.waiting or not found.in_s):
-        return End(math.inf, f"blocked by {first}")
+        return DrainEta(math.inf, f"blocked by {first}")
     if outlook.busy_entities:
-        entities = counted(outlook.busy_entities, "busy entity", "busy entities")
-        found = End(found.in_s, f"{found.text}; limited by {entities}, so more replicas would not help")
+        entities = pluralize(outlook.busy_entities, "busy entity", "busy entities")
+        found = DrainEta(found.in_s, f"{found.text}; limited by {entities}, so more replicas would not help")
     if outlook.stuck and found.in_s < math.inf:
-        return End(math.inf, f"{found.text}, except {outlook.stuck:,} behind {first}")
+        return DrainEta(math.inf, f"{found.text}, except {outlook.stuck:,} behind {first}")
     return found
 
 
-def _end_of_sendable(outlook: Outlook, per_s: float, retry_s: float) -> End:
+def _end_of_sendable(outlook: Outlook, per_s: float, retry_s: float) -> DrainEta:
     ends_in_s, change_per_s = outlook.ends_in_s, outlook.change_per_s
     jobs = outlook.waiting - outlook.stuck
     grows = (change_per_s or 0.0) > 0 and jobs > max(_FEW_RETRIES, _BRIEF_S * per_s)
@@ -158,19 +158,19 @@ def _end_of_sendable(outlook: Outlook, per_s: float, retry_s: float) -> End:
         # A job that arrives can bring the retries along, but it ends no wait of a circuit breaker or a Retry-After.
         when = _roughly(retry_s)
         is_own = retry_s == outlook.retry_in_s
-        return End(retry_s, f"with a retry in {when}, or sooner" if is_own else f"not before a retry in {when}")
+        return DrainEta(retry_s, f"with a retry in {when}, or sooner" if is_own else f"not before a retry in {when}")
     is_brief = (outlook.overdue_s or 0.0) < _BRIEF_S and jobs <= max(1.0, _BRIEF_S * per_s)
     if is_brief and not retry_s:
-        return End(0.0, "within seconds")
+        return DrainEta(0.0, "within seconds")
     if ends_in_s is not None:
-        return End(ends_in_s, f"in about {_roughly(ends_in_s)}")
+        return DrainEta(ends_in_s, f"in about {_roughly(ends_in_s)}")
     if change_per_s is None or change_per_s < 0:
-        return End(math.inf, "not known yet")
+        return DrainEta(math.inf, "not known yet")
     growth = f"{change_per_s:,.0f}/s" if change_per_s >= 10 else f"{math.ceil(60 * change_per_s):,}/min"
-    return End(math.inf, f"no estimate: growing by {growth}" if change_per_s else "no estimate: not shrinking")
+    return DrainEta(math.inf, f"no estimate: growing by {growth}" if change_per_s else "no estimate: not shrinking")
 
 
-def next_try(outlook: Outlook | None, *, has_due: bool, wait_s: float) -> str | None:
+def describe_next_try(outlook: Outlook | None, *, has_due: bool, wait_s: float) -> str | None:
     """Says by when a destination gets its next request, if that is known. A new job can come sooner."""
     due_in_s = 0.0 if has_due else outlook.next_retry_in_s if outlook else None
     if due_in_s is None:
@@ -182,10 +182,10 @@ def next_try(outlook: Outlook | None, *, has_due: bool, wait_s: float) -> str | 
 def _roughly(seconds: float) -> str:
     """Returns an estimated duration, rounded up. It has seconds only below two minutes."""
     unit_s = 1 if seconds < 120 else 60 if seconds < 86_400 else 3_600
-    return duration(unit_s * math.ceil(seconds / unit_s))
+    return format_duration(unit_s * math.ceil(seconds / unit_s))
 
 
-def urgent_age_s(count: Counted, per_s: float) -> float | None:
+def urgent_age_s(count: JobCounts, per_s: float) -> float | None:
     """Returns how long more urgent jobs have waited beside a backlog of priority 3; None unless that drains.
 
     A backlog also shrinks when its jobs expire or die, so the rate of deliveries, `per_s`, must be above 0 too.
@@ -194,24 +194,24 @@ def urgent_age_s(count: Counted, per_s: float) -> float | None:
     return count.urgent_s if is_draining else None
 
 
-def few(lanes: Sequence[T]) -> Sequence[T]:
+def limiting_lanes(lanes: Sequence[T]) -> Sequence[T]:
     """Returns the busy lanes, or nothing if there are too many to decide the end."""
     return lanes if len(lanes) <= _FEW else ()
 
 
-def baseline(points: Sequence[Point], now_s: float) -> Point | None:
+def baseline(points: Sequence[TrendPoint], now_s: float) -> TrendPoint | None:
     """Returns the point from which the change is measured: the oldest in the window, or else the newest before it."""
     usable = [each for each in points if now_s - each.at_s >= _SHORTEST_S]
     return next((each for each in usable if now_s - each.at_s <= _WINDOW_S), usable[-1] if usable else None)
 
 
-def remembered(points: Sequence[Point], new: Point) -> list[Point]:
+def append_point(points: Sequence[TrendPoint], new: TrendPoint) -> list[TrendPoint]:
     """Returns the points that a later count can need, oldest first."""
     kept = [each for each in points if 0 <= new.at_s - each.at_s <= _WINDOW_S]
     return kept if kept and new.at_s - kept[-1].at_s < _SHORTEST_S else [*kept, new]
 
 
-def outlook(count: Counted, jobs: int, *, is_sending: bool, attempt_s: float | None = None) -> Outlook:
+def build_outlook(count: JobCounts, jobs: int, *, is_sending: bool, attempt_s: float | None = None) -> Outlook:
     """Returns the outlook of a destination whose attempts usually take `attempt_s`.
 
     Unless it `is_sending`, something other than its entities holds it up.
@@ -242,7 +242,7 @@ def outlook(count: Counted, jobs: int, *, is_sending: bool, attempt_s: float | N
     )
 
 
-def _longest_gone_in_s(count: Counted, attempt_s: float | None) -> float | None:
+def _longest_gone_in_s(count: JobCounts, attempt_s: float | None) -> float | None:
     """Returns the time that the longest lane needs.
 
     While other jobs take the slots, each job of a lane queues behind them. Its present pace would then give days for
@@ -262,7 +262,7 @@ def _gone_in_s(jobs: int, change_per_s: float | None) -> float | None:
 
 
 @dataclass(frozen=True, slots=True)
-class Count:
+class BacklogCount:
     """The jobs of each destination at a time. Unless it is `complete`, its numbers are lower bounds.
 
     `took_before_s` is the duration of the count before it. `stranded` is the number of stranded lanes, if it is known.
@@ -274,8 +274,8 @@ class Count:
     age_s: float
     took_s: float
     complete: bool
-    counts: Mapping[str, Counted]
-    earlier: Sequence[Point] = ()
+    counts: Mapping[str, JobCounts]
+    earlier: Sequence[TrendPoint] = ()
     took_before_s: float = 0.0
     stranded: int | None = None
     stamp: str | None = None
@@ -293,7 +293,7 @@ class Count:
         return sum(each.unfinished + each.dead + each.unrouted for each in self.counts.values())
 
     @property
-    def is_at_rest(self) -> bool:
+    def is_idle(self) -> bool:
         """Whether no job was due or running, and none has become due since."""
         is_active = any(each.due or each.running for each in self.counts.values())
         return self.complete and not is_active and self.age_s >= 0 and self.now_s < (self.changes_at_s or math.inf)
@@ -301,37 +301,37 @@ class Count:
     @property
     def period_s(self) -> float:
         """The least age at which a replica may replace it."""
-        return Cooldown(self.took_before_s).times(_PERIOD_FACTOR, self.took_s)
+        return Cooldown(self.took_before_s).scaled_pause_s(_PERIOD_FACTOR, self.took_s)
 
     @property
     def is_recent(self) -> bool:
         """Whether replicas that count as often as they may would not have replaced it long ago."""
         return 0 <= self.age_s <= _RECENT_S + self.period_s + 2 * self.took_s
 
-    def of(self, name: str) -> Counted:
+    def for_destination(self, name: str) -> JobCounts:
         """Returns the jobs of a destination."""
-        return self.counts.get(name) or Counted()
+        return self.counts.get(name) or JobCounts()
 
 
-def with_trend(count: Count, last: Count | None) -> Count:
+def with_trend(count: BacklogCount, last: BacklogCount | None) -> BacklogCount:
     """Returns a complete count with the change since the counts that the `last` one remembers."""
     now_s, counts = count.counted_at.timestamp(), count.counts
     points = last.earlier if last and last.is_recent else ()
     if since := baseline(points, now_s):
         counts = {name: _compared(each, since.sizes.get(name), now_s - since.at_s) for name, each in counts.items()}
     sizes = {name: (each.sendable, each.longest) for name, each in counts.items() if each.sendable}
-    return replace(count, counts=counts, earlier=remembered(points, Point(now_s, sizes)))
+    return replace(count, counts=counts, earlier=append_point(points, TrendPoint(now_s, sizes)))
 
 
-def _compared(now: Counted, then: Sequence[int] | None, passed_s: float) -> Counted:
+def _compared(now: JobCounts, then: Sequence[int] | None, passed_s: float) -> JobCounts:
     sendable, longest = then or (0, 0)
     return replace(
         now, change_per_s=(now.sendable - sendable) / passed_s, longest_change_per_s=(now.longest - longest) / passed_s
     )
 
 
-def renewed(last: Count) -> Count:
-    """Returns what a new count would find if the `last` one `is_at_rest` and no job has changed."""
+def extrapolate_count(last: BacklogCount) -> BacklogCount:
+    """Returns what a new count would find if the `last` one `is_idle` and no job has changed."""
     count = replace(
         last,
         counted_at=last.counted_at + timedelta(seconds=last.age_s),
@@ -343,7 +343,7 @@ def renewed(last: Count) -> Count:
     return with_trend(count, last)
 
 
-def _aged(each: Counted, passed_s: float) -> Counted:
+def _aged(each: JobCounts, passed_s: float) -> JobCounts:
     def plus(seconds: float | None, more_s: float) -> float | None:
         return None if seconds is None else seconds + more_s
 

@@ -5,13 +5,13 @@ from dataclasses import dataclass
 from datetime import UTC, datetime
 from typing import Any
 
-from relay.model.claim import Limit
+from relay.model.claim import LimitKind
 from relay.model.destination import Learned
-from relay.model.destination_state import BREAKERS, NORMAL, Breaker, DestinationState
-from relay.text.counts import counted
-from relay.text.times import duration
+from relay.model.destination_state import BREAKER_STATUSES, NORMAL, BreakerStatus, DestinationState
+from relay.text.counts import pluralize
+from relay.text.times import format_duration
 
-_LIMITS: Mapping[Limit, str] = {
+_LIMITS: Mapping[LimitKind, str] = {
     "rate": "due jobs are waiting for the rate limit",
     "payload": "a replica has reached payload_budget_bytes",
     "total": "concurrency has reached max_in_flight_total",
@@ -19,7 +19,7 @@ _LIMITS: Mapping[Limit, str] = {
     "resources": "a replica has run out of a system resource; see `resources_exhausted` in its log",
 }
 #: What a due job does in a database that sleeps.
-FOR_VISIT = "waits for the next visit or wake request"
+WAITS_FOR_VISIT = "waits for the next visit or wake request"
 # A full receiver opens a breaker or asks for a wait now and then. Such waits are shorter than this.
 _BRIEF_S = 5.0
 
@@ -48,21 +48,21 @@ class Condition:
     """
 
     replicas: int = 0
-    breaker: Breaker = "closed"
+    breaker: BreakerStatus = "closed"
     affected: int = 0
     wait_s: float = 0.0
     error: LastError | None = None
-    limit: Limit | None = None
+    limit: LimitKind | None = None
     asleep: bool = False
     sifts: bool = False
     learned: Learned | None = None
     excused: bool = False
 
 
-def summarise(replicas: int, published: Sequence[Mapping[str, Any]], now_epoch_s: float) -> Condition:
+def summarize(replicas: int, published: Sequence[Mapping[str, Any]], now_epoch_s: float) -> Condition:
     """Returns the condition from what `replicas` publish in outbox.replica; those without a problem have no state."""
-    states = [DestinationState.loaded(each) for each in published]
-    worst = max((state.breaker for state in states), key=BREAKERS.index, default=NORMAL.breaker)
+    states = [DestinationState.from_json(each) for each in published]
+    worst = max((state.breaker for state in states), key=BREAKER_STATUSES.index, default=NORMAL.breaker)
     affected = [state for state in states if state.breaker == worst != "closed"]
     newest = max((state.error for state in states if state.error), key=lambda error: error.at_epoch_s, default=None)
     limits = [state.learned for state in states if state.learned]
@@ -80,13 +80,13 @@ def summarise(replicas: int, published: Sequence[Mapping[str, Any]], now_epoch_s
     )
 
 
-def allowance(learned: Learned) -> str:
+def format_learned_limit(learned: Learned) -> str:
     """Returns a learned limit as `at most 8 requests at a time and 80 per second`."""
     rate = f"{learned.per_s:,.0f}" if learned.per_s >= 10 else f"{learned.per_s:.2g}"
-    return f"at most {counted(learned.at_once, 'request')} at a time and {rate} per second"
+    return f"at most {pluralize(learned.at_once, 'request')} at a time and {rate} per second"
 
 
-def obstacle(condition: Condition | None) -> str | None:
+def describe_blocker(condition: Condition | None) -> str | None:
     """Says what keeps replicas from sending to a destination; None if nothing does.
 
     The condition is None if no replica is connected or visits. Sleep is no obstacle, since it ends by itself.
@@ -97,7 +97,7 @@ def obstacle(condition: Condition | None) -> str | None:
         return "no connected replica has this destination configured"
     is_stopped = condition.affected >= condition.replicas and condition.wait_s >= _BRIEF_S
     if condition.learned and not (condition.limit or condition.sifts or is_stopped):
-        return f"limited: the receiver is at capacity, so it is sent {allowance(condition.learned)}"
+        return f"limited: the receiver is at capacity, so it is sent {format_learned_limit(condition.learned)}"
     return _wait(condition)
 
 
@@ -124,4 +124,4 @@ def _wait(condition: Condition) -> str | None:
 
 def _when(wait_s: float) -> str:
     # Replicas publish their state every 5 s, so the wait may be over.
-    return f"in {duration(wait_s)}" if wait_s else "due now"
+    return f"in {format_duration(wait_s)}" if wait_s else "due now"

@@ -14,7 +14,7 @@ from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Literal
 
-from relay.model.destination import Destination, Httpx, Identity, PrivateKey
+from relay.model.destination import Destination, HttpxAuth, Identity, PrivateKey
 from relay.model.fleet import Disagreement, Fingerprint
 
 #: For how many seconds replicas may disagree, as they do during a rollout.
@@ -23,35 +23,35 @@ _BYTES = 8
 
 
 @dataclass(frozen=True, slots=True)
-class Target:
+class FingerprintInput:
     """What is compared of a destination: its URL, and its signing secrets in hexadecimal, sorted."""
 
     url: str = field(repr=False)
     secrets: tuple[str, ...] = field(repr=False)
 
 
-def target(destination: Destination) -> Target:
+def fingerprint_input(destination: Destination) -> FingerprintInput:
     """Returns the parts of a destination that fingerprints compare: its URL and its signing keys."""
     keys = {each.secret if isinstance(each, PrivateKey) else each for each in destination.secrets}
     keys |= {each.secret for each in destination.signatures}
     url = f"{destination.url} {destination.auth.cloud}" if isinstance(destination.auth, Identity) else destination.url
-    if any(form.is_shaped for form in destination.requests):
+    if any(form.overrides_content for form in destination.requests):
         url += " with bodies"
     if any(form.has_when_or_query for form in destination.requests):
         url += " with when or query"
-    if isinstance(destination.auth, Httpx) and destination.auth.factory:
+    if isinstance(destination.auth, HttpxAuth) and destination.auth.factory:
         url += " with httpx.auth"
     if destination.checks_responses:
         url += " with success_when"
-    return Target(url, tuple(sorted(key.hex() for key in keys)))
+    return FingerprintInput(url, tuple(sorted(key.hex() for key in keys)))
 
 
-def fingerprint_of_all(targets: Mapping[str, Target], salt: str) -> str:
+def combined_fingerprint(targets: Mapping[str, FingerprintInput], salt: str) -> str:
     """Returns one fingerprint of all destinations. It confirms only a guess of all URLs and secrets at once."""
     return _hash([(name, each.url, each.secrets) for name, each in sorted(targets.items())], salt)
 
 
-def fingerprints_of(name: str, compared: Target, salt: str) -> dict[str, object]:
+def compute_fingerprints(name: str, compared: FingerprintInput, salt: str) -> dict[str, object]:
     """Returns the fingerprints of one destination. They do not show that another destination has the same secret."""
     return {
         "url": _hash(compared.url, f"{salt} {name} url"),
@@ -59,7 +59,7 @@ def fingerprints_of(name: str, compared: Target, salt: str) -> dict[str, object]
     }
 
 
-def disagreement(published: Sequence[Fingerprint]) -> Disagreement | None:
+def find_disagreement(published: Sequence[Fingerprint]) -> Disagreement | None:
     """Returns how the replicas of one destination disagree, or None if they agree.
 
     They agree on secrets if one is common to all, as during a rotation: a receiver that has it accepts every request.

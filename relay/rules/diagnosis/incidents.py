@@ -25,7 +25,7 @@ _MAX_QUIET_S = 300.0
 RECHECK_S = 300.0
 
 
-class Backlog(NamedTuple):
+class BacklogSample(NamedTuple):
     """The late jobs of a destination that is delivering. `is_shrinking` is the trend of about the last minute."""
 
     jobs: int
@@ -38,7 +38,7 @@ class Problem:
     """A finding that can open an incident. With a `backlog`, it does so only if the destination is not catching up."""
 
     finding: Finding
-    backlog: Backlog | None = None
+    backlog: BacklogSample | None = None
 
 
 @dataclass(frozen=True, slots=True)

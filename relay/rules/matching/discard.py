@@ -21,7 +21,7 @@ from relay.rules.matching.filters import rejects
 from relay.rules.matching.topics import matches
 
 
-def rules_of(destination: Destination) -> list[str]:
+def enabled_rules(destination: Destination) -> list[str]:
     """Returns the settings of a destination that discard jobs."""
     return [name for name in ("max_age_s", "latest_only", "filter") if getattr(destination, name)]
 
@@ -33,7 +33,7 @@ def expires_s(job: Job, destination: Destination) -> float:
     return job.expires_s if destination.max_age_s is None else min(job.expires_s, job.due_s + destination.max_age_s)
 
 
-def expiry(job: Job, destination: Destination, now_s: float) -> Discard | None:
+def check_expiry(job: Job, destination: Destination, now_s: float) -> Discard | None:
     """Returns the discard of a claimed job that has expired by `now_s` (monotonic).
 
     A job's times on that clock are never later than the database's, so no request starts too late. They can be earlier
@@ -44,7 +44,7 @@ def expiry(job: Job, destination: Destination, now_s: float) -> Discard | None:
     return None
 
 
-def rejection(job: Job, destination: Destination) -> Discard | None:
+def check_filter(job: Job, destination: Destination) -> Discard | None:
     """Returns the discard of a claimed job that does not pass the filter."""
     if not job.revived and rejects(destination.filter, job.body):
         return Discard(job.id, job.destination, job.entity_key, "filtered")
@@ -88,7 +88,7 @@ def _reason(
         return "filtered"
     # The successor would queue behind all other due jobs. An entity that changes more often than that queue is served
     # would then never be sent. So such a job is superseded when it has been claimed.
-    if successor is None or job.keeps_turn:
+    if successor is None or job.holds_position:
         return None
     same = (successor.topic, successor.tenant) == (job.topic, job.tenant)
     return "superseded" if same and _left_s(successor, destination) >= left_s else None
@@ -100,6 +100,6 @@ def _left_s(job: LaneJob, destination: Destination) -> float:
     return min(job.expires_in_s, destination.max_age_s - job.age_s)
 
 
-def described(reason: str, superseded_by: int | None) -> str:
+def describe_discard(reason: str, superseded_by: int | None) -> str:
     """Returns `expired`, `filtered` or `superseded by job 7`."""
     return reason if superseded_by is None else f"{reason} by job {superseded_by}"

@@ -17,20 +17,20 @@ from relay.model.filter import (
     Contains,
     Exists,
     Filter,
+    JsonPath,
     Junction,
     OneOf,
-    Path,
     Predicate,
     Prefix,
     ResponseCheck,
 )
 from relay.rules.matching import json_path
-from relay.text.json_text import Number, RepeatedKeys, write_json
+from relay.text.json_text import DuplicateKeyDict, RawNumber, write_json
 
-MOST_TESTS = 100
-MOST_VALUES = 1_000
-MOST_LEVELS = 7
-LONGEST_TEXT = 255
+MAX_CONDITIONS = 100
+MAX_VALUES = 1_000
+MAX_DEPTH = 7
+MAX_TEXT_LENGTH = 255
 JUNCTIONS = ("all", "any", "not")
 OPERATORS = ("eq", "in", "lt", "lte", "gt", "gte", "prefix", "exists")
 #: HTTP forbids a body with these statuses, so `success_when` never applies to them.
@@ -40,15 +40,15 @@ BODILESS_STATUSES = frozenset({204, 205, 304})
 _EXAMPLE = '{"path": "$.total", "gte": 100}'
 
 #: The keys and indexes that lead to a part of a filter or a body.
-Place = tuple[str | int, ...]
+Location = tuple[str | int, ...]
 
 
 class FilterError(ValueError):
     """What is wrong with the part of a filter at `place`. The text quotes no value."""
 
-    def __init__(self, place: Place, sentence: str) -> None:
+    def __init__(self, location: Location, sentence: str) -> None:
         super().__init__(sentence)
-        self.place = place
+        self.location = location
 
 
 def parse_filter(written: object) -> Filter:
@@ -86,14 +86,14 @@ class _Reader:
         self._tests = 0
         self._values = 0
 
-    def predicate(self, written: object, place: Place, *, level: int) -> Predicate:
+    def predicate(self, written: object, place: Location, *, level: int) -> Predicate:
         """Returns the predicate of a filter, or of a part of one."""
         if not isinstance(written, dict) or not written:
             raise FilterError(place, f"expected a condition such as {_EXAMPLE}, or one of the keys all, any and not")
-        if isinstance(written, RepeatedKeys):
+        if isinstance(written, DuplicateKeyDict):
             raise FilterError(place, "has the same key twice; list the conditions under all or any")
-        if level > MOST_LEVELS:
-            raise FilterError(place, f"more than {MOST_LEVELS} levels of nesting; simplify the filter")
+        if level > MAX_DEPTH:
+            raise FilterError(place, f"more than {MAX_DEPTH} levels of nesting; simplify the filter")
         self._check_keys(written, place)
         kind = next((key for key in written if key in (*JUNCTIONS, "contains")), None)
         if kind is None:
@@ -106,7 +106,7 @@ class _Reader:
             return self._test((), kind, written[kind], (*place, kind))
         return self._junction(kind, written[kind], (*place, kind), level=level)
 
-    def _check_keys(self, written: dict[str, object], place: Place) -> None:
+    def _check_keys(self, written: dict[str, object], place: Location) -> None:
         known = [*JUNCTIONS, "path", *OPERATORS]
         if self._of_response:
             known += ["contains"] if place else ["contains", "statuses"]
@@ -116,7 +116,7 @@ class _Reader:
         if "contains" in written and "path" in written:
             raise FilterError((*place, "contains"), "searches the whole body; remove path, or use eq or prefix")
 
-    def _junction(self, kind: str, written: object, place: Place, *, level: int) -> Junction:
+    def _junction(self, kind: str, written: object, place: Location, *, level: int) -> Junction:
         if kind == "not":
             return Junction("not", (self.predicate(written, place, level=level + 1),))
         if not isinstance(written, list) or not written:
@@ -124,7 +124,7 @@ class _Reader:
         parts = tuple(self.predicate(each, (*place, index), level=level + 1) for index, each in enumerate(written))
         return Junction("all" if kind == "all" else "any", parts)
 
-    def _tests_of_path(self, written: dict[str, object], place: Place) -> Predicate:
+    def _tests_of_path(self, written: dict[str, object], place: Location) -> Predicate:
         operators = [key for key in written if key != "path"]
         if "path" not in written:
             raise FilterError(place, f"has no path; write a condition such as {_EXAMPLE}")
@@ -134,11 +134,11 @@ class _Reader:
         tests = tuple(self._test(path, key, written[key], (*place, key)) for key in operators)
         return tests[0] if len(tests) == 1 else Junction("all", tests)
 
-    def _test(self, path: Path, operator: str, operand: object, place: Place) -> Predicate:
+    def _test(self, path: JsonPath, operator: str, operand: object, place: Location) -> Predicate:
         self._tests += 1
-        if self._tests > MOST_TESTS:
+        if self._tests > MAX_CONDITIONS:
             raise FilterError(
-                place, f"more than {MOST_TESTS} conditions; use `in` to match multiple values in one condition"
+                place, f"more than {MAX_CONDITIONS} conditions; use `in` to match multiple values in one condition"
             )
         match operator:
             case "eq":
@@ -159,38 +159,38 @@ class _Reader:
             return Contains(text) if operator == "contains" else Prefix(path, text)
         raise FilterError(place, "expected a non-empty string; put numbers in quotes")
 
-    def _value(self, written: object, place: Place) -> Decimal | str | bool | None:
+    def _value(self, written: object, place: Location) -> Decimal | str | bool | None:
         self._values += 1
-        if self._values > MOST_VALUES:
-            raise FilterError(place, f"more than {MOST_VALUES:,} values in one filter")
+        if self._values > MAX_VALUES:
+            raise FilterError(place, f"more than {MAX_VALUES:,} values in one filter")
         match written:
             case None | bool():
                 return written
-            case str() if len(written) <= LONGEST_TEXT:
+            case str() if len(written) <= MAX_TEXT_LENGTH:
                 return written
-            case int() if abs(written) < 10**LONGEST_TEXT:
+            case int() if abs(written) < 10**MAX_TEXT_LENGTH:
                 return Decimal(written)
             case float() if math.isfinite(written):
                 # The shortest text of a float is the number that was written: 19.99, and not 19.989999….
                 return Decimal(repr(written))
-            case Number() if math.isfinite(float(written.text)):
+            case RawNumber() if math.isfinite(float(written.text)):
                 with contextlib.suppress(ArithmeticError):  # an exponent that not even a Decimal can have
                     return Decimal(written.text)
-        expected = f"text of at most {LONGEST_TEXT} characters, a finite number, true, false or null"
+        expected = f"text of at most {MAX_TEXT_LENGTH} characters, a finite number, true, false or null"
         raise FilterError(place, f"expected {expected}")
 
 
-def _one_of(path: Path, values: list[Decimal | str | bool | None]) -> OneOf:
+def _one_of(path: JsonPath, values: list[Decimal | str | bool | None]) -> OneOf:
     numbers = frozenset(each for each in values if isinstance(each, Decimal))
     return OneOf(path, numbers, frozenset(each for each in values if not isinstance(each, Decimal)))
 
 
-def _path(written: object, place: Place) -> Path:
+def _path(written: object, place: Location) -> JsonPath:
     if not isinstance(written, str) or not written.startswith("$"):
-        raise FilterError(place, json_path.EXPECTED)
-    if len(written) > LONGEST_TEXT:
-        raise FilterError(place, f"longer than {LONGEST_TEXT} characters")
-    path, end = json_path.read_path(written, 0)
+        raise FilterError(place, json_path.SYNTAX_HINT)
+    if len(written) > MAX_TEXT_LENGTH:
+        raise FilterError(place, f"longer than {MAX_TEXT_LENGTH} characters")
+    path, end = json_path.parse_path(written, 0)
     if end < len(written):
-        raise FilterError(place, f"at character {end + 1}: {json_path.EXPECTED}")
+        raise FilterError(place, f"at character {end + 1}: {json_path.SYNTAX_HINT}")
     return path

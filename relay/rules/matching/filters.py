@@ -12,8 +12,19 @@ from collections.abc import Callable, Container, Iterator, Mapping
 from decimal import Decimal
 from typing import Any, NoReturn
 
-from relay.model.filter import Comparison, Condition, Contains, Exists, Filter, Junction, OneOf, Path, Predicate, Prefix
-from relay.rules.matching.filter_syntax import LONGEST_TEXT
+from relay.model.filter import (
+    Comparison,
+    Condition,
+    Contains,
+    Exists,
+    Filter,
+    JsonPath,
+    Junction,
+    OneOf,
+    Predicate,
+    Prefix,
+)
+from relay.rules.matching.filter_syntax import MAX_TEXT_LENGTH
 
 #: The result of `parse_payload` for a payload that is not JSON. None would mean JSON null.
 UNREADABLE = object()
@@ -32,7 +43,7 @@ _decode = json.JSONDecoder(parse_float=Decimal, parse_constant=_refuse).decode
 def evaluate(payload_filter: Filter, body: bytes) -> bool | None:
     """Returns whether the payload passes; None if it is not JSON in UTF-8, or too deep or otherwise unreadable."""
     payload = parse_payload(body)
-    return None if payload is UNREADABLE else holds(payload_filter.predicate, payload)
+    return None if payload is UNREADABLE else matches_predicate(payload_filter.predicate, payload)
 
 
 def parse_payload(body: bytes) -> object:
@@ -43,7 +54,7 @@ def parse_payload(body: bytes) -> object:
         return UNREADABLE
 
 
-def missing_paths(predicate: Predicate, payload: object) -> Iterator[Path]:
+def missing_paths(predicate: Predicate, payload: object) -> Iterator[JsonPath]:
     """Yields the compared paths that the payload lacks, even if they do not affect the result. `exists` is exempt."""
     if isinstance(predicate, Junction):
         for part in predicate.parts:
@@ -61,8 +72,8 @@ def evaluate_text(predicate: Predicate, text: str) -> bool | None:
 
     def results_of(test: Condition) -> set[bool]:
         if isinstance(test, Contains):
-            return {holds(test, text)}
-        return {True, False} if document is _MISSING else {holds(test, document)}
+            return {matches_predicate(test, text)}
+        return {True, False} if document is _MISSING else {matches_predicate(test, document)}
 
     results = possible_results(predicate, results_of)
     return results.pop() if len(results) == 1 else None
@@ -78,7 +89,7 @@ def may_pass(payload_filter: Filter, known: Mapping[str, object], unknown: Conta
 
     def results_of(test: Condition) -> set[bool]:
         is_unknown = isinstance(test, Contains) or not test.path or test.path[0] in unknown
-        return {True, False} if is_unknown else {holds(test, dict(known))}
+        return {True, False} if is_unknown else {matches_predicate(test, dict(known))}
 
     return True in possible_results(payload_filter.predicate, results_of)
 
@@ -93,10 +104,10 @@ def possible_results(predicate: Predicate, results_of: Callable[[Condition], set
     return {not each for each in results} if predicate.kind == "not" else results
 
 
-def holds(predicate: Predicate, payload: object) -> bool:
+def matches_predicate(predicate: Predicate, payload: object) -> bool:
     """Whether a parsed payload matches the predicate."""
     if isinstance(predicate, Junction):
-        results = (holds(each, payload) for each in predicate.parts)
+        results = (matches_predicate(each, payload) for each in predicate.parts)
         return all(results) if predicate.kind == "all" else any(results) == (predicate.kind == "any")
     if isinstance(predicate, Contains):
         return isinstance(payload, str) and predicate.substring in payload
@@ -114,7 +125,7 @@ def holds(predicate: Predicate, payload: object) -> bool:
             return isinstance(comparable, type(bound)) and bool(_OPERATORS[name](comparable, bound))
 
 
-def _at(path: Path, value: Any) -> object:
+def _at(path: JsonPath, value: Any) -> object:
     for step in path:
         if isinstance(step, str) and isinstance(value, dict):
             value = value.get(step, _MISSING)
@@ -127,5 +138,5 @@ def _at(path: Path, value: Any) -> object:
 
 def _number(value: object) -> Decimal | None:
     if isinstance(value, str):
-        return Decimal(value) if len(value) <= LONGEST_TEXT and _NUMBER.fullmatch(value) else None
+        return Decimal(value) if len(value) <= MAX_TEXT_LENGTH and _NUMBER.fullmatch(value) else None
     return Decimal(value) if isinstance(value, int | Decimal) and not isinstance(value, bool) else None

@@ -6,9 +6,9 @@ A path is a singular query of JSONPath (RFC 9535): it has only names and indexes
 import json
 import re
 
-from relay.model.filter import Path
+from relay.model.filter import JsonPath
 
-EXPECTED = (
+SYNTAX_HINT = (
     "expected a path such as $.customer.id, $.items[0] or $['content-type']; wildcards and slices are not allowed"
 )
 
@@ -17,7 +17,7 @@ _STEP = re.compile(
 )
 
 
-def read_path(text: str, start: int) -> tuple[Path, int]:
+def parse_path(text: str, start: int) -> tuple[JsonPath, int]:
     """Returns the path whose `$` is at `start`, and the position of the first character that is no part of it."""
     steps, position = list[str | int](), start + 1
     while found := _STEP.match(text, position):
@@ -29,7 +29,7 @@ def read_path(text: str, start: int) -> tuple[Path, int]:
     return tuple(steps), position
 
 
-def path_text(path: Path) -> str:
+def format_path(path: JsonPath) -> str:
     """Returns a path in JSONPath syntax, for error messages."""
     return "$" + "".join(f".{step}" if str(step).isidentifier() else f"[{json.dumps(step)}]" for step in path)
 

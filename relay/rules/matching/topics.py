@@ -37,13 +37,13 @@ def matches(patterns: Iterable[str], topic: str) -> bool:
     )
 
 
-def uncovered(wanted: Iterable[str], patterns: Collection[str]) -> list[str]:
+def find_uncovered(wanted: Iterable[str], patterns: Collection[str]) -> list[str]:
     """Returns the topics and patterns in `wanted` of which a subscription to `patterns` misses some jobs."""
     # `relay.*` has the relay's events, which `*` lacks.
     narrow = [each for each in patterns if each != "*"]
     return sorted({each for each in wanted if not matches(narrow if each == "relay.*" else patterns, each)})
 
 
-def patterns_of(topic: str) -> list[str]:
+def matching_patterns(topic: str) -> list[str]:
     """Returns every pattern that matches a topic which is not the relay's."""
     return [topic, "*", *(topic[: found.end()] + "*" for found in re.finditer(r"\.", topic))]

@@ -19,7 +19,7 @@ CHALLENGES = (
 )
 
 
-def challenger(headers: Mapping[str, str]) -> str | None:
+def detect_firewall(headers: Mapping[str, str]) -> str | None:
     """Return the name of the firewall whose challenge has these headers, or None."""
     for header, value, firewall in CHALLENGES:
         if header in headers and value in headers[header].lower().replace(",", " ").split():

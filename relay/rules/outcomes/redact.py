@@ -15,12 +15,12 @@ from operator import eq
 from typing import NamedTuple
 from urllib.parse import quote, quote_plus, unquote
 
-from relay.model.delivery import Answer, Result
+from relay.model.delivery import RequestResult, Response
 from relay.model.destination import Destination
 
-CREDENTIAL_LENGTH = 12  # a word with this many characters or more may be a credential
+MIN_CREDENTIAL_LENGTH = 12  # a word with this many characters or more may be a credential
 # A secret value can also be a setting such as `live`. Withholding that would garble responses.
-SHORTEST_VALUE = 6
+MIN_SECRET_LENGTH = 6
 
 _WITHHELD = b"[withheld]"
 _MOST_BYTES = 4096  # of outbox.attempt.response; a short credential is replaced by a longer text
@@ -47,28 +47,30 @@ class _Form(NamedTuple):
     after: int = 0
 
 
-def credentials(destination: Destination, result: Result | None = None) -> Iterator[str]:
+def attempt_redactions(destination: Destination, result: RequestResult | None = None) -> Iterator[str]:
     """Yield the credentials of a destination, and those of the request that ended with `result`."""
-    yield from destination.withheld
-    yield from (word for _, value in destination.headers for word in value.split() if len(word) >= CREDENTIAL_LENGTH)
-    if isinstance(result, Answer):
-        yield from result.withheld
-    if destination.tenancy is not None:
-        yield from url_parts(destination.url)
-        yield from (value for _, value in destination.headers if len(value) >= SHORTEST_VALUE)
-        yield from (text.removeprefix("whsec_") for text in destination.tenancy.secret_texts)
+    yield from destination.redactions
+    yield from (
+        word for _, value in destination.headers for word in value.split() if len(word) >= MIN_CREDENTIAL_LENGTH
+    )
+    if isinstance(result, Response):
+        yield from result.redactions
+    if destination.endpoint_context is not None:
+        yield from url_redactions(destination.url)
+        yield from (value for _, value in destination.headers if len(value) >= MIN_SECRET_LENGTH)
+        yield from (text.removeprefix("whsec_") for text in destination.endpoint_context.secret_texts)
 
 
-def url_parts(url: str) -> list[str]:
+def url_redactions(url: str) -> list[str]:
     """Return what a receiver may repeat of a secret URL: all that follows the host, and each long word in it."""
     rest = url.partition("://")[2]
-    found = {word for word in re.split("[/?&=]", rest)[1:] if len(word) >= CREDENTIAL_LENGTH}
+    found = {word for word in re.split("[/?&=]", rest)[1:] if len(word) >= MIN_CREDENTIAL_LENGTH}
     if target := rest.partition("/")[2]:
         found.add(f"/{target}")
     return sorted(found | {unquote(each) for each in found})
 
 
-def redacted(body: bytes, withheld: Iterable[str]) -> bytes:
+def redact(body: bytes, redactions: Iterable[str]) -> bytes:
     """Return the first 4 KiB of `body` without the credentials `withheld`.
 
     They are found in any letter case as text, in hexadecimal, or anywhere within base64; each of these also escaped for
@@ -76,7 +78,7 @@ def redacted(body: bytes, withheld: Iterable[str]) -> bytes:
     """
     if not body:
         return body
-    forms = {form for each in set(withheld) for form in _forms(each)}
+    forms = {form for each in set(redactions) for form in _forms(each)}
     parts: list[bytes] = []
     kept_from = 0
     for start, end in sorted(_spans(body, forms, _LAYERS)):

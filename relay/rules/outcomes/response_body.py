@@ -5,8 +5,8 @@ import re
 from collections.abc import Iterable
 from encodings.aliases import aliases
 
-from relay.model.delivery import Answer
-from relay.rules.outcomes.redact import redacted
+from relay.model.delivery import Response
+from relay.rules.outcomes.redact import redact
 
 _CHARSET = re.compile(r""";\s*charset\s*=\s*["']?([\w.:-]{1,40})""", re.IGNORECASE | re.ASCII)
 # The receiver chooses the name. Python also has codecs that are no charsets, and remembers each name that it is asked.
@@ -26,11 +26,11 @@ _WEB_NAMES = {
 }
 
 
-def kept_body(answer: Answer, withheld: Iterable[str]) -> bytes:
+def sanitize_body(answer: Response, redactions: Iterable[str]) -> bytes:
     """Returns the body without the credentials `withheld`. It keeps its bytes unless its charset explains them."""
-    withheld = tuple(withheld)
+    redactions = tuple(redactions)
     # Credentials are sought before decoding too, since a wrong charset would disguise them.
-    body = redacted(answer.body, withheld)
+    body = redact(answer.body, redactions)
     codec = header_codec(answer.headers.get("content-type", ""))
     # Servers often name a default charset for a body in UTF-8. Text in another charset is rarely valid UTF-8.
     if codec is None or (b"\0" not in body and _decoded(body, "utf_8") is not None):
@@ -38,7 +38,7 @@ def kept_body(answer: Answer, withheld: Iterable[str]) -> bytes:
     if codec.startswith("utf_16") and body != answer.body:  # the mark of a credential is not in UTF-16
         return body
     text = _decoded(body, codec)
-    return body if text is None else redacted(text.encode(), withheld)
+    return body if text is None else redact(text.encode(), redactions)
 
 
 def header_codec(content_type: str) -> str | None:

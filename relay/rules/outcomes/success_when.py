@@ -3,8 +3,8 @@
 import re
 from dataclasses import replace
 
-from relay.model.delivery import Answer, BodyFault
-from relay.model.destination import Destination, RequestForm
+from relay.model.delivery import BodyCheckError, Response
+from relay.model.destination import Destination, RequestTemplate
 from relay.model.filter import (
     Comparison,
     Condition,
@@ -23,7 +23,7 @@ from relay.rules.outcomes.body_decoding import DecodedBody, decode_body
 _ASCII_RUN = re.compile(r"[\x00-\x7f]+")
 
 
-def check_body(answer: Answer, destination: Destination, form: RequestForm) -> BodyFault | None:
+def check_body(answer: Response, destination: Destination, form: RequestTemplate) -> BodyCheckError | None:
     """Returns why the body fails the check, or None if it passes or no check applies.
 
     The check of the `requests` entry takes precedence for the statuses that it covers.
@@ -36,12 +36,12 @@ def check_body(answer: Answer, destination: Destination, form: RequestForm) -> B
     return None
 
 
-def _fault(check: ResponseCheck, answer: Answer) -> BodyFault | None:
-    if isinstance(answer.full_body, BodyFault):
+def _fault(check: ResponseCheck, answer: Response) -> BodyCheckError | None:
+    if isinstance(answer.full_body, BodyCheckError):
         return answer.full_body
     body = decode_body(answer.full_body, answer.headers.get("content-type", ""))
     if not body.texts:
-        return BodyFault.NOT_TEXT
+        return BodyCheckError.NOT_TEXT
     if body.is_exact and len(body.texts) == 1:
         passes = evaluate_text(check.predicate, body.texts[0])
     else:
@@ -49,10 +49,10 @@ def _fault(check: ResponseCheck, answer: Answer) -> BodyFault | None:
     if passes:
         return None
     if not body.texts[0]:
-        return BodyFault.EMPTY
+        return BodyCheckError.EMPTY
     if passes is None:
-        return BodyFault.NOT_JSON if body.is_exact else BodyFault.NOT_TEXT
-    return BodyFault.MISMATCH
+        return BodyCheckError.NOT_JSON if body.is_exact else BodyCheckError.NOT_TEXT
+    return BodyCheckError.MISMATCH
 
 
 def _evaluate_ambiguous(predicate: Predicate, body: DecodedBody) -> bool | None:

@@ -9,13 +9,13 @@ import json
 from collections.abc import Generator
 from dataclasses import replace
 
-from relay.model.body import Body, BodyField, BodySecret
+from relay.model.body import BodyField, BodySecret, BodyTemplate
 from relay.model.delivery import Job
-from relay.model.destination import RequestForm
-from relay.model.filter import Path
-from relay.rules.requests.body_syntax import LARGEST_BODY, WITHHELD
+from relay.model.destination import RequestTemplate
+from relay.model.filter import JsonPath
+from relay.rules.requests.body_syntax import MAX_BODY_BYTES, REDACTED
 from relay.rules.requests.headers import suffixed_key
-from relay.rules.requests.method_and_path import MISSING, path_values
+from relay.rules.requests.method_and_path import MISSING_REASONS, path_values
 from relay.text.json_spans import Span, find_spans
 
 # A job's own headers that would describe other bytes than are sent.
@@ -31,10 +31,12 @@ class UnusableBodyError(Exception):
         super().__init__(f"the body cannot be made: {why}")
 
 
-def shaped(job: Job, form: RequestForm, key_suffix: str, *, with_secrets: bool = True) -> Generator[None, None, Job]:
+def render_body(
+    job: Job, form: RequestTemplate, key_suffix: str, *, with_secrets: bool = True
+) -> Generator[None, None, Job]:
     """Returns a copy of the job with the body and the content type that are sent. Raises UnusableBodyError.
 
-    Yields now and then in a large payload; see `relay.slices`. Without secrets, the result is for people.
+    Yields now and then in a large payload; see `relay.cooperative`. Without secrets, the result is for people.
     """
     body, headers = job.body, job.headers
     if form.body is not None:
@@ -43,13 +45,13 @@ def shaped(job: Job, form: RequestForm, key_suffix: str, *, with_secrets: bool =
     return replace(job, body=body, headers=headers, content_type=form.content_type or job.content_type)
 
 
-def _written(body: Body, values: "_Values", *, with_secrets: bool) -> Generator[None, None, bytes]:
+def _written(body: BodyTemplate, values: "_Values", *, with_secrets: bool) -> Generator[None, None, bytes]:
     pieces, size, largest = list[bytes](), 0, (0, "")
     for part in body.parts:
         if isinstance(part, bytes):
             piece = part
         elif isinstance(part, BodySecret):
-            piece = _quoted(part.text if with_secrets else WITHHELD).encode()
+            piece = _quoted(part.text if with_secrets else REDACTED).encode()
         else:
             if part.path is not None and values.top is None:
                 yield from values.read_payload(body, part)
@@ -57,9 +59,9 @@ def _written(body: Body, values: "_Values", *, with_secrets: bool) -> Generator[
             largest = max(largest, (len(piece), part.name))
         pieces.append(piece)
         size += len(piece)
-        if size > LARGEST_BODY:
+        if size > MAX_BODY_BYTES:
             most = f", of which {{{largest[1]}}} takes {largest[0]:,} bytes" if largest[0] else ""
-            raise UnusableBodyError(f"it would exceed {LARGEST_BODY >> 20} MiB{most}")
+            raise UnusableBodyError(f"it would exceed {MAX_BODY_BYTES >> 20} MiB{most}")
     return b"".join(pieces)
 
 
@@ -68,9 +70,9 @@ def _inserted(field: BodyField, value: str | None) -> str:
     if field.default is not None and value in (None, "null"):
         value = field.default
     if value is None:
-        why = MISSING.get(field.name.removesuffix("_sha256"), "the payload has nothing at this path")
+        why = MISSING_REASONS.get(field.name.removesuffix("_sha256"), "the payload has nothing at this path")
         raise UnusableBodyError(f"{{{field.name}}} has no value and no default, since {why}")
-    if not field.in_text:
+    if not field.in_string:
         return value
     return (value if value.startswith('"') else _quoted(value))[1:-1]
 
@@ -83,13 +85,13 @@ class _Values:
         self._payload = job.body
         self._text: str | None = None
         self._named = {
-            **path_values(job, job.source),
+            **path_values(job, job.database_name),
             "topic": job.topic,
             "sequence": str(job.id),
             "idempotency_key": suffixed_key(job, key_suffix) if key_suffix else job.idempotency_key,
         }
 
-    def read_payload(self, body: Body, first: BodyField) -> Generator[None, None, None]:
+    def read_payload(self, body: BodyTemplate, first: BodyField) -> Generator[None, None, None]:
         """Finds the values of all paths of the body."""
         text = self._payload_text(first)
         try:
@@ -120,7 +122,7 @@ class _Values:
         return self._text
 
 
-def _at(path: Path, span: Span | None) -> Span | None:
+def _at(path: JsonPath, span: Span | None) -> Span | None:
     for step in path:
-        span = None if span is None else span.inside.get(step)
+        span = None if span is None else span.children.get(step)
     return span

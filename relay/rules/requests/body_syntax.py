@@ -14,12 +14,12 @@ from collections.abc import Iterator
 from dataclasses import replace
 from itertools import groupby
 
-from relay.model.body import Body, BodyField, BodySecret, PathTree
+from relay.model.body import BodyField, BodySecret, BodyTemplate, PathTree
 from relay.rules.matching import json_path
-from relay.rules.matching.filter_syntax import LONGEST_TEXT, Place
+from relay.rules.matching.filter_syntax import MAX_TEXT_LENGTH, Location
 from relay.text.json_text import read_json, write_json
 
-NAMES = (
+FIELD_NAMES = (
     "topic",
     "sequence",
     "entity_key",
@@ -31,11 +31,11 @@ NAMES = (
     "idempotency_key_sha256",
     "payload_text",
 )
-MOST_FIELDS = 200
+MAX_FIELDS = 200
 #: The largest payload fits as `{payload_text}`, although its escapes can double it.
-LARGEST_BODY = 4 << 20
+MAX_BODY_BYTES = 4 << 20
 #: What people see in place of a secret.
-WITHHELD = "[withheld]"
+REDACTED = "[withheld]"
 
 _PLAIN = re.compile(r"(?:[^{}]|\{\{|\}\})*+")
 _NAME = re.compile(r"\w*")
@@ -49,16 +49,16 @@ _skip_value = json.JSONDecoder().raw_decode
 _Part = str | BodyField | BodySecret
 
 
-class BodyError(ValueError):
+class BodySyntaxError(ValueError):
     """What is wrong with the part of a body at `place`."""
 
-    def __init__(self, place: Place, sentence: str) -> None:
+    def __init__(self, location: Location, sentence: str) -> None:
         super().__init__(sentence)
-        self.place = place
+        self.location = location
 
 
-def parse_body(written: object) -> Body:
-    """Returns the body. A value of `written` may be a BodySecret. Raises BodyError."""
+def parse_body(written: object) -> BodyTemplate:
+    """Returns the body. A value of `written` may be a BodySecret. Raises BodySyntaxError."""
     parts: list[bytes | BodyField | BodySecret] = []
     for _, group in groupby(_bounded(_parts(written, ())), key=type):
         run = list(group)
@@ -71,46 +71,48 @@ def parse_body(written: object) -> Body:
         level = paths
         for step in each.path or ():
             level = level.setdefault(step, {})
-    return Body(tuple(parts), write_json(written, ensure_ascii=False, default=lambda _secret: WITHHELD), paths)
+    return BodyTemplate(tuple(parts), write_json(written, ensure_ascii=False, default=lambda _secret: REDACTED), paths)
 
 
-def required_fields(body: Body) -> list[str]:
+def required_fields(body: BodyTemplate) -> list[str]:
     """Returns the names of a body's fields that have no default."""
     return [each.name for each in body.parts if isinstance(each, BodyField) and each.default is None]
 
 
-def is_one_field(body: Body) -> bool:
+def is_one_field(body: BodyTemplate) -> bool:
     """Whether the whole body is the value of one field."""
     return [type(each) for each in body.parts] == [BodyField]
 
 
-def doubled_fields(body: Body) -> list[str]:
+def double_braced_fields(body: BodyTemplate) -> list[str]:
     """Returns the fields that stand in doubled braces, as other template languages have them, and so are none."""
-    return [found[1] for found in _DOUBLED.finditer(body.text) if found[1].startswith("$") or found[1] in NAMES]
+    return [found[1] for found in _DOUBLED.finditer(body.text) if found[1].startswith("$") or found[1] in FIELD_NAMES]
 
 
-def payload_fields(body: Body) -> list[str]:
+def payload_fields(body: BodyTemplate) -> list[str]:
     """Returns the names of a body's fields that read the payload."""
     names = (each.name for each in body.parts if isinstance(each, BodyField))
     return [name for name in names if name.startswith(("$", "payload_"))]
 
 
 def _bounded(parts: Iterator[_Part]) -> Iterator[_Part]:
-    """Yields the parts, and raises BodyError as soon as they are too many for any job."""
+    """Yields the parts, and raises BodySyntaxError as soon as they are too many for any job."""
     fields = size = 0
     for part in parts:
         if isinstance(part, BodyField):
             fields += 1
         else:
             size += len((part if isinstance(part, str) else _encode(part.text)).encode())
-        if fields > MOST_FIELDS:
-            raise BodyError((), f"more than {MOST_FIELDS} fields; one path can insert a whole object")
-        if size > LARGEST_BODY:
-            raise BodyError((), f"exceeds {LARGEST_BODY >> 20} MiB before any job values are inserted; make it smaller")
+        if fields > MAX_FIELDS:
+            raise BodySyntaxError((), f"more than {MAX_FIELDS} fields; one path can insert a whole object")
+        if size > MAX_BODY_BYTES:
+            raise BodySyntaxError(
+                (), f"exceeds {MAX_BODY_BYTES >> 20} MiB before any job values are inserted; make it smaller"
+            )
         yield part
 
 
-def _parts(written: object, place: Place) -> Iterator[_Part]:
+def _parts(written: object, place: Location) -> Iterator[_Part]:
     match written:
         case dict():
             yield from _object(written, place)
@@ -125,20 +127,20 @@ def _parts(written: object, place: Place) -> Iterator[_Part]:
         case BodySecret():
             yield written
         case float() if not math.isfinite(written):
-            raise BodyError(place, "JSON does not support infinity or NaN; quote it if it is text")
+            raise BodySyntaxError(place, "JSON does not support infinity or NaN; quote it if it is text")
         case _:
             yield _encode(written)
 
 
-def _object(written: dict[str, object], place: Place) -> Iterator[_Part]:
+def _object(written: dict[str, object], place: Location) -> Iterator[_Part]:
     # Helm writes {topic} without quotes in this form.
-    if list(written.values()) == [None] and any(key in NAMES or key.startswith("$.") for key in written):
-        raise BodyError(place, 'YAML reads a field without quotes as a mapping; quote it, as in "{topic}"')
+    if list(written.values()) == [None] and any(key in FIELD_NAMES or key.startswith("$.") for key in written):
+        raise BodySyntaxError(place, 'YAML reads a field without quotes as a mapping; quote it, as in "{topic}"')
     yield "{"
     for index, (key, value) in enumerate(written.items()):
         pieces = _split(key, (*place, key))
         if any(isinstance(each, BodyField) for each in pieces):
-            raise BodyError((*place, key), f"a key cannot contain a field; {_BRACES}")
+            raise BodySyntaxError((*place, key), f"a key cannot contain a field; {_BRACES}")
         yield "," if index else ""
         yield from _string(pieces)
         yield ":"
@@ -148,17 +150,17 @@ def _object(written: dict[str, object], place: Place) -> Iterator[_Part]:
 
 def _string(pieces: list[str | BodyField]) -> Iterator[_Part]:
     if len(pieces) == 1 and isinstance(pieces[0], BodyField):
-        yield replace(pieces[0], in_text=False)
+        yield replace(pieces[0], in_string=False)
         return
     yield '"'
     yield from (_encode(each)[1:-1] if isinstance(each, str) else each for each in pieces)
     yield '"'
 
 
-def _split(text: str, place: Place) -> list[str | BodyField]:
+def _split(text: str, place: Location) -> list[str | BodyField]:
     """Returns the fields of a text, and what stands between them."""
     if re.search(r"[\ud800-\udfff]", text):
-        raise BodyError(place, "has half of a surrogate pair; write the character itself")
+        raise BodySyntaxError(place, "has half of a surrogate pair; write the character itself")
     pieces, position = list[str | BodyField](), 0
     while position < len(text):
         if (plain := _PLAIN.match(text, position)) and plain[0]:
@@ -168,7 +170,7 @@ def _split(text: str, place: Place) -> list[str | BodyField]:
         try:
             found, position = _field(text, position)
         except ValueError as error:
-            raise BodyError(place, f"at character {position + 1}: {error}") from None
+            raise BodySyntaxError(place, f"at character {position + 1}: {error}") from None
         pieces.append(found)
     return pieces
 
@@ -179,21 +181,21 @@ def _field(text: str, brace: int) -> tuple[BodyField, int]:
         raise ValueError(f"unmatched closing brace; {_BRACES}")
     start, path, default = brace + 1, None, None
     if text.startswith("$", start):
-        path, position = json_path.read_path(text, start)
+        path, position = json_path.parse_path(text, start)
     else:
         position = found.end() if (found := _NAME.match(text, start)) else start
     name = text[start:position]
-    if path is None and name not in NAMES:
-        known = ", ".join(f"{{{each}}}" for each in NAMES)
+    if path is None and name not in FIELD_NAMES:
+        known = ", ".join(f"{{{each}}}" for each in FIELD_NAMES)
         raise ValueError(f"unknown field; the fields are paths such as {{$.total}}, and {known}; {_BRACES}")
-    if len(name) > LONGEST_TEXT:
-        raise ValueError(f"the path is longer than {LONGEST_TEXT} characters")
+    if len(name) > MAX_TEXT_LENGTH:
+        raise ValueError(f"the path is longer than {MAX_TEXT_LENGTH} characters")
     if bar := _BAR.match(text, position):
         default, position = _default(text, bar.end())
     if (end := _END.match(text, position)) is None:
         is_bad_path = path is not None and default is None and position < len(text)
-        raise ValueError(json_path.EXPECTED if is_bad_path else "the field does not end with }")
-    return BodyField(name, path, default, in_text=True), end.end()
+        raise ValueError(json_path.SYNTAX_HINT if is_bad_path else "the field does not end with }")
+    return BodyField(name, path, default, in_string=True), end.end()
 
 
 def _default(text: str, start: int) -> tuple[str, int]:

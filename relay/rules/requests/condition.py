@@ -4,13 +4,13 @@
 value is an error rather than false. If it were false, renaming a column would delete every row that changes afterward.
 """
 
-from relay.model.delivery import ErrorClass, Fault
-from relay.model.destination import RequestForm
-from relay.rules.matching.filters import UNREADABLE, holds, missing_paths, parse_payload
-from relay.rules.matching.json_path import path_text
+from relay.model.delivery import ErrorClass, RequestError
+from relay.model.destination import RequestTemplate
+from relay.rules.matching.filters import UNREADABLE, matches_predicate, missing_paths, parse_payload
+from relay.rules.matching.json_path import format_path
 
 
-def choose_request(entry: RequestForm, body: bytes) -> RequestForm | Fault:
+def choose_request(entry: RequestTemplate, body: bytes) -> RequestTemplate | RequestError:
     """Return the request for this payload, or why `when` cannot be evaluated. A fault quotes no payload value."""
     if entry.when is None or entry.otherwise is None:
         return entry
@@ -20,8 +20,8 @@ def choose_request(entry: RequestForm, body: bytes) -> RequestForm | Fault:
     if _is_omitted_row(payload):
         return _fault("the capture omitted the row; see omitted_because in the payload")
     if (path := next(missing_paths(entry.when.predicate, payload), None)) is not None:
-        return _fault(f"the payload has no value at {path_text(path)}")
-    return entry if holds(entry.when.predicate, payload) else entry.otherwise
+        return _fault(f"the payload has no value at {format_path(path)}")
+    return entry if matches_predicate(entry.when.predicate, payload) else entry.otherwise
 
 
 def _is_omitted_row(payload: object) -> bool:
@@ -29,5 +29,5 @@ def _is_omitted_row(payload: object) -> bool:
     return isinstance(payload, dict) and payload.get("omitted") is True and "omitted_because" in payload
 
 
-def _fault(why: str) -> Fault:
-    return Fault(ErrorClass.BODY, f"`when` cannot be evaluated: {why}")
+def _fault(why: str) -> RequestError:
+    return RequestError(ErrorClass.BODY, f"`when` cannot be evaluated: {why}")

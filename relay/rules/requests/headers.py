@@ -34,9 +34,9 @@ from urllib.parse import quote
 
 from relay import __version__
 from relay.model.delivery import Job
-from relay.model.destination import DATABASE_FIELD, AwsIdentity, Destination, Revealed, Signature
+from relay.model.destination import DATABASE_FIELD, AwsIdentity, Destination, RevealOption, Signature
 from relay.rules.requests.aws_signing import without_aws_headers
-from relay.rules.requests.method_and_path import form_of
+from relay.rules.requests.method_and_path import find_template
 from relay.rules.requests.signing import hmac_headers, signature
 
 # In lower case. The table's constraint job_headers_leave_reserved_names_alone refuses them too.
@@ -78,7 +78,7 @@ ACCEPT = ("Accept", "*/*")
 
 # Without this header, a receiver may use any content coding (RFC 9110, section 12.5.3), and the body check would fail.
 _ACCEPT_ENCODING = ("Accept-Encoding", "gzip, deflate")
-_EVERYTHING = frozenset(get_args(Revealed))
+_EVERYTHING = frozenset(get_args(RevealOption))
 _USER_AGENT = f"outbox-relay/{__version__}"
 _TOKEN = re.compile(r"[!#$%&'*+\-.^_`|~0-9A-Za-z]+")
 _VALUE = re.compile(r"(?:[!-~](?:[\t -~]*[!-~])?)?")
@@ -89,7 +89,7 @@ _TRACEPARENT = re.compile(r"(?!ff)([0-9a-f]{2})-(?!0{32})[0-9a-f]{32}-(?!0{16})[
 _TRACESTATE_MEMBER = re.compile(r"([a-z0-9][a-z0-9_\-*/@]{0,255})=[ -+\--<>-~]{0,255}[!-+\--<>-~]")
 
 
-def headers(
+def build_headers(
     job: Job,
     destination: Destination,
     timestamp_s: int,
@@ -115,7 +115,7 @@ def headers(
             ("webhook-timestamp", str(timestamp_s)),
             ("webhook-signature", signature(destination.secrets, key, timestamp_s, job.body)),
         ]
-    reveal = _EVERYTHING if destination.tenancy is None else destination.tenancy.reveal
+    reveal = _EVERYTHING if destination.endpoint_context is None else destination.endpoint_context.reveal
     if (traceparent or job.traceparent) and "trace_context" in reveal:
         sent += _trace_context(job, traceparent, tracestate)
     sent.append(("Relay-Topic", _percent_encoded(job.topic)))
@@ -124,9 +124,9 @@ def headers(
     sent.append(("Relay-Attempt", str(job.attempts)))
     if job.entity_key is not None:
         sent.append(("Relay-Entity-Key", _percent_encoded(job.entity_key)))
-    if job.source and destination.tenancy is None:
-        sent.append(("Relay-Database", job.source))
-    if job.tenant is not None and destination.tenancy is None:
+    if job.database_name and destination.endpoint_context is None:
+        sent.append(("Relay-Database", job.database_name))
+    if job.tenant is not None and destination.endpoint_context is None:
         sent.append(("Relay-Tenant", _percent_encoded(job.tenant)))
     if job.redrive:
         sent.append(("Relay-Redrive", "true"))
@@ -142,7 +142,7 @@ def headers(
     return sent
 
 
-def header_fault(name: str, value: str) -> str | None:
+def header_error(name: str, value: str) -> str | None:
     """Return why a header of a destination or a row cannot be sent, without its value, or None if it can.
 
     The rules are those of RFC 9110, sections 5.1 and 5.5, but without obs-text, since receivers decode characters other
@@ -159,13 +159,13 @@ def header_fault(name: str, value: str) -> str | None:
     return None
 
 
-def topic_header_fault(name: str) -> str | None:
-    """Like `header_fault`, for the header in which endpoints get the topic.
+def topic_header_error(name: str) -> str | None:
+    """Like `header_error`, for the header in which endpoints get the topic.
 
     It may be `webhook-topic`, which Outpost sends beside the headers of Standard Webhooks. That name stays reserved for
     jobs and tenants, so neither can replace the topic.
     """
-    return None if name.lower() == "webhook-topic" else header_fault(name, "")
+    return None if name.lower() == "webhook-topic" else header_error(name, "")
 
 
 def valid_traceparent(text: str) -> bool:
@@ -183,12 +183,12 @@ def valid_tracestate(text: str) -> bool:
 
 def suffixed_key(job: Job, suffix: str) -> str:
     """Return the idempotency key that a destination with this `key_suffix` gets."""
-    return f"{job.idempotency_key}-{suffix.replace(DATABASE_FIELD, job.source)}"
+    return f"{job.idempotency_key}-{suffix.replace(DATABASE_FIELD, job.database_name)}"
 
 
 def _entry_checks_body(destination: Destination, topic: str) -> bool:
     """Whether the topic's `requests` entry, or its `otherwise` request, sets `success_when`."""
-    entry = form_of(destination.requests, topic)
+    entry = find_template(destination.requests, topic)
     return bool(entry.success_when or (entry.otherwise and entry.otherwise.success_when))
 
 
@@ -220,7 +220,7 @@ def _row_headers(job: Job, operators: list[tuple[str, str]]) -> list[tuple[str, 
     if not isinstance(job.headers, Mapping) or not all(isinstance(value, str) for value in job.headers.values()):
         raise ValueError("the job's column headers is not an object of strings")
     for name, value in job.headers.items():
-        if fault := header_fault(name, value):
+        if fault := header_error(name, value):
             raise ValueError(fault)
     taken = {name.lower() for name, _ in operators}
     return [(name, value) for name, value in job.headers.items() if name.lower() not in taken]

@@ -10,15 +10,15 @@ from dataclasses import replace
 from typing import Protocol
 from urllib.parse import quote, unquote
 
-from relay.model.delivery import ErrorClass, Fault
-from relay.model.destination import RequestForm
+from relay.model.delivery import ErrorClass, RequestError
+from relay.model.destination import RequestTemplate
 from relay.rules.matching.topics import matches
 
 PING_TOPIC = "relay.ping"
 #: The request of a job that no entry of `requests` matches.
-PLAIN = RequestForm("*")
+DEFAULT_TEMPLATE = RequestTemplate("*")
 #: A test delivery that changes nothing. Many servers know no OPTIONS, and their 405 shows as well that they answer.
-PROBE = RequestForm(PING_TOPIC, "OPTIONS", also_delivered=(405,))
+PING_TEMPLATE = RequestTemplate(PING_TOPIC, "OPTIONS", also_delivered=(405,))
 
 _NAMES = ("entity_key", "entity_id", "tenant", "database")
 _FIELD = re.compile(r"\{([^{}]*)\}")
@@ -26,7 +26,7 @@ _LITERAL = re.compile(r"(?:[A-Za-z0-9._~!$&'()*+,;=:@/-]|%[0-9A-Fa-f]{2})*")  # 
 # Servers on Windows take a backslash for a slash.
 _DOTS = re.compile(r"(?:\A|[/\\])\.\.?(?:\Z|[/\\])")
 #: Why a job has no value for a field.
-MISSING = {
+MISSING_REASONS = {
     "entity_key": "the job has no entity key",
     "entity_id": "the job has no entity key with a colon",
     "tenant": "the job has no tenant",
@@ -34,7 +34,7 @@ MISSING = {
 }
 
 
-class Addressed(Protocol):
+class PathFields(Protocol):
     """What a path can have of a job, claimed or not."""
 
     @property
@@ -46,11 +46,11 @@ class Addressed(Protocol):
         """The job's tenant."""
 
 
-def path_fault(template: str) -> str | None:
+def path_error(template: str) -> str | None:
     """Return why a text cannot be the `path` of an entry, or None if it can."""
     if template and not template.startswith("/"):
         return "must begin with /, since it is appended to the path of url"
-    if fault := field_fault(template):
+    if fault := field_error(template):
         return fault
     if "?" in template:
         return "has a query string; move the parameters to query, as in query: {name: value}"
@@ -61,9 +61,9 @@ def path_fault(template: str) -> str | None:
     return None
 
 
-def field_fault(template: str) -> str | None:
+def field_error(template: str) -> str | None:
     """Return an error message if a path or query value has an unknown field."""
-    if set(fields_of(template)) <= set(_NAMES):
+    if set(field_names(template)) <= set(_NAMES):
         return None
     return "has an unknown field; the fields are {entity_key}, {entity_id}, {tenant} and {database}"
 
@@ -79,28 +79,28 @@ def _encode_literals(template: str) -> str:
     return "".join(f"{{{part}}}" if index % 2 else quote(part, safe="") for index, part in enumerate(parts))
 
 
-def fields_of(template: str) -> list[str]:
+def field_names(template: str) -> list[str]:
     """Return the names of the fields in a path."""
     return _FIELD.findall(template)
 
 
-def by_precedence(forms: Sequence[RequestForm]) -> tuple[RequestForm, ...]:
+def sort_by_precedence(forms: Sequence[RequestTemplate]) -> tuple[RequestTemplate, ...]:
     """Return topics first, then patterns from the longest to `*`. The written order is lost in Helm, which sorts."""
     return tuple(sorted(forms, key=lambda each: (each.topic.endswith("*"), -len(each.topic), each.topic)))
 
 
-def form_of(forms: Sequence[RequestForm], topic: str) -> RequestForm:
-    """Return the entry for a topic. `forms` are in the order of `by_precedence`.
+def find_template(forms: Sequence[RequestTemplate], topic: str) -> RequestTemplate:
+    """Return the entry for a topic. `forms` are in the order of `sort_by_precedence`.
 
     No pattern applies to a test delivery, since its request may delete or overwrite. Even a POST to the URL could add
     a document to a collection.
     """
     if forms and topic == PING_TOPIC:
-        return next((each for each in forms if each.topic == topic), PROBE)
-    return next((each for each in forms if matches((each.topic,), topic)), PLAIN)
+        return next((each for each in forms if each.topic == topic), PING_TEMPLATE)
+    return next((each for each in forms if matches((each.topic,), topic)), DEFAULT_TEMPLATE)
 
 
-def filled(form: RequestForm, job: Addressed, database: str) -> RequestForm | Fault:
+def render_path(form: RequestTemplate, job: PathFields, database: str) -> RequestTemplate | RequestError:
     """Return the entry with the job's values in its path, or why one is unusable. A fault quotes no value."""
     values = path_values(job, database)
     parts = _FIELD.split(form.path)
@@ -108,13 +108,13 @@ def filled(form: RequestForm, job: Addressed, database: str) -> RequestForm | Fa
     for index, name in enumerate(parts[1::2]):
         in_query = in_query or "?" in parts[2 * index]
         value = values[name]
-        if why := MISSING[name] if value is None else _value_fault(name, value, in_query=in_query):
-            return Fault(ErrorClass.PATH, f"{form.method} {form.path} was not sent: {why}")
+        if why := MISSING_REASONS[name] if value is None else _value_fault(name, value, in_query=in_query):
+            return RequestError(ErrorClass.PATH, f"{form.method} {form.path} was not sent: {why}")
         parts[2 * index + 1] = quote(value or "", safe="")
     return replace(form, path="".join(parts))
 
 
-def path_values(job: Addressed, database: str) -> dict[str, str | None]:
+def path_values(job: PathFields, database: str) -> dict[str, str | None]:
     """Return the value of each field that a path can have, or None."""
     _, colon, entity_id = (job.entity_key or "").partition(":")
     return {
@@ -125,7 +125,7 @@ def path_values(job: Addressed, database: str) -> dict[str, str | None]:
     }
 
 
-def with_path(url: str, path: str) -> str:
+def append_path(url: str, path: str) -> str:
     """Return a URL, or the target of a request line, with the path and query of `path` appended to its own."""
     if not path:
         return url

@@ -76,12 +76,12 @@ def hmac_headers(each: Signature, id_: str, timestamp_s: int, body: bytes) -> It
         yield each.timestamp_header, str(timestamp_s)
     # The body separates the parts, so that nothing in it is taken for a field.
     signed = body.join(_filled(part, id_, timestamp_s).encode() for part in each.content.split("{body}"))
-    digests = [hmac.digest(secret, signed, each.algorithm) for secret in (each.secret, *each.further_secrets)]
+    digests = [hmac.digest(secret, signed, each.algorithm) for secret in (each.secret, *each.extra_secrets)]
     written = each.separator.join(map(bytes.hex if each.encoding == "hex" else _base64, digests))
     yield each.header, _filled(each.prefix, id_, timestamp_s) + written
 
 
-def template_fault(template: str, fields: Sequence[str] = _FIELDS) -> str | None:
+def template_error(template: str, fields: Sequence[str] = _FIELDS) -> str | None:
     """Return why a template is not valid, without quoting it, or None."""
     if set(_FIELD.findall(template)) <= set(fields):
         return None

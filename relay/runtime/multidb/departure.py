@@ -5,20 +5,20 @@ import contextlib
 import logging
 
 from relay.config.sections import DatabaseSection
-from relay.database.connection.faults import ERRORS
-from relay.databases.directory import identity
+from relay.database.connection.errors import DATABASE_ERRORS
 from relay.errors import RelayError
+from relay.multidb.directory import read_identity
 from relay.operator.destinations.registry import Destinations
 from relay.operator.timers import Timers, TimerSelection
 from relay.runtime.process import Process
-from relay.runtime.startup import open_pool
+from relay.runtime.startup import create_pool
 from relay.tasks import race
 from relay.telemetry import event
 
 _COUNT_S = 5.0
 
 
-class Departure:
+class RemovedDatabase:
     """One database that has left. `known` is the identity that it last had."""
 
     def __init__(self, section: DatabaseSection, known: str | None) -> None:
@@ -27,7 +27,7 @@ class Departure:
         #: Whether it has unfinished jobs or timers; None if that is not known.
         self.unfinished: bool | None = None
 
-    async def count(self, process: Process, turns: asyncio.Semaphore) -> None:
+    async def check_unfinished(self, process: Process, turns: asyncio.Semaphore) -> None:
         """Finds out whether the database has unfinished jobs. Gives up after `_COUNT_S` seconds."""
         async with turns:
             await race(self._count(process), asyncio.sleep(_COUNT_S))
@@ -46,9 +46,9 @@ class Departure:
 
     async def _count(self, process: Process) -> None:
         name, lost = process.connection_name, process.report_lost_event
-        with contextlib.suppress(RelayError, *ERRORS):
-            async with open_pool(self._section, name, on_warning=lost, stays_connected=False) as database:
-                self.identity = await identity(database)
+        with contextlib.suppress(RelayError, *DATABASE_ERRORS):
+            async with create_pool(self._section, name, on_warning=lost, stay_connected=False) as database:
+                self.identity = await read_identity(database)
                 # The timers are read first, so one that fires meanwhile is found as a job.
                 has_timers = bool(await Timers(database, TimerSelection()).first(1))
                 self.unfinished = has_timers or (await Destinations(database).status()).has_unfinished

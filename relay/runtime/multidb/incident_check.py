@@ -3,11 +3,11 @@
 import asyncio
 
 from relay.config.sections import DatabaseSection
-from relay.database.connection.faults import ERRORS, raise_if_cancelled
+from relay.database.connection.errors import DATABASE_ERRORS, raise_if_cancelled
 from relay.errors import RelayError
 from relay.maintenance.incidents.tracker import IncidentTracker, report_failure
 from relay.runtime.process import Process
-from relay.runtime.startup import open_pool
+from relay.runtime.startup import create_pool
 
 
 async def check_incidents(process: Process, section: DatabaseSection) -> bool:
@@ -16,10 +16,10 @@ async def check_incidents(process: Process, section: DatabaseSection) -> bool:
     try:
         async with (
             asyncio.timeout(section.connect_timeout_s),
-            open_pool(section, name, on_warning=lost, pool_size=1, stays_connected=False) as database,
+            create_pool(section, name, on_warning=lost, pool_size=1, stay_connected=False) as database,
         ):
             checked = await IncidentTracker(database, section.name, lambda: process.settings).check()
-    except (RelayError, TimeoutError, *ERRORS) as error:
+    except (RelayError, TimeoutError, *DATABASE_ERRORS) as error:
         raise_if_cancelled()
         report_failure(error)
         return False

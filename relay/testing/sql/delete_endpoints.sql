@@ -1,4 +1,4 @@
--- Deletes the endpoints that are not in the result of endpoints.sql. delete.sql has deleted their waiting jobs.
+-- Deletes the endpoints that are not in the result of endpoints.sql. delete_undelivered.sql has deleted their waiting jobs.
 --
 -- locks   the rows, waited for.
 -- index   none: a test database is small.

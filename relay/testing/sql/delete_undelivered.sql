@@ -1,4 +1,4 @@
--- Deletes the undelivered jobs that are newer than the result of newest.sql. They would block later jobs of their
+-- Deletes the undelivered jobs that are newer than the result of job_watermark.sql. They would block later jobs of their
 -- entities.
 --
 -- locks   the rows, waited for.

@@ -1,4 +1,4 @@
--- Returns the jobs that are newer than the result of newest.sql, each with the reason of its last failure. An attempt
+-- Returns the jobs that are newer than the result of job_watermark.sql, each with the reason of its last failure. An attempt
 -- from before the job belongs to a truncated job with the same id. With `discarded`, it returns only the jobs of
 -- that topic that a rule has discarded.
 --

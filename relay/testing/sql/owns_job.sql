@@ -1,4 +1,4 @@
--- Returns whether this job exists and is newer than the result of newest.sql. An endpoint is not told the id.
+-- Returns whether this job exists and is newer than the result of job_watermark.sql. An endpoint is not told the id.
 --
 -- locks   none.
 -- index   job_pkey; none without an id, so running.sql is asked first.

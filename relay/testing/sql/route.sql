@@ -1,4 +1,4 @@
--- Routes the unrouted jobs that are newer than the result of newest.sql, and wakes the replica for them.
+-- Routes the unrouted jobs that are newer than the result of job_watermark.sql, and wakes the replica for them.
 --
 -- locks   the rows, waited for, in outbox.route_unrouted.
 -- index   job_unrouted.

@@ -1,4 +1,4 @@
--- Returns the running jobs that are newer than the result of newest.sql, and whether each is for an endpoint.
+-- Returns the running jobs that are newer than the result of job_watermark.sql, and whether each is for an endpoint.
 --
 -- locks   none.
 -- index   job_running.

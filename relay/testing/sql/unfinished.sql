@@ -1,4 +1,4 @@
--- Returns the first id, from `from_id` on, of a job that is newer than the result of newest.sql and neither delivered
+-- Returns the first id, from `from_id` on, of a job that is newer than the result of job_watermark.sql and neither delivered
 -- nor discarded. With a tenant, only the jobs of its endpoints count.
 --
 -- locks   none.

@@ -15,12 +15,12 @@ from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass
 
 from relay.model.destination import Role
-from relay.rules.access.egress import within
+from relay.rules.access.egress import in_networks
 
-SESSION_S = 8 * 3600
+SESSION_TTL_S = 8 * 3600
 # How many wrong tokens an address may send in a minute, and how many addresses are remembered.
-GUESSES = 10
-GUESSES_S = 60.0
+MAX_AUTH_FAILURES = 10
+AUTH_FAILURE_WINDOW_S = 60.0
 _ADDRESSES = 1_000
 _NAME_LENGTH = 80
 
@@ -41,11 +41,11 @@ class Session:
     @property
     def actor(self) -> str:
         """The name for the audit log."""
-        return actor(self.role, self.name, self.user)
+        return format_actor(self.role, self.name, self.user)
 
 
 @dataclass(frozen=True, slots=True)
-class SignOn:
+class ProxyAuth:
     """Proxies with single sign-on: the header in which they name the user, if they do, and their networks."""
 
     header: str | None = None
@@ -56,19 +56,19 @@ class SignOn:
 
         Raises ValueError for several values: the client may have sent one of them.
         """
-        if not values or not within(address, self.proxies):
+        if not values or not in_networks(address, self.proxies):
             return None
         if len(values) > 1:
             raise ValueError(f"{self.header}: more than one; the proxy must replace the client's")
-        return readable_name(values[0].encode("latin-1").decode("utf-8", "replace")) or None
+        return sanitize_name(values[0].encode("latin-1").decode("utf-8", "replace")) or None
 
 
-def readable_name(text: str) -> str:
+def sanitize_name(text: str) -> str:
     """Returns a name on one line, without control characters, for the audit log."""
     return "".join(each for each in " ".join(text.split()) if each.isprintable())[:_NAME_LENGTH]
 
 
-def actor(role: Role | None, name: str, user: str | None = None) -> str:
+def format_actor(role: Role | None, name: str, user: str | None = None) -> str:
     """Returns the name for the audit log, and the token used.
 
     `name` was given by a person, and is not verified. `user` comes from a trusted proxy, and is marked as such.
@@ -78,12 +78,12 @@ def actor(role: Role | None, name: str, user: str | None = None) -> str:
     return f"{name} ({role} token)" if name else f"{role} token"
 
 
-def may(role: Role | None, wanted: Role) -> bool:
+def has_role(role: Role | None, wanted: Role) -> bool:
     """Whether `role` includes `wanted`. The admin role includes the others."""
     return role in ("admin", wanted)
 
 
-class Access:
+class Authenticator:
     """Checks tokens, and signs sessions and forms. `tokens` has at least one token, by role.
 
     `now_s` returns Unix time, so that an expiry means the same on every replica.
@@ -97,19 +97,19 @@ class Access:
         self._key = hmac.digest(text, b"outbox-relay session", hashlib.sha256)
         self._now_s = now_s
 
-    def role(self, token: str) -> Role | None:
+    def token_role(self, token: str) -> Role | None:
         """Returns the role of a token, or None. Compares with every token in constant time."""
         offered = token.encode()
         found = [role for role, known in self._tokens.items() if hmac.compare_digest(offered, known)]
         return found[0] if found else None
 
-    def start(self, role: Role | None, name: str = "") -> tuple[Session, str]:
+    def start_session(self, role: Role | None, name: str = "") -> tuple[Session, str]:
         """Returns a new session, with a new nonce, and its cookie."""
-        session = Session(role, name, int(self._now_s()) + SESSION_S, secrets.token_urlsafe(16))
+        session = Session(role, name, int(self._now_s()) + SESSION_TTL_S, secrets.token_urlsafe(16))
         content = json.dumps([role, name, session.expires_s, session.nonce]).encode()
         return session, f"{_text(content)}.{_text(self._sign(b'cookie', content))}"
 
-    def session(self, cookie: str) -> Session | None:
+    def read_session(self, cookie: str) -> Session | None:
         """Returns the session of a cookie; None if the signature is wrong or the session has expired."""
         content, signature = (_bytes(part) for part in (*cookie.split("."), "", "")[:2])
         if not self._with_sessions or not hmac.compare_digest(self._sign(b"cookie", content), signature):
@@ -123,7 +123,7 @@ class Access:
         """Returns the CSRF token of the session's forms. Other sites can neither read nor compute it."""
         return _text(self._sign(b"form", session.nonce.encode()))
 
-    def form_is_ours(self, session: Session, token: str) -> bool:
+    def is_valid_form_token(self, session: Session, token: str) -> bool:
         """Whether `token` is the CSRF token of this session."""
         return hmac.compare_digest(self.form_token(session).encode(), token.encode())
 
@@ -131,7 +131,7 @@ class Access:
         return hmac.digest(self._key, purpose + b"\0" + content, hashlib.sha256)
 
 
-class Guesses:
+class AuthLimiter:
     """Counts wrong tokens by client address, on this replica. All clients of one proxy share an address."""
 
     def __init__(self, clock_s: Callable[[], float] = time.monotonic) -> None:
@@ -141,14 +141,14 @@ class Guesses:
     def wait_s(self, address: str) -> float:
         """Returns for how many seconds tokens from this address are still refused; 0 if they are accepted."""
         since_s, wrong = self._wrong.get(address, (0.0, 0))
-        left_s = since_s + GUESSES_S - self._clock_s()
-        return left_s if wrong >= GUESSES and left_s > 0 else 0.0
+        left_s = since_s + AUTH_FAILURE_WINDOW_S - self._clock_s()
+        return left_s if wrong >= MAX_AUTH_FAILURES and left_s > 0 else 0.0
 
-    def wrong(self, address: str) -> None:
+    def record_failure(self, address: str) -> None:
         """Counts a wrong token from this address."""
         now_s = self._clock_s()
         since_s, wrong = self._wrong.pop(address, (now_s, 0))
-        if now_s - since_s >= GUESSES_S:
+        if now_s - since_s >= AUTH_FAILURE_WINDOW_S:
             since_s, wrong = now_s, 0
         while len(self._wrong) >= _ADDRESSES:
             del self._wrong[next(iter(self._wrong))]

@@ -4,22 +4,22 @@ from dataclasses import asdict, dataclass
 from typing import Annotated, Any
 
 from relay.captures.listing import CaptureList
+from relay.operator.bulk.report import Report
 from relay.operator.bulk.route import Routed
+from relay.operator.bulk.summary import JobSummary
 from relay.operator.jobs.dead_groups import DeadGroups
 from relay.operator.jobs.search.listing import JobPage
 from relay.operator.jobs.single import Cancelled
-from relay.operator.operations.report import Report
-from relay.operator.operations.summary import JobSummary
 from relay.operator.status.audit_log import Operation
 from relay.operator.status.traffic import PERIODS, Step
 from relay.text.times import TimeRange
 from relay.web.admin import api_inputs as inputs
 from relay.web.admin import deprecated, params
-from relay.web.admin.current import InDatabase
-from relay.web.admin.inputs import ById, Reason, documented
-from relay.web.admin.operation import Caller, Unnamed, get, post
-from relay.web.admin.params import JOB_FILTERS, filters_in, format_position, parse_position, selection
-from relay.web.admin.service import CHANGES, MOST_AT_ONCE, OPERATIONS, JobView, Overview, Verb
+from relay.web.admin.current import DatabaseHandlers
+from relay.web.admin.inputs import ChangeBody, IdParams, schema_doc
+from relay.web.admin.operation import Caller, InlineSchema, get, post
+from relay.web.admin.params import JOB_FILTERS, format_position, get_filters, parse_position, parse_selection
+from relay.web.admin.service import BULK_ACTIONS, MAX_AUDIT_ENTRIES, MAX_BULK_JOBS, BulkActionName, JobView, Overview
 
 _DEAD = {"status": "dead"}
 _SELECTION = (
@@ -29,29 +29,29 @@ _SELECTION = (
 
 
 @dataclass(frozen=True)
-class _Steps(Unnamed):
-    steps: Annotated[list[Step], documented(minItems=24, maxItems=168)]
+class _Steps(InlineSchema):
+    steps: Annotated[list[Step], schema_doc(minItems=24, maxItems=168)]
     replica: deprecated.Replica
     minutes: deprecated.Minutes
 
 
 @dataclass(frozen=True)
-class _Letters(Unnamed):
+class _Letters(InlineSchema):
     letters: list[JobSummary]
-    after: Annotated[str | None, documented("The position of the next page; null after the last one.")]
+    after: Annotated[str | None, schema_doc("The position of the next page; null after the last one.")]
     range: TimeRange | None
 
 
 @dataclass(frozen=True)
-class _AuditLog(Unnamed):
+class _AuditLog(InlineSchema):
     operations: list[Operation]
-    more: Annotated[bool, documented("The list has stopped at 100 entries, so there may be older ones.")]
+    more: Annotated[bool, schema_doc("The list has stopped at 100 entries, so there may be older ones.")]
 
 
 @dataclass(frozen=True)
-class _More(Unnamed):
+class _More(InlineSchema):
     more: Annotated[
-        bool, documented("The request has stopped at 1,000 jobs of its destination, so its numbers are lower bounds.")
+        bool, schema_doc("The request has stopped at 1,000 jobs of its destination, so its numbers are lower bounds.")
     ]
 
 
@@ -59,7 +59,7 @@ class _More(Unnamed):
 ADDED_KEYS: dict[type, type] = {Report: _More, **deprecated.ADDED_KEYS}
 
 
-class Api(InDatabase):
+class Api(DatabaseHandlers):
     """The API's routes for the outbox and its jobs."""
 
     @get("/v1/status", "status", returns=Overview)
@@ -68,49 +68,49 @@ class Api(InDatabase):
         return deprecated.status(self._service, await self._service.overview())
 
     @get("/v1/traffic", "traffic")
-    async def traffic(self, parameters: inputs.Traffic) -> _Steps:
+    async def traffic(self, parameters: inputs.TrafficParams) -> _Steps:
         """What all replicas delivered over time.
 
         The minutes or hours, oldest first; the last one has just begun. `failed` includes attempts that were retried.
         The samples of `backlog` and `dead` have limits. Both are 0 in a step that is not `sampled`.
         """
-        params.chosen(vars(parameters), "period", PERIODS)
-        destination = params.text(vars(parameters), "destination")
+        params.get_choice(vars(parameters), "period", PERIODS)
+        destination = params.get_text(vars(parameters), "destination")
         steps = await self._service.traffic(parameters.period, destination)
         return _Steps(steps, self._service.replica, self._service.local.minutes(destination))
 
-    @get("/v1/dead", "listDead", implies=_DEAD)
-    async def dead(self, parameters: inputs.Dead) -> _Letters:
+    @get("/v1/dead", "listDead", implied_filters=_DEAD)
+    async def dead(self, parameters: inputs.DeadLetterParams) -> _Letters:
         """Dead letters, by destination and id.
 
         Continue until `after` is null; the last page can be empty.
         The dead jobs of endpoints are listed only with `tenant` or `destination`.
         """
-        selected, after = selection(filters_in(vars(parameters))), parse_position(vars(parameters))
-        page = await self._service.dead_letters(selected, after=after, most=parameters.limit, to_end=True)
+        selected, after = parse_selection(get_filters(vars(parameters))), parse_position(vars(parameters))
+        page = await self._service.dead_letters(selected, after=after, limit=parameters.limit, to_end=True)
         return _Letters(page.jobs, format_position(page.after), page.range)
 
-    @get("/v1/dead/groups", "listDeadGroups", implies=_DEAD)
-    async def dead_groups(self, parameters: inputs.Groups) -> DeadGroups:
+    @get("/v1/dead/groups", "listDeadGroups", implied_filters=_DEAD)
+    async def dead_groups(self, parameters: inputs.DeadGroupParams) -> DeadGroups:
         """Dead letters by destination, topic and last error, the largest group first.
 
         To change a group, list it with the same filters and its `destination`, `topic` and `exact_error`, and pass the
         ids.
         """
-        return await self._service.dead_groups(selection(filters_in(vars(parameters))), most=parameters.limit)
+        return await self._service.dead_groups(parse_selection(get_filters(vars(parameters))), limit=parameters.limit)
 
     @post("/v1/dead/redrive", "redrive", returns=Report, description=_SELECTION)
-    async def redrive(self, body: inputs.Redrive, caller: Caller) -> dict[str, Any]:
+    async def redrive(self, body: inputs.RedriveBody, caller: Caller) -> dict[str, Any]:
         """Redrive dead letters, or by `ids` jobs that a rule has discarded."""
         return await self._change("redrive", body, caller)
 
     @post("/v1/dead/discard", "discard", returns=Report, description=_SELECTION)
-    async def discard(self, body: inputs.Selected, caller: Caller) -> dict[str, Any]:
+    async def discard(self, body: inputs.BulkBody, caller: Caller) -> dict[str, Any]:
         """Discard dead letters."""
         return await self._change("discard", body, caller)
 
     @get("/v1/jobs", "listJobs", returns=JobPage)
-    async def jobs(self, parameters: inputs.Jobs, caller: Caller) -> JobPage | dict[str, Any]:
+    async def jobs(self, parameters: inputs.JobListParams, caller: Caller) -> JobPage | dict[str, Any]:
         """Jobs in any status.
 
         Newest first, or in the order of the index for a `status`: pending jobs as they are claimed, others by
@@ -120,20 +120,20 @@ class Api(InDatabase):
         Continue until `cursor` is null. With `entity`, the first page has the older unfinished and dead jobs in
         `open_jobs`.
         """
-        filters, after = filters_in(vars(parameters), JOB_FILTERS), params.cursor(vars(parameters))
+        filters, after = get_filters(vars(parameters), JOB_FILTERS), params.get_cursor(vars(parameters))
         page = await self._service.jobs(
             filters, caller.role, cursor=after, limit=parameters.limit, to_end=True, key_lookup=True
         )
         if after is None:
-            page = await self._service.with_open_jobs(page, filters, to_end=True)
+            page = await self._service.add_open_jobs(page, filters, to_end=True)
         if "key" not in filters or parameters.idempotency_key:
             return page
         if filters.keys() == {"key"} and after is None:
-            page = await deprecated.or_by_id(self._service, page, filters["key"])
+            page = await deprecated.fall_back_to_id(self._service, page, filters["key"])
         return await deprecated.jobs(self._service, page)
 
     @get("/v1/jobs/{id}", "job", returns=JobView)
-    async def job(self, parameters: ById, caller: Caller) -> dict[str, Any]:
+    async def job(self, parameters: IdParams, caller: Caller) -> dict[str, Any]:
         """One job, in any status.
 
         `content` and the responses in `failures` are null for the viewer token if `web.viewer_payloads` is false.
@@ -141,17 +141,17 @@ class Api(InDatabase):
         return await deprecated.job(self._service, await self._service.job(parameters.id, caller.role))
 
     @post("/v1/jobs/retry", "retry", returns=Report, description=_SELECTION)
-    async def retry(self, body: inputs.Retry, caller: Caller) -> dict[str, Any]:
+    async def retry(self, body: inputs.RetryBody, caller: Caller) -> dict[str, Any]:
         """Make jobs due now that wait for a retry; each keeps its place in its entity's order."""
         return await self._change("retry", body, caller)
 
     @post("/v1/jobs/cancel", "cancelMany", returns=Report, description=_SELECTION)
-    async def cancel_many(self, body: inputs.Selected, caller: Caller) -> dict[str, Any]:
+    async def cancel_many(self, body: inputs.BulkBody, caller: Caller) -> dict[str, Any]:
         """Cancel pending, blocked or unrouted jobs; they are kept as discarded."""
         return await self._change("cancel", body, caller)
 
     @post("/v1/jobs/erase", "erase", returns=Report)
-    async def erase(self, body: inputs.Erase, caller: Caller) -> dict[str, Any]:
+    async def erase(self, body: inputs.EraseBody, caller: Caller) -> dict[str, Any]:
         """Erase body, headers, entity key and responses of jobs.
 
         This cannot be undone, and the jobs cannot be sent again. Needs `ids`, which `GET /v1/jobs` with `entity` finds,
@@ -160,12 +160,12 @@ class Api(InDatabase):
         return await self._change("erase", body, caller)
 
     @post("/v1/jobs/{id}/cancel", "cancel")
-    async def cancel(self, parameters: ById, body: Reason, caller: Caller) -> Cancelled:
+    async def cancel(self, parameters: IdParams, body: ChangeBody, caller: Caller) -> Cancelled:
         """Cancel a pending, blocked, dead or unrouted job; it is kept as discarded."""
         return await self._service.cancel(parameters.id, actor=caller.actor, why=caller.why, dry_run=body.dry_run)
 
     @post("/v1/route", "route")
-    async def route(self, body: inputs.Unrouted, caller: Caller) -> Routed:
+    async def route(self, body: inputs.RouteBody, caller: Caller) -> Routed:
         """Route unrouted jobs to the current subscribers of their topic.
 
         One request routes about 1,000 jobs. Repeat it while `routed` is 1,000 or more.
@@ -173,19 +173,19 @@ class Api(InDatabase):
         return await self._service.route(body.topic or None, actor=caller.actor, dry_run=body.dry_run, why=caller.why)
 
     @get("/v1/operations", "operations")
-    async def operations(self, parameters: inputs.OfDestination) -> _AuditLog:
+    async def operations(self, parameters: inputs.DestinationParams) -> _AuditLog:
         """The newest 100 entries of the audit log, newest first."""
-        entries = await self._service.operations(params.text(vars(parameters), "destination"))
-        return _AuditLog(entries, more=len(entries) == OPERATIONS)
+        entries = await self._service.audit_entries(params.get_text(vars(parameters), "destination"))
+        return _AuditLog(entries, more=len(entries) == MAX_AUDIT_ENTRIES)
 
     @get("/v1/captures", "captures")
     async def captures(self, caller: Caller) -> CaptureList:
         """The captured tables, their subscribers and snapshots, and what is wrong with them."""
         return await self._service.captures(caller.role)
 
-    async def _change(self, verb: Verb, body: inputs.Selected, caller: Caller) -> dict[str, Any]:
-        options = {name: getattr(body, name) for name in CHANGES[verb].options}
-        report = await self._service.change(
+    async def _change(self, verb: BulkActionName, body: inputs.BulkBody, caller: Caller) -> dict[str, Any]:
+        options = {name: getattr(body, name) for name in BULK_ACTIONS[verb].options}
+        report = await self._service.run_bulk_action(
             verb, body.ids or body.destination, actor=caller.actor, dry_run=body.dry_run, why=caller.why, **options
         )
-        return {**asdict(report), "more": bool(body.destination) and report.matched >= MOST_AT_ONCE}
+        return {**asdict(report), "more": bool(body.destination) and report.matched >= MAX_BULK_JOBS}

@@ -9,24 +9,24 @@ from relay.model.discard import ALL_REASONS
 from relay.operator.jobs.search.query import DUE_FILTERS, SORTS, STATUS_FILTERS
 from relay.operator.status.traffic import PERIODS
 from relay.web.admin import inputs
-from relay.web.admin.inputs import DIGITS, TOPIC, By, DryRun, Input, Omissible, Positive, Text, Why, choices
-from relay.web.admin.service import MOST_AT_ONCE
+from relay.web.admin.inputs import DIGITS, TOPIC, By, DryRun, Input, Omissible, PositiveBigint, Text, Why, choices
+from relay.web.admin.service import MAX_BULK_JOBS
 
 _Limit = Annotated[int, Field(ge=1, le=100), DIGITS]
-_Ids = Annotated[list[Positive], Field(min_length=1, max_length=MOST_AT_ONCE)]
+_Ids = Annotated[list[PositiveBigint], Field(min_length=1, max_length=MAX_BULK_JOBS)]
 
 
-class OfDestination(Input):
+class DestinationParams(Input):
     destination: str = ""
     """Only for this destination."""
 
 
-class Traffic(OfDestination):
+class TrafficParams(DestinationParams):
     period: Annotated[str, choices(PERIODS)] = "1h"
     """The last hour by minutes, or 24 hours or 7 days by hours."""
 
 
-class _Filters(inputs.Filters):
+class _Filters(inputs.FilterParams):
     destination: str = ""
     """Only for this destination or endpoint. `ep.*` means all endpoints."""
     tenant: str = ""
@@ -43,12 +43,12 @@ class _Filters(inputs.Filters):
     """The whole last error, as a group has it."""
 
 
-class Groups(_Filters):
+class DeadGroupParams(_Filters):
     limit: _Limit = 50
     entity_key: inputs.EntityKey = ""
 
 
-class Dead(_Filters):
+class DeadLetterParams(_Filters):
     limit: _Limit = 50
     after: str = ""
     """`after` of the previous page."""
@@ -61,7 +61,7 @@ class _Status(Input):
 
 
 # The fields of the last base come first, and generated clients take their arguments in that order.
-class Jobs(_Filters, _Status):
+class JobListParams(_Filters, _Status):
     since: inputs.Since = ""
     until: inputs.Until = ""
     key: str = ""
@@ -85,7 +85,7 @@ class Jobs(_Filters, _Status):
     idempotency_key: inputs.IdempotencyKey = ""
 
 
-class Selected(Input):
+class BulkBody(Input):
     """The body of a change of many jobs."""
 
     ids: Omissible[_Ids] = None
@@ -107,27 +107,27 @@ class Selected(Input):
         return given
 
 
-class Redrive(Selected):
+class RedriveBody(BulkBody):
     force: bool = False
-    """Also redrive jobs that later jobs of their entity may have overtaken. They are sent with `Relay-Redrive:
+    """Also redrive jobs that later jobs of their entity may have overtaken. They are sent with `Relay-RedriveBody:
     true`."""
     delivered: bool = False
-    """Also redrive delivered jobs among `ids`. They are sent with `Relay-Redrive: true`."""
+    """Also redrive delivered jobs among `ids`. They are sent with `Relay-RedriveBody: true`."""
 
 
-class Retry(Selected):
+class RetryBody(BulkBody):
     reset_attempts: bool = False
     """Also give them a new budget of attempts."""
 
 
-class Erase(Selected):
+class EraseBody(BulkBody):
     ids: _Ids
     discard: bool = False
     """Also discard and erase jobs that are not delivered."""
 
 
-class Unrouted(Input):
-    misleading = (*inputs.SELECTING, "destination")
+class RouteBody(Input):
+    rejected_fields = (*inputs.SELECTION_FIELDS, "destination")
 
     topic: Annotated[Text, TOPIC] = ""
     dry_run: DryRun = False

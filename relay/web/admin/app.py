@@ -11,79 +11,83 @@ from starlette.responses import Response
 from starlette.routing import BaseRoute, Mount, Route
 
 from relay.model.destination import Role
-from relay.web.admin import api, changes, destinations, entity, login, openapi, pages, replay, send_now
-from relay.web.admin.access import Access, Guesses, SignOn
-from relay.web.admin.databases import pages as databases
-from relay.web.admin.databases.api import DatabasesApi
-from relay.web.admin.databases.services import Services
+from relay.web.admin import api, bulk_actions, destinations, entity, login, openapi, pages, replay, send_now
+from relay.web.admin.access import Authenticator, AuthLimiter, ProxyAuth
+from relay.web.admin.api_router import ApiRouter, render_error
 from relay.web.admin.endpoints import api as endpoints_api
 from relay.web.admin.endpoints import pages as endpoint_pages
 from relay.web.admin.guard import Guard
-from relay.web.admin.headers import SafeHeaders
-from relay.web.admin.public_path import ADMIN_PATH, PublicPath, below_both_paths
+from relay.web.admin.headers import SecurityHeaders
+from relay.web.admin.multidb import pages as databases
+from relay.web.admin.multidb.api import DatabasesApi
+from relay.web.admin.multidb.services import DatabaseServices
+from relay.web.admin.public_path import ADMIN_PATH, PublicPath, mount_at_both_paths
 from relay.web.admin.service import AdminService
-from relay.web.admin.serving import Serving, explain
 from relay.web.admin.templating import Templating
-from relay.web.databases.paths import named
+from relay.web.multidb.paths import per_database_routes
 from relay.web.ui.environment import static_files
 
 
 def routes(
-    served: AdminService | Services,
+    served: AdminService | DatabaseServices,
     tokens: Mapping[Role, str],
-    sign_on: SignOn,
+    sign_on: ProxyAuth,
     base: str,
     trace_url: str | None = None,
 ) -> list[BaseRoute]:
     """Returns everything below /admin and below `base`, the path that browsers see."""
-    return below_both_paths(mount(served, tokens, sign_on, base, trace_url).app, base)
+    return mount_at_both_paths(mount(served, tokens, sign_on, base, trace_url).app, base)
 
 
 def mount(
-    served: AdminService | Services,
+    served: AdminService | DatabaseServices,
     tokens: Mapping[Role, str],
-    sign_on: SignOn,
+    sign_on: ProxyAuth,
     base: str = ADMIN_PATH,
     trace_url: str | None = None,
 ) -> Mount:
     """Returns everything below `base`, for one database or for several. `tokens` has at least one token, by role."""
-    access = Access(tokens)
-    several, sleeper = (served.several, served.sleeper) if isinstance(served, Services) else (False, None)
+    access = Authenticator(tokens)
+    several, sleeper = (served.multidb, served.sleep_view) if isinstance(served, DatabaseServices) else (False, None)
     templating = Templating(
         access,
         served.replica,
         base,
         has_endpoints=served.has_endpoints,
-        several=several,
-        sleeper=sleeper,
+        multidb=several,
+        sleep_view=sleeper,
         trace_url=trace_url,
     )
-    guesses = Guesses()
-    guard = Guard(access, templating.explain, guesses, sign_on, base)
-    api_guard = Guard(access, explain, guesses, sign_on, base)
+    guesses = AuthLimiter()
+    guard = Guard(access, templating.render_error, guesses, sign_on, base)
+    api_guard = Guard(access, render_error, guesses, sign_on, base)
 
     async def choose(request: Request) -> AdminService:
-        return await served.named_by(base, request) if isinstance(served, Services) else served
+        return await served.for_request(base, request) if isinstance(served, DatabaseServices) else served
 
     async def refused(request: Request, refusal: Exception) -> Response:
         side = api_guard if request.url.path.startswith(f"{base}/api/") else guard
-        return side.refuse(request, cast("HTTPException", refusal))
+        return side.error_response(request, cast("HTTPException", refusal))
 
     wake = sleeper.wake if sleeper else None
-    api_routes = _api_routes(api_guard.choosing(choose, wake))
-    page_routes = _page_routes(guard.choosing(choose, wake), templating)
-    if isinstance(served, Services) and several:
+    api_routes = _api_routes(api_guard.with_database(choose, wake))
+    page_routes = _page_routes(guard.with_database(choose, wake), templating)
+    if isinstance(served, DatabaseServices) and several:
         # The paths without a database stay, to answer with the right form.
-        api_routes = [*Serving(DatabasesApi(served)).routes(api_guard), *named(api_routes), *api_routes]
-        page_routes = [*databases.page_routes(served, guard, templating), *named(page_routes), *page_routes]
+        api_routes = [*ApiRouter(DatabasesApi(served)).routes(api_guard), *per_database_routes(api_routes), *api_routes]
+        page_routes = [
+            *databases.page_routes(served, guard, templating),
+            *per_database_routes(page_routes),
+            *page_routes,
+        ]
     application = Starlette(
         routes=[
             Mount("/static", static_files("relay.web.admin")),
-            Mount("/api", routes=[openapi.route(api_guard, several=several), *api_routes]),
+            Mount("/api", routes=[openapi.route(api_guard, multidb=several), *api_routes]),
             *login.routes(guard, templating),
             *page_routes,
         ],
-        middleware=[Middleware(SafeHeaders), Middleware(PublicPath, base)],
+        middleware=[Middleware(SecurityHeaders), Middleware(PublicPath, base)],
         exception_handlers={HTTPException: refused},
     )
     return Mount(base, application)
@@ -91,9 +95,9 @@ def mount(
 
 def _api_routes(guard: Guard) -> list[Route]:
     return [
-        *Serving(api.Api()).routes(guard),
-        *Serving(destinations.DestinationApi()).routes(guard),
-        *Serving(replay.ReplayApi()).routes(guard),
+        *ApiRouter(api.Api()).routes(guard),
+        *ApiRouter(destinations.DestinationApi()).routes(guard),
+        *ApiRouter(replay.ReplayApi()).routes(guard),
         *endpoints_api.routes(guard),
     ]
 
@@ -101,7 +105,7 @@ def _api_routes(guard: Guard) -> list[Route]:
 def _page_routes(guard: Guard, templating: Templating) -> list[Route]:
     return [
         # Before the pages, since "/jobs/{id}" matches "/jobs/retry" too.
-        *changes.page_routes(guard, templating),
+        *bulk_actions.page_routes(guard, templating),
         *pages.routes(guard, templating),
         *entity.page_routes(guard, templating),
         *destinations.page_routes(guard, templating),

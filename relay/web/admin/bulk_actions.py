@@ -9,14 +9,14 @@ from starlette.responses import Response
 from starlette.routing import Route
 
 from relay.operator.bulk.dead_letters import DeadLetters
-from relay.operator.operations.summary import JobSummary
+from relay.operator.bulk.summary import JobSummary
 from relay.web.admin.access import Session
 from relay.web.admin.bulk_links import bulk_command
 from relay.web.admin.guard import Guard
-from relay.web.admin.params import FILTERS, JOB_FILTERS, filters_in, number, text
-from relay.web.admin.query import refuse_unknown
-from relay.web.admin.service import CHANGES, MOST_AT_ONCE, Verb, change_leaves_out_endpoints
+from relay.web.admin.params import DEAD_FILTERS, JOB_FILTERS, get_filters, get_text, parse_int
+from relay.web.admin.service import BULK_ACTIONS, MAX_BULK_JOBS, BulkActionName, action_excludes_endpoints
 from relay.web.admin.templating import Pages, Templating, report_text
+from relay.web.admin.unknown_params import reject_unknown
 
 _ROUTE_PARAMETERS = ("topic", "after")
 
@@ -25,7 +25,7 @@ def page_routes(guard: Guard, templating: Templating) -> list[Route]:
     """Returns the routes of the pages, below /admin."""
     pages = ChangePages(guard, templating)
     routes = [guard.get("/route", pages.preview_route, "admin", _ROUTE_PARAMETERS), guard.post("/route", pages.route)]
-    for verb, change in CHANGES.items():
+    for verb, change in BULK_ACTIONS.items():
         routes += [
             guard.get(change.path, partial(pages.preview, verb), "admin", _parameters(verb)),
             guard.post(change.path, partial(pages.change, verb)),
@@ -36,52 +36,52 @@ def page_routes(guard: Guard, templating: Templating) -> list[Route]:
 class ChangePages(Pages):
     """The dashboard's pages that change or route many jobs."""
 
-    async def preview(self, verb: Verb, request: Request, session: Session) -> Response:
+    async def preview(self, verb: BulkActionName, request: Request, session: Session) -> Response:
         """Shows what a change of the selected or matching jobs would do, with the form that does it."""
         query = request.query_params
-        filters, destination, without_endpoints = filters_in(query, JOB_FILTERS), None, False
+        filters, destination, without_endpoints = get_filters(query, JOB_FILTERS), None, False
         rest: dict[str, str] = {}
         if query.get("all") == "1":
-            refuse_unknown(query, _parameters(verb))
+            reject_unknown(query, _parameters(verb))
             if "id" in query:
                 raise HTTPException(400, "id and all cannot be combined")
-            ids, rest = await self._service.matching(verb, filters, session.role, start=query)
-            without_endpoints = self._service.has_endpoints and change_leaves_out_endpoints(verb, filters)
+            ids, rest = await self._service.matching_job_ids(verb, filters, session.role, start=query)
+            without_endpoints = self._service.has_endpoints and action_excludes_endpoints(verb, filters)
         elif not (ids := parse_ids(query.getlist("id"))):
-            refuse_unknown(query, _parameters(verb))
+            reject_unknown(query, _parameters(verb))
             destination = filters.get("destination")
             if len(filters) > 1 or not destination or verb == "erase":
                 raise HTTPException(400, "no job is selected; go back and select at least one")
             # The form submits these ids, so it cannot change jobs that start to match after the preview.
-            ids = await self._service.destination_jobs(verb, destination)
-        options = {name: True for name in CHANGES[verb].options if query.get(name) == "1"}
-        report = await self._service.change(verb, ids, actor=session.actor, dry_run=True, why=None, **options)
+            ids = await self._service.destination_job_ids(verb, destination)
+        options = {name: True for name in BULK_ACTIONS[verb].options if query.get(name) == "1"}
+        report = await self._service.run_bulk_action(verb, ids, actor=session.actor, dry_run=True, why=None, **options)
         return self._templating.page(
             session,
             "change.html",
             verb=verb,
-            path=CHANGES[verb].path,
+            path=BULK_ACTIONS[verb].path,
             destination=destination,
             ids=ids,
             job=await self._only_job(destination or ids),
             command=None if "id" in query else bulk_command(_command(verb), filters),
             options=options,
-            more=bool(rest) or report.matched >= MOST_AT_ONCE,
-            following=urlencode({**query, **rest}) if rest else None,
+            more=bool(rest) or report.matched >= MAX_BULK_JOBS,
+            next_query=urlencode({**query, **rest}) if rest else None,
             without_endpoints=without_endpoints,
             report=report,
-            sentence=report_text(report),
+            message=report_text(report),
         )
 
-    async def change(self, verb: Verb, request: Request, session: Session) -> Response:
+    async def change(self, verb: BulkActionName, request: Request, session: Session) -> Response:
         """Changes the jobs of the preview, and reports the result."""
-        given = await self._guard.form(request, session)
+        given = await self._guard.read_form(request, session)
         which = given.get("destination") or parse_ids(given.get("ids", "").split(","))
-        options = {name: given.get(name) == "1" for name in CHANGES[verb].options}
+        options = {name: given.get(name) == "1" for name in BULK_ACTIONS[verb].options}
         why = given.get("why") or None
-        report = await self._service.change(verb, which, actor=session.actor, why=why, **options)
+        report = await self._service.run_bulk_action(verb, which, actor=session.actor, why=why, **options)
         job = await self._only_job(which)
-        return self._templating.page(session, "done.html", job=job, report=report, sentence=report_text(report))
+        return self._templating.page(session, "done.html", job=job, report=report, message=report_text(report))
 
     async def _only_job(self, which: str | list[int]) -> JobSummary | None:
         """Returns the selected job, if exactly one is selected and it exists."""
@@ -92,38 +92,38 @@ class ChangePages(Pages):
     async def preview_route(self, request: Request, session: Session) -> Response:
         """Shows the topics of the unrouted jobs, and who subscribes to them now."""
         query = request.query_params
-        refuse_unknown(query, _ROUTE_PARAMETERS)
-        topic, after = text(query, "topic"), number(query["after"], "after") if "after" in query else 0
+        reject_unknown(query, _ROUTE_PARAMETERS)
+        topic, after = get_text(query, "topic"), parse_int(query["after"], "after") if "after" in query else 0
         routed, last = await self._service.preview_route(topic, after=after)
-        following = urlencode({**query, "after": last}) if last else None
+        next_query = urlencode({**query, "after": last}) if last else None
         return self._templating.page(
-            session, "route.html", topic=topic, routed=routed, after=after, following=following, rest=None
+            session, "route.html", topic=topic, routed=routed, after=after, next_query=next_query, rest=None
         )
 
     async def route(self, request: Request, session: Session) -> Response:
         """Routes a part of the unrouted jobs, reports the result, and offers to go on."""
-        given = await self._guard.form(request, session)
+        given = await self._guard.read_form(request, session)
         topic, why = given.get("topic") or None, given.get("why") or None
         start = given.get("start", "")
-        routed, rest = await self._service.route_part(topic, start=start, actor=session.actor, why=why)
+        routed, rest = await self._service.route_batch(topic, start=start, actor=session.actor, why=why)
         return self._templating.page(
-            session, "route.html", topic=topic, routed=routed, after=start, following=None, rest=rest, why=why
+            session, "route.html", topic=topic, routed=routed, after=start, next_query=None, rest=rest, why=why
         )
 
 
-def _command(verb: Verb) -> str:
-    return f"{'dead' if CHANGES[verb].kind is DeadLetters else 'job'} {verb}"
+def _command(verb: BulkActionName) -> str:
+    return f"{'dead' if BULK_ACTIONS[verb].bulk_class is DeadLetters else 'job'} {verb}"
 
 
-def _parameters(verb: Verb) -> tuple[str, ...]:
+def _parameters(verb: BulkActionName) -> tuple[str, ...]:
     """Returns the query parameters of a preview."""
-    change = CHANGES[verb]
-    own = (*FILTERS, "after") if change.kind is DeadLetters else (*JOB_FILTERS, "cursor")
+    change = BULK_ACTIONS[verb]
+    own = (*DEAD_FILTERS, "after") if change.bulk_class is DeadLetters else (*JOB_FILTERS, "cursor")
     return (*own, *change.options, "id", "all")
 
 
 def parse_ids(given: list[str]) -> list[int]:
     """Returns the ids of the selected jobs. Raises HTTPException 400 if there are too many, or one is invalid."""
-    if len(given) > MOST_AT_ONCE:
-        raise HTTPException(400, f"at most {MOST_AT_ONCE} jobs at once")
-    return [number(each, "id") for each in given]
+    if len(given) > MAX_BULK_JOBS:
+        raise HTTPException(400, f"at most {MAX_BULK_JOBS} jobs at once")
+    return [parse_int(each, "id") for each in given]

@@ -8,7 +8,7 @@ from collections.abc import Mapping
 from urllib.parse import urlencode
 
 from relay.operator.jobs.dead_groups import DeadGroup
-from relay.text.commands import shell_word
+from relay.text.commands import shell_quote
 from relay.text.times import TimeRange
 from relay.web.admin.links import dead_path
 
@@ -65,7 +65,7 @@ def bulk_command(command: str, list_filters: Filters) -> str | None:
         flags = ["--unrouted"]
     if command not in _COMMAND_OPTIONS or not filters.keys() <= _COMMAND_OPTIONS[command]:
         return None
-    flags += [f"--{name.replace('_', '-')} {shell_word(value)}" for name, value in filters.items()]
+    flags += [f"--{name.replace('_', '-')} {shell_quote(value)}" for name, value in filters.items()]
     if not flags and command == "job cancel":  # it requires a filter
         return None
     return " ".join(["relay", command, *(flags or ([] if command == "route" else ["--all"]))])

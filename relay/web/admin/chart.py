@@ -6,7 +6,7 @@ from dataclasses import dataclass, field
 from datetime import UTC
 
 from relay.model.endpoints import ALL_ENDPOINTS
-from relay.operator.status.traffic import History, Step
+from relay.operator.status.traffic import Step, TrafficHistory
 
 WIDTH, HEIGHT = 600, 120
 # For each period: the minutes between two labels of the time axis, and their format.
@@ -22,7 +22,7 @@ class Series:
     values: Sequence[int]
 
     @property
-    def key(self) -> tuple[str, str]:
+    def legend_entry(self) -> tuple[str, str]:
         """Its entry in the key of a chart."""
         return self.style, self.name
 
@@ -47,12 +47,12 @@ class Chart:
     lines: Mapping[str, Sequence[str]] = field(default_factory=dict)
 
     @property
-    def counts(self) -> list[str]:
+    def count_labels(self) -> list[str]:
         """The labels of the top, the middle and the bottom, for a chart of counts. Half a job gets none."""
         return [f"{value:,.0f}" if value % 1 == 0 else "" for value in (self.top, self.top / 2, 0)]
 
     @property
-    def seconds(self) -> list[str]:
+    def duration_labels(self) -> list[str]:
         """The labels of the top, the middle and the bottom, for a chart of durations."""
         return [*(f"{value:g} s" if value >= 1 else f"{value * 1000:g} ms" for value in (self.top, self.top / 2)), "0"]
 
@@ -75,7 +75,7 @@ def durations(steps: Sequence[Step]) -> Chart:
     return Chart(top, lines={name: _lines(steps, value, top) for name, value in percentiles.items()})
 
 
-def shares(history: History) -> list[Series]:
+def backlog_series(history: TrafficHistory) -> list[Series]:
     """Splits the waiting jobs into those of the largest destinations, and the rest."""
     parts = [
         Series(
@@ -108,7 +108,7 @@ def waiting(steps: Sequence[Step], parts: Sequence[Series] = ()) -> Chart:
     return Chart(top, _bars(parts[::-1], top), {name: _lines(steps, value, top) for name, value in numbers.items()})
 
 
-def ticks(history: History) -> list[tuple[float, str]]:
+def ticks(history: TrafficHistory) -> list[tuple[float, str]]:
     """Returns the round times of the period in UTC, each with its distance from the left edge in percent."""
     minutes, pattern = _TICKS[history.period]
     return [

@@ -4,7 +4,7 @@ import contextlib
 from collections.abc import Iterator
 from contextvars import ContextVar
 
-from relay.telemetry.log import DATABASE
+from relay.telemetry.log import CURRENT_DATABASE
 from relay.web.admin.service import AdminService
 
 _SERVICE = ContextVar[AdminService | None]("service", default=None)
@@ -13,21 +13,21 @@ _SERVICE = ContextVar[AdminService | None]("service", default=None)
 @contextlib.contextmanager
 def request_scope() -> Iterator[None]:
     """Begins a request without a database. Its task may have inherited that of the connection's previous request."""
-    service, name = _SERVICE.set(None), DATABASE.set("")
+    service, name = _SERVICE.set(None), CURRENT_DATABASE.set("")
     try:
         yield
     finally:
-        DATABASE.reset(name)
+        CURRENT_DATABASE.reset(name)
         _SERVICE.reset(service)
 
 
-def enter(service: AdminService) -> None:
+def set_service(service: AdminService) -> None:
     """Chooses the database for the rest of the request."""
     _SERVICE.set(service)
-    DATABASE.set(service.name)
+    CURRENT_DATABASE.set(service.name)
 
 
-def database() -> str:
+def database_name() -> str:
     """Returns the name of the request's database; "" for a single database, and outside of any."""
     return service.name if (service := _SERVICE.get()) else ""
 
@@ -37,7 +37,7 @@ def is_configured(destination: str) -> bool:
     return (service := _SERVICE.get()) is not None and service.is_configured(destination)
 
 
-class InDatabase:
+class DatabaseHandlers:
     """The base of all handlers that read or change one database."""
 
     @property

@@ -6,16 +6,16 @@ from typing import Annotated, Any, Literal
 from relay.operator.destinations.configured import DestinationView
 from relay.operator.jobs.search.listing import JobPage, ListedJob
 from relay.operator.status.audit_log import Operation
-from relay.web.admin.inputs import Omissible, documented
+from relay.web.admin.inputs import Omissible, schema_doc
 from relay.web.admin.local import Minute
-from relay.web.admin.operation import Unnamed
+from relay.web.admin.operation import InlineSchema
 from relay.web.admin.service import AdminService, JobView, Overview
 
 _OF_SUMMARY = ("holds_lane", "redrive", "behind")
 
 
 def _deprecated(description: str, **keywords: Any) -> Any:
-    return documented(description, deprecated=True, **keywords)
+    return schema_doc(description, deprecated=True, **keywords)
 
 
 Replica = Annotated[str, _deprecated("The answering replica. Use `here` of `/v1/status`.")]
@@ -32,7 +32,7 @@ _BY_KEY = _deprecated("Only in a search by `key`. Use the key of the same name i
 
 
 @dataclass
-class _OfDestination(Unnamed):
+class _OfDestination(InlineSchema):
     breaker: Annotated[
         Literal["closed", "open", "held", "half_open", None],  # noqa: PYI061 - one enum in the document
         _deprecated(
@@ -52,14 +52,14 @@ class _OfDestination(Unnamed):
 
 
 @dataclass
-class _OfJob(Unnamed):
+class _OfJob(InlineSchema):
     history: Annotated[
         list[Operation], _deprecated("The newest 100 operations on the job, newest first. Use `shown.timeline`.")
     ]
 
 
 @dataclass
-class _OfListedJob(Unnamed):
+class _OfListedJob(InlineSchema):
     holds_lane: Annotated[Omissible[bool], _BY_KEY] = None
     redrive: Annotated[Omissible[bool], _BY_KEY] = None
     behind: Annotated[int | None, _BY_KEY] = None
@@ -81,7 +81,7 @@ def status(service: AdminService, overview: Overview) -> dict[str, Any]:
 
 async def job(service: AdminService, view: JobView) -> dict[str, Any]:
     """Returns the job with its `history`."""
-    return {**asdict(view), "history": await service.operations(job_id=view.shown.job.id)}
+    return {**asdict(view), "history": await service.audit_entries(job_id=view.shown.job.id)}
 
 
 async def jobs(service: AdminService, page: JobPage) -> dict[str, Any]:
@@ -97,6 +97,6 @@ async def jobs(service: AdminService, page: JobPage) -> dict[str, Any]:
     return found
 
 
-async def or_by_id(service: AdminService, page: JobPage, key: str) -> JobPage:
+async def fall_back_to_id(service: AdminService, page: JobPage, key: str) -> JobPage:
     """Returns the result of a search by key or, if that is empty, the job that has `key` as its id."""
-    return page if page.jobs else replace(page, jobs=await service.listed_by_id(key))
+    return page if page.jobs else replace(page, jobs=await service.find_by_id(key))

@@ -13,15 +13,15 @@ from starlette.routing import Route
 from relay.operator.status.snapshot import Forecast
 from relay.operator.trials.ping import Pinged, PingRequest
 from relay.web.admin.access import Session
-from relay.web.admin.current import InDatabase
+from relay.web.admin.current import DatabaseHandlers
 from relay.web.admin.guard import Guard
-from relay.web.admin.inputs import SELECTING, By, DryRun, Input, Reason, Text, Why, documented
-from relay.web.admin.operation import Caller, Unnamed, post
-from relay.web.admin.params import duration_s
+from relay.web.admin.inputs import SELECTION_FIELDS, By, ChangeBody, DryRun, Input, Text, Why, schema_doc
+from relay.web.admin.operation import Caller, InlineSchema, post
+from relay.web.admin.params import get_duration_s
 from relay.web.admin.templating import Pages, Templating
 
-Verb = Literal["pause", "resume"]
-REASON = "paused by an operator"
+PauseAction = Literal["pause", "resume"]
+DEFAULT_PAUSE_REASON = "paused by an operator"
 
 
 def page_routes(guard: Guard, templating: Templating) -> list[Route]:
@@ -42,7 +42,7 @@ class _ByName(Input):
 
 
 class _Pause(Input):
-    misleading = SELECTING
+    rejected_fields = SELECTION_FIELDS
 
     duration: Annotated[Text, Field(alias="for")] = ""
     """End the pause after this time, such as 30m, 2h or 7d."""
@@ -52,7 +52,7 @@ class _Pause(Input):
 
 
 class _Resume(Input):
-    misleading = (*SELECTING, "for")
+    rejected_fields = (*SELECTION_FIELDS, "for")
 
     now: bool = False
     """Also end the waits of open circuit breakers and of a Retry-After: a waiting job is sent within 5 s, even if its
@@ -63,13 +63,13 @@ class _Resume(Input):
 
 
 @dataclass(frozen=True)
-class _PauseState(Unnamed):
+class _PauseState(InlineSchema):
     destination: str
     paused: bool
-    changed: Annotated[bool, documented("False if it was not paused or already had this very pause.")]
+    changed: Annotated[bool, schema_doc("False if it was not paused or already had this very pause.")]
 
 
-class DestinationApi(InDatabase):
+class DestinationApi(DatabaseHandlers):
     """The API's routes that pause, resume and test a destination."""
 
     @post("/v1/destinations/{name}/pause", "pause")
@@ -78,11 +78,11 @@ class DestinationApi(InDatabase):
 
         This replaces the reason and the end of an earlier pause.
         """
-        name, for_s = parameters.name, duration_s({"for": body.duration}, "for")
+        name, for_s = parameters.name, get_duration_s({"for": body.duration}, "for")
         registry = await self._service.registry(name, actor=caller.actor)
         if body.dry_run:
             return await registry.forecast(name, "pause")
-        paused = await registry.pause(name, caller.why or REASON, for_s=for_s)
+        paused = await registry.pause(name, caller.why or DEFAULT_PAUSE_REASON, for_s=for_s)
         return _PauseState(name, paused=True, changed=paused.changed)
 
     @post("/v1/destinations/{name}/resume", "resume")
@@ -95,7 +95,7 @@ class DestinationApi(InDatabase):
         return _PauseState(name, paused=False, changed=await registry.resume(name, now=body.now, why=caller.why))
 
     @post("/v1/destinations/{name}/ping", "ping")
-    async def ping(self, parameters: _ByName, body: Reason, caller: Caller) -> Pinged | PingRequest:
+    async def ping(self, parameters: _ByName, body: ChangeBody, caller: Caller) -> Pinged | PingRequest:
         """Send one signed test delivery from the answering replica, even if the destination is paused."""
         if body.dry_run:
             return self._service.ping_request(parameters.name)
@@ -105,7 +105,7 @@ class DestinationApi(InDatabase):
 class DestinationPages(Pages):
     """The dashboard's pages that pause, resume and test a destination."""
 
-    async def preview(self, verb: Verb, request: Request, session: Session) -> Response:
+    async def preview(self, verb: PauseAction, request: Request, session: Session) -> Response:
         """Shows what a pause or resumption would do, with the form that does it."""
         name, now = request.path_params["name"], request.query_params.get("now") == "1"
         registry = await self._service.registry(name, actor=session.actor)
@@ -115,15 +115,15 @@ class DestinationPages(Pages):
     async def pause(self, request: Request, session: Session) -> Response:
         """Stops every replica from sending to a destination."""
         name = request.path_params["name"]
-        given = await self._guard.form(request, session)
+        given = await self._guard.read_form(request, session)
         registry = await self._service.registry(name, actor=session.actor)
-        await registry.pause(name, given.get("why") or REASON, for_s=duration_s(given, "for"))
+        await registry.pause(name, given.get("why") or DEFAULT_PAUSE_REASON, for_s=get_duration_s(given, "for"))
         return self._back(name)
 
     async def resume(self, request: Request, session: Session) -> Response:
         """Lets every replica send to a destination again."""
         name = request.path_params["name"]
-        given = await self._guard.form(request, session)
+        given = await self._guard.read_form(request, session)
         registry = await self._service.registry(name, actor=session.actor)
         await registry.resume(name, now=given.get("now") == "1", why=given.get("why") or None)
         return self._back(name)
@@ -136,7 +136,7 @@ class DestinationPages(Pages):
 
     async def ping(self, request: Request, session: Session) -> Response:
         """Sends a test delivery, and explains the outcome."""
-        given = await self._guard.form(request, session)
+        given = await self._guard.read_form(request, session)
         name = request.path_params["name"]
         pinged = await self._service.ping(name, actor=session.actor, why=given.get("why") or None)
         return self._templating.page(session, "ping.html", request=self._service.ping_request(name), pinged=pinged)

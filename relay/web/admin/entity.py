@@ -11,36 +11,36 @@ from starlette.requests import Request
 from starlette.responses import Response
 from starlette.routing import Route
 
-from relay.model.delivery import LARGEST_ID
+from relay.model.delivery import MAX_ID
 from relay.operator.bulk.dead_letters import BEHIND_CAP
-from relay.operator.jobs.search.listing import MOST_OPEN
-from relay.operator.story.entity import MOST_TIMERS, Entity, TimerSearch
-from relay.operator.story.summary import causes, highlights, totals
+from relay.operator.jobs.search.listing import MAX_OPEN_JOBS
+from relay.operator.timeline.entity import MAX_TIMERS, EntityReader, TimerSearch
+from relay.operator.timeline.summary import find_delay_causes, format_totals, highlights
 from relay.web.admin.access import Session
-from relay.web.admin.drawing import draw
 from relay.web.admin.guard import Guard
 from relay.web.admin.links import entity_path
-from relay.web.admin.params import cursor, filters_in, number, text
+from relay.web.admin.params import get_cursor, get_filters, get_text, parse_int
 from relay.web.admin.templating import Pages, Templating
+from relay.web.admin.timeline_layout import layout_timeline
 
 #: How many of its newest jobs the page has. Older ones that are not finished come in addition.
-MOST_JOBS = 300
+MAX_JOBS = 300
 # The first request takes one step of each search, so that it comes at once. Each further one takes so many.
 _STEPS = 20
 
-_Id = Annotated[int, Field(ge=1, le=LARGEST_ID)]
+_Id = Annotated[int, Field(ge=1, le=MAX_ID)]
 
 
 @dataclass(frozen=True, slots=True)
 class _Search:
     """What the searches have found so far, and where they go on. The link that continues them carries it."""
 
-    ids: Annotated[list[_Id], Field(max_length=MOST_JOBS)]
+    ids: Annotated[list[_Id], Field(max_length=MAX_JOBS)]
     #: That of the list of jobs; None once it has ended.
     cursor: str | None
     timers: TimerSearch
     #: The unfinished and dead jobs that the list has not reached.
-    open_ids: Annotated[list[_Id], Field(max_length=MOST_OPEN)]
+    open_ids: Annotated[list[_Id], Field(max_length=MAX_OPEN_JOBS)]
 
 
 _SEARCH = TypeAdapter(_Search)
@@ -60,17 +60,19 @@ class EntityPage(Pages):
         # An entity key may begin or end with a blank.
         if not (key := query.get("key")) or "\0" in key:
             raise HTTPException(400, "key: give an entity key, without a NUL character")
-        tenant, given = text(query, "tenant"), text(query, "search")
-        job_id = number(query["job"], "job") if "job" in query else None
-        entity = Entity(self._service.database, key, tenant)
-        filters = {"entity": key, **filters_in(query, ("tenant",))}
+        tenant, given = get_text(query, "tenant"), get_text(query, "search")
+        job_id = parse_int(query["job"], "job") if "job" in query else None
+        entity = EntityReader(self._service.database, key, tenant)
+        filters = {"entity": key, **get_filters(query, ("tenant",))}
         search = await self._continued(entity, filters, _decoded(given) if given else None, session)
         ids = {*search.ids, *search.open_ids}
         is_near = job_id is not None and job_id not in ids
-        told = await entity.stories([*ids, *(await entity.near(job_id) if job_id and is_near else ())])
+        told = await entity.timelines([*ids, *(await entity.nearby_ids(job_id) if job_id and is_near else ())])
         timers = await entity.timers(search.timers.found)
-        holding = await self._service.summaries([each.job.id for each in causes(told) if each.job.holds_lane])
-        is_full = len(search.ids) >= MOST_JOBS
+        holding = await self._service.summaries(
+            [each.job.id for each in find_delay_causes(told) if each.job.holds_lane]
+        )
+        is_full = len(search.ids) >= MAX_JOBS
 
         def path(following: _Search) -> str:
             return entity_path(key, tenant=tenant, job=job_id, search=_encoded(following))
@@ -83,37 +85,37 @@ class EntityPage(Pages):
             tenant=tenant,
             chosen=job_id,
             is_near=is_near,
-            has_more_open=len(search.open_ids) >= MOST_OPEN,
-            picture=draw(told, timers),
+            has_more_open=len(search.open_ids) >= MAX_OPEN_JOBS,
+            layout=layout_timeline(told, timers),
             results=await self._service.results([each.job.id for each in told if each.story.requests], session.role),
-            totals=totals(told),
+            totals=format_totals(told),
             highlights=highlights(told, {each.id: each.behind for each in holding}, BEHIND_CAP),
-            reached=await _reached(entity, search),
+            searched_back_to=await _reached(entity, search),
             timer_search=search.timers,
-            most_timers=MOST_TIMERS,
+            max_timers=MAX_TIMERS,
             further=path(search) if goes_on else None,
             earlier=path(replace(search, ids=[])) if search.cursor and is_full else None,
         )
 
     async def _continued(
-        self, entity: Entity, filters: dict[str, str], before: _Search | None, session: Session
+        self, entity: EntityReader, filters: dict[str, str], before: _Search | None, session: Session
     ) -> _Search:
         """Returns the search after this request."""
         steps = _STEPS if before else 1
         search = before or _Search([], None, TimerSearch(), [])
-        timers = await entity.search_timers(search.timers, steps=steps)
-        if before and (before.cursor is None or len(before.ids) >= MOST_JOBS):
+        timers = await entity.search_timers(search.timers, max_batches=steps)
+        if before and (before.cursor is None or len(before.ids) >= MAX_JOBS):
             return replace(before, timers=timers)
-        after, most = cursor({"cursor": search.cursor or ""}), MOST_JOBS - len(search.ids)
+        after, most = get_cursor({"cursor": search.cursor or ""}), MAX_JOBS - len(search.ids)
         page = await self._service.jobs(filters, session.role, cursor=after, limit=most, max_batches=steps)
-        page = await self._service.with_open_jobs(page, filters)
+        page = await self._service.add_open_jobs(page, filters)
         ids = [*search.ids, *(each.id for each in page.jobs)]
         return _Search(ids, page.cursor, timers, [each.id for each in page.open_jobs])
 
 
-async def _reached(entity: Entity, search: _Search) -> datetime | None:
+async def _reached(entity: EntityReader, search: _Search) -> datetime | None:
     """Returns how far back the search for jobs has looked; None if it has ended."""
-    after = cursor({"cursor": search.cursor or ""})
+    after = get_cursor({"cursor": search.cursor or ""})
     return await entity.inserted_at(after.position.id) if after else None
 
 
@@ -128,6 +130,6 @@ def _decoded(given: str) -> _Search:
     except ValueError:
         raise refusal from None
     keys = [*search.timers.found, search.timers.after or ()]
-    if len(search.timers.found) > MOST_TIMERS or any("\0" in part for key in keys for part in key):
+    if len(search.timers.found) > MAX_TIMERS or any("\0" in part for key in keys for part in key):
         raise refusal
     return search

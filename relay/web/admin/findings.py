@@ -5,13 +5,13 @@ from collections import Counter
 from collections.abc import Mapping, Sequence
 from urllib.parse import quote
 
-from relay.model.captures import FAULT_DESTINATION
-from relay.model.finding import Code, Finding
+from relay.model.captures import ERROR_DESTINATION
+from relay.model.finding import Finding, FindingCode
 from relay.operator.status.snapshot import DestinationStatus
-from relay.web.admin.links import CENSUS_PATHS, dead_path, jobs_path
+from relay.web.admin.links import ENDPOINT_COUNT_PATHS, dead_path, jobs_path
 
 # These end when a receiver is repaired, and the table of destinations shows them too.
-_OF_RECEIVERS: frozenset[Code] = frozenset({"destination_failing", "jobs_failing"})
+_OF_RECEIVERS: frozenset[FindingCode] = frozenset({"destination_failing", "jobs_failing"})
 _ALWAYS_SHOWN = 3
 # One mistake can give a thousand destinations the same finding.
 _MOST_OF_A_CODE = 20
@@ -20,9 +20,9 @@ _MOST_EXAMPLES = 100
 _NAMED_JOB = re.compile(r"(?:^|; see |\()job ([0-9]+)")
 
 
-def shown_and_folded(findings: Sequence[Finding]) -> tuple[list[Finding], list[Finding]]:
+def split_collapsed(findings: Sequence[Finding]) -> tuple[list[Finding], list[Finding]]:
     """Divides the findings, to leave room for the table. Those that need a person to act on the relay are shown."""
-    shown, folded, seen = list[Finding](), list[Finding](), Counter[Code]()
+    shown, folded, seen = list[Finding](), list[Finding](), Counter[FindingCode]()
     for place, each in enumerate(findings):
         seen[each.code] += 1
         needs_person = each.code not in _OF_RECEIVERS and seen[each.code] <= _MOST_OF_A_CODE
@@ -33,7 +33,7 @@ def shown_and_folded(findings: Sequence[Finding]) -> tuple[list[Finding], list[F
 def example_jobs(findings: Sequence[Finding], statuses: Mapping[str, DestinationStatus]) -> dict[Finding, int]:
     """Returns the id of the job whose response illustrates each finding about failed deliveries."""
     examples = dict[Finding, int]()
-    shown, folded = shown_and_folded(findings)
+    shown, folded = split_collapsed(findings)
     for each in [*shown, *folded][:_MOST_EXAMPLES]:
         if each.code == "destination_failing" and (error := statuses[each.subject].last_error) and error.job_id:
             examples[each] = error.job_id
@@ -67,12 +67,12 @@ def finding_path(found: Finding) -> str | None:
     return _PATHS.get(found.code)
 
 
-_PATHS: dict[Code, str] = {
+_PATHS: dict[FindingCode, str] = {
     "jobs_unrouted": jobs_path(status="unrouted"),
     "capture_broken": "/captures",
     "capture_truncated": "/captures",
-    "capture_rows_unusable": jobs_path(destination=FAULT_DESTINATION, status="pending"),
-    "proxy_down": CENSUS_PATHS["waiting"],
-    "endpoints_overdue": CENSUS_PATHS["waiting"],
-    "endpoints_failing": CENSUS_PATHS["failing"],
+    "capture_rows_unusable": jobs_path(destination=ERROR_DESTINATION, status="pending"),
+    "proxy_down": ENDPOINT_COUNT_PATHS["waiting"],
+    "endpoints_overdue": ENDPOINT_COUNT_PATHS["waiting"],
+    "endpoints_failing": ENDPOINT_COUNT_PATHS["failing"],
 }

@@ -7,20 +7,20 @@ from datetime import UTC, datetime
 
 from markupsafe import Markup
 
-from relay.operator.story.wording import elapsed
-from relay.rules.outcomes.classify import FAILED_CHECK
+from relay.operator.timeline.wording import format_elapsed
+from relay.rules.outcomes.classify import BODY_CHECK_MARKER
 from relay.text import times
 from relay.text.counts import exact_number
-from relay.text.sentences import Code, Sentence
-from relay.text.values import plain_value
-from relay.web.ui.filters import instant, shown
+from relay.text.messages import InlineCode, Message
+from relay.text.values import format_value
+from relay.web.ui.filters import display_text, utc_time
 
 _AUDIT_LABELS = {"why": "Reason", "was": "Previous status", "now": "Immediately", "marked": "Marked as a redrive"}
 _CODE_OR_TIME = re.compile(r"(`[^`]+`|\d{4}-\d\d-\d\d \d\d:\d\d:\d\dZ)")
 _CODE = Markup("<code>{}</code>")
 
 
-def capitalized(text: str) -> str:
+def capitalize_first(text: str) -> str:
     """Capitalizes the first word, unless it looks like a name such as `order.paid`."""
     return text[:1].upper() + text[1:] if text.partition(" ")[0].rstrip(":;,.").isalpha() else text
 
@@ -30,10 +30,10 @@ def label(name: str) -> str:
     return name.replace("_", " ").capitalize()
 
 
-def without_status(error: str, status: int | None) -> str:
+def strip_status(error: str, status: int | None) -> str:
     """Removes the HTTP status from the start of an error, for display next to a status badge."""
-    if status and FAILED_CHECK in error:
-        return error[error.index(FAILED_CHECK) :].removeprefix(", but ")
+    if status and BODY_CHECK_MARKER in error:
+        return error[error.index(BODY_CHECK_MARKER) :].removeprefix(", but ")
     return error.removeprefix("answered ").removeprefix(f"{status}").lstrip(" ,:") if status else error
 
 
@@ -49,23 +49,24 @@ def backlog_trend(estimate: str) -> str:
 def timestamp(at: datetime | None, same_day_as: datetime | None = None) -> str:
     """Returns a <time> element such as `2 Jan, 08:51:39` in UTC, without the date if it is that of `same_day_as`."""
     if at is None or at in {times.EARLIEST, times.LATEST}:
-        return instant(at)
+        return utc_time(at)
     utc = at.astimezone(UTC)
     year = "" if utc.year == datetime.now(UTC).year else f" {utc.year}"
     day = "" if same_day_as and same_day_as.astimezone(UTC).date() == utc.date() else f"{utc.day} {utc:%b}{year}, "
     element = Markup('<time datetime="{}" title="{}">{}</time>')
-    return element.format(at.isoformat(), times.instant(at), f"{day}{utc:%H:%M:%S}")
+    return element.format(at.isoformat(), times.format_time(at), f"{day}{utc:%H:%M:%S}")
 
 
-def prose(text: str) -> Markup:
+def message_html(text: str) -> Markup:
     """Escapes a message that was written for the terminal, and shows its code and times in the dashboard's style."""
     if isinstance(text, Markup):
         return text
-    if isinstance(text, Sentence):
+    if isinstance(text, Message):
         return Markup().join(
-            _CODE.format(shown(part.text)) if isinstance(part, Code) else prose(part) for part in text.parts
+            _CODE.format(display_text(part.text)) if isinstance(part, InlineCode) else message_html(part)
+            for part in text.parts
         )
-    parts = _CODE_OR_TIME.split(shown(text))
+    parts = _CODE_OR_TIME.split(display_text(text))
     return Markup().join(_styled(part) if index % 2 else part for index, part in enumerate(parts))
 
 
@@ -88,18 +89,18 @@ def audit_details(detail: Mapping[str, object]) -> str:
 
 
 def _plain(value: object) -> str:
-    return ", ".join(map(plain_value, value)) if isinstance(value, list) and value else plain_value(value)
+    return ", ".join(map(format_value, value)) if isinstance(value, list) and value else format_value(value)
 
 
 FILTERS: dict[str, Callable[..., str]] = {
     "audit_details": audit_details,
     "backlog_trend": backlog_trend,
-    "capitalized": capitalized,
-    "elapsed": elapsed,
+    "capitalize_first": capitalize_first,
+    "elapsed": format_elapsed,
     "exact_duration": times.exact_duration,
     "exact_number": exact_number,
     "label": label,
-    "prose": prose,
+    "message_html": message_html,
     "timestamp": timestamp,
-    "without_status": without_status,
+    "strip_status": strip_status,
 }

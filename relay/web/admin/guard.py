@@ -13,17 +13,17 @@ from starlette.requests import ClientDisconnect, Request
 from starlette.responses import HTMLResponse, RedirectResponse, Response
 from starlette.routing import Route
 
-from relay.database.connection.faults import ERRORS
-from relay.database.connection.unstorable import Given, traced_to
+from relay.database.connection.errors import DATABASE_ERRORS
+from relay.database.connection.invalid_text import InputFields, translate_text_errors
 from relay.errors import InvalidFieldError, NotFoundError, ProxyDownError, RelayError
 from relay.model.destination import Role
 from relay.telemetry import event
-from relay.text.commands import on_database
+from relay.text.commands import scope_to_database
 from relay.web.admin import current
-from relay.web.admin.access import Access, Guesses, Session, SignOn, may
-from relay.web.admin.query import refuse_misspelt
+from relay.web.admin.access import Authenticator, AuthLimiter, ProxyAuth, Session, has_role
 from relay.web.admin.service import AdminService
-from relay.web.databases.paths import in_database
+from relay.web.admin.unknown_params import reject_misspelled
+from relay.web.multidb.paths import database_path
 
 COOKIE = "relay_session"
 FORM_TOKEN = "form_token"  # noqa: S105 - the name of a field
@@ -52,16 +52,18 @@ class Guard:
     `base` is the path of the dashboard as browsers see it.
     """
 
-    def __init__(self, access: Access, explain: Explain, guesses: Guesses, sign_on: SignOn, base: str) -> None:
+    def __init__(
+        self, access: Authenticator, explain: Explain, guesses: AuthLimiter, sign_on: ProxyAuth, base: str
+    ) -> None:
         self.base = base
         self._sign_on = sign_on
-        self.access = access
+        self.authenticator = access
         self._guesses = guesses
         self._explain = explain
         self._choose: Choose | None = None
         self._wake: Wake | None = None
 
-    def choosing(self, choose: Choose, wake: Wake | None = None) -> Self:
+    def with_database(self, choose: Choose, wake: Wake | None = None) -> Self:
         """Returns a guard for handlers that need a database. It checks first, so strangers learn no name.
 
         `wake` gets the name of the database after each request that may have changed it.
@@ -81,9 +83,9 @@ class Guard:
                 here = request.url.path + (f"?{request.url.query}" if request.url.query else "")
                 wanted = {"next": here} if request.method == "GET" else {}
                 return self.redirect(f"/login?{urlencode(wanted)}".rstrip("?"))
-            if not may(session.role, role):
+            if not has_role(session.role, role):
                 raise HTTPException(403, "the viewer token is read-only")
-            refuse_misspelt(request.query_params, query)
+            reject_misspelled(request.query_params, query)
             session = replace(session, user=self._user(request))
             request.state.user, request.state.name = session.user, session.name
             async with self._entered(request):
@@ -103,19 +105,21 @@ class Guard:
         """Wraps a page that needs no login."""
         return self._answer_errors(handler)
 
-    def api(self, handler: ApiHandler, role: Role, query: Collection[str] = (), also: Role | None = None) -> Endpoint:
+    def api(
+        self, handler: ApiHandler, role: Role, query: Collection[str] = (), extra_role: Role | None = None
+    ) -> Endpoint:
         """Wraps an API handler that needs a bearer token with `role`, or `also`. `query` names its query parameters."""
 
         async def answer(request: Request) -> Response:
             scheme, _, token = request.headers.get("authorization", "").partition(" ")
             if scheme.lower() != "bearer":
                 raise HTTPException(401, "send Authorization: Bearer TOKEN", {"WWW-Authenticate": "Bearer"})
-            found = self.role(request, token.strip())
+            found = self.authenticate(request, token.strip())
             if found is None:
                 raise HTTPException(401, "this token is not valid", {"WWW-Authenticate": "Bearer"})
-            if not may(found, role) and found != also:
+            if not has_role(found, role) and found != extra_role:
                 raise HTTPException(403, _FORBIDDEN[found])
-            refuse_misspelt(request.query_params, query)
+            reject_misspelled(request.query_params, query)
             request.state.user = self._user(request)
             async with self._entered(request):
                 return await handler(request, found)
@@ -125,34 +129,34 @@ class Guard:
     @contextlib.asynccontextmanager
     async def _entered(self, request: Request) -> AsyncIterator[None]:
         if self._choose is not None:
-            current.enter(await self._choose(request))
+            current.set_service(await self._choose(request))
         try:
             yield
         finally:
             # A change that fails may have committed a part.
             if self._wake and request.method not in {"GET", "HEAD"}:
-                self._wake(current.database())
+                self._wake(current.database_name())
 
     def redirect(self, path: str) -> Response:
         """Returns a redirect to a page of the dashboard, in the request's database."""
-        return RedirectResponse(self.base + in_database(path, current.database()), 303)
+        return RedirectResponse(self.base + database_path(path, current.database_name()), 303)
 
-    def role(self, request: Request, token: str) -> Role | None:
+    def authenticate(self, request: Request, token: str) -> Role | None:
         """Returns the role of a token, or None. After too many wrong tokens, raises HTTPException 429 unchecked."""
         address = request.client.host if request.client else ""
         if wait_s := self._guesses.wait_s(address):
             raise HTTPException(
                 429, "too many wrong tokens from this address; wait a minute", {"Retry-After": f"{wait_s + 1:.0f}"}
             )
-        found = self.access.role(token)
+        found = self.authenticator.token_role(token)
         if found is None:
-            self._guesses.wrong(address)
+            self._guesses.record_failure(address)
             event(logging.WARNING, "wrong_token", address=address)
         return found
 
     def session(self, request: Request) -> Session | None:
         """Returns the browser's session, which may have no role yet."""
-        return self.access.session(session_cookie(request))
+        return self.authenticator.read_session(session_cookie(request))
 
     def _user(self, request: Request) -> str | None:
         """Returns the user whom a trusted proxy names."""
@@ -163,17 +167,17 @@ class Guard:
         except ValueError as error:
             raise HTTPException(400, str(error)) from error
 
-    async def form(self, request: Request, session: Session | None) -> dict[str, str]:
+    async def read_form(self, request: Request, session: Session | None) -> dict[str, str]:
         """Returns the fields of a form. Raises HTTPException 403 unless a page of this session sent it."""
         if not _same_origin(request):
             raise HTTPException(403, "this form was sent from another site, or a proxy has changed the Host header")
-        sent = (await body(request)).decode("utf-8", "replace")
+        sent = (await read_body(request)).decode("utf-8", "replace")
         try:
             fields = parse_qs(sent, keep_blank_values=True, max_num_fields=_MOST_FIELDS)
         except ValueError:
             raise HTTPException(400, f"more than {_MOST_FIELDS} fields") from None
         given = {name: values[-1].replace("\0", "").strip() for name, values in fields.items()}
-        if session is None or not self.access.form_is_ours(session, given.pop(FORM_TOKEN, "")):
+        if session is None or not self.authenticator.is_valid_form_token(session, given.pop(FORM_TOKEN, "")):
             raise HTTPException(403, "this form has expired; go back, reload the page and try again")
         request.state.fields = given
         return given
@@ -185,31 +189,31 @@ class Guard:
 
         async def answered(request: Request) -> Response:
             try:
-                with traced_to(lambda: given_in(request)):
+                with translate_text_errors(lambda: request_inputs(request)):
                     return await handler(request)
             except HTTPException as refusal:
-                return self.refuse(request, refusal)
+                return self.error_response(request, refusal)
             except RelayError as error:
                 return self._explain(
-                    request, _STATUSES.get(type(error), 409), on_database(str(error), current.database())
+                    request, _STATUSES.get(type(error), 409), scope_to_database(str(error), current.database_name())
                 )
-            except ERRORS as error:
-                text, subject = " ".join(str(error).split()), f"the database {current.database()}".rstrip()
+            except DATABASE_ERRORS as error:
+                text, subject = " ".join(str(error).split()), f"the database {current.database_name()}".rstrip()
                 return self._explain(request, 503, f"{subject} cannot be used: {text}")
             except Exception as bug:  # noqa: BLE001 - a bug fails one response, not the replica
-                event(logging.ERROR, "page_crashed", path=request.url.path, fault=bug)
+                event(logging.ERROR, "page_crashed", path=request.url.path, exc_info=bug)
                 return self._explain(request, 500, f"{type(bug).__name__} in the relay; see its log for the traceback")
 
         return endpoint
 
-    def refuse(self, request: Request, refusal: HTTPException) -> Response:
+    def error_response(self, request: Request, refusal: HTTPException) -> Response:
         """Returns the response for an HTTPException."""
         answer = self._explain(request, refusal.status_code, refusal.detail)
         answer.headers.update(refusal.headers or {})
         return answer
 
 
-def given_in(request: Request) -> Given:
+def request_inputs(request: Request) -> InputFields:
     """Yields all text of a request. Whatever reads the body leaves its fields in `request.state.fields`."""
     yield from getattr(request.state, "fields", {}).items()
     # A path that names a tenant is still percent-encoded.
@@ -219,7 +223,7 @@ def given_in(request: Request) -> Given:
     yield "the name given at the login", getattr(request.state, "name", None)
 
 
-def url_parts(text: str) -> SplitResult:
+def parse_url(text: str) -> SplitResult:
     """Returns the parts of a URL that a client has sent. They are all empty if it is not a URL."""
     try:
         return urlsplit(text)
@@ -227,7 +231,7 @@ def url_parts(text: str) -> SplitResult:
         return urlsplit("")
 
 
-async def body(request: Request) -> bytes:
+async def read_body(request: Request) -> bytes:
     """Returns the request body. Raises HTTPException 413 beyond 64 KiB."""
     data = b""
     try:
@@ -254,17 +258,17 @@ def _same_origin(request: Request) -> bool:
 
     Proxies often change Host. No page can set Sec-Fetch-Site, but browsers send it only over HTTPS or to localhost.
     """
-    origin = url_parts(request.headers.get("origin", "")).netloc
+    origin = parse_url(request.headers.get("origin", "")).netloc
     if not origin:
         return False
     return origin == request.headers.get("host") or request.headers.get("sec-fetch-site") == "same-origin"
 
 
-def secure(request: Request) -> bool:
+def is_https(request: Request) -> bool:
     """Whether the browser uses HTTPS, to this server or to a proxy in front of it."""
     schemes = (
         request.url.scheme,
         request.headers.get("x-forwarded-proto", ""),
-        url_parts(request.headers.get("origin", "")).scheme,
+        parse_url(request.headers.get("origin", "")).scheme,
     )
     return "https" in schemes

@@ -8,7 +8,7 @@ import pydantic
 from pydantic import AfterValidator, BeforeValidator, Field, GetPydanticSchema, WithJsonSchema
 
 from relay.errors import InvalidFieldError
-from relay.model.delivery import LARGEST_ID
+from relay.model.delivery import MAX_ID
 
 T = TypeVar("T")
 
@@ -33,7 +33,7 @@ _NAME = re.compile(r"[^\x00-\x1f\x7f]{0,80}")
 # The filters whose field has another name in a response.
 _FILTER_OF = {"entity_key": "entity", "idempotency_key": "key"}
 #: The fields by which other changes select some of a destination's jobs.
-SELECTING = ("ids", "topic", "entity", "since", "until", "limit")
+SELECTION_FIELDS = ("ids", "topic", "entity", "since", "until", "limit")
 
 
 class Input(pydantic.BaseModel):
@@ -42,17 +42,17 @@ class Input(pydantic.BaseModel):
     model_config = pydantic.ConfigDict(strict=True, frozen=True, defer_build=True, use_attribute_docstrings=True)
 
     #: The fields of other routes that this one refuses, since it would change more than a client means with them.
-    misleading: ClassVar[tuple[str, ...]] = ()
+    rejected_fields: ClassVar[tuple[str, ...]] = ()
 
     @classmethod
-    def names(cls) -> list[str]:
+    def field_names(cls) -> list[str]:
         """Returns the names of the fields as a client writes them."""
         return [field.alias or name for name, field in cls.model_fields.items()]
 
     @classmethod
-    def read(cls, given: Mapping[str, Any]) -> Self:
+    def parse(cls, given: Mapping[str, Any]) -> Self:
         """Returns the validated input. Raises InvalidFieldError for its first invalid field."""
-        if refused := [name for name in cls.misleading if given.get(name) and name not in cls.names()]:
+        if refused := [name for name in cls.rejected_fields if given.get(name) and name not in cls.field_names()]:
             raise InvalidFieldError(refused[0], "not a field of this route, which would change more than that")
         try:
             return cls.model_validate(given)
@@ -66,11 +66,11 @@ class Input(pydantic.BaseModel):
         raise InvalidFieldError(str(field), sentence)
 
 
-class Filters(Input):
+class FilterParams(Input):
     """The parameters of a list of jobs. A filter also gets the value of the field with its name in the response."""
 
     @classmethod
-    def read(cls, given: Mapping[str, Any]) -> Self:
+    def parse(cls, given: Mapping[str, Any]) -> Self:
         """Like `Input.read`. Also raises InvalidFieldError if the two names of a filter have different values."""
         merged = dict(given)
         for alias, name in _FILTER_OF.items():
@@ -78,10 +78,10 @@ class Filters(Input):
                 if (given.get(name) or value) != value:
                     raise InvalidFieldError(alias, f"differs from {name}, which is the same filter")
                 merged[name] = value
-        return super().read(merged)
+        return super().parse(merged)
 
 
-def documented(description: str | None = None, **keywords: Any) -> Any:
+def schema_doc(description: str | None = None, **keywords: Any) -> Any:
     """Returns a description and keywords of JSON Schema that appear in the document, and that pydantic does not check.
 
     They are for rules that the code behind a route enforces, because the dashboard, portal or a command has them too.
@@ -103,8 +103,8 @@ def _integer(value: object) -> int:
 
 def _bigint(number: int) -> int:
     # As a constraint, this bound would appear in the document, where clients in JavaScript would round it.
-    if number > LARGEST_ID:
-        raise ValueError(f"expected at most {LARGEST_ID}")
+    if number > MAX_ID:
+        raise ValueError(f"expected at most {MAX_ID}")
     return number
 
 
@@ -125,28 +125,28 @@ DIGITS = BeforeValidator(_integer)
 #: A field that is None if it is left out. A client cannot send null for it.
 Omissible = Annotated[T | None, GetPydanticSchema(lambda kind, schema_of: schema_of(kind)["schema"])]
 
-Positive = Annotated[int, Field(ge=1), DIGITS, AfterValidator(_bigint)]
+PositiveBigint = Annotated[int, Field(ge=1), DIGITS, AfterValidator(_bigint)]
 Text = Annotated[str, AfterValidator(_text)]
-DryRun = Annotated[bool, documented("Report what would change, and change nothing.")]
-Why = Annotated[Text, documented("The reason, recorded in the audit log.", maxLength=1000)]
+DryRun = Annotated[bool, schema_doc("Report what would change, and change nothing.")]
+Why = Annotated[Text, schema_doc("The reason, recorded in the audit log.", maxLength=1000)]
 By = Annotated[
-    Text, AfterValidator(_name), documented("Who makes the change, for the audit log; not verified.", maxLength=80)
+    Text, AfterValidator(_name), schema_doc("Who makes the change, for the audit log; not verified.", maxLength=80)
 ]
-Cursor = Annotated[str, documented("`cursor` of the previous page.")]
-Since = Annotated[str, documented("Inserted since: ISO 8601, or an age such as 30m, 2h, 7d.")]
-Until = Annotated[str, documented("Inserted until, in the same formats. A date includes its day.")]
-EntityKey = Annotated[str, documented("The same as `entity`.")]
-IdempotencyKey = Annotated[str, documented("The same as `key`, but never taken for a job's id.")]
-TOPIC = documented("A topic, or a pattern such as `order.*`.")
+Cursor = Annotated[str, schema_doc("`cursor` of the previous page.")]
+Since = Annotated[str, schema_doc("Inserted since: ISO 8601, or an age such as 30m, 2h, 7d.")]
+Until = Annotated[str, schema_doc("Inserted until, in the same formats. A date includes its day.")]
+EntityKey = Annotated[str, schema_doc("The same as `entity`.")]
+IdempotencyKey = Annotated[str, schema_doc("The same as `key`, but never taken for a job's id.")]
+TOPIC = schema_doc("A topic, or a pattern such as `order.*`.")
 
 
-class ById(Input):
+class IdParams(Input):
     """The path of one job or replay."""
 
-    id: Positive
+    id: PositiveBigint
 
 
-class Reason(Input):
+class ChangeBody(Input):
     """The body of a change that its path describes."""
 
     dry_run: DryRun = False

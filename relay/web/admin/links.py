@@ -26,7 +26,7 @@ def _path(page: str, filters: dict[str, str | None]) -> str:
 
 
 #: The path for each part of the line about all endpoints.
-CENSUS_PATHS = {
+ENDPOINT_COUNT_PATHS = {
     "total": "/endpoints",
     **{state: _path("/endpoints", {"state": state}) for state in ("failing", "paused", "disabled")},
     "waiting": jobs_path(destination=ALL_ENDPOINTS, status="waiting"),

@@ -12,9 +12,9 @@ from dataclasses import dataclass
 from itertools import zip_longest
 
 from relay.operator.status.traffic import percentile
-from relay.tasks import running
-from relay.telemetry.sources import Slots
-from relay.telemetry.tally import Tally
+from relay.tasks import background_task
+from relay.telemetry.counters import Counters
+from relay.telemetry.sources import SlotStats
 
 MINUTES = 60
 
@@ -36,7 +36,7 @@ class Minute:
 class LocalState:
     """Reads the replica's counts. A minute keeps only the destinations that had attempts in it."""
 
-    def __init__(self, tally: Tally, slots: Callable[[], Iterable[Slots]]) -> None:
+    def __init__(self, tally: Counters, slots: Callable[[], Iterable[SlotStats]]) -> None:
         self._tally = tally
         self._slots = slots
         self._ended: deque[_Counts] = deque([{}] * (MINUTES - 1), maxlen=MINUTES - 1)
@@ -51,7 +51,7 @@ class LocalState:
                 await asyncio.sleep(60)
                 self.end_minute()
 
-        async with running(record(), "minutes"):
+        async with background_task(record(), "minutes"):
             yield
 
     def end_minute(self) -> None:
@@ -61,7 +61,7 @@ class LocalState:
 
     def breakers(self) -> dict[str, str]:
         """Returns the state of the circuit breaker for each destination that this replica sends to."""
-        return {each.destination: each.state for each in self._slots()}
+        return {each.destination: each.breaker_state for each in self._slots()}
 
     def minutes(self, destination: str | None) -> list[Minute]:
         """Returns the last hour, oldest minute first, for one destination or for all together."""
@@ -94,5 +94,5 @@ class LocalState:
     def _totals(self) -> _Counts:
         return {
             name: [each.delivered, sum(each.failed.values()), *each.attempt_s.counts]
-            for name, each in self._tally.of.items()
+            for name, each in self._tally.by_destination.items()
         }

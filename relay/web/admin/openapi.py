@@ -12,17 +12,17 @@ from starlette.routing import Route
 
 from relay.model.destination import Role
 from relay.web.admin.api import ADDED_KEYS, Api
-from relay.web.admin.databases import api as databases
+from relay.web.admin.api_router import ApiResponse
 from relay.web.admin.destinations import DestinationApi
 from relay.web.admin.endpoints import handlers as endpoints
 from relay.web.admin.guard import Guard
 from relay.web.admin.inputs import Input
-from relay.web.admin.operation import Operation, Unnamed, operations_of
+from relay.web.admin.multidb import api as databases
+from relay.web.admin.operation import ApiOperation, InlineSchema, declared_operations
 from relay.web.admin.replay import ReplayApi
-from relay.web.admin.serving import ApiResponse
-from relay.web.databases.paths import PARAMETER, in_database
+from relay.web.multidb.paths import DATABASE_PARAM, database_path
 
-_HANDLERS = (Api, DestinationApi, ReplayApi, endpoints.TenantApi, endpoints.OversightApi)
+_HANDLERS = (Api, DestinationApi, ReplayApi, endpoints.TenantApi, endpoints.OperatorApi)
 _SCHEMA = "#/components/schemas/{model}"
 # A later release may add values to these keys of a response, so a client that validates must accept any.
 _GROWING = frozenset({"code", "kind"})
@@ -55,28 +55,28 @@ _ERROR = {
 }
 
 
-def route(guard: Guard, *, several: bool) -> Route:
+def route(guard: Guard, *, multidb: bool) -> Route:
     """Returns the route of the document, for a single database or for `several`."""
 
     async def openapi(_: Request, __: Role) -> Response:
-        return ApiResponse({**document(several=several), "servers": [{"url": f"{guard.base}/api"}]})
+        return ApiResponse({**document(multidb=multidb), "servers": [{"url": f"{guard.base}/api"}]})
 
-    return Route("/openapi.json", guard.api(openapi, "viewer", also="endpoints"), methods=["GET"])
+    return Route("/openapi.json", guard.api(openapi, "viewer", extra_role="endpoints"), methods=["GET"])
 
 
 @functools.cache
-def document(*, several: bool = False) -> dict[str, Any]:
+def document(*, multidb: bool = False) -> dict[str, Any]:
     """Returns the document for one database or `several`."""
-    of_all = operations_of(databases.DatabasesApi) if several else []
-    operations = [*of_all, *(each for handlers in _HANDLERS for each in operations_of(handlers))]
+    of_all = declared_operations(databases.DatabasesApi) if multidb else []
+    operations = [*of_all, *(each for handlers in _HANDLERS for each in declared_operations(handlers))]
     returned, schemas = _response_schemas({each.returns for each in operations})
     itself = {"operationId": "openapi", "summary": "This document", "tags": ["read"], "responses": _responses({})}
     paths: dict[str, Any] = {"/openapi.json": {"get": itself}}
     for each in operations:
         path, parameters = each.path, _parameters(each.parameters, each.query)
-        if several and each not in of_all:
-            path = in_database(path, f"{{{PARAMETER}}}")
-            parameters = [*_parameters(databases.ByDatabase, []), *parameters]
+        if multidb and each not in of_all:
+            path = database_path(path, f"{{{DATABASE_PARAM}}}")
+            parameters = [*_parameters(databases.DatabaseParams, []), *parameters]
         paths.setdefault(path, {})[each.method.lower()] = _operation(each, parameters, returned[each.returns])
     return {
         "openapi": "3.1.0",
@@ -84,7 +84,7 @@ def document(*, several: bool = False) -> dict[str, Any]:
             "title": "Relay admin API",
             "version": "v1",
             "summary": "The data and operations of the dashboard, for programs.",
-            "description": f"{_DESCRIPTION} {databases.DESCRIPTION}" if several else _DESCRIPTION,
+            "description": f"{_DESCRIPTION} {databases.DESCRIPTION}" if multidb else _DESCRIPTION,
             "license": {"name": "Apache-2.0", "identifier": "Apache-2.0"},
         },
         "servers": [{"url": "/admin/api"}],
@@ -99,13 +99,13 @@ def document(*, several: bool = False) -> dict[str, Any]:
     }
 
 
-def _operation(operation: Operation, parameters: list[dict[str, Any]], returned: JsonSchemaValue) -> dict[str, Any]:
+def _operation(operation: ApiOperation, parameters: list[dict[str, Any]], returned: JsonSchemaValue) -> dict[str, Any]:
     tag = "read" if operation.method == "GET" else "change"
     found = {
         "operationId": operation.id,
         "summary": operation.summary,
         "description": operation.description,
-        "tags": [endpoints.TAG["name"] if operation in operations_of(endpoints.TenantApi) else tag],
+        "tags": [endpoints.TAG["name"] if operation in declared_operations(endpoints.TenantApi) else tag],
         "parameters": parameters,
         "responses": _responses(returned),
     }
@@ -148,7 +148,7 @@ def _response_schemas(kinds: set[Any]) -> tuple[dict[Any, JsonSchemaValue], dict
         ref_template=_SCHEMA,
     )
     named = definitions["$defs"]
-    unnamed = {_SCHEMA.format(model=each.__name__): named.pop(each.__name__) for each in Unnamed.__subclasses__()}
+    unnamed = {_SCHEMA.format(model=each.__name__): named.pop(each.__name__) for each in InlineSchema.__subclasses__()}
     returned = {kind: _resolved(schema, unnamed) for (kind, _), schema in found.items()}
     for kind, added in ADDED_KEYS.items():
         named[kind.__name__]["properties"] |= returned[added]["properties"]
@@ -189,7 +189,7 @@ class _Schemas(GenerateJsonSchema):
     def dataclass_schema(self, schema: Any) -> JsonSchemaValue:
         """Implements the interface of pydantic."""
         found = super().dataclass_schema(schema)
-        if issubclass(schema["cls"], Unnamed):
+        if issubclass(schema["cls"], InlineSchema):
             return _in_place(found)
         properties = {key: _opened(each) if key in _GROWING else each for key, each in found["properties"].items()}
         return {

@@ -33,11 +33,11 @@ class Caller:
     why: str | None
 
 
-class Unnamed:
+class InlineSchema:
     """Marks a dataclass that the OpenAPI document describes in place, without a name among its schemas."""
 
 
-class Operation:
+class ApiOperation:
     """One route. Generated clients name their methods after its `operation_id`.
 
     The keywords say what the handler itself does not: the `body` if it needs only the `caller` from it, the dataclass
@@ -55,20 +55,20 @@ class Operation:
         body: type[Input] | None = None,
         returns: object = None,
         description: str = "",
-        implies: Mapping[str, str] | None = None,
+        implied_filters: Mapping[str, str] | None = None,
     ) -> None:
         types = handler.__annotations__
         self.method, self.path, self.id, self.handler = method, path, operation_id, handler
         self.parameters: type[Input] = types.get("parameters", Input)
-        self.query = [name for name in self.parameters.names() if f"{{{name}}}" not in path]
+        self.query = [name for name in self.parameters.field_names() if f"{{{name}}}" not in path]
         self.body: type[Input] | None = types.get("body", body)
         self.returns: Any = returns or types["return"]
-        self.implies = implies or {}
+        self.implied_filters = implied_filters or {}
         summary, _, rest = (handler.__doc__ or "").partition("\n\n")
         self.summary, self.description = summary.removesuffix("."), description or " ".join(rest.split())
 
     @cached_property
-    def listed_fields(self) -> list[str]:
+    def item_fields(self) -> list[str]:
         """The fields of the items, if the route reads a list. A response of a list has it as its first key."""
         if self.method != "GET" or not is_dataclass(self.returns):
             return []
@@ -80,13 +80,13 @@ class Operation:
         return [*own, *(_OF_JOBS if "entity" in self.query else ())]
 
 
-def _declare(method: str, path: str, operation_id: str, **keywords: Any) -> Callable[[Handler], Operation]:
-    return partial(Operation, method, path, operation_id, **keywords)
+def _declare(method: str, path: str, operation_id: str, **keywords: Any) -> Callable[[Handler], ApiOperation]:
+    return partial(ApiOperation, method, path, operation_id, **keywords)
 
 
 get, post, patch, delete = (partial(_declare, method) for method in ("GET", "POST", "PATCH", "DELETE"))
 
 
-def operations_of(handlers: type) -> list[Operation]:
+def declared_operations(handlers: type) -> list[ApiOperation]:
     """Returns the routes that a class declares, in their order."""
-    return [each for each in vars(handlers).values() if isinstance(each, Operation)]
+    return [each for each in vars(handlers).values() if isinstance(each, ApiOperation)]

@@ -7,42 +7,42 @@ from starlette.requests import Request
 from starlette.responses import Response
 from starlette.routing import Route
 
-from relay.captures.listing import FAULTS_COUNTED
-from relay.endpoints.scope import is_name
-from relay.model.captures import FAULT_DESTINATION
-from relay.model.discard import ALL_REASONS, REVOCABLE_REASONS
+from relay.captures.listing import FAULTY_JOBS_CAP
+from relay.endpoints.scope import is_endpoint_name
+from relay.model.captures import ERROR_DESTINATION
+from relay.model.discard import ALL_REASONS, REDRIVABLE_REASONS
 from relay.model.endpoints import ALL_ENDPOINTS, is_endpoint
-from relay.model.finding import STOP_ALL
-from relay.operator.bulk.dead_letters import leaves_out_endpoints
+from relay.model.finding import OUTAGE_CODES
+from relay.operator.bulk.dead_letters import excludes_endpoints
 from relay.operator.jobs.search.query import WAITING
 from relay.operator.jobs.selection import resolve_range
-from relay.operator.jobs.tail import WIDTH
-from relay.operator.jobs.timeline import folded, responses, trace_of
+from relay.operator.jobs.tail import BATCH_SIZE
+from relay.operator.jobs.timeline import collapse_timeline, group_responses, producer_trace_id
 from relay.operator.progress import LastProgress
 from relay.operator.status.snapshot import Forecast
-from relay.operator.status.table import rows, split
+from relay.operator.status.table import break_down_jobs, build_rows
 from relay.operator.status.traffic import PERIODS
-from relay.operator.story.reading import numbered
+from relay.operator.timeline.loader import load_numbered_requests
 from relay.web.admin.access import Session
 from relay.web.admin.bulk_links import with_absolute_times
-from relay.web.admin.find import meanings, unsearched_history
 from relay.web.admin.findings import example_jobs
 from relay.web.admin.guard import Guard
 from relay.web.admin.links import jobs_path
 from relay.web.admin.params import (
-    FILTERS,
+    DEAD_FILTERS,
     JOB_FILTERS,
-    chosen,
-    cursor,
-    filters_in,
     format_position,
-    number,
+    get_choice,
+    get_cursor,
+    get_filters,
+    get_text,
+    parse_int,
     parse_position,
-    selection,
-    text,
+    parse_selection,
 )
-from relay.web.admin.query import refuse_fields
+from relay.web.admin.search import find_matches, history_search_path
 from relay.web.admin.templating import Pages, Templating
+from relay.web.admin.unknown_params import reject_unsupported_filters
 
 _SHOWN = 50
 _RECENT_JOBS = 8
@@ -62,8 +62,8 @@ def routes(guard: Guard, templating: Templating) -> list[Route]:
         guard.get("/", pages.overview, query=("period",)),
         guard.get("/destinations", pages.destinations),
         guard.get("/destinations/{name}", pages.destination, query=("period",)),
-        guard.get("/dead", pages.dead, query=(*FILTERS, "after")),
-        guard.get("/dead/groups", pages.dead_groups, query=(*FILTERS, "after")),
+        guard.get("/dead", pages.dead, query=(*DEAD_FILTERS, "after")),
+        guard.get("/dead/groups", pages.dead_groups, query=(*DEAD_FILTERS, "after")),
         guard.get("/jobs", pages.jobs, query=(*JOB_FILTERS, "q", "cursor")),
         guard.get("/jobs/{id}", pages.job),
         guard.get("/attempts", pages.attempts, query=_ATTEMPT_FILTERS),
@@ -75,14 +75,14 @@ def routes(guard: Guard, templating: Templating) -> list[Route]:
 
 
 def _period(request: Request) -> str:
-    return chosen(request.query_params, "period", PERIODS) or "1h"
+    return get_choice(request.query_params, "period", PERIODS) or "1h"
 
 
 def _dead_filters(request: Request) -> dict[str, str]:
     """Rejects the filters that only the job list has: the page would ignore them, and offer to change all jobs."""
     job_filters = [name for name in JOB_FILTERS if name != "sort"]
-    refuse_fields(request.query_params, (*FILTERS, "after"), job_filters, {"status": "dead"})
-    return filters_in(request.query_params)
+    reject_unsupported_filters(request.query_params, (*DEAD_FILTERS, "after"), job_filters, {"status": "dead"})
+    return get_filters(request.query_params)
 
 
 class OutboxPages(Pages):
@@ -90,7 +90,7 @@ class OutboxPages(Pages):
 
     async def overview(self, request: Request, session: Session) -> Response:
         """Shows what needs attention, every destination and the lanes that have waited longest."""
-        if notice := self._templating.unrefreshed(request, session):
+        if notice := self._templating.asleep_notice(request, session):
             return notice
         overview = await self._service.overview()
         statuses = {each.status.name: each.status for each in overview.destinations}
@@ -100,7 +100,7 @@ class OutboxPages(Pages):
             session,
             "overview.html",
             overview=overview,
-            rows=rows([*statuses.values()], overview.endpoints, overview.findings),
+            rows=build_rows([*statuses.values()], overview.endpoints, overview.findings),
             statuses=statuses,
             examples=examples,
             results=await self._service.results(ids, session.role),
@@ -115,7 +115,7 @@ class OutboxPages(Pages):
             session,
             "destinations.html",
             overview=overview,
-            rows=rows([*statuses.values()], overview.endpoints, overview.findings),
+            rows=build_rows([*statuses.values()], overview.endpoints, overview.findings),
             statuses=statuses,
             urls={each.status.name: each.configured.url for each in overview.destinations if each.configured},
         )
@@ -124,21 +124,21 @@ class OutboxPages(Pages):
         """Shows one destination."""
         name = request.path_params["name"]
         if is_endpoint(name):
-            return self._guard.redirect(f"/endpoints/{name}" if is_name(name) else "/endpoints")
+            return self._guard.redirect(f"/endpoints/{name}" if is_endpoint_name(name) else "/endpoints")
         overview = await self._service.overview()
         found = [each for each in overview.destinations if each.status.name == name]
         if not found:
             raise HTTPException(404, f"there is no destination {name}, and no unfinished job for it")
         status = found[0].status
-        findings = [each for each in overview.findings if each.destination == name or each.code in STOP_ALL]
+        findings = [each for each in overview.findings if each.destination == name or each.code in OUTAGE_CODES]
         examples = example_jobs(findings, {name: status})
         recent = await self._service.jobs({"destination": name}, session.role, limit=_RECENT_JOBS)
         return self._templating.page(
             session,
             "destination.html",
             each=found[0],
-            row=rows([status], None, overview.findings)[0],
-            split=split(status),
+            row=build_rows([status], None, overview.findings)[0],
+            split=break_down_jobs(status),
             counted_at=overview.counted_at,
             findings=findings,
             statuses={name: status},
@@ -147,140 +147,149 @@ class OutboxPages(Pages):
             results=await self._service.results([*examples.values(), *(job.id for job in recent.jobs)], session.role),
             topics=await self._service.topics(name),
             history=await self._service.history(_period(request), name),
-            operations=await self._service.operations(name),
+            operations=await self._service.audit_entries(name),
         )
 
     async def dead(self, request: Request, session: Session) -> Response:
         """Shows a page of dead letters that match the filters."""
         filters = _dead_filters(request)
-        selected = selection(filters)
-        page = await self._service.dead_letters(selected, after=parse_position(request.query_params), most=_SHOWN)
+        selected = parse_selection(filters)
+        page = await self._service.dead_letters(selected, after=parse_position(request.query_params), limit=_SHOWN)
         after = format_position(page.after)
-        following = urlencode({**filters, "after": after}) if after else None
+        next_query = urlencode({**filters, "after": after}) if after else None
         return self._templating.page(
             session,
             "dead.html",
             filters=filters,
             selected=selected,
-            without_endpoints=leaves_out_endpoints(selected),
+            without_endpoints=excludes_endpoints(selected),
             jobs=page.jobs,
             results=await self._service.results([job.id for job in page.jobs], session.role),
             names=await self._service.destination_names(),
             time_range=page.range,
-            following=following,
+            next_query=next_query,
             query=urlencode(filters),
-            pinned=with_absolute_times(filters, page.range),
+            pinned_filters=with_absolute_times(filters, page.range),
         )
 
     async def dead_groups(self, request: Request, session: Session) -> Response:
         """Shows the matching dead letters by destination, topic and error."""
         filters = _dead_filters(request)
-        selected, time_range = await resolve_range(self._service.database, selection(filters))
+        selected, time_range = await resolve_range(self._service.database, parse_selection(filters))
         after = parse_position(request.query_params)
-        found, rest = await self._service.some_dead_groups(selected, after=after, most=_SHOWN)
+        found, rest = await self._service.dead_groups_batch(selected, after=after, limit=_SHOWN)
         return self._templating.page(
             session,
             "dead_groups.html",
             filters=filters,
-            pinned=with_absolute_times(filters, time_range),
+            pinned_filters=with_absolute_times(filters, time_range),
             found=found,
-            without_endpoints=leaves_out_endpoints(selected),
+            without_endpoints=excludes_endpoints(selected),
             after=after,
-            following=urlencode({**filters, "after": format_position(rest)}) if rest else None,
+            next_query=urlencode({**filters, "after": format_position(rest)}) if rest else None,
         )
 
     async def jobs(self, request: Request, session: Session) -> Response:
         """Shows a page of jobs that match the filters, or leads to what the search field `q` asks for."""
         query = request.query_params
-        if sought := text(query, "q"):
-            return await self._find(sought, session)
+        if search_text := get_text(query, "q"):
+            return await self._find(search_text, session)
         if dict(query) == {"destination": ALL_ENDPOINTS}:
             # Deliveries to the healthy endpoints would fill the first pages, and hide the few jobs that wait.
             return self._guard.redirect(jobs_path(status=WAITING, destination=ALL_ENDPOINTS))
-        filters = filters_in(query, JOB_FILTERS)
-        after, progress = cursor(query), LastProgress()
+        filters = get_filters(query, JOB_FILTERS)
+        after, progress = get_cursor(query), LastProgress()
         page = await self._service.jobs(
             filters, session.role, cursor=after, limit=_SHOWN, max_batches=_PAGES if after else 1, progress=progress
         )
         shared = {name: value for name, value in filters.items() if name not in _OF_ONE_TAB}
-        following = urlencode({**filters, "cursor": page.cursor}) if page.cursor else None
+        next_query = urlencode({**filters, "cursor": page.cursor}) if page.cursor else None
         return self._templating.page(
             session,
             "jobs.html",
             filters=filters,
-            selected=selection(filters),
+            selected=parse_selection(filters),
             page=page,
             results=await self._service.results([job.id for job in page.jobs], session.role),
-            following=following,
+            next_query=next_query,
             progress=progress,
             counts=await self._service.job_counts(shared),
             shared=shared,
-            timer_search=await self._service.timer_search(filters.get("entity"), filters.get("tenant")),
+            timer_search=await self._service.timer_search_command(filters.get("entity"), filters.get("tenant")),
             names=await self._service.destination_names(),
             discard_reasons=ALL_REASONS,
-            revocable=REVOCABLE_REASONS,
+            revocable=REDRIVABLE_REASONS,
             query=urlencode(with_absolute_times(filters, page.range)),
         )
 
-    async def _find(self, sought: str, session: Session) -> Response:
-        found = await meanings(self._service, sought)
+    async def _find(self, search_text: str, session: Session) -> Response:
+        found = await find_matches(self._service, search_text)
         if len(found) == 1:
             return self._guard.redirect(found[0].path)
-        if not found and (path := await unsearched_history(self._service, sought)):
+        if not found and (path := await history_search_path(self._service, search_text)):
             return self._guard.redirect(path)
-        timer_search = await self._service.timer_search(sought)
+        timer_search = await self._service.timer_search_command(search_text)
         return self._templating.page(
-            session, "find.html", 200 if found else 409, sought=sought, meanings=found, timer_search=timer_search
+            session,
+            "find.html",
+            200 if found else 409,
+            search_text=search_text,
+            matches=found,
+            timer_search=timer_search,
         )
 
     async def job(self, request: Request, session: Session) -> Response:
         """Shows one job."""
-        view = await self._service.job(number(request.path_params["id"], "id"), session.role)
+        view = await self._service.job(parse_int(request.path_params["id"], "id"), session.role)
         job = view.shown.job
         return self._templating.page(
             session,
             "job.html",
             view=view,
-            entries=folded(job, view.shown.timeline),
-            responses=responses(job),
+            entries=collapse_timeline(job, view.shown.timeline),
+            responses=group_responses(job),
             max_attempts=job.max_attempts or self._service.max_attempts(job.destination or ""),
-            trace_id=trace_of(job),
-            shown_bytes=_SHOWN_BYTES,
+            trace_id=producer_trace_id(job),
+            max_body_chars=_SHOWN_BYTES,
             is_partial_search=request.query_params.get("partial") == "1",
         )
 
     async def attempts(self, request: Request, session: Session) -> Response:
         """Shows the newest attempts; the script adds new ones as they end."""
-        if notice := self._templating.unrefreshed(request, session):
+        if notice := self._templating.asleep_notice(request, session):
             return notice
-        filters = filters_in(request.query_params, _ATTEMPT_FILTERS)
-        found = await self._service.attempts(filters, most=_SHOWN_ATTEMPTS)
+        filters = get_filters(request.query_params, _ATTEMPT_FILTERS)
+        found = await self._service.attempts(filters, limit=_SHOWN_ATTEMPTS)
         names = await self._service.destination_names()
-        requests = await numbered(self._service.database, [each.job_id for each in found])
+        requests = await load_numbered_requests(self._service.database, [each.job_id for each in found])
         return self._templating.page(
-            session, "attempts.html", filters=filters, names=names, attempts=found, requests=requests, width=WIDTH
+            session, "attempts.html", filters=filters, names=names, attempts=found, requests=requests, width=BATCH_SIZE
         )
 
     async def preview_cancel(self, request: Request, session: Session) -> Response:
         """Shows the job to cancel, with the form that cancels it."""
-        shown = (await self._service.job(number(request.path_params["id"], "id"), session.role)).shown
+        shown = (await self._service.job(parse_int(request.path_params["id"], "id"), session.role)).shown
         outcome = Forecast(changes=True, sentence=f"Job {shown.job.id}: {shown.why}")
         return self._templating.page(session, "confirm.html", verb="cancel", name=shown.job.id, outcome=outcome)
 
     async def cancel(self, request: Request, session: Session) -> Response:
         """Cancels one job."""
-        given = await self._guard.form(request, session)
-        job_id = number(request.path_params["id"], "id")
+        given = await self._guard.read_form(request, session)
+        job_id = parse_int(request.path_params["id"], "id")
         await self._service.cancel(job_id, actor=session.actor, why=given.get("why") or None)
         return self._guard.redirect(f"/jobs/{job_id}")
 
     async def operations(self, _: Request, session: Session) -> Response:
         """Shows the newest entries of the audit log."""
-        return self._templating.page(session, "operations.html", operations=await self._service.operations())
+        return self._templating.page(session, "operations.html", operations=await self._service.audit_entries())
 
     async def captures(self, _: Request, session: Session) -> Response:
         """Shows the captured tables."""
         listed = await self._service.captures(session.role)
         return self._templating.page(
-            session, "captures.html", listed=listed, fault_destination=FAULT_DESTINATION, faults_counted=FAULTS_COUNTED
+            session,
+            "captures.html",
+            listed=listed,
+            fault_destination=ERROR_DESTINATION,
+            fault_count_cap=FAULTY_JOBS_CAP,
         )

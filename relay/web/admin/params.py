@@ -6,7 +6,7 @@ from typing import TypeVar, cast
 
 from starlette.exceptions import HTTPException
 
-from relay.model.delivery import LARGEST_ID
+from relay.model.delivery import MAX_ID
 from relay.model.discard import ALL_REASONS
 from relay.operator.jobs.search.cursor import Cursor, Position, parse_cursor
 from relay.operator.jobs.search.query import DUE_FILTERS, SORTS, STATUS_FILTERS, JobQuery
@@ -14,13 +14,13 @@ from relay.operator.jobs.selection import Selection
 from relay.text.times import parse_duration, parse_time
 
 #: The query parameters that filter dead letters. JOB_FILTERS extends them for the job list and its bulk actions.
-FILTERS = ("destination", "tenant", "topic", "entity", "since", "until", "error", "exact_error")
-JOB_FILTERS = ("status", *FILTERS, "key", "payload", "sort", "discard_reason", "due")
+DEAD_FILTERS = ("destination", "tenant", "topic", "entity", "since", "until", "error", "exact_error")
+JOB_FILTERS = ("status", *DEAD_FILTERS, "key", "payload", "sort", "discard_reason", "due")
 
 _Choice = TypeVar("_Choice", bound=str)
 
 
-def text(given: Mapping[str, str], name: str) -> str | None:
+def get_text(given: Mapping[str, str], name: str) -> str | None:
     """Returns the parameter without surrounding blanks; None if nothing is left."""
     found = given.get(name, "").strip()
     if "\0" in found:
@@ -28,21 +28,21 @@ def text(given: Mapping[str, str], name: str) -> str | None:
     return found or None
 
 
-def duration_s(given: Mapping[str, str], name: str) -> float | None:
+def get_duration_s(given: Mapping[str, str], name: str) -> float | None:
     """Returns a duration such as 2h in seconds; None without it."""
-    found = text(given, name)
+    found = get_text(given, name)
     try:
         return parse_duration(found) if found else None
     except ValueError as error:
         raise HTTPException(400, f"{name}: {error}") from error
 
 
-def filters_in(given: Mapping[str, str], names: Sequence[str] = FILTERS) -> dict[str, str]:
+def get_filters(given: Mapping[str, str], names: Sequence[str] = DEAD_FILTERS) -> dict[str, str]:
     """Returns the filters that are not empty."""
-    return {name: found for name in names if (found := text(given, name))}
+    return {name: found for name in names if (found := get_text(given, name))}
 
 
-def chosen(filters: Mapping[str, str], name: str, choices: Collection[_Choice]) -> _Choice | None:
+def get_choice(filters: Mapping[str, str], name: str, choices: Collection[_Choice]) -> _Choice | None:
     """Returns a filter that is one of `choices`; None without it."""
     found = filters.get(name)
     if found is not None and found not in choices:
@@ -50,8 +50,8 @@ def chosen(filters: Mapping[str, str], name: str, choices: Collection[_Choice]) 
     return cast("_Choice | None", found)
 
 
-def selection(filters: Mapping[str, str]) -> Selection:
-    """Parses the filters that job lists, counts, dead letters and replays share. `job_query` parses the rest."""
+def parse_selection(filters: Mapping[str, str]) -> Selection:
+    """Parses the filters that job lists, counts, dead letters and replays share. `parse_job_query` parses the rest."""
     try:
         since = parse_time(filters["since"]) if "since" in filters else None
         until = parse_time(filters["until"], end=True) if "until" in filters else None
@@ -66,31 +66,31 @@ def selection(filters: Mapping[str, str]) -> Selection:
         until=until,
         error=filters.get("error"),
         exact_error=filters.get("exact_error"),
-        discard_reason=chosen(filters, "discard_reason", ALL_REASONS),
+        discard_reason=get_choice(filters, "discard_reason", ALL_REASONS),
     )
 
 
-def job_query(filters: Mapping[str, str]) -> JobQuery:
+def parse_job_query(filters: Mapping[str, str]) -> JobQuery:
     """Returns the query for the filters in JOB_FILTERS."""
     return JobQuery(
-        replace(selection(filters), idempotency_key=filters.get("key")),
-        status=chosen(filters, "status", STATUS_FILTERS),
-        due=chosen(filters, "due", DUE_FILTERS),
+        replace(parse_selection(filters), idempotency_key=filters.get("key")),
+        status=get_choice(filters, "status", STATUS_FILTERS),
+        due=get_choice(filters, "due", DUE_FILTERS),
         payload=filters.get("payload"),
-        sort=chosen(filters, "sort", SORTS),
+        sort=get_choice(filters, "sort", SORTS),
     )
 
 
-def number(digits: str, name: str, largest: int = LARGEST_ID) -> int:
+def parse_int(digits: str, name: str, largest: int = MAX_ID) -> int:
     """Returns an integer from 1 to `largest`."""
     if not (digits.isascii() and digits.isdecimal() and len(digits) < 20 and 1 <= int(digits) <= largest):
         raise HTTPException(400, f"{name}: {digits[:40]!r} is not an integer from 1 to {largest}")
     return int(digits)
 
 
-def cursor(given: Mapping[str, str]) -> Cursor | None:
+def get_cursor(given: Mapping[str, str]) -> Cursor | None:
     """Returns the position in the parameter `cursor`."""
-    found = text(given, "cursor")
+    found = get_text(given, "cursor")
     try:
         return parse_cursor(found) if found else None
     except ValueError as error:
@@ -99,11 +99,11 @@ def cursor(given: Mapping[str, str]) -> Cursor | None:
 
 def parse_position(given: Mapping[str, str]) -> Position | None:
     """Returns the position that `format_position` wrote into the parameter `after`."""
-    found = text(given, "after")
+    found = get_text(given, "after")
     if found is None:
         return None
     destination, _, job_id = found.rpartition(":")
-    return Position(number(job_id, "after"), destination)
+    return Position(parse_int(job_id, "after"), destination)
 
 
 def format_position(after: Position | None) -> str | None:

@@ -16,7 +16,7 @@ ADMIN_PATH = "/admin"
 _OF_TENANT = re.compile(r"/api/v1(/databases/[^/]+)?/tenants/")
 
 
-def below_both_paths(application: ASGIApp, base: str) -> list[BaseRoute]:
+def mount_at_both_paths(application: ASGIApp, base: str) -> list[BaseRoute]:
     """Returns the routes that serve `application` below the public path `base`, and below /admin."""
 
     async def add_slash(request: Request) -> Response:

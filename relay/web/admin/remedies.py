@@ -6,9 +6,9 @@ from dataclasses import dataclass
 from urllib.parse import quote, urlencode
 
 from relay.model.finding import Finding
-from relay.text.sentences import Code, worded
+from relay.text.messages import InlineCode, format_message
 from relay.web.admin import current
-from relay.web.admin.links import CENSUS_PATHS, jobs_path
+from relay.web.admin.links import ENDPOINT_COUNT_PATHS, jobs_path
 
 _RETRY_NOW = "Retry now"
 _CHANGES = {
@@ -24,32 +24,32 @@ class Action:
 
     label: str
     path: str
-    changes: bool = True
+    is_write: bool = True
 
 
-def actions(remedy: str, *, may_change: bool) -> list[Action]:
+def remedy_actions(remedy: str, *, may_change: bool) -> list[Action]:
     """Returns the pages that do the commands of a remedy, except those that the user may not open."""
     by_label: dict[str, Action] = {}
-    for part in worded(remedy).parts:
-        words = _words(part.text) if isinstance(part, Code) else []
+    for part in format_message(remedy).parts:
+        words = _words(part.text) if isinstance(part, InlineCode) else []
         action = _change(words) or _link(words)
-        if action is not None and (may_change or not action.changes):
+        if action is not None and (may_change or not action.is_write):
             # Two commands share the button "Retry now". The later one may name a topic.
             by_label[action.label] = action
-    return sorted(by_label.values(), key=lambda each: not each.changes)
+    return sorted(by_label.values(), key=lambda each: not each.is_write)
 
 
-def advice_parts(found: Finding, buttons: Sequence[Action]) -> Sequence[str | Code]:
+def advice_parts(found: Finding, buttons: Sequence[Action]) -> Sequence[str | InlineCode]:
     """Returns what to do, in words. Without a button for a change, that is the whole remedy with its commands."""
-    has_buttons = any(each.changes for each in buttons)
-    return worded(found.advice if found.advice and has_buttons else found.remedy).parts
+    has_buttons = any(each.is_write for each in buttons)
+    return format_message(found.advice if found.advice and has_buttons else found.remedy).parts
 
 
 def _words(code: str) -> list[str]:
     """Returns the words of a command for the request's database; none for any other code."""
-    database = current.database()
+    database = current.database_name()
     ending = f" --database {database}" if database else ""
-    # shlex would misread the escapes of `shell_word`.
+    # shlex would misread the escapes of `shell_quote`.
     if not (code.startswith("relay ") and code.endswith(ending)) or "$'" in code:
         return []
     try:
@@ -82,9 +82,9 @@ def _change(words: list[str]) -> Action | None:
 def _link(words: list[str]) -> Action | None:
     match words:
         case ["job", "show", job_id] if job_id.isdecimal():
-            return Action(f"View job {job_id}", f"/jobs/{job_id}#response", changes=False)
+            return Action(f"View job {job_id}", f"/jobs/{job_id}#response", is_write=False)
         case ["job", "list", "--destination", name]:
-            return Action("View jobs", jobs_path(destination=name, status="waiting"), changes=False)
+            return Action("View jobs", jobs_path(destination=name, status="waiting"), is_write=False)
         case ["endpoint", "list", "--state", "failing"]:
-            return Action("View failing endpoints", CENSUS_PATHS["failing"], changes=False)
+            return Action("View failing endpoints", ENDPOINT_COUNT_PATHS["failing"], is_write=False)
     return None

@@ -12,21 +12,21 @@ from starlette.requests import Request
 from starlette.responses import Response
 from starlette.routing import Route
 
-from relay.model.delivery import LARGEST_ID
+from relay.model.delivery import MAX_ID
 from relay.operator.jobs.selection import Selection, pin_range
-from relay.operator.replay.replays import LISTED, RATE_PER_S, Part, Plan, Replay
+from relay.operator.replay.replays import DEFAULT_RATE_PER_S, LIST_LIMIT, PartialCount, Plan, Replay
 from relay.operator.status.snapshot import Forecast
 from relay.text.times import TimeRange
 from relay.web.admin import inputs
 from relay.web.admin.access import Session
 from relay.web.admin.bulk_links import with_absolute_times
-from relay.web.admin.current import InDatabase
+from relay.web.admin.current import DatabaseHandlers
 from relay.web.admin.guard import Guard
-from relay.web.admin.inputs import DIGITS, TOPIC, By, DryRun, Input, Omissible, Positive, Text, Why, documented
-from relay.web.admin.operation import Caller, Unnamed, get, post
-from relay.web.admin.params import filters_in, number, selection, text
-from relay.web.admin.query import refuse_unknown
+from relay.web.admin.inputs import DIGITS, TOPIC, By, DryRun, Input, Omissible, PositiveBigint, Text, Why, schema_doc
+from relay.web.admin.operation import Caller, InlineSchema, get, post
+from relay.web.admin.params import get_filters, get_text, parse_int, parse_selection
 from relay.web.admin.templating import Pages, Templating
+from relay.web.admin.unknown_params import reject_unknown
 
 _FILTERS = ("destination", "topic", "entity", "since", "until")
 _PARAMETERS = (*_FILTERS, "limit", "rate")
@@ -46,33 +46,33 @@ def page_routes(guard: Guard, templating: Templating) -> list[Route]:
 
 
 def _selected(given: Mapping[str, str], limit: int | None) -> Selection:
-    filters = filters_in(given, _FILTERS)
+    filters = get_filters(given, _FILTERS)
     if "destination" not in filters:
         raise HTTPException(400, "destination is required: its delivered jobs are sent again")
-    return replace(selection(filters), limit=limit)
+    return replace(parse_selection(filters), limit=limit)
 
 
 def _asked(given: Mapping[str, str]) -> tuple[Selection, int]:
     """Returns the jobs that a form selects, and the rate per second."""
-    numbers = filters_in(given, ("limit", "rate"))
-    limit = number(numbers["limit"], "limit") if "limit" in numbers else None
-    return _selected(given, limit), number(numbers.get("rate", f"{RATE_PER_S:.0f}"), "rate", _FASTEST)
+    numbers = get_filters(given, ("limit", "rate"))
+    limit = parse_int(numbers["limit"], "limit") if "limit" in numbers else None
+    return _selected(given, limit), parse_int(numbers.get("rate", f"{DEFAULT_RATE_PER_S:.0f}"), "rate", _FASTEST)
 
 
-def _part(given: Mapping[str, str]) -> Part | None:
+def _part(given: Mapping[str, str]) -> PartialCount | None:
     """Returns the count so far, from the parameter `after`."""
-    if (found := text(given, "after")) is None:
+    if (found := get_text(given, "after")) is None:
         return None
     jobs, _, up_to = found.partition(":")
     try:
-        counted = min(max(0, int(jobs)), LARGEST_ID)
-        return Part(counted, min(datetime.fromisoformat(up_to), datetime.now(UTC) + timedelta(days=1)))
+        counted = min(max(0, int(jobs)), MAX_ID)
+        return PartialCount(counted, min(datetime.fromisoformat(up_to), datetime.now(UTC) + timedelta(days=1)))
     except (ValueError, TypeError):
         raise HTTPException(400, "after: not a value from a link of this page") from None
 
 
 class _NewReplay(Input):
-    misleading = inputs.SELECTING
+    rejected_fields = inputs.SELECTION_FIELDS
 
     destination: Text
     topic: Annotated[Text, TOPIC] = ""
@@ -82,9 +82,9 @@ class _NewReplay(Input):
     """Delivered since: ISO 8601, or an age such as 2h."""
     until: Text = ""
     """Delivered at or before this time. A date includes its day."""
-    limit: Omissible[Positive] = None
+    limit: Omissible[PositiveBigint] = None
     """At most this many jobs, the oldest deliveries first."""
-    rate: Annotated[int, Field(ge=1, le=_FASTEST), DIGITS] = round(RATE_PER_S)
+    rate: Annotated[int, Field(ge=1, le=_FASTEST), DIGITS] = round(DEFAULT_RATE_PER_S)
     """Jobs per second."""
     dry_run: DryRun = False
     why: Why = ""
@@ -99,25 +99,25 @@ class _NewReplay(Input):
 
 
 @dataclass(frozen=True)
-class _Replays(Unnamed):
+class _Replays(InlineSchema):
     replays: list[Replay]
-    more: Annotated[bool, documented("The list has stopped at 100 replays, so there may be older ones.")]
+    more: Annotated[bool, schema_doc("The list has stopped at 100 replays, so there may be older ones.")]
 
 
 @dataclass(frozen=True)
-class _Started(Unnamed):
+class _Started(InlineSchema):
     plan: Plan
-    replay: Annotated[Replay | None, documented("Null in a dry run.")]
+    replay: Annotated[Replay | None, schema_doc("Null in a dry run.")]
 
 
-class ReplayApi(InDatabase):
+class ReplayApi(DatabaseHandlers):
     """The API's routes for replays."""
 
     @get("/v1/replays", "replays")
     async def newest(self) -> _Replays:
         """The newest 100 replays and their progress, newest first."""
         found = await self._service.replays().list()
-        return _Replays(found, more=len(found) == LISTED)
+        return _Replays(found, more=len(found) == LIST_LIMIT)
 
     @post("/v1/replays", "replay")
     async def start(self, body: _NewReplay, caller: Caller) -> _Started:
@@ -134,12 +134,12 @@ class ReplayApi(InDatabase):
         return _Started(plan, await replays.start(plan, chosen, rate_per_s=body.rate, why=caller.why))
 
     @get("/v1/replays/{id}", "replay_progress")
-    async def show(self, parameters: inputs.ById) -> Replay:
+    async def show(self, parameters: inputs.IdParams) -> Replay:
         """One replay and its progress."""
         return await self._service.replays().show(parameters.id)
 
     @post("/v1/replays/{id}/stop", "stop_replay")
-    async def stop(self, parameters: inputs.ById, body: inputs.Reason, caller: Caller) -> Replay:
+    async def stop(self, parameters: inputs.IdParams, body: inputs.ChangeBody, caller: Caller) -> Replay:
         """Stop a replay; its unsent jobs get back the status done."""
         return await self._service.replays(caller.actor).stop(parameters.id, why=caller.why, dry_run=body.dry_run)
 
@@ -152,34 +152,34 @@ class ReplayPages(Pages):
         found = await self._service.replays().list()
         names = await self._service.destination_names()
         return self._templating.page(
-            session, "replays.html", replays=found, names=names, rate=RATE_PER_S, listed=LISTED
+            session, "replays.html", replays=found, names=names, rate=DEFAULT_RATE_PER_S, listed=LIST_LIMIT
         )
 
     async def preview(self, request: Request, session: Session) -> Response:
         """Shows what a replay would send, with the form that starts it. A long range is counted in parts."""
         query, replays = request.query_params, self._service.replays()
-        refuse_unknown(query, (*_PARAMETERS, "after"))
+        reject_unknown(query, (*_PARAMETERS, "after"))
         (chosen, rate), before = _asked(query), _part(query)
         # The remaining parts and the form use the same range, which excludes later deliveries.
         pinned = await pin_range(self._service.database, chosen)
-        part, has_ended = await replays.count_part(pinned, before)
+        part, has_ended = await replays.count_partial(pinned, before)
         if has_ended and before is None:
             return self._planned(session, await replays.plan(chosen), query)
-        given = with_absolute_times(filters_in(query, (*_FILTERS, "limit")), pinned.time_range(part.up_to))
+        given = with_absolute_times(get_filters(query, (*_FILTERS, "limit")), pinned.time_range(part.up_to))
         more = {**given, "rate": rate, "after": f"{part.jobs}:{part.up_to.isoformat()}"}
-        following = None if has_ended else urlencode(more)
+        next_query = None if has_ended else urlencode(more)
         return self._templating.page(
-            session, "replay_part.html", part=part, following=following, rate=rate, given=given
+            session, "replay_part.html", part=part, next_query=next_query, rate=rate, given=given
         )
 
     def _planned(self, session: Session, plan: Plan, asked: Mapping[str, str]) -> Response:
         # The form submits the range of the counted jobs, so it cannot replay jobs that are delivered after the preview.
-        given = with_absolute_times(filters_in(asked, (*_FILTERS, "limit")), TimeRange(plan.first_at, plan.last_at))
+        given = with_absolute_times(get_filters(asked, (*_FILTERS, "limit")), TimeRange(plan.first_at, plan.last_at))
         return self._templating.page(session, "replay.html", plan=plan, rate=_asked(asked)[1], given=given)
 
     async def start(self, request: Request, session: Session) -> Response:
         """Starts the replay of a preview. If that could not name the refused entities, it shows them first."""
-        given = await self._guard.form(request, session)
+        given = await self._guard.read_form(request, session)
         chosen, rate = _asked(given)
         replays = self._service.replays(session.actor)
         plan = await replays.plan(chosen)
@@ -190,14 +190,14 @@ class ReplayPages(Pages):
 
     async def preview_stop(self, request: Request, session: Session) -> Response:
         """Shows what the stop of a replay would do, with the form that does it."""
-        replay_id = number(request.path_params["id"], "id")
+        replay_id = parse_int(request.path_params["id"], "id")
         replay = await self._service.replays().stop(replay_id, why=None, dry_run=True)
-        outcome = Forecast(changes=True, sentence=replay.if_stopped)
+        outcome = Forecast(changes=True, sentence=replay.stop_preview)
         return self._templating.page(session, "confirm.html", verb="stop", name=replay_id, outcome=outcome)
 
     async def stop(self, request: Request, session: Session) -> Response:
         """Stops a replay."""
-        given = await self._guard.form(request, session)
-        replay_id = number(request.path_params["id"], "id")
+        given = await self._guard.read_form(request, session)
+        replay_id = parse_int(request.path_params["id"], "id")
         await self._service.replays(session.actor).stop(replay_id, why=given.get("why") or None)
         return self._guard.redirect("/replays")

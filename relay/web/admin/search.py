@@ -3,21 +3,21 @@
 import contextlib
 from typing import NamedTuple
 
-from relay.endpoints.scope import is_name
+from relay.endpoints.scope import is_endpoint_name
 from relay.errors import NotFoundError
-from relay.operator.story.entity import Entity, TimerSearch
+from relay.operator.timeline.entity import EntityReader, TimerSearch
 from relay.web.admin.links import entity_path, jobs_path
 from relay.web.admin.service import AdminService
 
 
-class Meaning(NamedTuple):
+class SearchMatch(NamedTuple):
     """What the text is, such as `tenant`, and the path of its page."""
 
     kind: str
     path: str
 
 
-async def meanings(service: AdminService, sought: str) -> list[Meaning]:
+async def find_matches(service: AdminService, sought: str) -> list[SearchMatch]:
     """Returns each meaning for which a bounded search finds a job. A number is often an id and a tenant at once."""
     paths = {
         "job id": await _by_id(service, sought),
@@ -28,17 +28,17 @@ async def meanings(service: AdminService, sought: str) -> list[Meaning]:
     }
     if (paths["idempotency key"] or "").removesuffix("?partial=1") == paths["job id"]:
         paths["idempotency key"] = None
-    return [Meaning(kind, path) for kind, path in paths.items() if path]
+    return [SearchMatch(kind, path) for kind, path in paths.items() if path]
 
 
-async def unsearched_history(service: AdminService, sought: str) -> str | None:
+async def history_search_path(service: AdminService, sought: str) -> str | None:
     """Returns the path of the list that searches on for an entity, unless its first page has examined all jobs."""
     page = await service.jobs({"entity": sought}, None, limit=1)
     return None if page.complete else jobs_path(entity=sought)
 
 
 async def _by_id(service: AdminService, sought: str) -> str | None:
-    found = await service.listed_by_id(sought)
+    found = await service.find_by_id(sought)
     return f"/jobs/{found[0].id}" if found else None
 
 
@@ -54,17 +54,17 @@ async def _by_entity(service: AdminService, key: str) -> str | None:
     """An entity may have only timers so far."""
     if await _by_filter(service, entity=key):
         return entity_path(key)
-    timers = await Entity(service.database, key, None).search_timers(TimerSearch(), steps=1)
+    timers = await EntityReader(service.database, key, None).search_timers(TimerSearch(), max_batches=1)
     return entity_path(key) if timers.found else None
 
 
 async def _by_endpoint(service: AdminService, name: str) -> str | None:
     """Returns the path of an endpoint's page, or that of its jobs if the endpoint was deleted; else None."""
-    if not is_name(name):
+    if not is_endpoint_name(name):
         return None
     if service.has_endpoints:
         with contextlib.suppress(NotFoundError):
-            await service.tenants.owner(name)
+            await service.tenants.owner_scope(name)
             return f"/endpoints/{name}"
     return await _by_filter(service, destination=name)
 

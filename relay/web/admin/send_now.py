@@ -9,11 +9,11 @@ from starlette.routing import Route
 
 from relay.operator.status.snapshot import DestinationStatus
 from relay.web.admin.access import Session
-from relay.web.admin.changes import parse_ids
+from relay.web.admin.bulk_actions import parse_ids
 from relay.web.admin.guard import Guard
-from relay.web.admin.params import text
-from relay.web.admin.query import refuse_unknown
+from relay.web.admin.params import get_text
 from relay.web.admin.templating import Pages, Templating
+from relay.web.admin.unknown_params import reject_unknown
 
 
 def page_routes(guard: Guard, templating: Templating) -> list[Route]:
@@ -30,17 +30,19 @@ class SendNowPages(Pages):
 
     async def preview(self, request: Request, session: Session) -> Response:
         """Shows what would be sent, with the form that sends it."""
-        refuse_unknown(request.query_params, ("topic",))
-        name, topic = request.path_params["name"], text(request.query_params, "topic")
+        reject_unknown(request.query_params, ("topic",))
+        name, topic = request.path_params["name"], get_text(request.query_params, "topic")
         status = await self._status(name)
-        ids, more = await self._service.waiting_for_retry(name, topic)
-        report = await self._service.change("retry", ids, actor=session.actor, dry_run=True)
-        return self._templating.page(session, "send.html", it=status, topic=topic, report=report, ids=ids, more=more)
+        ids, more = await self._service.retrying_job_ids(name, topic)
+        report = await self._service.run_bulk_action("retry", ids, actor=session.actor, dry_run=True)
+        return self._templating.page(
+            session, "send.html", destination=status, topic=topic, report=report, ids=ids, more=more
+        )
 
     async def send(self, request: Request, session: Session) -> Response:
         """Makes the previewed retries due, and ends the waits of the replicas. A pause stays."""
-        given = await self._guard.form(request, session)
-        name, topic, why = request.path_params["name"], text(given, "topic"), given.get("why") or None
+        given = await self._guard.read_form(request, session)
+        name, topic, why = request.path_params["name"], get_text(given, "topic"), given.get("why") or None
         status = await self._status(name)
         if status.paused_why is not None:
             raise HTTPException(409, f"{name} is paused ({status.paused_why}); resume it first")
@@ -48,12 +50,16 @@ class SendNowPages(Pages):
         if "ids" in given:
             ids, more = parse_ids([each for each in given["ids"].split(",") if each]), given.get("more") == "1"
         else:  # a replica of an earlier release rendered the form
-            ids, more = await self._service.waiting_for_retry(name, topic)
+            ids, more = await self._service.retrying_job_ids(name, topic)
         reset_attempts = given.get("reset_attempts") == "1"
-        report = await self._service.change("retry", ids, actor=session.actor, why=why, reset_attempts=reset_attempts)
+        report = await self._service.run_bulk_action(
+            "retry", ids, actor=session.actor, why=why, reset_attempts=reset_attempts
+        )
         await registry.resume(name, now=True, why=why, sends_retry=False)
         if more or report.refused:
-            return self._templating.page(session, "send.html", it=status, topic=topic, report=report, more=more)
+            return self._templating.page(
+                session, "send.html", destination=status, topic=topic, report=report, more=more
+            )
         return self._guard.redirect(f"/destinations/{quote(name, safe='')}")
 
     async def _status(self, name: str) -> DestinationStatus:

@@ -7,27 +7,27 @@ from starlette.requests import Request
 from starlette.responses import HTMLResponse, Response
 
 from relay import __version__
-from relay.databases.sleep_view import SleepView, asleep
 from relay.endpoints import counts as endpoint_counts
 from relay.model.endpoints import ALL_ENDPOINTS, is_endpoint
+from relay.multidb.sleep_view import SleepView, visit_times
 from relay.operator.bulk.dead_letters import BEHIND_CAP
 from relay.operator.jobs.traces import span_search, trace_link
-from relay.operator.story import wording
+from relay.operator.timeline import wording
 from relay.rules.diagnosis.expired_leases import advice_for_error
 from relay.rules.state_labels import state_label
-from relay.text.counts import by_name, counted
+from relay.text.counts import format_counts, pluralize
 from relay.web.admin import bulk_links, chart, current, formatting
-from relay.web.admin.access import Access, Session, may
-from relay.web.admin.findings import finding_detail, finding_path, shown_and_folded
+from relay.web.admin.access import Authenticator, Session, has_role
+from relay.web.admin.findings import finding_detail, finding_path, split_collapsed
 from relay.web.admin.guard import FORM_TOKEN, Guard, session_cookie
-from relay.web.admin.links import CENSUS_PATHS, dead_path, entity_path, jobs_path
-from relay.web.admin.remedies import actions, advice_parts
-from relay.web.admin.service import MOST_AT_ONCE, OPERATIONS
-from relay.web.databases.paths import in_database
+from relay.web.admin.links import ENDPOINT_COUNT_PATHS, dead_path, entity_path, jobs_path
+from relay.web.admin.remedies import advice_parts, remedy_actions
+from relay.web.admin.service import MAX_AUDIT_ENTRIES, MAX_BULK_JOBS
+from relay.web.multidb.paths import database_path
 from relay.web.ui.environment import environment
 
 # The script sends this header when it refreshes a page.
-REFRESH = "Relay-Refresh"
+REFRESH_HEADER = "Relay-Refresh"
 _TITLES = {
     403: "Not allowed",
     404: "Not found",
@@ -38,23 +38,23 @@ _TITLES = {
 
 
 class Templating:
-    """Renders templates; `here` is the name of this replica, and `base` the path of the dashboard.
+    """Renders templates; `replica_name` is the name of this replica, and `base` the path of the dashboard.
 
     In a template, `root` is that path, and `base` also names the request's database, if there are several.
     """
 
     def __init__(
         self,
-        access: Access,
-        here: str,
+        access: Authenticator,
+        replica_name: str,
         base: str,
         *,
         has_endpoints: bool = False,
-        several: bool = False,
-        sleeper: SleepView | None = None,
+        multidb: bool = False,
+        sleep_view: SleepView | None = None,
         trace_url: str | None = None,
     ) -> None:
-        self._sleeper = sleeper
+        self._sleeper = sleep_view
         self._access = access
         self._base = base
         self._templates = environment("relay.web.admin")
@@ -62,17 +62,17 @@ class Templating:
         self._templates.filters.update(formatting.FILTERS)
         self._templates.globals.update(
             root=base,
-            several=several,
-            in_database=in_database,
-            here=here,
+            multidb=multidb,
+            database_path=database_path,
+            replica_name=replica_name,
             has_endpoints=has_endpoints,
             all_endpoints=ALL_ENDPOINTS,
             is_endpoint=is_endpoint,
             version=__version__,
             form_token_name=FORM_TOKEN,
             behind_cap=BEHIND_CAP,
-            most_at_once=MOST_AT_ONCE,
-            most_operations=OPERATIONS,
+            max_bulk_jobs=MAX_BULK_JOBS,
+            max_audit_entries=MAX_AUDIT_ENTRIES,
             chart=chart,
             jobs_path=jobs_path,
             entity_path=entity_path,
@@ -85,43 +85,43 @@ class Templating:
             route_link=bulk_links.route_link,
             finding_detail=finding_detail,
             finding_path=finding_path,
-            shown_and_folded=shown_and_folded,
+            split_collapsed=split_collapsed,
             trace_link=partial(trace_link, trace_url),
             span_search=span_search,
-            actions=actions,
+            remedy_actions=remedy_actions,
             advice_parts=advice_parts,
             advice_for_error=advice_for_error,
-            census_paths=CENSUS_PATHS,
-            census_parts=endpoint_counts.parts,
+            endpoint_count_paths=ENDPOINT_COUNT_PATHS,
+            endpoint_count_parts=endpoint_counts.summary_parts,
         )
 
     def page(self, session: Session | None, template: str, status: int = 200, **values: Any) -> HTMLResponse:
         """Returns a page. Only sessions with the admin role see buttons that change something."""
         known = {
-            "database": current.database(),
-            "on_database": f" --database {current.database()}" if current.database() else "",
-            "base": self._base + in_database("", current.database()),
-            "asleep": asleep(self._sleeper, current.database()),
+            "database": current.database_name(),
+            "database_flag": f" --database {current.database_name()}" if current.database_name() else "",
+            "base": self._base + database_path("", current.database_name()),
+            "asleep": visit_times(self._sleeper, current.database_name()),
             "session": session,
-            "may_change": session is not None and may(session.role, "admin"),
+            "may_change": session is not None and has_role(session.role, "admin"),
             "form_token": self._access.form_token(session) if session else "",
         }
         return HTMLResponse(self._templates.get_template(template).render(**known, **values), status)
 
-    def unrefreshed(self, request: Request, session: Session) -> Response | None:
+    def asleep_notice(self, request: Request, session: Session) -> Response | None:
         """Returns the answer to a page that refreshes itself while its database sleeps; otherwise None."""
-        if REFRESH in request.headers and asleep(self._sleeper, current.database()):
+        if REFRESH_HEADER in request.headers and visit_times(self._sleeper, current.database_name()):
             return self.page(session, "asleep.html")
         return None
 
-    def explain(self, request: Request, status: int, sentence: str) -> Response:
+    def render_error(self, request: Request, status: int, message: str) -> Response:
         """Returns an error page."""
-        session = self._access.session(session_cookie(request))
+        session = self._access.read_session(session_cookie(request))
         title = _TITLES.get(status, "Invalid request" if status < 500 else "Internal error")
-        return self.page(session, "message.html", status, title=title, sentence=sentence)
+        return self.page(session, "message.html", status, title=title, message=message)
 
 
-class Pages(current.InDatabase):
+class Pages(current.DatabaseHandlers):
     """The base of all handlers of pages that need a login. Each handler gets the session of the browser."""
 
     def __init__(self, guard: Guard, templating: Templating) -> None:
@@ -132,9 +132,9 @@ class Pages(current.InDatabase):
 def report_text(report: Any) -> str:
     """Returns what a change of many jobs did, or would do."""
     were = "would be" if report.dry_run else "was" if report.changed == 1 else "were"
-    text = f"{counted(report.changed, 'job')} {were} {report.done}"
+    text = f"{pluralize(report.changed, 'job')} {were} {report.past_tense}"
     if report.destinations:
-        text += f" ({by_name(report.destinations)})"
+        text += f" ({format_counts(report.destinations)})"
     if report.marked:
         text += f", {report.marked} of them with Relay-Redrive: true"
     return text + (f", {report.past_expiry} of them past their expiry" if report.past_expiry else "")

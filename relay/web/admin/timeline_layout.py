@@ -9,11 +9,11 @@ from datetime import UTC, datetime
 from itertools import accumulate, groupby, pairwise
 from typing import NamedTuple
 
-from relay.model.story import SentRequest, Wait
-from relay.operator.story import wording
-from relay.operator.story.entity import WaitingTimer
-from relay.operator.story.record import Told
-from relay.text.times import instant
+from relay.model.timeline import SentRequest, Wait
+from relay.operator.timeline import wording
+from relay.operator.timeline.entity import WaitingTimer
+from relay.operator.timeline.record import JobTimeline
+from relay.text.times import format_time
 
 _LEFT, _RIGHT = 2.0, 98.0
 # A gap between two events is as wide as the logarithm of its length in this unit.
@@ -52,11 +52,13 @@ class Axis:
             gaps = [*before, *(factor * each for each in after)]
         sums = list(accumulate(gaps, initial=0.0))
         scale = (_RIGHT - _LEFT) / (sums[-1] or 1.0)
-        self.places = {at: round(_LEFT + scale * each, 2) for at, each in zip(ordered, sums, strict=True)}
+        self.positions = {at: round(_LEFT + scale * each, 2) for at, each in zip(ordered, sums, strict=True)}
 
     def bar(self, since: datetime, until: datetime, kind: str, title: str) -> "Bar":
         """Returns the bar between two of its times."""
-        return Bar(self.places[since], round(max(0.3, self.places[until] - self.places[since]), 2), kind, title)
+        return Bar(
+            self.positions[since], round(max(0.3, self.positions[until] - self.positions[since]), 2), kind, title
+        )
 
 
 class Bar(NamedTuple):
@@ -88,7 +90,7 @@ class Tick(NamedTuple):
 class JobRow(NamedTuple):
     """A job from `start` to `end`. `reasons` are its longest waits, in order."""
 
-    told: Told
+    timeline: JobTimeline
     start: float
     end: float
     bars: list[Bar]
@@ -96,7 +98,7 @@ class JobRow(NamedTuple):
     reasons: list[Wait]
 
 
-class Picture(NamedTuple):
+class TimelineLayout(NamedTuple):
     """The rows of each destination, and the timers with their positions. `now` is None if all is in the past."""
 
     groups: list[list[JobRow]]
@@ -104,11 +106,11 @@ class Picture(NamedTuple):
     ticks: list[Tick]
     now: float | None
     #: The reasons that occur, with their names.
-    key: dict[str, str]
+    legend: dict[str, str]
     is_dense: bool
 
 
-def draw(told: Sequence[Told], timers: Sequence[WaitingTimer]) -> Picture | None:
+def layout_timeline(told: Sequence[JobTimeline], timers: Sequence[WaitingTimer]) -> TimelineLayout | None:
     """Returns the picture; None if there is nothing to draw."""
     if not told and not timers:
         return None
@@ -118,29 +120,29 @@ def draw(told: Sequence[Told], timers: Sequence[WaitingTimer]) -> Picture | None
     times = [*(at for each in told for at in _times(each)), *(each.run_at for each in timers)]
     axis = Axis([*times, now] if is_open else times, now)
     # The destination that made a job wait longest comes first, since that is what the reader looks for.
-    rows = sorted((_row(each, axis) for each in told), key=lambda row: (_destination(row), row.told.job.id))
+    rows = sorted((_row(each, axis) for each in told), key=lambda row: (_destination(row), row.timeline.job.id))
     groups = sorted((list(group) for _, group in groupby(rows, _destination)), key=_trouble, reverse=True)
     reasons = {wait.reason for each in told for wait in each.story.waits}
-    return Picture(
+    return TimelineLayout(
         groups=groups,
-        timers=[(each, axis.places[each.run_at]) for each in timers],
+        timers=[(each, axis.positions[each.run_at]) for each in timers],
         ticks=_ticks(axis, now if is_open else None),
-        now=axis.places[now] if is_open else None,
-        key={reason: name for reason, name in REASONS.items() if reason in reasons},
+        now=axis.positions[now] if is_open else None,
+        legend={reason: name for reason, name in REASONS.items() if reason in reasons},
         is_dense=len(told) > _ROOMY,
     )
 
 
 def _destination(row: JobRow) -> str:
-    return row.told.job.destination or ""
+    return row.timeline.job.destination or ""
 
 
 def _trouble(rows: Sequence[JobRow]) -> tuple[bool, float]:
-    stories = [row.told.story for row in rows]
+    stories = [row.timeline.story for row in rows]
     return any(each.failed for each in stories), sum(wait.duration_s for each in stories for wait in each.waits)
 
 
-def _times(told: Told) -> list[datetime]:
+def _times(told: JobTimeline) -> list[datetime]:
     job, story = told
     return [
         job.created_at,
@@ -151,10 +153,10 @@ def _times(told: Told) -> list[datetime]:
     ]
 
 
-def _row(told: Told, axis: Axis) -> JobRow:
+def _row(told: JobTimeline, axis: Axis) -> JobRow:
     job, story = told
     bars = [
-        axis.bar(each.since, each.until, each.reason, f"{each.text} ({wording.elapsed(each.duration_s)})")
+        axis.bar(each.since, each.until, each.reason, f"{each.text} ({wording.format_elapsed(each.duration_s)})")
         for each in story.waits
     ]
     bars += [
@@ -164,27 +166,27 @@ def _row(told: Told, axis: Axis) -> JobRow:
     ]
     marks = _marks(story.requests, axis)
     if (at := story.next_request_at) and not story.held_by:
-        title = f"{'early try' if story.is_next_early else 'next request'} at {instant(at)}"
+        title = f"{'early try' if story.is_next_early else 'next request'} at {format_time(at)}"
         bars.append(axis.bar(job.end, at, f"ahead {'failures' if story.failed else 'scheduled'}", title))
-        marks.append(Mark(axis.places[at], "next", title, "next"))
+        marks.append(Mark(axis.positions[at], "next", title, "next"))
     if job.status == "discarded":
-        marks.append(Mark(axis.places[job.end], "discarded", f"discarded at {instant(job.end)}"))
+        marks.append(Mark(axis.positions[job.end], "discarded", f"discarded at {format_time(job.end)}"))
     longest = sorted(story.waits, key=lambda each: each.duration_s)[-_MOST_REASONS:]
     reasons = [each for each in story.waits if each in longest]
-    return JobRow(told, axis.places[job.created_at], axis.places[job.end], bars, marks, reasons)
+    return JobRow(told, axis.positions[job.created_at], axis.positions[job.end], bars, marks, reasons)
 
 
 def _marks(requests: Sequence[SentRequest], axis: Axis) -> list[Mark]:
     """Returns a mark for each request. The last answer always has its label, so the labels are placed backwards."""
     marks, room = list[Mark](), math.inf
-    for run in reversed(wording.runs(requests)):
+    for run in reversed(wording.group_failures(requests)):
         for each in reversed(run):
-            x = axis.places[each.ended_at]
+            x = axis.positions[each.ended_at]
             label = _answer(each) if each is run[0] and x <= room else ""
             room = x - _ANSWER_ROOM if label else room
-            title = f"request {each.number} {wording.outcome(each)}; {wording.attempts_used([each])}"
+            title = f"request {each.number} {wording.describe_outcome(each)}; {wording.attempts_used([each])}"
             kind = each.outcome if each.used_attempt else f"{each.outcome} free"
-            marks.append(Mark(x, kind, f"{title}; {instant(each.ended_at)}", label))
+            marks.append(Mark(x, kind, f"{title}; {format_time(each.ended_at)}", label))
     return marks[::-1]
 
 
@@ -194,15 +196,15 @@ def _answer(request: SentRequest) -> str:
 
 def _ticks(axis: Axis, now: datetime | None) -> list[Tick]:
     """Labels the present, both ends, and as many events between them as have room."""
-    first, *others = axis.places
+    first, *others = axis.positions
     chosen = list[datetime]()
     for at in [*([now] if now else []), first, *others[-1:], *others]:
-        if all(abs(axis.places[at] - axis.places[each]) >= _TICK_ROOM for each in chosen):
+        if all(abs(axis.positions[at] - axis.positions[each]) >= _TICK_ROOM for each in chosen):
             chosen.append(at)
     ticks, last_day = list[Tick](), None
     for at in sorted(chosen):
         utc = at.astimezone(UTC)
         day = f"{utc.day} {utc:%b}" if utc.date() != last_day else ""
-        ticks.append(Tick(axis.places[at], "now" if at == now else f"{utc:%H:%M:%S}", day))
+        ticks.append(Tick(axis.positions[at], "now" if at == now else f"{utc:%H:%M:%S}", day))
         last_day = utc.date()
     return ticks

@@ -23,7 +23,7 @@ _WORD = re.compile(r"[A-Z]?[a-z]+|[A-Z]+")
 _NEUTRAL_WORDS = {"filter", "id", "idempotency", "key", "name"}
 
 
-def resembling(query: QueryParams, known: Collection[str], names: Collection[str]) -> tuple[str, str] | None:
+def find_similar(query: QueryParams, known: Collection[str], names: Collection[str]) -> tuple[str, str] | None:
     """Returns the first parameter that is not `known` and resembles one of `names`, together with that name."""
     for given in _unknown(query, known):
         if near := difflib.get_close_matches(given.lower(), names, 1, _SIMILAR):
@@ -31,9 +31,9 @@ def resembling(query: QueryParams, known: Collection[str], names: Collection[str
     return None
 
 
-def refuse_misspelt(query: QueryParams, known: Collection[str]) -> None:
+def reject_misspelled(query: QueryParams, known: Collection[str]) -> None:
     """Refuses an unknown parameter that resembles a known one, or begins with its name, as `tenant_id` does."""
-    if found := resembling(query, known, known) or _extending(query, known):
+    if found := find_similar(query, known, known) or _extending(query, known):
         given, name = found
         is_meant = is_typo(given, name) or set(_words(given)) <= {*_words(name), *_NEUTRAL_WORDS}
         hint = f"did you mean {name}?" if is_meant else f"accepted parameters: {', '.join(sorted(known))}"
@@ -49,7 +49,7 @@ def _extending(query: QueryParams, known: Collection[str]) -> tuple[str, str] | 
     return None
 
 
-def refuse_fields(
+def reject_unsupported_filters(
     query: QueryParams, known: Collection[str], fields: Collection[str], implied: Mapping[str, str]
 ) -> None:
     """Refuses an unknown parameter that names one of `fields`, unless all that is listed has this `implied` value."""
@@ -66,7 +66,7 @@ def _words(name: str) -> list[str]:
     return [word.lower() for word in _WORD.findall(name)]
 
 
-def refuse_unknown(query: QueryParams, known: Collection[str]) -> None:
+def reject_unknown(query: QueryParams, known: Collection[str]) -> None:
     """Refuses unknown and repeated parameters, for a change whose jobs are selected by filters."""
     if unknown := _unknown(query, known):
         accepted = ", ".join(sorted(known)) or "none"

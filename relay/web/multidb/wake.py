@@ -7,7 +7,7 @@ from starlette.requests import Request
 from starlette.responses import PlainTextResponse
 from starlette.routing import Route
 
-from relay.model.databases import OWN_HEADER, UNKNOWN
+from relay.model.multidb import UNKNOWN_DATABASE, WAKE_HEADER
 
 
 def routes(
@@ -29,10 +29,10 @@ def routes(
         if scheme.lower() != "bearer" or not hmac.compare_digest(offered.strip().encode(), known):
             text = "send Authorization: Bearer TOKEN, with the value of web.wake_token\n"
             return PlainTextResponse(text, 401, {"WWW-Authenticate": "Bearer"})
-        if OWN_HEADER in request.headers and stopping():
+        if WAKE_HEADER in request.headers and stopping():
             return PlainTextResponse("this replica is stopping; ask another\n", 503, {"Connection": "close"})
         if not wake(request.path_params.get("database", "")):
-            text = f"{UNKNOWN}: the path is /wake for a single database, and /wake/NAME for one of several\n"
+            text = f"{UNKNOWN_DATABASE}: the path is /wake for a single database, and /wake/NAME for one of several\n"
             return PlainTextResponse(text, 404)
         return PlainTextResponse("", 202)
 

@@ -9,14 +9,14 @@ from starlette.requests import Request
 from starlette.responses import Response
 from starlette.types import ASGIApp, Message, Receive, Scope, Send
 
-from relay.model.portal import Look, PortalPolicy
-from relay.web.admin.guard import body
+from relay.model.portal import Appearance, PortalPolicy
+from relay.web.admin.guard import read_body
 
 _MOST_FIELDS = 200
 _SESSION = re.compile("/s/([^/]+)")
 
 
-class PublicSite:
+class PortalMiddleware:
     """Adds the security headers to every response, and accepts each path with and without the portal's own."""
 
     def __init__(self, app: ASGIApp, policy: PortalPolicy) -> None:
@@ -53,13 +53,13 @@ class PublicSite:
         await self._app({**scope, "path": path}, receive, sent)
 
 
-def look(request: Request) -> Look:
+def appearance(request: Request) -> Appearance:
     """Returns the theme and header options from a session's path or a link's query, so they need no session."""
     session = _SESSION.match(request.scope["path"])
-    return Look.read(session[1] if session else request.query_params.get("look", ""))
+    return Appearance.parse(session[1] if session else request.query_params.get("look", ""))
 
 
-def set_cookie(response: Response, policy: PortalPolicy, name: str, value: str, *, path: str, age_s: float) -> None:
+def set_cookie(response: Response, policy: PortalPolicy, name: str, value: str, *, path: str, max_age_s: float) -> None:
     """Sets a cookie that scripts cannot read.
 
     A frame on another site gets only cookies with SameSite=None. If third-party cookies are blocked, it gets only
@@ -70,15 +70,15 @@ def set_cookie(response: Response, policy: PortalPolicy, name: str, value: str, 
     else:
         scope = "SameSite=Lax; Secure" if policy.url.startswith("https:") else "SameSite=Lax"
     # starlette writes Partitioned only from Python 3.14 on.
-    response.headers.append("Set-Cookie", f"{name}={value}; Path={path}; Max-Age={age_s:.0f}; HttpOnly; {scope}")
+    response.headers.append("Set-Cookie", f"{name}={value}; Path={path}; Max-Age={max_age_s:.0f}; HttpOnly; {scope}")
 
 
-async def form(request: Request, policy: PortalPolicy) -> QueryParams:
+async def read_form(request: Request, policy: PortalPolicy) -> QueryParams:
     """Returns the fields of a form. Raises HTTPException unless a page of the portal's origin has sent it."""
     # A proxy that sets `Referrer-Policy: no-referrer` makes Origin null. No page can set Sec-Fetch-Site.
     if request.headers.get("origin") != policy.origin and request.headers.get("sec-fetch-site") != "same-origin":
         raise HTTPException(403, "This form was sent from another site.")
-    sent = (await body(request)).decode("utf-8", "replace")
+    sent = (await read_body(request)).decode("utf-8", "replace")
     try:
         fields = parse_qsl(sent, keep_blank_values=True, max_num_fields=_MOST_FIELDS)
     except ValueError:

@@ -10,7 +10,7 @@ from starlette.exceptions import HTTPException
 _FREE_FOR_EACH_HELD = 4
 
 
-class Shares:
+class ConnectionLimiter:
     """Counts the requests of each database. One may hold at most a quarter as many `connections` as are free.
 
     A single database, named "", may hold all.
@@ -21,7 +21,7 @@ class Shares:
         self._held = Counter[str]()
 
     @contextlib.contextmanager
-    def held(self, database: str) -> Iterator[None]:
+    def acquire(self, database: str) -> Iterator[None]:
         """A context that counts a request as open. Raises HTTPException 503 if the database has used up its share."""
         if database and self._held[database] * _FREE_FOR_EACH_HELD > max(self._free, 0):
             raise HTTPException(503, "Try again in a minute.")

@@ -4,12 +4,12 @@ import secrets
 from dataclasses import dataclass, field, replace
 from typing import Self
 
-from relay.endpoints.input import checked_filter, checked_url
+from relay.endpoints.validation import validate_filter, validate_url
 from relay.errors import InvalidFieldError
-from relay.model.endpoints import EndpointPolicy, origin_of
-from relay.operator.endpoints.changes import NO_FILTER, Fields
+from relay.model.endpoints import EndpointPolicy, url_origin
+from relay.operator.endpoints.changes import NO_FILTER, EndpointFields
 from relay.operator.endpoints.viewing import Endpoint
-from relay.web.portal.visit import Visit
+from relay.web.portal.request import PortalRequest
 
 
 @dataclass(frozen=True, slots=True)
@@ -26,50 +26,52 @@ class EndpointForm:
     key: str = field(default_factory=lambda: secrets.token_hex(16))
 
     @classmethod
-    def of(cls, endpoint: Endpoint) -> Self:
+    def from_endpoint(cls, endpoint: Endpoint) -> Self:
         """Returns the form for an endpoint. The values of its headers are never shown."""
         written = endpoint.filter_text or ""
         return cls(endpoint.url or "", endpoint.description, tuple(endpoint.topics), written, endpoint.on_dead)
 
     @classmethod
-    def sent(cls, visit: Visit) -> Self:
+    def from_request(cls, request: PortalRequest) -> Self:
         """Returns the form, filled with the fields that the browser submitted."""
-        topics = tuple(dict.fromkeys(visit.fields.getlist("topics")))
+        topics = tuple(dict.fromkeys(request.fields.getlist("topics")))
         return cls(
-            url=visit.field("url"),
-            description=visit.field("description"),
+            url=request.field("url"),
+            description=request.field("description"),
             topics=("*",) if "*" in topics else topics,
-            filter=visit.field("filter"),
-            on_dead=visit.field("on_dead") or "skip",
-            headers=visit.field("headers"),
-            remove_headers="remove_headers" in visit.fields,
-            key=visit.field("key")[:32] or secrets.token_hex(16),
+            filter=request.field("filter"),
+            on_dead=request.field("on_dead") or "skip",
+            headers=request.field("headers"),
+            remove_headers="remove_headers" in request.fields,
+            key=request.field("key")[:32] or secrets.token_hex(16),
         )
 
-    def fields(self) -> Fields:
+    def to_fields(self) -> EndpointFields:
         """Returns the change that the form asks for. Raises InvalidFieldError."""
         if not self.topics:
             raise InvalidFieldError("topics", "choose at least one")
-        return Fields(self.url, self.topics, self.description, self._headers(), self.filter or NO_FILTER, self.on_dead)
+        return EndpointFields(
+            self.url, self.topics, self.description, self._headers(), self.filter or NO_FILTER, self.on_dead
+        )
 
-    def changes_of(self, endpoint: Endpoint) -> Fields:
+    def to_update(self, endpoint: Endpoint) -> EndpointFields:
         """Returns `fields` without a valid filter that is unchanged. As it is shown, it may not fit the database."""
         if self.filter != endpoint.filter_text:
-            return self.fields()
-        checked_filter(self.filter, in_force=endpoint.fault is None)
-        return replace(self.fields(), filter=None)
+            return self.to_fields()
+        validate_filter(self.filter, stored=endpoint.fault is None)
+        return replace(self.to_fields(), filter=None)
 
     def check_keeps_headers(self, endpoint: Endpoint, policy: EndpointPolicy) -> None:
         """Raises InvalidFieldError if saving would remove headers unasked, whose values nobody can look up."""
         left_alone = endpoint.header_names and self._headers() is None
-        if left_alone and origin_of(checked_url(self.url, policy)) != endpoint.origin:
+        if left_alone and url_origin(validate_url(self.url, policy)) != endpoint.origin:
             raise InvalidFieldError(
                 "headers",
                 "the URL's scheme, host or port changed, so the saved headers cannot be reused; "
                 "enter them again, or choose to remove them",
             )
 
-    def renewed(self) -> Self:
+    def with_new_key(self) -> Self:
         """Returns the same input as a form that has added nothing yet."""
         return replace(self, key=secrets.token_hex(16))
 

@@ -2,12 +2,12 @@
 
 from starlette.responses import Response
 
-from relay.operator.endpoints import catalogue, changes, history, outcomes, retrying, rotation, trial, waiting
+from relay.operator.endpoints import catalog, changes, history, outcomes, retrying, secret_rotation, trial, waiting
 from relay.rules.matching.topics import matches
-from relay.web.portal import trial_result
-from relay.web.portal.guard import Page
-from relay.web.portal.pages import BUSY, Pages, refused_as
-from relay.web.portal.visit import Visit
+from relay.web.portal import result_token
+from relay.web.portal.guard import PageRoute
+from relay.web.portal.pages import CHANGE_FAILED_MESSAGE, Pages, conflict_on_error
+from relay.web.portal.request import PortalRequest
 
 _RECENT = 10
 
@@ -15,93 +15,97 @@ _RECENT = 10
 class EndpointPages(Pages):
     """Lists, tests, pauses and deletes endpoints, and rotates their secrets."""
 
-    def pages(self) -> list[Page]:
+    def pages(self) -> list[PageRoute]:
         one = "/endpoints/{endpoint}"
         return [
-            Page("GET", "/", self._list),
-            Page("GET", "/topics", self._topics),
-            Page("GET", one, self._show),
-            Page("GET", f"{one}/secret", self._secret, for_writers=True),
-            Page("POST", f"{one}/secret", self._rotate),
-            Page("GET", f"{one}/test", self._test_form, for_writers=True),
-            Page("POST", f"{one}/test", self._test),
-            Page("POST", f"{one}/pause", self._pause),
-            Page("POST", f"{one}/enable", self._enable),
-            Page("GET", f"{one}/delete", self._confirm_deletion, for_writers=True),
-            Page("POST", f"{one}/delete", self._delete),
+            PageRoute("GET", "/", self._list),
+            PageRoute("GET", "/topics", self._topics),
+            PageRoute("GET", one, self._show),
+            PageRoute("GET", f"{one}/secret", self._secret, requires_write=True),
+            PageRoute("POST", f"{one}/secret", self._rotate),
+            PageRoute("GET", f"{one}/test", self._test_form, requires_write=True),
+            PageRoute("POST", f"{one}/test", self._test),
+            PageRoute("POST", f"{one}/pause", self._pause),
+            PageRoute("POST", f"{one}/enable", self._enable),
+            PageRoute("GET", f"{one}/delete", self._confirm_deletion, requires_write=True),
+            PageRoute("POST", f"{one}/delete", self._delete),
         ]
 
-    async def _list(self, visit: Visit) -> Response:
+    async def _list(self, request: PortalRequest) -> Response:
         return self.templating.page(
-            visit,
+            request,
             "endpoints.html",
-            endpoints=await self.endpoints(visit),
-            outcomes=await self._outcomes(visit),
-            most=self.policy.max_per_tenant,
+            endpoints=await self.endpoints(request),
+            outcomes=await self._outcomes(request),
+            max_endpoints=self.policy.max_per_tenant,
         )
 
-    async def _outcomes(self, visit: Visit) -> dict[str, outcomes.RecentOutcomes]:
-        return {each.endpoint: each for each in (await outcomes.recent(self.scope(visit))).outcomes}
+    async def _outcomes(self, request: PortalRequest) -> dict[str, outcomes.RecentOutcomes]:
+        return {each.endpoint: each for each in (await outcomes.recent_outcomes(self.scope(request))).outcomes}
 
-    async def _topics(self, visit: Visit) -> Response:
-        return self.templating.page(visit, "topics.html", topics=await catalogue.topics(visit.pool))
+    async def _topics(self, request: PortalRequest) -> Response:
+        return self.templating.page(request, "topics.html", topics=await catalog.list_topics(request.pool))
 
-    async def _show(self, visit: Visit) -> Response:
-        scope, endpoint = self.scope(visit), await self.endpoint(visit)
+    async def _show(self, request: PortalRequest) -> Response:
+        scope, endpoint = self.scope(request), await self.endpoint(request)
         return self.templating.page(
-            visit,
+            request,
             "endpoint.html",
             endpoint=endpoint,
             filter=endpoint.filter_text,
-            outcomes=await self._outcomes(visit),
-            waits=await retrying.waits(scope, endpoint.name),
-            held=await waiting.held_entities(scope, endpoint),
-            recent=await history.list_jobs(scope, history.JobFilter(endpoint=endpoint.name), most=_RECENT),
+            outcomes=await self._outcomes(request),
+            waits=await retrying.find_waits(scope, endpoint.name),
+            blocked_entities=await waiting.blocked_entities(scope, endpoint),
+            recent=await history.list_jobs(scope, history.JobFilter(endpoint=endpoint.name), limit=_RECENT),
             policy=self.policy,
         )
 
-    async def _secret(self, visit: Visit) -> Response:
-        endpoint = await self.endpoint(visit)
-        secret = await rotation.show_secret(self.scope(visit), endpoint.name)
-        return self.templating.page(visit, "secret.html", endpoint=endpoint, secret=secret, policy=self.policy)
+    async def _secret(self, request: PortalRequest) -> Response:
+        endpoint = await self.endpoint(request)
+        secret = await secret_rotation.show_secret(self.scope(request), endpoint.name)
+        return self.templating.page(request, "secret.html", endpoint=endpoint, secret=secret, policy=self.policy)
 
-    async def _rotate(self, visit: Visit) -> Response:
-        scope, name = self.scope(visit), visit.named["endpoint"]
-        current = (await rotation.show_secret(scope, name)).secret
+    async def _rotate(self, request: PortalRequest) -> Response:
+        scope, name = self.scope(request), request.path_params["endpoint"]
+        current = (await secret_rotation.show_secret(scope, name)).secret
         # A form that is sent again would replace a secret that the customer may just have put into their code.
-        if visit.field("replacing") not in {"", visit.fingerprint(current)}:
-            return visit.redirect(f"/endpoints/{name}/secret", done="outdated")
-        with refused_as(BUSY):
-            await rotation.rotate(scope, name, overlap_s=0 if "at_once" in visit.fields else None, replacing=current)
-        return visit.redirect(f"/endpoints/{name}/secret", done="rotated")
+        if request.field("replacing") not in {"", request.fingerprint(current)}:
+            return request.redirect(f"/endpoints/{name}/secret", done="outdated")
+        with conflict_on_error(CHANGE_FAILED_MESSAGE):
+            await secret_rotation.rotate(
+                scope, name, overlap_s=0 if "at_once" in request.fields else None, replacing=current
+            )
+        return request.redirect(f"/endpoints/{name}/secret", done="rotated")
 
-    async def _test_form(self, visit: Visit) -> Response:
-        endpoint = await self.endpoint(visit)
-        topics = [each.name for each in await catalogue.topics(visit.pool) if matches(endpoint.topics, each.name)]
-        result = trial_result.unpacked(self.keys, visit, visit.field("result"))
-        return self.templating.page(visit, "test.html", endpoint=endpoint, topics=topics, result=result)
+    async def _test_form(self, request: PortalRequest) -> Response:
+        endpoint = await self.endpoint(request)
+        topics = [each.name for each in await catalog.list_topics(request.pool) if matches(endpoint.topics, each.name)]
+        result = result_token.decode(self.keys, request, request.field("result"))
+        return self.templating.page(request, "test.html", endpoint=endpoint, topics=topics, result=result)
 
-    async def _test(self, visit: Visit) -> Response:
-        with refused_as("This test event cannot be sent. Check the endpoint's status and topics."):
-            result = await trial.send_test(self.scope(visit), visit.named["endpoint"], visit.field("topic") or None)
-        return visit.redirect(
-            f"/endpoints/{result.endpoint}/test", result=trial_result.packed(self.keys, visit, result)
+    async def _test(self, request: PortalRequest) -> Response:
+        with conflict_on_error("This test event cannot be sent. Check the endpoint's status and topics."):
+            result = await trial.send_test(
+                self.scope(request), request.path_params["endpoint"], request.field("topic") or None
+            )
+        return request.redirect(
+            f"/endpoints/{result.endpoint}/test", result=result_token.encode(self.keys, request, result)
         )
 
-    async def _pause(self, visit: Visit) -> Response:
-        with refused_as(BUSY):
-            endpoint = await changes.pause(self.scope(visit), visit.named["endpoint"])
-        return visit.redirect(f"/endpoints/{endpoint.name}")
+    async def _pause(self, request: PortalRequest) -> Response:
+        with conflict_on_error(CHANGE_FAILED_MESSAGE):
+            endpoint = await changes.pause(self.scope(request), request.path_params["endpoint"])
+        return request.redirect(f"/endpoints/{endpoint.name}")
 
-    async def _enable(self, visit: Visit) -> Response:
-        with refused_as(BUSY):
-            endpoint = await changes.resume(self.scope(visit), visit.named["endpoint"])
-        return visit.redirect(f"/endpoints/{endpoint.name}", done="enabled")
+    async def _enable(self, request: PortalRequest) -> Response:
+        with conflict_on_error(CHANGE_FAILED_MESSAGE):
+            endpoint = await changes.resume(self.scope(request), request.path_params["endpoint"])
+        return request.redirect(f"/endpoints/{endpoint.name}", done="enabled")
 
-    async def _confirm_deletion(self, visit: Visit) -> Response:
-        return self.templating.page(visit, "delete.html", endpoint=await self.endpoint(visit))
+    async def _confirm_deletion(self, request: PortalRequest) -> Response:
+        return self.templating.page(request, "delete.html", endpoint=await self.endpoint(request))
 
-    async def _delete(self, visit: Visit) -> Response:
-        with refused_as(BUSY):
-            await changes.delete(self.scope(visit), visit.named["endpoint"])
-        return visit.redirect("/", done="deleted")
+    async def _delete(self, request: PortalRequest) -> Response:
+        with conflict_on_error(CHANGE_FAILED_MESSAGE):
+            await changes.delete(self.scope(request), request.path_params["endpoint"])
+        return request.redirect("/", done="deleted")

@@ -6,17 +6,24 @@ import re
 from collections.abc import Sequence
 from datetime import datetime
 
-from relay.errors import FieldCode
-from relay.model.codes import DisabledCode, FailureCode, coded_detail, coded_error, disabled_code, faulty_field
+from relay.errors import FieldErrorCode
+from relay.model.error_codes import (
+    DisabledCode,
+    FailureCode,
+    parse_detail,
+    parse_disabled_code,
+    parse_error,
+    parse_invalid_field,
+)
 from relay.model.job_state import EarlierDelivery
-from relay.model.story import SentRequest, Story
+from relay.model.timeline import SentRequest, Story
 from relay.operator.endpoints.history import EndpointAttempt, EndpointJob, EndpointJobDetails
 from relay.operator.endpoints.outcomes import RecentOutcomes
 from relay.operator.endpoints.viewing import Endpoint
-from relay.operator.story import wording as story_wording
+from relay.operator.timeline import wording as story_wording
 from relay.rules.diagnosis import destination_condition
 from relay.rules.state_labels import RETRYING, Label, state_label
-from relay.text.counts import counted, named_topics
+from relay.text.counts import format_topics, pluralize
 from relay.text.times import exact_duration
 
 #: The statuses of jobs by the word that a URL has for them.
@@ -29,7 +36,7 @@ STATUSES = {
 }
 # "Dead" is the operator's term. Customers see the same label as operators for every other state.
 _FAILED = Label("Failed", "bad")
-_WORDS: dict[FailureCode | DisabledCode | FieldCode, str] = {
+_WORDS: dict[FailureCode | DisabledCode | FieldErrorCode, str] = {
     FailureCode.STATUS: "{detail}",
     FailureCode.TIMED_OUT: "{detail}",
     FailureCode.UNRESOLVED: "{detail}",
@@ -45,8 +52,8 @@ _WORDS: dict[FailureCode | DisabledCode | FieldCode, str] = {
     DisabledCode.GONE: "it returned 410 Gone",
     DisabledCode.FAILED_TOO_LONG: "it kept failing for too long",
     DisabledCode.PAUSED_TOO_LONG: "it was paused for too long",
-    FieldCode.INVALID: "Correct the highlighted field.",
-    FieldCode.NO_ROOM: "You have reached the endpoint limit. Delete an endpoint first.",
+    FieldErrorCode.INVALID: "Correct the highlighted field.",
+    FieldErrorCode.LIMIT_REACHED: "You have reached the endpoint limit. Delete an endpoint first.",
 }
 # Indenting takes time in proportion to the size, and so does a browser.
 _INDENTED_CHARACTERS = 65_536
@@ -80,14 +87,14 @@ def endpoint_label(endpoint: Endpoint) -> Label:
     return Label("Active", "good") if endpoint.blocking_job is None else Label("Needs attention", "warn")
 
 
-def retried(endpoint: Endpoint) -> str:
+def describe_retrying(endpoint: Endpoint) -> str:
     """Returns which events have failed and are tried again."""
-    return f"events with {named_topics(endpoint.retried_topics)}"
+    return f"events with {format_topics(endpoint.retried_topics)}"
 
 
-def allowance(endpoint: Endpoint) -> str | None:
+def describe_throttle(endpoint: Endpoint) -> str | None:
     """Returns how much is sent to an endpoint that is at its capacity."""
-    return destination_condition.allowance(endpoint.learned) if endpoint.learned else None
+    return destination_condition.format_learned_limit(endpoint.learned) if endpoint.learned else None
 
 
 def outcome_labels(recent: RecentOutcomes) -> list[Label]:
@@ -97,7 +104,7 @@ def outcome_labels(recent: RecentOutcomes) -> list[Label]:
     return labels if labels or not recent.waiting else [Label(f"{recent.waiting} waiting", "info")]
 
 
-def attempt(number: int, job: EndpointJob) -> str:
+def format_attempt(number: int, job: EndpointJob) -> str:
     """Returns a text such as `4 of 12`. The limit may have been higher, and an interrupted last attempt is repeated."""
     return f"{number} of {max(number, job.max_attempts)}"
 
@@ -107,17 +114,17 @@ def attempts_left(job: EndpointJob) -> str:
     return story_wording.attempts_left(job.attempts, job.max_attempts)
 
 
-def sent(story: Story, ended_at: datetime, attempt_number: int) -> SentRequest | None:
+def find_request(story: Story, ended_at: datetime, attempt_number: int) -> SentRequest | None:
     """Returns the numbered request that ended then; None if it was deleted while the page was read."""
     return next((each for each in story.requests if (each.ended_at, each.attempt) == (ended_at, attempt_number)), None)
 
 
-def forgotten(story: Story) -> str:
+def pruned_note(story: Story) -> str:
     """Says that some requests are no longer kept, if that is so."""
-    return (story_wording.forgotten_note(story) or "").capitalize()
+    return (story_wording.pruned_note(story) or "").capitalize()
 
 
-def newest_first(details: EndpointJobDetails) -> list[EndpointAttempt | EarlierDelivery]:
+def delivery_history(details: EndpointJobDetails) -> list[EndpointAttempt | EarlierDelivery]:
     """Returns the failed attempts and the earlier deliveries of an event in one list."""
     timed: list[tuple[datetime, EndpointAttempt | EarlierDelivery]] = [
         *((each.failed_at, each) for each in details.attempts),
@@ -128,51 +135,51 @@ def newest_first(details: EndpointJobDetails) -> list[EndpointAttempt | EarlierD
 
 def latest_failure(details: EndpointJobDetails) -> EndpointAttempt | None:
     """Returns the event's latest finished request if that request failed."""
-    latest = next(iter(newest_first(details)), None)
+    latest = next(iter(delivery_history(details)), None)
     return latest if isinstance(latest, EndpointAttempt) and details.job.status != "done" else None
 
 
-def schedule(delays_s: Sequence[float]) -> str:
+def format_schedule(delays_s: Sequence[float]) -> str:
     """Returns the waits between attempts, such as `5 s, 20 s, 6 h (4 times)`."""
     texts = (exact_duration(round(each, 3)) for each in delays_s)  # computed delays can have many digits
     runs = [(text, len(list(same))) for text, same in itertools.groupby(texts)]
     return ", ".join(text if times == 1 else f"{text} ({times} times)" for text, times in runs)
 
 
-def of_code(code: FailureCode | DisabledCode | FieldCode, detail: str = "") -> str:
+def error_message(code: FailureCode | DisabledCode | FieldErrorCode, detail: str = "") -> str:
     """Returns the words for the code of an error."""
     return _WORDS[code].format(detail=detail)
 
 
-def failure(error: str) -> str:
+def failure_message(error: str) -> str:
     """Returns why an attempt failed. `error` is its class and its detail, as in `status: 503 Service Unavailable`."""
-    return of_code(*coded_error(error))
+    return error_message(*parse_error(error))
 
 
-def last_failure(endpoint: Endpoint) -> str:
+def last_failure_message(endpoint: Endpoint) -> str:
     """Returns why the last attempt at an endpoint failed. Its row has the detail without the class."""
-    return of_code(*coded_detail(endpoint.failing_why or ""))
+    return error_message(*parse_detail(endpoint.failing_why or ""))
 
 
-def why_disabled(endpoint: Endpoint) -> str | None:
+def disabled_reason(endpoint: Endpoint) -> str | None:
     """Returns why an endpoint was disabled, unless a person did it."""
-    code = disabled_code(endpoint.state_why or "") if endpoint.state_by == "relay" else None
-    return None if code is None else of_code(code)
+    code = parse_disabled_code(endpoint.state_why or "") if endpoint.state_by == "relay" else None
+    return None if code is None else error_message(code)
 
 
-def own_fault(endpoint: Endpoint) -> str | None:
+def customer_error(endpoint: Endpoint) -> str | None:
     """Returns the endpoint's fault if its customer can correct it."""
-    return endpoint.fault if faulty_field(endpoint.fault or "") else None
+    return endpoint.fault if parse_invalid_field(endpoint.fault or "") else None
 
 
-def period(seconds: float) -> str:
+def format_period(seconds: float) -> str:
     """Returns a setting such as `24 hours` or `2 h 30 min`, without rounding."""
     units = ((86_400, "day"), (3_600, "hour"), (60, "minute"))
     unit_s, unit = next((each for each in units if seconds >= 2 * each[0]), (1, "second"))
-    return exact_duration(seconds) if seconds % unit_s else counted(int(seconds // unit_s), unit)
+    return exact_duration(seconds) if seconds % unit_s else pluralize(int(seconds // unit_s), unit)
 
 
-def indented(text: str) -> str:
+def indent_json(text: str) -> str:
     """Returns JSON with one value on a line, and any other text as it is. Numbers keep their digits."""
     if len(text) > _INDENTED_CHARACTERS or not _is_json(text):
         return text

@@ -9,7 +9,7 @@ from relay.rules.token_bucket import TokenBucket
 _REMEMBERED = 10_000
 
 
-class Rates:
+class RateLimiter:
     """A token bucket for each key, which holds the requests of one minute. The key unused for longest is forgotten."""
 
     def __init__(self, per_minute: int) -> None:

@@ -5,12 +5,12 @@ from typing import Any
 from starlette.responses import HTMLResponse
 
 from relay.config.portal_keys import PortalKeys
-from relay.model.portal import Look, PortalPolicy
+from relay.model.portal import Appearance, PortalPolicy
 from relay.operator.endpoints.history import EndpointJob
 from relay.operator.endpoints.viewing import COUNT_CAP
-from relay.operator.endpoints.waiting import BEHIND_CAP
-from relay.web.portal import wording
-from relay.web.portal.visit import FORM_TOKEN, Visit
+from relay.operator.endpoints.waiting import BLOCKED_JOBS_CAP
+from relay.web.portal import messages
+from relay.web.portal.request import FORM_TOKEN, PortalRequest
 from relay.web.ui.environment import environment
 
 _TITLES = {
@@ -27,31 +27,31 @@ class Templating:
     """Gives every template the portal's settings as `portal`, and the customer's words as `words`."""
 
     def __init__(self, policy: PortalPolicy, keys: PortalKeys) -> None:
-        def event_url(visit: Visit, job: EndpointJob, action: str = "") -> str:
-            return visit.url(f"/events/{keys.hide(visit.owner, str(job.id))}{action}")
+        def event_url(request: PortalRequest, job: EndpointJob, action: str = "") -> str:
+            return request.url(f"/events/{keys.encrypt_text(request.tenant_key, str(job.id))}{action}")
 
         self._templates = environment("relay.web.portal")
         self._templates.globals.update(
             base=policy.base,
             portal=policy,
-            words=wording,
+            messages=messages,
             event_url=event_url,
             form_token_name=FORM_TOKEN,
             count_cap=COUNT_CAP,
-            behind_cap=BEHIND_CAP,
+            behind_cap=BLOCKED_JOBS_CAP,
         )
 
-    def page(self, visit: Visit | None, template: str, status: int = 200, **values: Any) -> HTMLResponse:
+    def page(self, request: PortalRequest | None, template: str, status: int = 200, **values: Any) -> HTMLResponse:
         """Returns a page. Only a session that `may_change` sees buttons that change something."""
-        may_change = visit is not None and not visit.session.read_only
-        values.setdefault("look", visit.look if visit else Look())
+        may_change = request is not None and not request.session.read_only
+        values.setdefault("appearance", request.appearance if request else Appearance())
         return HTMLResponse(
-            self._templates.get_template(template).render(visit=visit, may_change=may_change, **values), status
+            self._templates.get_template(template).render(request=request, may_change=may_change, **values), status
         )
 
-    def error(self, visit: Visit | None, status: int, sentence: str, look: Look) -> HTMLResponse:
+    def error(self, request: PortalRequest | None, status: int, message: str, appearance: Appearance) -> HTMLResponse:
         """Returns an error page."""
         if status == 404:
-            sentence = "This page does not exist. The endpoint may have been deleted, or the event may be too old."
+            message = "This page does not exist. The endpoint may have been deleted, or the event may be too old."
         title = _TITLES.get(status, "Invalid request")
-        return self.page(visit, "error.html", status, title=title, sentence=sentence, look=look)
+        return self.page(request, "error.html", status, title=title, message=message, appearance=appearance)

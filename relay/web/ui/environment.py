@@ -3,7 +3,7 @@
 from jinja2 import ChoiceLoader, Environment, PackageLoader, PrefixLoader, StrictUndefined
 from starlette.staticfiles import StaticFiles
 
-from relay.web.ui.filters import FILTERS, shown
+from relay.web.ui.filters import FILTERS, display_text
 
 _SHARED = "relay.web.ui"
 
@@ -17,7 +17,7 @@ def environment(package: str) -> Environment:
     templates = Environment(
         loader=ChoiceLoader([PrefixLoader({"ui": PackageLoader(_SHARED)}), PackageLoader(package)]),
         autoescape=True,
-        finalize=shown,
+        finalize=display_text,
         undefined=StrictUndefined,
         trim_blocks=True,
         lstrip_blocks=True,

@@ -9,7 +9,7 @@ import pytest
 from psycopg import sql
 
 from relay.database.connection.pool import Database
-from relay.engine.fleet.store import Fleet
+from relay.engine.fleet.store import FleetStore
 from relay.model.destination import Destination
 from relay.model.served import ServedDestinations
 from tests.integration.cli.jobs import Insert
@@ -83,7 +83,7 @@ async def replica(database: str, _beats: None) -> AsyncIterator[str]:
     """The name of a live replica of billing and search, which started 90 min ago."""
     async with Database(database, name="relay r1-0badcafe") as connections:
         destinations = [Destination(name, "") for name in ("billing", "search")]
-        await Fleet(connections, ServedDestinations(destinations), name="r1-0badcafe").heartbeat({}, idle=False)
+        await FleetStore(connections, ServedDestinations(destinations), name="r1-0badcafe").heartbeat({}, idle=False)
         async with await psycopg.AsyncConnection.connect(database, autocommit=True) as connection:
             await connection.execute("UPDATE outbox.replica SET started_at = started_at - interval '90 min'")
         yield "r1-0badcafe"

@@ -7,18 +7,18 @@ from collections.abc import AsyncIterator
 
 import pytest
 
-from relay.database.clock import Clock
+from relay.database.clock import DatabaseClock
 from relay.database.connection.pool import Database
 from relay.database.statements import SQL
 from relay.maintenance.counting import SharedCount
 from relay.maintenance.gauges import Sampler
-from relay.operator.findings.facts import Expected
-from relay.operator.findings.reading import examine
+from relay.operator.findings.diagnosis import diagnose
+from relay.operator.findings.facts import ExpectedConfig
 from relay.operator.status import backlog
-from relay.operator.status.full_count import FullCount, count_within
-from relay.operator.status.snapshot import DestinationStatus, status
-from relay.operator.status.traffic import traffic
-from relay.telemetry.tally import Tally
+from relay.operator.status.full_count import FullCounter, count_with_timeout
+from relay.operator.status.snapshot import DestinationStatus, load_status
+from relay.operator.status.traffic import load_traffic
+from relay.telemetry.counters import Counters
 from relay.web.admin import chart
 from tests.integration.cli.jobs import DEAD, DONE, RUNNING, Insert, fail
 from tests.integration.cli.output import cells
@@ -52,13 +52,15 @@ async def current_count(pool: Database, *, every_s: float):
 
 
 async def on_a_page(pool: Database) -> DestinationStatus:
-    [billing] = (await status(pool, 1)).destinations
+    [billing] = (await load_status(pool, 1)).destinations
     return billing
 
 
 async def gauges(pool: Database) -> dict[tuple[str, str], float]:
-    sampler = Sampler(pool, Tally([]), locked_by="a", clock=Clock(), every_s=lambda: 0.0, rng=random.Random(1))
-    await sampler.renew()
+    sampler = Sampler(
+        pool, Counters([]), locked_by="a", clock=DatabaseClock(), every_s=lambda: 0.0, rng=random.Random(1)
+    )
+    await sampler.force_sample()
     return {(each.name, each.reason): each.value for each in sampler.gauges}
 
 
@@ -81,7 +83,7 @@ async def test_an_outdated_count_is_not_used(pool: Database, connection: Connect
 
 async def test_a_count_is_not_used_once_its_large_backlog_has_gone(pool, connection, monkeypatch) -> None:
     """The scheduled jobs are still too many for the page, which would otherwise take all numbers from the count."""
-    monkeypatch.setattr("relay.operator.status.snapshot._LARGE", 2_500)
+    monkeypatch.setattr("relay.operator.status.snapshot._LARGE_BACKLOG", 2_500)
     await add(connection, 5_000)
     await current_count(pool, every_s=0.0)
     await connection.execute("UPDATE outbox.job SET run_at = now() + interval '1 d' WHERE id % 2 = 0")
@@ -116,7 +118,7 @@ async def test_one_count_that_stalls_does_not_freeze_the_numbers(pool: Database,
     await add(connection, 2)
     count = await current_count(pool, every_s=10.0)
     assert count is not None
-    assert count.of("billing").due == 3
+    assert count.for_destination("billing").due == 3
 
 
 async def test_a_slow_count_of_an_earlier_version_postpones_the_next(pool: Database, connection: Connection) -> None:
@@ -146,8 +148,8 @@ async def test_a_job_that_arrives_just_before_a_count_is_not_taken_for_scheduled
     async with pool.transaction() as transaction:
         await transaction.fetch("now", {})
         await add(connection, 1)
-        await (counting := FullCount(None, most=10)).step(transaction)
-    billing = counting.result().of("billing")
+        await (counting := FullCounter(None, max_jobs=10)).step(transaction)
+    billing = counting.result().for_destination("billing")
     assert (billing.due, billing.scheduled) == (1, 0)
 
 
@@ -159,7 +161,7 @@ async def test_replicas_that_start_together_count_once(pool: Database, connectio
 async def test_a_count_is_recent_for_a_transaction_that_began_before_it(pool: Database) -> None:
     async with pool.transaction() as earlier:
         await current_count(pool, every_s=0.0)
-        assert backlog.loaded(await earlier.fetch("backlog", {})).is_recent
+        assert backlog.deserialize(await earlier.fetch("backlog", {})).is_recent
 
 
 async def test_two_counts_that_time_out_postpone_the_next(pool: Database, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -168,7 +170,7 @@ async def test_two_counts_that_time_out_postpone_the_next(pool: Database, monkey
         SQL, "backlog_count", b"SELECT pg_sleep(0.5), pg_cancel_backend(pg_backend_pid()), pg_sleep(60)"
     )
     assert [(await current_count(pool, every_s=0.0)).jobs for _ in range(2)] == [0, 0]
-    failed = backlog.loaded(await pool.fetch("backlog", {}))
+    failed = backlog.deserialize(await pool.fetch("backlog", {}))
     assert failed is not None
     assert (failed.complete, failed.period_s >= 50 * 0.5) == (False, True)
 
@@ -176,13 +178,13 @@ async def test_two_counts_that_time_out_postpone_the_next(pool: Database, monkey
 async def test_a_count_that_was_cut_short_is_marked_on_pages_gauges_and_charts(
     pool: Database, connection: Connection, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(backlog, "MOST", 5_500)
+    monkeypatch.setattr(backlog, "MAX_COUNTED_JOBS", 5_500)
     await add(connection, 6_000)
     sample = await gauges(pool)
     assert (sample["relay.backlog.due", ""], sample["relay.count.capped", "due"]) == (5_500, 1)
     billing = await on_a_page(pool)
     assert (billing.due, "due" in billing.capped, billing.outlook) == (5_500, True, None)
-    lines = chart.waiting(await traffic(pool, "1h")).lines
+    lines = chart.waiting(await load_traffic(pool, "1h")).lines
     assert (bool(lines["backlog"]), bool(lines["backlog capped"])) == (False, True)
 
 
@@ -298,7 +300,7 @@ async def test_a_lane_is_free_to_move_since_the_redrive_of_its_first_job(
     job_id = await insert(entity_key="order", created_at=YESTERDAY, **DEAD)
     await insert(entity_key="order", **BLOCKED)
     await relay("dead", "redrive", str(job_id), "--yes")
-    billing = (await count_within(pool, None, most=10, timeout_s=60.0)).of("billing")
+    billing = (await count_with_timeout(pool, None, max_jobs=10, timeout_s=60.0)).for_destination("billing")
     assert billing.queued_s == billing.free_s < 600 < billing.overdue_s
 
 
@@ -337,7 +339,7 @@ async def test_a_count_from_before_a_repair_does_not_deny_the_deliveries_since(
     await current_count(pool, every_s=0.0)
     await insert(**RUNNING)
     await insert(**{**DONE, "finished_at": "now()"})
-    [finding] = (await examine(pool, Expected({}, 0))).findings
+    [finding] = (await diagnose(pool, ExpectedConfig({}, 0))).findings
     assert "raise `max_in_flight`" in finding.remedy
 
 
@@ -414,7 +416,7 @@ async def test_a_transaction_that_holds_vacuum_back_hides_no_expired_lease(
     await insert(**EXPIRED)
     async with connection.transaction():
         await connection.execute("SELECT FROM outbox.job FOR UPDATE")
-        found = await examine(pool, Expected({}, 0))
+        found = await diagnose(pool, ExpectedConfig({}, 0))
     assert found.vacuum_holder is not None
     assert [each.code for each in found.findings] == ["jobs_overdue"]
 

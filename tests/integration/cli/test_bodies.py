@@ -155,7 +155,14 @@ async def test_a_newer_visitor_does_not_hide_an_earlier_release(relay, connectio
         " VALUES (now() - %s::interval, 'visitor', '1.4.0', 600, '{}', false)",
         [ago],
     )
-    visit = {"name": "new", "version": "1.5.0", "every_s": 60, "destinations": [], "endpoints": False, "tidy_s": 60}
+    visit = {
+        "name": "new",
+        "version": "1.5.0",
+        "every_s": 60,
+        "destinations": [],
+        "endpoints": False,
+        "maintenance_every_s": 60,
+    }
     for _ in range(2):
         await connection.execute(SQL["visit"], visit | {"findings": None})
     assert (await relay("sync")).code == code
@@ -164,7 +171,7 @@ async def test_a_newer_visitor_does_not_hide_an_earlier_release(relay, connectio
 
 async def test_the_memory_of_a_trial_does_not_grow_with_its_jobs(database, configured, connection):
     configure(configured, requests={"*": {"body": ["{$.text}", "{$.text}"]}})
-    destination = load(configured, {"RELAY_DATABASE_DSN": database}).request_makers()["chat"]
+    destination = load(configured, {"RELAY_DATABASE_DSN": database}).destinations_without_secrets()["chat"]
     await connection.execute(
         "INSERT INTO outbox.job (destination, topic, payload)"
         " SELECT 'chat', 'a', json_build_object('text', repeat('x', 100000)) FROM generate_series(1, 100)"
@@ -173,7 +180,7 @@ async def test_the_memory_of_a_trial_does_not_grow_with_its_jobs(database, confi
     async with Database(database, name="trial") as connections:
         for most in (10, 100):
             tracemalloc.start()
-            jobs = try_requests(connections, destination, Selection(destination="chat"), most=most, database_name="")
+            jobs = try_requests(connections, destination, Selection(destination="chat"), limit=most, database_name="")
             tried = len([each.id async for each in jobs])
             peaks[tried] = tracemalloc.get_traced_memory()[1]
             tracemalloc.stop()

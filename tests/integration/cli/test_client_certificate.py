@@ -14,7 +14,7 @@ from relay.config import load
 from relay.model.destination import Destination, Tls
 from relay.operator.check.configuration import check_configuration
 from relay.operator.client_certificates import check_destination_certificates
-from relay.operator.ping_advice import remedy_for
+from relay.operator.ping_advice import suggest_remedy
 from relay.operator.trials.ping import ping
 from tests.integration.cli.running import configure
 from tests.support.receiver import Receiver, status
@@ -99,4 +99,4 @@ async def test_a_tls_alert_points_to_the_client_certificate(tmp_path, version, e
         connection, pinged = await asyncio.gather(asyncio.to_thread(reject, listener), ping(destinations, "bank"))
         connection.close()
     assert "`tls.client_certificate_file`" in pinged.advice
-    assert "`tls.client_certificate_file`" in remedy_for(pinged.detail)
+    assert "`tls.client_certificate_file`" in suggest_remedy(pinged.detail)

@@ -1,7 +1,7 @@
 """A dead letter keeps its reason, and dead letters are grouped by it."""
 
 from relay.database.connection.pool import Database
-from relay.maintenance.deletion import retain_attempts
+from relay.maintenance.deletion import prune_attempts
 from tests.integration.cli.jobs import DEAD, DONE, Insert, fail, status_of
 from tests.integration.cli.running import Relay
 from tests.support.table import Connection, rows
@@ -11,7 +11,7 @@ FREE = {**DEAD, "holds_lane": "false"}
 
 async def retain(database: str, limit: int = 100) -> int:
     async with Database(database, name="relay first") as pool:
-        return (await retain_attempts(pool, 0, limit=limit)).rows
+        return (await prune_attempts(pool, 0, limit=limit)).rows
 
 
 async def test_retention_leaves_a_dead_letter_its_last_error_without_the_response(

@@ -209,7 +209,7 @@ async def test_a_rate_limits_the_jobs_per_second(insert: Insert, connection: Con
     for _ in range(6):
         await insert(**SKIPPED)
     async with Database(database, name="test", pool_size=1) as pool:
-        await pool.wait(PATIENCE_S)
+        await pool.wait_until_connected(PATIENCE_S)
         [(began,)] = await rows(connection, "SELECT now()")
         report = await DeadLetters(pool, actor="test").redrive(Selection(), rate_per_s=20.0)
     assert report.changed == 6

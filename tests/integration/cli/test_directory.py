@@ -6,7 +6,7 @@ import pytest
 from psycopg.conninfo import make_conninfo
 
 from relay.config import load
-from relay.databases.directory import Directory
+from relay.multidb.directory import Directory
 
 
 @pytest.fixture
@@ -88,13 +88,13 @@ async def test_a_faulty_row_is_named_and_the_others_are_used(listing, row, fault
 async def test_a_list_that_cannot_be_used_is_reported_and_changes_nothing(listing, query, fault):
     await listing(rows("('acme', 'acme')"))
     found = await listing(query)
-    assert fault in found.list_fault
+    assert fault in found.list_error
     assert list(found.members) == ["north", "acme"]
 
 
 async def test_a_database_whose_row_becomes_faulty_stays_as_it_was(listing):
-    before = (await listing(rows("('acme', 'acme')"))).members["acme"].place
-    assert (await listing(rows("('acme', 'acme')", "('acme', 'other')"))).members["acme"].place == before
+    before = (await listing(rows("('acme', 'acme')"))).members["acme"].connection_key
+    assert (await listing(rows("('acme', 'acme')", "('acme', 'other')"))).members["acme"].connection_key == before
 
 
 async def test_a_host_that_is_no_longer_allowed_is_left(listing):
@@ -127,7 +127,7 @@ async def test_named_databases_stay_until_the_list_that_replaces_them_has_one(
     configure(named={"north": {"dsn": database}})
     found = await listing(query, named=())
     assert list(found.members) == ["north"]
-    assert fault in found.list_fault
+    assert fault in found.list_error
     found = await listing(rows("('acme', 'acme')"), named=())
     assert (list(found.members), found.faults) == (["acme"], [])
 
@@ -137,7 +137,7 @@ async def test_the_last_database_stays_although_its_host_is_no_longer_allowed(li
     await listing(query, named=())
     found = await listing(query, hosts=[], named=())
     assert list(found.members) == ["acme"]
-    assert "the previous databases stay in use" in found.list_fault
+    assert "the previous databases stay in use" in found.list_error
 
 
 async def test_listed_databases_follow_a_new_dsn_only_once_the_list_is_read_there(listing, database):

@@ -8,7 +8,7 @@ import pytest
 from psycopg.conninfo import make_conninfo
 
 from relay.database.statements import SQL
-from relay.model.fleet import ALIVE_S
+from relay.model.fleet import HEARTBEAT_TTL_S
 from tests.integration.cli.jobs import DONE, Insert
 from tests.integration.cli.running import Relay, Result
 from tests.integration.cli.shards import VISIT
@@ -70,9 +70,9 @@ async def test_captures_are_listed_with_the_advice_to_anonymize_first(
 
 
 async def test_only_the_migrations_and_the_audit_log_are_kept(connection: Connection) -> None:
-    """A new table belongs into copy_empty.sql, unless a copy needs its rows and they can reach nobody."""
+    """A new table belongs into copy_truncate.sql, unless a copy needs its rows and they can reach nobody."""
     tables = {name for (name,) in await rows(connection, "SELECT tablename FROM pg_tables WHERE schemaname = 'outbox'")}
-    emptied = re.findall(r"outbox\.(\w+)", SQL["copy_empty"].decode().partition("\nTRUNCATE")[2])
+    emptied = re.findall(r"outbox\.(\w+)", SQL["copy_truncate"].decode().partition("\nTRUNCATE")[2])
     assert tables - set(emptied) == {"migration", "operation"}
 
 
@@ -106,7 +106,7 @@ async def test_a_database_whose_replicas_beat_is_refused(disarm: Relay, connecti
 
 
 async def test_a_beat_that_was_only_copied_is_waited_out(disarm: Relay, connection: Connection) -> None:
-    await connection.execute(BEAT, (f"{ALIVE_S - 2} s",))
+    await connection.execute(BEAT, (f"{HEARTBEAT_TTL_S - 2} s",))
     assert (await disarm()).code == 0
     assert await rows(connection, "SELECT name FROM outbox.replica") == []
 

@@ -11,13 +11,13 @@ import pytest
 from relay.database.connection.pool import Database
 from relay.database.row import Row
 from relay.database.statements import Parameters
-from relay.operator.bulk.batches import Bulk
+from relay.operator.bulk.batches import BulkOperation
 from relay.operator.bulk.cancellation import WaitingJobs
 from relay.operator.bulk.dead_letters import DeadLetters
 from relay.operator.bulk.erasure import Erasure
+from relay.operator.bulk.report import Report
 from relay.operator.bulk.retries import Retries
 from relay.operator.jobs.selection import Selection
-from relay.operator.operations.report import Report
 from tests.integration.cli.jobs import ENTITY_INDEX
 from tests.support.table import Connection
 
@@ -34,7 +34,7 @@ SELECT d.name, 'a', CASE WHEN k.status = 'done' THEN 'ada' WHEN n % 2 = 0 THEN k
                ('discarded', 0, 'kim')) AS k (status, attempts, entity)
  ORDER BY n, d.name DESC
 """
-CHANGES: dict[str, tuple[type[Bulk], Callable[..., Awaitable[Report]], Selection]] = {
+CHANGES: dict[str, tuple[type[BulkOperation], Callable[..., Awaitable[Report]], Selection]] = {
     "cancel": (WaitingJobs, WaitingJobs.cancel, Selection()),
     "retry": (Retries, Retries.retry, Selection()),
     "redrive": (DeadLetters, DeadLetters.redrive, Selection()),
@@ -72,7 +72,7 @@ async def test_a_dry_run_foresees_the_report_without_reading_single_jobs(
         pool.sent = Counter()
         change = partial(method, kind(pool, actor="Ada"), replace(selection, limit=limit), why="asked")
         foreseen = await change(dry_run=True)
-        assert "by_id" not in pool.sent
+        assert "job_summaries" not in pool.sent
         assert foreseen.changed > 0
         assert replace(foreseen, dry_run=False) == await change()
 

@@ -11,7 +11,7 @@ import psycopg
 import pytest
 from psycopg.conninfo import make_conninfo
 
-from relay.database.connection.faults import UNAVAILABLE, explained
+from relay.database.connection.errors import UNAVAILABLE_ERRORS, to_relay_error
 from relay.database.connection.pool import Database
 from relay.errors import DatabaseUnavailableError, SchemaError
 from tests.integration.cli.running import SECRETS, Relay, configure
@@ -121,7 +121,7 @@ async def test_a_wrong_password_exits_with_3(
     ids=["a function", "an object", "another kind"],
 )
 def test_a_missing_schema_object_is_a_schema_error(error: psycopg.Error) -> None:
-    found = explained(error)
+    found = to_relay_error(error)
     assert isinstance(found, SchemaError)
     assert str(error) in str(found)
 
@@ -226,10 +226,10 @@ async def _hba(connection: Connection) -> Path:
     return Path(row[0])
 
 
-@pytest.mark.parametrize("kind", UNAVAILABLE, ids=lambda kind: kind.__name__)
+@pytest.mark.parametrize("kind", UNAVAILABLE_ERRORS, ids=lambda kind: kind.__name__)
 def test_every_unavailable_database_error_is_explained(kind: type[Exception]) -> None:
     """They include a timeout of the server, and a standby, which refuses BEGIN READ WRITE."""
-    error = explained(kind("not\nnow"))
+    error = to_relay_error(kind("not\nnow"))
     assert isinstance(error, DatabaseUnavailableError)
     assert str(error) == "the database cannot be used: not now"
 
@@ -239,7 +239,7 @@ async def test_a_lock_timeout_is_explained_without_the_text_of_the_statement(dat
         await connection.execute("LOCK outbox.job")
         with pytest.raises(psycopg.errors.LockNotAvailable) as raised:
             await pool.fetch("unrouted", {"cap": 1})
-    sentence = str(explained(raised.value))
+    sentence = str(to_relay_error(raised.value))
     assert "another session holds a lock" in sentence
     assert "FROM" not in sentence
 

@@ -224,7 +224,7 @@ async def test_every_erasure_scans_while_the_trigger_is_disabled(
 async def test_an_interrupted_scan_continues_where_it_stopped(
     connection: Connection, database: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(orphaned_responses, "SCANNED", 2)
+    monkeypatch.setattr(orphaned_responses, "SCAN_BATCH_SIZE", 2)
     for job_id in range(100, 105):
         await fail(connection, job_id, "422", response=ECHO)
     async with Database(database, name="test") as pool:

@@ -15,7 +15,7 @@ import pytest
 from relay.database.connection.pool import Database
 from relay.operator.jobs.search import listing
 from relay.operator.jobs.search.cursor import parse_cursor
-from relay.operator.jobs.search.keys import look_up
+from relay.operator.jobs.search.keys import list_by_key
 from relay.operator.jobs.search.listing import list_jobs
 from relay.operator.jobs.search.query import JobQuery
 from relay.operator.jobs.selection import Selection
@@ -154,7 +154,7 @@ async def test_every_filter_finds_its_jobs_on_pages_of_any_size(
     selection = Selection(**{name: value for name, value in filters.items() if name not in {*how, "key"}})
     read, kind = list_jobs, Database if width > 2 else SmallPages
     if "key" in filters:  # a lookup scans only one batch of recent jobs
-        read, kind, selection = look_up, Database, Selection(idempotency_key=filters["key"])
+        read, kind, selection = list_by_key, Database, Selection(idempotency_key=filters["key"])
     found, after, complete = "", None, True
     async with kind(database, name="test", pool_size=1) as pool:
         for _ in range(12):

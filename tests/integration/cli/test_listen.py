@@ -79,9 +79,9 @@ def test_the_listener_asks_for_no_name() -> None:
     """The look-up of the name of 127.0.0.1 can take half a minute."""
     code = """
 import sys
-from relay.local.listen import Behaviour, Listener
+from relay.local.listen import Behavior, Listener
 sys.addaudithook(lambda event, _: event.startswith("socket.") and print(event))
-Listener(0, Behaviour()).server_close()
+Listener(0, Behavior()).server_close()
 """
     events = subprocess.run([sys.executable, "-c", code], capture_output=True, text=True, check=True).stdout.split()
     assert events == ["socket.__new__", "socket.bind"]

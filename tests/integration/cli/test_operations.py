@@ -2,7 +2,7 @@
 
 from pathlib import Path
 
-from relay.cli.runner import actor
+from relay.cli.runner import current_actor
 from tests.integration.cli.jobs import DEAD, Insert
 from tests.integration.cli.running import Relay, configure
 from tests.support.table import Connection, rows
@@ -24,7 +24,7 @@ async def test_every_change_is_recorded_with_its_actor(relay: Relay, insert: Ins
         (each["actor"], each["verb"], each["destination"], each["job_id"], each["detail"])
         for each in (await relay("operations", "--json")).lines
     ]
-    me = actor()
+    me = current_actor()
     finder = {"topics": ["*"], "on_dead": "skip", "generation": 0}
     assert recorded == [
         (me, "retire", "search", None, {"generation": 0}),

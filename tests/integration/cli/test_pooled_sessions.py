@@ -9,7 +9,7 @@ import httpx
 import pytest
 
 from relay.database.schema.migrate import migrate
-from relay.database.schema.migration import migrations
+from relay.database.schema.migration import load_migrations
 from relay.database.statements import SQL
 from relay.local.sandbox import Sandbox
 from relay.web.portal.guard import COOKIE
@@ -134,10 +134,10 @@ async def test_the_commands_for_a_database_without_replicas_leave_nothing(outbox
 
 
 async def test_a_failed_migration_leaves_nothing(outbox: Outbox, new_database: str) -> None:
-    await migrate(new_database, migrations()[:-2])
-    await outbox.connection.execute(f"ALTER TABLE outbox.migration ADD CHECK (version < {len(migrations())})")
+    await migrate(new_database, load_migrations()[:-2])
+    await outbox.connection.execute(f"ALTER TABLE outbox.migration ADD CHECK (version < {len(load_migrations())})")
     code, _, error = await outbox.relay("migrate")
-    assert (code, migrations()[-1].name in error) == (4, True)
+    assert (code, load_migrations()[-1].name in error) == (4, True)
     await assert_clean(outbox, "migrate")
 
 
@@ -156,7 +156,7 @@ async def test_a_migration_that_is_killed_while_it_waits_for_another_leaves_noth
 async def test_a_command_that_is_ended_within_a_transaction_leaves_nothing(
     outbox: Outbox, new_database: str, line: str, number: signal.Signals
 ) -> None:
-    await migrate(new_database, migrations()[:9] if line == "migrate" else None)
+    await migrate(new_database, load_migrations()[:9] if line == "migrate" else None)
     if line == "run":
         await run_each(outbox, ["sync"])
     async with await Connection.connect(new_database) as report:

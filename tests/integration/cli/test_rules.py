@@ -4,8 +4,8 @@ from pathlib import Path
 
 from relay.cli.job_output import attempt_text
 from relay.database.connection.pool import Database
-from relay.model.fleet import ALIVE_S
-from relay.operator.jobs.tail import newest
+from relay.model.fleet import HEARTBEAT_TTL_S
+from relay.operator.jobs.tail import recent_attempts
 from tests.integration.cli.jobs import DEAD, DONE, Insert, fail, status_of
 from tests.integration.cli.running import Relay, configure
 from tests.support.table import Connection, rows
@@ -46,7 +46,7 @@ async def test_tail_has_a_discard_beside_the_last_attempt_of_its_job(
     await insert(**ENDED)
     async with Database(database, name="test") as pool:
         failed, discarded = sorted(
-            await newest(pool, destination=None, entity_key=None, most=10), key=lambda each: each.key
+            await recent_attempts(pool, destination=None, entity_key=None, limit=10), key=lambda each: each.key
         )
     assert failed.key != discarded.key
     assert "billing job 1 order.paid: " in attempt_text(discarded)
@@ -155,6 +155,7 @@ async def test_sync_switches_no_rule_on_while_a_replica_of_an_earlier_release_li
     assert "replicas of an earlier release are running" in (await relay("check")).out
     assert await rows(connection, "SELECT FROM outbox.destination") == []
     await connection.execute(
-        "UPDATE outbox.replica SET seen_at = now() - %s * interval '1 s' WHERE name <> %s", [ALIVE_S + 1, replica]
+        "UPDATE outbox.replica SET seen_at = now() - %s * interval '1 s' WHERE name <> %s",
+        [HEARTBEAT_TTL_S + 1, replica],
     )
     assert (await relay("sync")).code == 0

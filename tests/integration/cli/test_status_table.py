@@ -7,8 +7,8 @@ import pytest
 
 from relay.cli.status_output import status_text
 from relay.database.connection.pool import Database
-from relay.operator.findings.facts import Expected
-from relay.operator.findings.reading import examine
+from relay.operator.findings.diagnosis import diagnose
+from relay.operator.findings.facts import ExpectedConfig
 from tests.integration.cli.jobs import DEAD, DONE, Insert
 from tests.integration.cli.output import cells
 from tests.integration.cli.running import Relay, configure
@@ -132,7 +132,7 @@ async def test_colour_marks_findings_and_states_and_moves_no_column(
     await relay("sync")
     await insert(entity_key="order", **DEAD)
     async with Database(database, name="status") as pool:
-        text = status_text(await examine(pool, Expected({}, 0)))
+        text = status_text(await diagnose(pool, ExpectedConfig({}, 0)))
     assert text.startswith(click.style("warning dead_letters: billing", fg="yellow", bold=True))
     assert click.style("ok", fg="green") in text
     assert f"{click.unstyle(text)}\n".split("\n\n")[:2] == (await relay("status")).out.split("\n\n")[:2]

@@ -14,7 +14,7 @@ from relay.operator.bulk.retries import Retries
 from relay.operator.jobs.dead_groups import dead_groups
 from relay.operator.jobs.search import executor, facts, keys, listing
 from relay.operator.jobs.search.cursor import parse_cursor
-from relay.operator.jobs.search.keys import copies, look_up
+from relay.operator.jobs.search.keys import find_ids_by_key, list_by_key
 from relay.operator.jobs.search.listing import count_jobs, list_jobs
 from relay.operator.jobs.search.query import JobQuery
 from relay.operator.jobs.selection import Selection
@@ -46,10 +46,10 @@ async def jobs(connection: Connection, monkeypatch: pytest.MonkeyPatch) -> None:
     for module, cap, value in (
         (executor, "BATCH_SIZE", 7),
         (batches, "SCAN_SIZE", 4),
-        (facts, "DESTINATIONS", 2),
+        (facts, "DESTINATION_BATCH_SIZE", 2),
         (listing, "BATCH_SIZE", 5),
         (listing, "SMALL_BATCH_SIZE", 5),
-        (retries, "_RANGES", 2),
+        (retries, "_RANGE_BATCH_SIZE", 2),
     ):
         monkeypatch.setattr(module, cap, value)
     async with connection.transaction():
@@ -137,7 +137,7 @@ async def test_a_count_of_an_entitys_dead_letters_says_if_it_has_stopped(
 
 async def test_the_groups_of_dead_letters_add_up_their_steps(pool: Database, connection: Connection) -> None:
     progress = LastProgress()
-    found, rest = await dead_groups(pool, Selection(), most=5, progress=progress)
+    found, rest = await dead_groups(pool, Selection(), limit=5, progress=progress)
     expected = await rows(
         connection,
         "SELECT destination, topic, count(*), count(*) FILTER (WHERE holds_lane), min(finished_at), max(finished_at)"
@@ -148,7 +148,7 @@ async def test_the_groups_of_dead_letters_add_up_their_steps(pool: Database, con
 
 
 async def test_a_key_leads_to_every_copy_and_to_the_newest_first(pool: Database, connection: Connection) -> None:
-    found = [ids async for ids in copies(pool, "k0", LastProgress()) if ids]
+    found = [ids async for ids in find_ids_by_key(pool, "k0", LastProgress()) if ids]
     expected = await ids_where(connection, "idempotency_key = 'k0'")
     assert (sorted(each for ids in found for each in ids), expected[-1] in found[0]) == (expected, True)
     assert len(found) > 1
@@ -158,11 +158,11 @@ async def test_a_look_up_can_find_all_open_jobs_with_a_key(
     pool: Database, connection: Connection, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     expected = await ids_where(connection, "idempotency_key = 'k1' AND status <> 'done'")
-    monkeypatch.setattr(keys, "RECENT", 3)
+    monkeypatch.setattr(keys, "RECENT_JOBS", 3)
     query = JobQuery(Selection(idempotency_key="k1"))
-    page = await look_up(pool, query, limit=50, max_batches=None, to_end=True)
+    page = await list_by_key(pool, query, limit=50, max_batches=None, to_end=True)
     assert ([job.id for job in page.jobs], page.cursor is not None) == (expected, True)
-    assert len((await look_up(pool, query, limit=50, max_batches=None)).jobs) < len(expected)
+    assert len((await list_by_key(pool, query, limit=50, max_batches=None)).jobs) < len(expected)
 
 
 async def test_a_list_that_prints_as_it_goes_has_one_head_and_each_job_once(

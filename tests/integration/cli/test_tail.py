@@ -50,7 +50,7 @@ async def test_each_attempt_is_printed_once_until_ctrl_c(
 async def test_it_warns_if_more_jobs_finish_than_a_poll_reads(
     database: str, insert: Insert, monkeypatch: pytest.MonkeyPatch, finished: int, warnings: int
 ) -> None:
-    monkeypatch.setattr(tail, "WIDTH", 2)
+    monkeypatch.setattr(tail, "BATCH_SIZE", 2)
     for _ in range(finished):
         await insert(**{**DONE, "finished_at": SOON})
     stop, warned = asyncio.Event(), list[str]()

@@ -2,7 +2,7 @@
 
 import pytest
 
-from relay.operator.timers import WIDTH
+from relay.operator.timers import SCAN_SIZE
 from tests.integration.cli.running import run_and_answer
 from tests.integration.cli.shards import _second, dsns, query, shards
 from tests.support.schema.rows import connected
@@ -62,10 +62,10 @@ async def test_a_search_goes_on_beyond_its_first_step(relay, connection):
     many = (
         "SELECT outbox.schedule('a', n::text, now() + '9 d' - n * interval '1 s', '{}') FROM generate_series(1, %s) n"
     )
-    await connection.execute(many, [WIDTH + 1])
+    await connection.execute(many, [SCAN_SIZE + 1])
     listed = await relay("timer", "list", "--topic", "*", "--limit", "5", "--json")
-    assert [each["name"] for each in listed.lines] == [*"dbca", str(WIDTH + 1)]
-    assert (await relay("timer", "cancel", "--topic", "a", "--yes", "--json")).json["changed"] == WIDTH + 1
+    assert [each["name"] for each in listed.lines] == [*"dbca", str(SCAN_SIZE + 1)]
+    assert (await relay("timer", "cancel", "--topic", "a", "--yes", "--json")).json["changed"] == SCAN_SIZE + 1
     assert await column(connection, NAMES) == list("abcd")
 
 

@@ -7,7 +7,7 @@ import pytest
 from aiohttp import web
 
 from relay.web import server
-from relay.web.databases import wake
+from relay.web.multidb import wake
 from tests.integration.cli.captures import DELIVER, RESET, SNAPSHOT, fill
 from tests.integration.cli.jobs import DEAD, DONE, Insert
 from tests.integration.cli.output import found

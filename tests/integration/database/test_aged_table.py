@@ -8,8 +8,8 @@ from psycopg.conninfo import make_conninfo
 
 from relay.database.connection.pool import Database
 from relay.database.schema.migrate import migrate
-from relay.operator.findings.facts import Expected
-from relay.operator.findings.reading import examine, may_have_findings
+from relay.operator.findings.diagnosis import diagnose, precheck_statement
+from relay.operator.findings.facts import ExpectedConfig
 from relay.operator.status import vacuum
 from tests.support.aged import AUTOVACUUM_OFF, DEAD_ROWS, WIDE_ROWS, execute
 from tests.support.databases import connected, copy_of, run
@@ -18,7 +18,7 @@ from tests.support.postgres import Postgres
 from tests.support.surroundings import MAJOR, NO_AUTOVACUUM_RUNS, OPTIONS, new_sandbox
 from tests.support.table import until
 
-NOTHING = Expected({}, 0)
+NOTHING = ExpectedConfig({}, 0)
 SET_AGE = (
     "UPDATE pg_class SET relfrozenxid = ((pg_current_xact_id()::text::bigint - %s) & 4294967295)::text::xid"
     " WHERE oid = 'outbox.job'::regclass"
@@ -47,12 +47,12 @@ async def dsn(server):
 async def findings(dsn):
     """Returns the findings about vacuum and the table by their codes, as a reader gets them."""
     async with Database(make_conninfo(dsn, user="support"), name="status") as reader:
-        return {each.code: each for each in (await examine(reader, NOTHING)).findings if each.code != "no_replica"}
+        return {each.code: each for each in (await diagnose(reader, NOTHING)).findings if each.code != "no_replica"}
 
 
 async def visit_looks_closer(dsn):
     async with Database(dsn, name="visit") as visitor:
-        [(may,)] = await visitor.fetch(*may_have_findings(NOTHING))
+        [(may,)] = await visitor.fetch(*precheck_statement(NOTHING))
         return may
 
 
@@ -102,7 +102,9 @@ async def test_changes_are_old_if_their_hour_began_after_the_last_vacuum_and_end
         await run(dsn, DELIVERED, began)
     [(yesterday,)] = await run(dsn, "SELECT now() - interval '1 d'")
     async with Database(dsn, name="status") as database:
-        counts = [(await database.fetch("table_use", {"vacuumed_at": at}))[0].old_changes for at in (yesterday, None)]
+        counts = [
+            (await database.fetch("table_activity", {"vacuumed_at": at}))[0].old_changes for at in (yesterday, None)
+        ]
     assert counts == [60_000, 0]
 
 

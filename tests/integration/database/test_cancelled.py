@@ -5,7 +5,7 @@ import contextlib
 
 import pytest
 
-from relay.database.connection.faults import ERRORS
+from relay.database.connection.errors import DATABASE_ERRORS
 from relay.database.connection.pool import Database
 from tests.support.surroundings import POOLER
 from tests.support.waiting import PATIENCE_S
@@ -21,11 +21,11 @@ async def test_a_task_can_be_cancelled_at_any_moment(busy: Database) -> None:
     async def loop() -> None:
         while True:
             # Like the relay's loops, which continue after any database error.
-            with contextlib.suppress(*ERRORS):
+            with contextlib.suppress(*DATABASE_ERRORS):
                 await busy.transact(("now", {}))
 
     async with busy:
-        await busy.wait(PATIENCE_S)
+        await busy.wait_until_connected(PATIENCE_S)
         for moment in range(60):
             tasks = [asyncio.create_task(loop()) for _ in range(4)]
             for _ in range(moment):

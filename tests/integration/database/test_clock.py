@@ -8,9 +8,9 @@ import random
 import pytest
 
 from relay.database import clock as clock_module
-from relay.database.clock import Clock
+from relay.database.clock import DatabaseClock
 from relay.maintenance.gauges import Sampler
-from relay.telemetry.tally import Tally
+from relay.telemetry.counters import Counters
 from tests.support.clock import jump_an_hour
 from tests.support.logged import records
 
@@ -18,32 +18,32 @@ from tests.support.logged import records
 async def test_a_slow_reply_does_not_move_a_clock_that_was_compared_before(
     open_database, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(clock_module, "_SLOWEST_REPLY_S", -1.0)
-    database, clock = await open_database(), Clock()
+    monkeypatch.setattr(clock_module, "_MAX_ROUND_TRIP_S", -1.0)
+    database, clock = await open_database(), DatabaseClock()
     async with database.transaction() as transaction:
-        await clock.compare(transaction)
+        await clock.synchronize(transaction)
         first_s = clock.offset_s
-        await clock.compare(transaction)
+        await clock.synchronize(transaction)
     assert first_s is not None
     assert clock.offset_s == first_s
 
 
 async def test_a_slow_reply_is_used_after_a_jump(open_database, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(clock_module, "_SLOWEST_REPLY_S", -1.0)
-    database, clock = await open_database(), Clock()
+    monkeypatch.setattr(clock_module, "_MAX_ROUND_TRIP_S", -1.0)
+    database, clock = await open_database(), DatabaseClock()
     async with database.transaction() as transaction:
-        await clock.compare(transaction)
+        await clock.synchronize(transaction)
         jump_an_hour(monkeypatch)
-        await clock.compare(transaction)
+        await clock.synchronize(transaction)
     assert not clock.has_jumped()
 
 
 async def test_a_jump_during_a_comparison_needs_another_one(open_database, monkeypatch: pytest.MonkeyPatch) -> None:
     """The database may have read its clock before the machine was suspended."""
-    database, clock = await open_database(), Clock()
+    database, clock = await open_database(), DatabaseClock()
     async with database.transaction() as transaction:
         asyncio.get_running_loop().call_soon(jump_an_hour, monkeypatch)
-        await clock.compare(transaction)
+        await clock.synchronize(transaction)
     assert clock.has_jumped()
 
 
@@ -52,10 +52,15 @@ async def test_clocks_that_differ_and_agree_again_are_logged_once_each(
 ) -> None:
     caplog.set_level(logging.INFO)
     sampler = Sampler(
-        await open_database(), Tally([]), locked_by="first", clock=Clock(), every_s=lambda: 0.0, rng=random.Random(1)
+        await open_database(),
+        Counters([]),
+        locked_by="first",
+        clock=DatabaseClock(),
+        every_s=lambda: 0.0,
+        rng=random.Random(1),
     )
     for tolerance_s in (-1.0, -1.0, math.inf, math.inf):
-        monkeypatch.setattr(clock_module, "TOLERANCE_S", tolerance_s)
+        monkeypatch.setattr(clock_module, "MAX_CLOCK_SKEW_S", tolerance_s)
         await sampler.step()
     logged = [each.getMessage() for each in records(caplog)]
     assert [name for name in logged if name.startswith("clock_")] == ["clock_differs", "clock_agrees"]

@@ -2,7 +2,7 @@
 
 import pytest
 
-from relay.database.connection.faults import UNAVAILABLE
+from relay.database.connection.errors import UNAVAILABLE_ERRORS
 from relay.database.connection.pool import Database
 from relay.database.statements import SQL
 from tests.support.engine.jobs import Jobs
@@ -28,7 +28,7 @@ async def stay_silent(database: Database, jobs: Jobs) -> None:
 async def test_a_session_that_the_server_ended_counts_as_unavailable(database: str, jobs: Jobs, monkeypatch) -> None:
     monkeypatch.setitem(SQL, "shorten", SHORTEN)
     async with Database(database, name="silent", pool_size=1, statement_timeout_s=45) as silent:
-        with pytest.raises(UNAVAILABLE):
+        with pytest.raises(UNAVAILABLE_ERRORS):
             await stay_silent(silent, jobs)
         # The pool has replaced the connection.
         async with silent.transaction() as transaction:

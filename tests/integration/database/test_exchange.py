@@ -7,7 +7,7 @@ import psycopg
 import pytest
 from psycopg import errors
 
-from relay.database.connection.exchange import MOST_PREPARED, Exchange
+from relay.database.connection.pipeline import MAX_PREPARED, PipelineExecutor
 from relay.database.statements import Parameters
 from tests.support.table import Connection, rows
 from tests.support.waiting import eventually
@@ -24,8 +24,8 @@ async def session(database: str) -> AsyncIterator[Connection]:
 
 
 @pytest.fixture(params=["prepared", "unprepared"])
-def exchange(session: Connection, request: pytest.FixtureRequest) -> Exchange:
-    return Exchange(session, prepare=request.param == "prepared")
+def exchange(session: Connection, request: pytest.FixtureRequest) -> PipelineExecutor:
+    return PipelineExecutor(session, prepare=request.param == "prepared")
 
 
 async def prepared(session: Connection) -> list[int]:
@@ -34,52 +34,52 @@ async def prepared(session: Connection) -> list[int]:
     return [runs for (runs,) in await found.fetchall()]
 
 
-async def test_each_statement_returns_its_own_rows(exchange: Exchange) -> None:
+async def test_each_statement_returns_its_own_rows(exchange: PipelineExecutor) -> None:
     found = await exchange.run([(DIVIDE, {"by": 2}), (b"RESET jit", {}), (DIVIDE, {"by": 3}), (b"VALUES (7), (8)", {})])
     assert found == [[(3,)], [], [(2,)], [(7,), (8,)]]
 
 
-async def test_columns_are_read_by_name(exchange: Exchange) -> None:
+async def test_columns_are_read_by_name(exchange: PipelineExecutor) -> None:
     [[first], [second]] = await exchange.run([(b"SELECT 1 AS a, 2 AS b", {}), (b"SELECT 3 AS b, 4, 5, 6 AS a", {})])
     assert (first.a, first.b, second.a, second.b) == (1, 2, 6, 3)
 
 
-async def test_a_parameter_may_change_its_type(exchange: Exchange) -> None:
+async def test_a_parameter_may_change_its_type(exchange: PipelineExecutor) -> None:
     for value in (1, "one", None, 1.5, [1], b"1", 1):
         assert await exchange.run([(ECHO, {"value": value})]) == [[(value,)]]
 
 
-async def test_values_may_be_larger_than_the_buffers_of_a_socket(exchange: Exchange) -> None:
+async def test_values_may_be_larger_than_the_buffers_of_a_socket(exchange: PipelineExecutor) -> None:
     value = bytes(8 << 20)
     assert await exchange.run([(ECHO, {"value": value})] * 3) == [[(value,)]] * 3
 
 
-async def test_statements_that_an_error_skipped_can_be_run_later(exchange: Exchange) -> None:
+async def test_statements_that_an_error_skipped_can_be_run_later(exchange: PipelineExecutor) -> None:
     with pytest.raises(errors.DivisionByZero):
         await exchange.run([(DIVIDE, {"by": 0}), (ECHO, {"value": 1})])
     assert await exchange.run([(DIVIDE, {"by": 2}), (ECHO, {"value": 1})]) == [[(3,)], [(1,)]]
 
 
-async def test_a_statement_works_once_its_table_exists(exchange: Exchange, session: Connection) -> None:
+async def test_a_statement_works_once_its_table_exists(exchange: PipelineExecutor, session: Connection) -> None:
     with pytest.raises(errors.UndefinedTable):
         await exchange.run([(b"TABLE late", {})])
     await session.execute("CREATE TEMPORARY TABLE late AS SELECT 1")
     assert await exchange.run([(b"TABLE late", {})]) == [[(1,)]]
 
 
-async def test_nothing_is_sent_if_a_value_cannot_be_converted(exchange: Exchange) -> None:
+async def test_nothing_is_sent_if_a_value_cannot_be_converted(exchange: PipelineExecutor) -> None:
     with pytest.raises(psycopg.DataError):
         await exchange.run([(b"CREATE TEMPORARY TABLE early ()", {}), (ECHO, {"value": "\0"})])
     assert await exchange.run([(b"SELECT to_regclass('early')", {})]) == [[(None,)]]
 
 
-async def test_an_ended_session_raises_the_servers_reason(exchange: Exchange, session: Connection) -> None:
+async def test_an_ended_session_raises_the_servers_reason(exchange: PipelineExecutor, session: Connection) -> None:
     with pytest.raises(errors.AdminShutdown):
         await exchange.run([(b"SELECT pg_terminate_backend(pg_backend_pid())", {}), (ECHO, {"value": 1})])
     assert session.closed
 
 
-async def test_cancelling_the_call_cancels_the_statement(exchange: Exchange, connection: Connection) -> None:
+async def test_cancelling_the_call_cancels_the_statement(exchange: PipelineExecutor, connection: Connection) -> None:
     [[(pid,)]] = await exchange.run([(b"SELECT pg_backend_pid()", {})])
     call = asyncio.create_task(exchange.run([(b"SELECT pg_sleep(600)", {}), (ECHO, {"value": 1})]))
     sleeps = "SELECT 1 FROM pg_stat_activity WHERE pid = %s AND wait_event = 'PgSleep'"
@@ -90,21 +90,21 @@ async def test_cancelling_the_call_cancels_the_statement(exchange: Exchange, con
     assert await exchange.run([(ECHO, {"value": 2})]) == [[(2,)]]
 
 
-async def test_notifications_do_not_pile_up(exchange: Exchange, session: Connection) -> None:
+async def test_notifications_do_not_pile_up(exchange: PipelineExecutor, session: Connection) -> None:
     await exchange.run([(b"LISTEN other", {}), (b"NOTIFY other", {})])
     assert session.pgconn.notifies() is None
 
 
 @pytest.mark.parametrize(("prepare", "runs"), [(True, [3]), (False, [])])
 async def test_a_statement_is_prepared_once_or_never(session: Connection, *, prepare: bool, runs: list[int]) -> None:
-    exchange = Exchange(session, prepare=prepare)
+    exchange = PipelineExecutor(session, prepare=prepare)
     for by in (1, 2, 3):
         await exchange.run([(DIVIDE, {"by": by})])
     assert await prepared(session) == runs
 
 
 async def test_statements_beyond_the_limit_run_unprepared(session: Connection) -> None:
-    numbers = range(MOST_PREPARED + 5)
+    numbers = range(MAX_PREPARED + 5)
     statements: list[tuple[bytes, Parameters]] = [(b"SELECT %d" % number, {}) for number in numbers]
-    assert await Exchange(session, prepare=True).run(statements) == [[(number,)] for number in numbers]
-    assert len(await prepared(session)) == MOST_PREPARED
+    assert await PipelineExecutor(session, prepare=True).run(statements) == [[(number,)] for number in numbers]
+    assert len(await prepared(session)) == MAX_PREPARED

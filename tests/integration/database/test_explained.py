@@ -7,11 +7,11 @@ import pytest
 from psycopg import errors
 from psycopg.types.json import Jsonb
 
-from relay.database.connection.faults import explained
+from relay.database.connection.errors import to_relay_error
+from relay.database.connection.invalid_text import translate_text_errors
 from relay.database.connection.pool import Database
-from relay.database.connection.raised import as_refusals
-from relay.database.connection.unstorable import traced_to
-from relay.database.schema.endpoints import translated
+from relay.database.connection.user_errors import translate_user_errors
+from relay.database.schema.endpoints import translate_endpoint_errors
 from relay.errors import ConfigError, DatabaseUnavailableError, InvalidFieldError, RelayError
 from tests.support.table import Connection
 
@@ -19,7 +19,7 @@ from tests.support.table import Connection
 async def explanation(connection: Connection, statements: bytes) -> RelayError:
     with pytest.raises(psycopg.Error) as caught:
         await connection.execute(statements)
-    return explained(caught.value)
+    return to_relay_error(caught.value)
 
 
 async def test_a_statement_that_takes_too_long_names_the_setting(connection: Connection) -> None:
@@ -44,37 +44,40 @@ async def test_a_value_that_the_database_refuses_is_no_outage(connection: Connec
 @pytest.mark.parametrize("text", ["a\0b", "a\ud83db"], ids=["NUL", "half of a surrogate pair"])
 async def test_text_that_the_driver_cannot_send_is_traced_to_its_field(connection: Connection, text: str) -> None:
     given = {"by": "ada", "why": text}
-    with pytest.raises(InvalidFieldError, match="expected UTF-8 text without NUL") as caught, traced_to(given.items):
+    with (
+        pytest.raises(InvalidFieldError, match="expected UTF-8 text without NUL") as caught,
+        translate_text_errors(given.items),
+    ):
         await connection.execute("SELECT %(by)s::text, %(why)s::text", given)
     assert caught.value.field == "why"
 
 
 async def test_nul_deep_in_json_is_traced_to_its_field(connection: Connection) -> None:
     given = {"by": "ada", "filter": {"any": [{"a\0b": 1}]}}
-    with pytest.raises(InvalidFieldError) as caught, traced_to(given.items):
+    with pytest.raises(InvalidFieldError) as caught, translate_text_errors(given.items):
         await connection.execute("SELECT %s", [Jsonb(given["filter"])])
     assert caught.value.field == "filter"
 
 
 async def test_a_timeout_is_no_refusal_of_a_table(connection: Connection) -> None:
-    with pytest.raises(errors.QueryCanceled), as_refusals():
+    with pytest.raises(errors.QueryCanceled), translate_user_errors():
         await connection.execute(b"SET LOCAL statement_timeout = 50; SELECT pg_sleep(60)")
 
 
 async def test_adding_an_endpoint_before_the_first_sync_says_what_the_operator_must_do(connection: Connection) -> None:
-    with pytest.raises(RelayError, match=r"set endpoints\.enabled and run `relay sync`"), translated():
+    with pytest.raises(RelayError, match=r"set endpoints\.enabled and run `relay sync`"), translate_endpoint_errors():
         await connection.execute("SELECT outbox.add_endpoint('acme', 'https://acme.invalid/')")
 
 
 async def test_a_violated_check_of_no_argument_is_not_blamed_on_the_caller(connection: Connection) -> None:
-    with pytest.raises(errors.CheckViolation), translated():
+    with pytest.raises(errors.CheckViolation), translate_endpoint_errors():
         await connection.execute(b"CREATE TEMP TABLE own (n int CHECK (n > 0)); INSERT INTO own VALUES (0)")
 
 
 async def test_a_pool_that_gets_no_connection_names_the_server(tmp_path: Path) -> None:
     async with Database(f"host={tmp_path} dbname=app", name="test") as database:
         with pytest.raises(DatabaseUnavailableError, match=f"the database at {tmp_path}.*could not be reached within"):
-            await database.wait(0.05)
+            await database.wait_until_connected(0.05)
 
 
 async def test_a_pool_whose_connection_string_has_become_unreadable_says_why(tmp_path: Path) -> None:
@@ -89,4 +92,4 @@ async def test_a_pool_whose_connection_string_has_become_unreadable_says_why(tmp
     async with Database(dsn, name="test") as database:
         file.unlink()
         with pytest.raises(DatabaseUnavailableError, match="the file does not exist"):
-            await database.wait(0.05)
+            await database.wait_until_connected(0.05)

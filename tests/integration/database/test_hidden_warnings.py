@@ -9,7 +9,7 @@ from collections.abc import Iterator
 import pytest
 from psycopg.conninfo import conninfo_to_dict, make_conninfo
 
-from relay.database.connection.faults import UNAVAILABLE
+from relay.database.connection.errors import UNAVAILABLE_ERRORS
 from relay.database.connection.pool import Database
 from relay.tasks import cancel
 from tests.support.proxies.silencing import Proxy
@@ -49,7 +49,7 @@ async def test_failed_attempts_to_connect_leave_no_warning(warned: list[str], ca
         async with Database(dsn, name="absent", connect_timeout_s=0.2) as pool:
             # One warning is about an attempt, and another about a series of them.
             while len(set(warned)) < 2:
-                with pytest.raises(UNAVAILABLE):
+                with pytest.raises(UNAVAILABLE_ERRORS):
                     await pool.transact(("now", {}))
     assert shown(caplog) == []
 
@@ -64,7 +64,7 @@ async def test_a_statement_that_is_cancelled_twice_leaves_no_warning(
             await pool.transact(("now", {}))
             proxy.silence()
             sent.set()
-            with contextlib.suppress(*UNAVAILABLE):
+            with contextlib.suppress(*UNAVAILABLE_ERRORS):
                 await pool.transact(("now", {}))
 
         async with Database(make_conninfo(database, port=proxy.port), name="silent", pool_size=1) as pool:

@@ -19,7 +19,7 @@ async def meet(pool: Database) -> set[int]:
 
 async def test_a_quiet_pool_returns_to_one_connection_although_its_borrowers_meet(database: str, jobs: Jobs) -> None:
     async with (
-        Database(database, name="lent", pool_size=SIZE, prefers_one=True, idle_s=0.2) as pool,
+        Database(database, name="lent", pool_size=SIZE, prefer_single=True, idle_s=0.2) as pool,
         asyncio.timeout(60),
     ):
         assert len(await all_sessions(pool)) == SIZE
@@ -34,12 +34,12 @@ async def test_a_quiet_pool_returns_to_one_connection_although_its_borrowers_mee
 async def test_the_first_borrower_waits_for_the_connection_that_is_being_opened(database: str) -> None:
     async with Database(database, name="lent", pool_size=SIZE) as pool:
         await one_session(pool)
-        assert pool.pool()["pool_size"] == 1
+        assert pool.pool_stats()["pool_size"] == 1
 
 
 async def test_a_pool_reports_its_limit_before_it_may_grow(database: str) -> None:
     async with Database(database, name="lent", pool_size=SIZE) as pool:
-        assert pool.pool()["pool_max"] == SIZE
+        assert pool.pool_stats()["pool_max"] == SIZE
 
 
 async def test_a_busy_pool_uses_all_its_connections(database: str) -> None:
@@ -49,19 +49,19 @@ async def test_a_busy_pool_uses_all_its_connections(database: str) -> None:
         while len(used) < SIZE:
             used.add(await one_session(pool))
 
-    async with Database(database, name="lent", pool_size=SIZE, prefers_one=True) as pool, asyncio.timeout(60):
+    async with Database(database, name="lent", pool_size=SIZE, prefer_single=True) as pool, asyncio.timeout(60):
         await asyncio.gather(*(work() for _ in range(LOOPS)))
     assert len(used) == SIZE
 
 
 async def test_a_long_transaction_does_not_hold_back_the_other_borrowers_of_a_quiet_pool(database: str) -> None:
-    async with Database(database, name="lent", pool_size=SIZE, prefers_one=True) as pool, pool.transaction() as long:
+    async with Database(database, name="lent", pool_size=SIZE, prefer_single=True) as pool, pool.transaction() as long:
         [(own, _)] = await long.fetch("session", {})
         assert own not in await meet(pool)
 
 
 async def test_a_pool_that_warms_up_opens_no_connection_for_a_statement_behind_a_slow_one(database: str) -> None:
-    async with Database(database, name="lent", pool_size=SIZE, prefers_one=True, warm_up_s=60) as pool:
+    async with Database(database, name="lent", pool_size=SIZE, prefer_single=True, warm_up_s=60) as pool:
         own = await one_session(pool)
         async with pool.transaction():
             waiter = asyncio.create_task(one_session(pool))
@@ -70,10 +70,10 @@ async def test_a_pool_that_warms_up_opens_no_connection_for_a_statement_behind_a
 
 
 async def test_borrowers_that_are_cancelled_in_line_take_no_connection_with_them(database: str) -> None:
-    async with Database(database, name="lent", pool_size=1, prefers_one=True) as pool:
+    async with Database(database, name="lent", pool_size=1, prefer_single=True) as pool:
         async with pool.transaction():
             waiters = [asyncio.create_task(one_session(pool)) for _ in range(3)]
-            await eventually(lambda: pool.pool()["requests_waiting"] >= len(waiters), every_s=0)
+            await eventually(lambda: pool.pool_stats()["requests_waiting"] >= len(waiters), every_s=0)
         for waiter in waiters[:2]:
             waiter.cancel()
         assert await waiters[2] == await one_session(pool)
@@ -82,17 +82,17 @@ async def test_borrowers_that_are_cancelled_in_line_take_no_connection_with_them
 async def test_a_pool_that_does_not_stay_connected_closes_all_connections_after_each_use(
     database: str, jobs: Jobs
 ) -> None:
-    lazy = Database(database, name="lent", pool_size=SIZE, stays_connected=False, idle_s=0.2)
+    lazy = Database(database, name="lent", pool_size=SIZE, stay_connected=False, idle_s=0.2)
     async with lazy as pool, asyncio.timeout(60):
         for _ in range(2):
             assert len(await all_sessions(pool)) == SIZE
             await eventually(lambda: jobs.value(f"SELECT cardinality(({SESSIONS})) = 0"))
-        assert pool.pool()["pool_size"] == 0
+        assert pool.pool_stats()["pool_size"] == 0
 
 
 @pytest.mark.parametrize(("warm_up_s", "sessions"), [(0.001, 1), (0.0, 2)], ids=["sleeps", "never sleeps"])
 async def test_a_warm_pool_of_a_sleeping_database_does_not_grow_because_all_is_slow(database, warm_up_s, sessions):
-    async with Database(database, name="lent", pool_size=SIZE, prefers_one=True, warm_up_s=warm_up_s) as pool:
+    async with Database(database, name="lent", pool_size=SIZE, prefer_single=True, warm_up_s=warm_up_s) as pool:
         for _ in range(5):
             async with pool.transaction():
                 await asyncio.sleep(0.1)  # as on a machine without free CPU time
@@ -100,11 +100,11 @@ async def test_a_warm_pool_of_a_sleeping_database_does_not_grow_because_all_is_s
             waiting = asyncio.ensure_future(one_session(pool))
             await asyncio.wait([waiting], timeout=0.5)
         await waiting
-        assert pool.pool()["pool_size"] == sessions
+        assert pool.pool_stats()["pool_size"] == sessions
 
 
 async def test_a_pool_of_a_sleeping_database_grows_beside_a_transaction_that_does_not_end(database):
-    pool = Database(database, name="lent", pool_size=SIZE, prefers_one=True, warm_up_s=0.001)
+    pool = Database(database, name="lent", pool_size=SIZE, prefer_single=True, warm_up_s=0.001)
     async with pool, pool.transaction() as long:
         [(own, _)] = await long.fetch("session", {})
         assert own != await one_session(pool)

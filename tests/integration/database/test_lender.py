@@ -6,8 +6,8 @@ import psycopg
 import pytest
 from psycopg_pool import AsyncConnectionPool
 
-from relay.database.connection.faults import UNAVAILABLE
-from relay.database.connection.lender import Lender
+from relay.database.connection.errors import UNAVAILABLE_ERRORS
+from relay.database.connection.lifo_cache import LifoCache
 from relay.database.connection.login import Connection, Login
 from relay.database.connection.pool import Database
 from relay.database.statements import SQL
@@ -42,14 +42,14 @@ async def test_idle_connections_count_as_available(database: str) -> None:
     async with Database(database, name="lent", pool_size=SIZE) as pool:
         await all_sessions(pool)
         async with pool.transaction():
-            assert pool.pool()["pool_available"] == SIZE - 1
+            assert pool.pool_stats()["pool_available"] == SIZE - 1
 
 
 async def test_after_all_sessions_have_ended_one_statement_fails(database: str, jobs: Jobs) -> None:
     async with Database(database, name="lent", pool_size=SIZE) as pool:
         ended = await all_sessions(pool)
         await jobs.value(TERMINATE)
-        with pytest.raises(UNAVAILABLE):
+        with pytest.raises(UNAVAILABLE_ERRORS):
             await one_session(pool)
         assert not ended & await all_sessions(pool)
 
@@ -68,7 +68,7 @@ async def test_a_lost_prepared_statement_names_the_setting(database: str, monkey
     async with Database(database, name="lent", pool_size=1) as pool:
         first = await one_session(pool)
         await pool.transact(("forget", {}))
-        with pytest.raises(UNAVAILABLE, match=r"set database\.prepared_statements to false"):
+        with pytest.raises(UNAVAILABLE_ERRORS, match=r"set database\.prepared_statements to false"):
             await one_session(pool)
         assert await one_session(pool) != first
 
@@ -90,22 +90,22 @@ async def test_a_cancelled_task_still_returns_its_connection(database: str, turn
     async with AsyncConnectionPool(
         kwargs=login, connection_class=Connection, min_size=1, open=False, timeout=30
     ) as pool:
-        lender = Lender(pool, idle_s=60)
-        only = await lender.borrow()
-        waiter = asyncio.create_task(lender.borrow())
+        lender = LifoCache(pool, idle_s=60)
+        only = await lender.acquire()
+        waiter = asyncio.create_task(lender.acquire())
         await eventually(lambda: lender.stats()["requests_waiting"], every_s=0)
         waiter.cancel()
         for _ in range(turns):
             await asyncio.sleep(0)
-        returning = asyncio.create_task(lender.give_back(only))
+        returning = asyncio.create_task(lender.release(only))
         asyncio.get_running_loop().call_soon(returning.cancel)
         await asyncio.wait([waiter, returning])
-        assert await lender.borrow() is only
+        assert await lender.acquire() is only
         await pool.putconn(only)
 
 
 async def test_closing_the_pool_breaks_a_statement_that_waits(database: str, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("relay.database.connection.lender._GRACE_S", 0.0)
+    monkeypatch.setattr("relay.database.connection.lifo_cache._GRACE_S", 0.0)
     async with (
         AsyncConnectionPool(
             kwargs={"login": Login(database)}, connection_class=Connection, min_size=1, open=False
@@ -113,12 +113,12 @@ async def test_closing_the_pool_breaks_a_statement_that_waits(database: str, mon
         await psycopg.AsyncConnection.connect(database, autocommit=True) as locker,
     ):
         await locker.execute("SELECT pg_advisory_lock(1)")
-        lender = Lender(pool, idle_s=60)
-        lent = await lender.borrow()
+        lender = LifoCache(pool, idle_s=60)
+        lent = await lender.acquire()
         statement = asyncio.create_task(lent.execute("SELECT pg_advisory_xact_lock(1)"))
         await until(locker, "SELECT pg_blocking_pids(%s)", lent.info.backend_pid)
         await pool.close()
         await lender.close()
         with pytest.raises(psycopg.OperationalError):
             await statement
-        await lender.give_back(lent)
+        await lender.release(lent)

@@ -5,8 +5,8 @@ from psycopg import errors
 from psycopg.conninfo import make_conninfo
 
 from relay.database.connection.pool import Database
-from relay.database.schema.unchecked import unchecked_problems
-from relay.engine.fleet.store import Fleet
+from relay.database.schema.invalid_jobs import invalid_job_problems
+from relay.engine.fleet.store import FleetStore
 from relay.maintenance.routing import Router
 from relay.model.loop import LoopName
 from relay.model.served import ServedDestinations
@@ -86,9 +86,9 @@ async def test_a_job_is_routed_once_if_both_triggers_are_enabled(connection, cha
 
 async def test_a_replica_routes_jobs_that_fired_no_trigger_in_their_order(connection, pool):
     await without_triggers(connection, by_topic(450))
-    fleet = Fleet(pool, ServedDestinations([]), name="pod-1")
+    fleet = FleetStore(pool, ServedDestinations([]), name="pod-1")
     await fleet.heartbeat({}, idle=False)
-    assert LoopName.ROUTE in fleet.due
+    assert LoopName.ROUTE in fleet.due_loops
     router = Router(pool, actor="pod-1")
     while await router.step() == 0:
         pass
@@ -107,11 +107,11 @@ async def test_a_job_that_fired_no_trigger_counts_as_unrouted_until_the_operator
 
 async def test_the_check_names_the_first_job_in_an_impossible_state(connection, pool):
     await without_triggers(connection, by_topic(20))
-    assert await unchecked_problems(pool) == []
+    assert await invalid_job_problems(pool) == []
     impossible = "INSERT INTO outbox.job (destination, topic, payload, status) VALUES ('one', 't', '1', 'sent')"
     await without_triggers(connection, f"{impossible}; {by_topic(5)}; {impossible}")
     first = await value(connection, "SELECT min(id) FROM outbox.job WHERE status = 'sent'")
-    [problem] = await unchecked_problems(pool)
-    assert problem.fault
-    assert problem.sentence.startswith(f"job {first} was written while triggers were disabled")
-    assert "job_status_is_known" in problem.sentence
+    [problem] = await invalid_job_problems(pool)
+    assert problem.is_error
+    assert problem.message.startswith(f"job {first} was written while triggers were disabled")
+    assert "job_status_is_known" in problem.message

@@ -8,7 +8,7 @@ import pytest
 from psycopg import errors
 from psycopg.conninfo import conninfo_to_dict, make_conninfo
 
-from relay.database.connection.exchange import Exchange
+from relay.database.connection.pipeline import PipelineExecutor
 from relay.database.connection.pool import Database
 from tests.support.statement_cache import Pooler, StatementCache
 
@@ -47,7 +47,7 @@ async def test_a_statement_that_an_error_skipped_is_prepared_under_another_name(
         behind("pgbouncer", migrated) as dsn,
         await psycopg.AsyncConnection.connect(dsn, autocommit=True, prepare_threshold=None) as connection,
     ):
-        exchange = Exchange(connection, prepare=True)
+        exchange = PipelineExecutor(connection, prepare=True)
         for _ in range(2):
             with pytest.raises(errors.DivisionByZero):
                 await exchange.run([(b"SELECT 1 / %(by)s", {"by": 0}), (b"SELECT 2", {})])

@@ -31,7 +31,7 @@ MANY, FEW = 30_000, 200
 UNSEEN = 20_000
 _EXTREME = re.compile(rb"SELECT (min|max)\(\w\.\w+\)\s+FROM outbox")
 #: Only commands run these, so their plans do not outlive an empty table.
-_OF_COMMANDS = {"script_follows", "sequences"}
+_OF_COMMANDS = {"script_check_version", "sequences"}
 WITH_EXTREMES = sorted({name for name, text in SQL.items() if _EXTREME.search(text)} - _OF_COMMANDS)
 modes = pytest.mark.parametrize("mode", get_args(Mode))
 knowledge = pytest.mark.parametrize("statistics", get_args(Statistics))

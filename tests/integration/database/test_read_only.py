@@ -43,7 +43,7 @@ async def test_renewal_replaces_idle_and_busy_connections_without_aborting_trans
     async with Database(database, name="test", pool_size=2) as pool:
         async with pool.transaction() as busy:
             before = await pool.fetch("session", {})
-            pool.renew()
+            pool.recycle()
             before += await busy.fetch("session", {})
         async with pool.transaction() as busy:
             after = await pool.fetch("session", {}) + await busy.fetch("session", {})

@@ -32,7 +32,7 @@ _FIRST_JOB = {
     "until": "infinity",
     "indexed": False,
     "cap": 50,
-    "most": 20,
+    "limit": 20,
 }
 
 
@@ -55,7 +55,7 @@ def cost(planner, name, mode, statistics):
         return [buffers(planner.explain(name, _FIRST_JOB, mode, analyze=True)) for _ in range(2)][-1]
 
 
-@pytest.mark.parametrize("name", ["show", "story_earlier"])
+@pytest.mark.parametrize("name", ["show", "timeline_earlier_jobs"])
 @pytest.mark.parametrize("mode", get_args(Mode))
 def test_explaining_the_first_job_does_not_scan_the_backlog(planners, name, mode):
     for statistics in get_args(Statistics):

@@ -2,7 +2,7 @@
 
 import pytest
 
-from relay.database.connection.pool import settings
+from relay.database.connection.pool import settings_statement
 from tests.support.table import rows
 
 
@@ -11,5 +11,5 @@ async def test_the_relays_transaction_timeout_replaces_one_that_is_running(conne
         pytest.skip("transaction_timeout needs PostgreSQL 17")
     await connection.execute("SET transaction_timeout = '1s'")
     async with connection.transaction():
-        await connection.execute(*settings(30, local=True))
+        await connection.execute(*settings_statement(30, local=True))
         assert await rows(connection, "SELECT 1 FROM pg_sleep(1.2)") == [(1,)]

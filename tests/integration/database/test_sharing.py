@@ -10,7 +10,7 @@ import pytest
 from relay.database.connection import notifications
 from relay.database.connection.login import Connection, Login
 from relay.database.connection.pool import Database
-from relay.database.connection.sharing import is_shared
+from relay.database.connection.pooler_detection import is_shared
 from relay.local.sandbox import Sandbox
 from tests.support.databases import connected
 from tests.support.pooler import TWO_SESSIONS, left_behind, pgbouncer
@@ -93,7 +93,7 @@ async def test_a_listener_that_is_stopped_sends_no_cancel_request(sandbox: Sandb
         async with connected(pooled) as application, connected(pooled.replace("/pooled", "/pgbouncer")) as console:
             console.prepare_threshold = None  # it knows only simple queries
             await application.execute("SELECT")
-            task = asyncio.create_task(notifications.arrive(pooled, migrated, 30))
+            task = asyncio.create_task(notifications.can_receive_notify(pooled, migrated, 30))
             # The listener's first statement waits for the only session.
             await eventually(lambda: has_waiting_client(console), every_s=0)
             task.cancel()
@@ -130,4 +130,4 @@ async def test_statements_are_prepared_only_in_a_session_that_is_not_shared(
 ) -> None:
     with pgbouncer(sandbox, migrated, mode=mode) as pooled:
         async with Database(pooled, name="relay pooled", pool_size=1) as database:
-            assert bool(await database.fetch("own_prepared", {})) is prepares
+            assert bool(await database.fetch("prepared_statement_names", {})) is prepares

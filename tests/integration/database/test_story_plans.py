@@ -11,7 +11,7 @@ from tests.support.engine.plan import Mode, Planner, Statistics, buffers
 
 pytestmark = pytest.mark.rest
 
-NAMES = sorted(name for name in SQL if name.startswith("story_"))
+NAMES = sorted(name for name in SQL if name.startswith("timeline_"))
 _LAST_OF_LANE = "SELECT max(id) FROM outbox.job WHERE destination = 'hot'"
 
 
@@ -43,7 +43,7 @@ def cost(planner, name, mode, statistics):
         "topics": ["t"],
         "names": ["1"],
         "cap": 50,
-        "most": 20,
+        "limit": 20,
     }
     with planner.knowing(statistics):
         return [buffers(planner.explain(name, parameters, mode, analyze=True)) for _ in range(2)][-1]

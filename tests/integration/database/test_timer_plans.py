@@ -4,8 +4,8 @@ from contextlib import closing
 
 import pytest
 
-from relay.operator.findings.facts import Expected
-from relay.operator.findings.reading import may_have_findings
+from relay.operator.findings.diagnosis import precheck_statement
+from relay.operator.findings.facts import ExpectedConfig
 from relay.operator.timers import TimerSelection
 from tests.support.engine.plan import Planner, buffers
 
@@ -19,15 +19,22 @@ SELECT 'tenant-' || n %% 1000, 'a', n, now() + interval '1 d' + n * interval '1 
 TENANT = {"tenant": "tenant-7", "erased_at": None}
 STATEMENTS = {
     "finding_outbox": {},
-    "may_have_findings": may_have_findings(Expected({}, 0))[1],
+    "may_have_findings": precheck_statement(ExpectedConfig({}, 0))[1],
     "sample_scope": {"cap": 5_000},
-    "timer_next": {"most": 5, "set_aside": False},
+    "timer_next": {"limit": 5, "set_aside": False},
     "timer_scan": dict.fromkeys(TimerSelection.__slots__)
-    | {"set_aside": False, "after_tenant": "tenant-7", "after_topic": "", "after_name": "", "width": 5, "most": 5},
+    | {
+        "set_aside": False,
+        "after_tenant": "tenant-7",
+        "after_topic": "",
+        "after_name": "",
+        "batch_size": 5,
+        "limit": 5,
+    },
     "timer_delete": {"tenants": ["tenant-7"], "topics": ["a"], "names": ["7"], "created": ["2020-01-01Z"]}
     | {"verb": "cancel", "actor": "ada", "why": None},
     "tenant_timers": TENANT,
-    "tenant_timers_delete": {**TENANT, "most": 5},
+    "tenant_timers_delete": {**TENANT, "limit": 5},
 }
 
 

@@ -5,7 +5,7 @@ from collections.abc import AsyncIterator
 
 import pytest
 
-from relay.database.connection.faults import UNAVAILABLE
+from relay.database.connection.errors import UNAVAILABLE_ERRORS
 from relay.model.delivery import Job
 from tests.support.engine.fixtures import ROLES
 from tests.support.engine.jobs import Jobs, claim, done
@@ -114,7 +114,7 @@ async def test_a_new_connection_has_the_settings_too(store: Store, noted: Jobs) 
     await noted.value("SELECT count(pg_terminate_backend(pid)) FROM pg_stat_activity WHERE usename LIKE 'relay_%'")
     running: list[Job] = []
     while not running:
-        with contextlib.suppress(*UNAVAILABLE):
+        with contextlib.suppress(*UNAVAILABLE_ERRORS):
             running = await claim(store)
     assert await settings(noted, "transaction_isolation", "jit") == ["read committed", "off"]
 

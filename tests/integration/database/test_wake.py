@@ -5,11 +5,11 @@ from collections.abc import Awaitable, Callable
 import pytest
 
 from relay.database.connection.pool import Database
-from relay.engine.fleet.store import Fleet
+from relay.engine.fleet.store import FleetStore
 from relay.engine.lanes.repair import unblock_stranded
 from relay.maintenance.routing import Router
 from relay.model.delivery import Settlement
-from relay.model.notification import Command
+from relay.model.notification import NotifyCommand
 from relay.model.served import ServedDestinations
 from relay.operator.bulk.cancellation import WaitingJobs
 from relay.operator.bulk.dead_letters import DeadLetters
@@ -37,7 +37,7 @@ async def test_a_released_job_wakes_them(wakes: Wakes, store: Store, jobs: Jobs)
     await jobs.add_many(2)
     first, second = await claim(store)
     assert not await wakes(store.settle([done(first)]))
-    assert await wakes(store.settle([Settlement(second, "pending", charged=False)]))
+    assert await wakes(store.settle([Settlement(second, "pending", counts_as_attempt=False)]))
 
 
 async def test_a_redrive_wakes_them(wakes: Wakes, store: Store, jobs: Jobs, operator: Database) -> None:
@@ -75,11 +75,11 @@ async def test_a_resume_wakes_them(wakes: Wakes, operator: Database) -> None:
 
 
 async def test_the_end_of_all_waits_wakes_their_beat(wakes: Wakes, operator: Database) -> None:
-    assert await wakes(Destinations(operator).resume("a", now=True), Command.RESUME)
+    assert await wakes(Destinations(operator).resume("a", now=True), NotifyCommand.RESUME)
 
 
 async def test_the_end_of_a_limited_pause_wakes_them(wakes: Wakes, operator: Database, connection: Connection) -> None:
-    fleet = Fleet(operator, ServedDestinations(), name="one")
+    fleet = FleetStore(operator, ServedDestinations(), name="one")
     await connection.execute(
         "INSERT INTO outbox.destination (name, paused_at, paused_until, paused_why) VALUES ('a', now(), now(), 'x')"
     )
@@ -117,11 +117,11 @@ async def test_a_replay_wakes_them_at_its_start_its_steps_and_its_stop(
         Selection(destination="a"),
     )
     assert await wakes(
-        replays.start(await replays.plan(everything), everything, rate_per_s=1, why=None), Command.REPLAY
+        replays.start(await replays.plan(everything), everything, rate_per_s=1, why=None), NotifyCommand.REPLAY
     )
     await replayer.step()
-    assert await wakes(replayer.step(), Command.POLL)
-    assert await wakes(replays.stop(await jobs.value("SELECT id FROM outbox.replay"), why=None), Command.REPLAY)
+    assert await wakes(replayer.step(), NotifyCommand.POLL)
+    assert await wakes(replays.stop(await jobs.value("SELECT id FROM outbox.replay"), why=None), NotifyCommand.REPLAY)
 
 
 async def test_a_notify_that_fails_does_not_fail_the_change(store: Store, jobs: Jobs) -> None:

@@ -11,12 +11,12 @@ import pytest
 from psycopg import OperationalError
 from psycopg.conninfo import conninfo_to_dict, make_conninfo
 
-from relay.database.connection.faults import UNAVAILABLE
+from relay.database.connection.errors import UNAVAILABLE_ERRORS
 from relay.database.connection.login import Connection, Login
 from relay.database.connection.pool import Database
-from relay.database.connection.probe import probe
-from relay.databases.listing import read_list
+from relay.database.connection.probe import probe_database
 from relay.errors import DatabaseUnavailableError
+from relay.multidb.listing import read_list
 from tests.support import clock
 from tests.support import names as resolving
 from tests.support.proxies.silencing import Proxy
@@ -65,9 +65,9 @@ async def test_borrowers_get_the_cause_of_a_refusal_and_leave_nothing_in_the_log
         errors = await asyncio.gather(*(pool.transact(("now", {})) for _ in range(50)), return_exceptions=True)
         while not any("Connection refused" in str(each) for each in errors):
             errors = await asyncio.gather(pool.transact(("now", {})), return_exceptions=True)
-        assert all(isinstance(each, UNAVAILABLE) for each in errors)
-        assert pool.pool()["requests_waiting"] == 0
-        assert pool.pool()["connections_num"] < 25
+        assert all(isinstance(each, UNAVAILABLE_ERRORS) for each in errors)
+        assert pool.pool_stats()["requests_waiting"] == 0
+        assert pool.pool_stats()["connections_num"] < 25
     assert not [each for each in caplog.records if each.name.startswith("psycopg")]
 
 
@@ -78,7 +78,7 @@ async def test_closing_ends_an_attempt_to_connect_to_a_silent_server(port: socke
         async with Database(dsn_of(port), name="absent", connect_timeout_s=NEVER_S) as pool:
             borrower = asyncio.create_task(pool.transact(("now", {})))
             accepted, _ = await loop.sock_accept(port)
-        with pytest.raises(UNAVAILABLE):
+        with pytest.raises(UNAVAILABLE_ERRORS):
             await borrower
         assert asyncio.all_tasks() <= before
         await closed_by_client(accepted)
@@ -105,7 +105,7 @@ async def test_closing_ends_a_statement_that_a_silent_server_does_not_answer(dat
         async with Database(dsn, name="absent", statement_timeout_s=NEVER_S) as pool:
             borrower = asyncio.create_task(borrow())
             await lent.wait()
-        with pytest.raises(UNAVAILABLE):
+        with pytest.raises(UNAVAILABLE_ERRORS):
             await borrower
         assert not [each for each in asyncio.all_tasks() if each.get_name().startswith("absent")]
 
@@ -117,7 +117,7 @@ def behind(port: socket.socket, database: str) -> str:
 
 
 async def through_pool(dsn: str) -> None:
-    async with Database(dsn, name="absent", connect_timeout_s=LIMIT_S, stays_connected=False) as pool:
+    async with Database(dsn, name="absent", connect_timeout_s=LIMIT_S, stay_connected=False) as pool:
         await pool.transact(("now", {}))
 
 
@@ -125,8 +125,8 @@ async def through_pool(dsn: str) -> None:
     "use",
     [
         through_pool,
-        lambda dsn: probe(dsn, timeout_s=LIMIT_S),
-        lambda dsn: read_list(dsn, "SELECT 1", most=1, timeout_s=LIMIT_S),
+        lambda dsn: probe_database(dsn, timeout_s=LIMIT_S),
+        lambda dsn: read_list(dsn, "SELECT 1", limit=1, timeout_s=LIMIT_S),
     ],
     ids=["pool", "probe", "list"],
 )
@@ -145,7 +145,7 @@ async def test_a_silent_first_address_of_a_name_leaves_time_for_the_second(datab
     names["primary.test"] = ["127.0.0.2", "127.0.0.1"]
     with socket.create_server(("127.0.0.2", int(str(conninfo_to_dict(database)["port"])))) as silent:
         silent.setblocking(False)  # noqa: FBT003 - it takes no keyword
-        probing = asyncio.create_task(probe(make_conninfo(database, host="primary.test"), timeout_s=LIMIT_S))
+        probing = asyncio.create_task(probe_database(make_conninfo(database, host="primary.test"), timeout_s=LIMIT_S))
         with (await asyncio.get_running_loop().sock_accept(silent))[0]:
             skip_time(LIMIT_S / 2)
             assert await probing
@@ -172,7 +172,7 @@ def hanging(names, monkeypatch: pytest.MonkeyPatch) -> Iterator[list[str]]:
 
 async def test_a_hanging_look_up_takes_one_thread_and_leaves_time_for_the_second_host(database, hanging, skip_time):
     dsn = make_conninfo(database, host="hanging.test,second.test")
-    probes = asyncio.gather(*(probe(dsn, timeout_s=LIMIT_S) for _ in range(8)))
+    probes = asyncio.gather(*(probe_database(dsn, timeout_s=LIMIT_S) for _ in range(8)))
     await eventually(lambda: hanging)
     skip_time(LIMIT_S / 2)
     assert all(await probes)
@@ -182,7 +182,7 @@ async def test_a_hanging_look_up_takes_one_thread_and_leaves_time_for_the_second
 
 async def test_a_hanging_look_up_of_the_second_host_does_not_hold_up_the_first(database: str, hanging) -> None:
     async with asyncio.timeout(20):
-        assert await probe(make_conninfo(database, host="second.test,hanging.test"), timeout_s=NEVER_S)
+        assert await probe_database(make_conninfo(database, host="second.test,hanging.test"), timeout_s=NEVER_S)
     assert hanging == []
 
 
@@ -199,9 +199,11 @@ async def test_a_hanging_look_up_does_not_put_off_the_next_attempt(port: socket.
 @pytest.mark.usefixtures("names")
 @pytest.mark.parametrize("wanted", ["read-write", "prefer-standby"])
 async def test_a_first_host_that_does_not_exist_is_passed_over(database: str, wanted: str) -> None:
-    assert await probe(make_conninfo(database, host="absent.test,127.0.0.1", target_session_attrs=wanted), timeout_s=20)
+    assert await probe_database(
+        make_conninfo(database, host="absent.test,127.0.0.1", target_session_attrs=wanted), timeout_s=20
+    )
 
 
 async def test_the_error_names_each_host_that_has_failed(port: socket.socket, database: str) -> None:
     with pytest.raises(DatabaseUnavailableError, match=r"Connection refused.*absent.* does not exist"):
-        await probe(make_conninfo(behind(port, database), dbname="absent"), timeout_s=NEVER_S)
+        await probe_database(make_conninfo(behind(port, database), dbname="absent"), timeout_s=NEVER_S)

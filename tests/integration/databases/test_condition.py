@@ -2,7 +2,7 @@
 
 import pytest
 
-from relay.databases.sleep_status import unpublished
+from relay.multidb.sleep_status import fallback_condition
 
 JOIN = "INSERT INTO outbox.replica (name, version, started_at, destinations) VALUES ('r', '1', now(), '{shop}')"
 
@@ -14,4 +14,4 @@ async def test_a_replica_that_has_just_left_still_counts_for_its_destinations(
     await connection.execute(JOIN)
     [replicas] = await (await open_database()).transact(("replicas", {}))
 
-    assert unpublished(destination, [], replicas).replicas == served_by
+    assert fallback_condition(destination, [], replicas).replicas == served_by

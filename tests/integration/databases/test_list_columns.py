@@ -2,10 +2,10 @@
 
 from psycopg.conninfo import make_conninfo
 
-from relay.databases.listing import read_list
+from relay.multidb.listing import read_list
 
 
 async def test_time_columns_are_read_in_any_output_style(database: str) -> None:
     dsn = make_conninfo(database, options="-c DateStyle=German -c IntervalStyle=iso_8601")
-    columns, _ = await read_list(dsn, "SELECT now() AS created_at, interval '1 day' AS trial", most=1, timeout_s=30)
+    columns, _ = await read_list(dsn, "SELECT now() AS created_at, interval '1 day' AS trial", limit=1, timeout_s=30)
     assert columns == ["created_at", "trial"]

@@ -14,7 +14,7 @@ VISIT = {
     "every_s": 300.0,
     "destinations": ["shop"],
     "endpoints": True,
-    "tidy_s": 60.0,
+    "maintenance_every_s": 60.0,
     "sifts": True,
 }
 VISIT["findings"] = None
@@ -64,7 +64,7 @@ async def test_a_new_timer_is_a_change(connection):
 async def test_a_sample_that_becomes_old_is_a_change(connection):
     await connection.execute(SQL["sample_write"], {"locked_by": "r", "gauges": "[]", "mark": None})
 
-    assert await calm(connection, tidy_s=3_600.0) != await calm(connection, tidy_s=0.0)
+    assert await calm(connection, maintenance_every_s=3_600.0) != await calm(connection, maintenance_every_s=0.0)
 
 
 def test_a_short_visit_reads_every_table_whose_rows_are_work_at_once():

@@ -10,13 +10,13 @@ import pytest
 from psycopg import sql
 
 from relay.database.connection.pool import Database
-from relay.discards.store import Discards, LaneRead
+from relay.discards.filtering import evaluate_filter
+from relay.discards.store import DiscardStore, LaneRead
 from relay.discards.supersede import Superseder
-from relay.discards.verdicts import verdicts
 from relay.engine.settle.settler import Settler
 from relay.model.delivery import Job, Settlement
 from relay.model.destination import Destination
-from relay.model.discard import Discard, Discarded, DiscardReason
+from relay.model.discard import Discard, DiscardedJob, DiscardReason
 from relay.operator.bulk.dead_letters import DeadLetters
 from relay.operator.bulk.route import Routed, route
 from relay.operator.destinations.registry import Destinations
@@ -25,7 +25,7 @@ from relay.operator.jobs.single import Jobs as SingleJobs
 from relay.operator.replay.backfill import Backfiller
 from relay.operator.replay.replays import Replays
 from relay.replay.replayer import Replayer
-from relay.rules.matching.discard import expiry, may_be_superseded, rejection
+from relay.rules.matching.discard import check_expiry, check_filter, may_be_superseded
 from relay.rules.matching.filter_syntax import parse_filter
 from tests.support.engine.jobs import Jobs, claim, claim_ids, dead, done, retry
 from tests.support.engine.store import Store
@@ -45,19 +45,19 @@ class Rules:
 
     def __init__(self, database: Database, jobs: Jobs) -> None:
         self.database, self._jobs = database, jobs
-        self.reported: list[Discarded] = []
-        self.discards = Discards(database, on_discarded=self.reported.extend)
+        self.reported: list[DiscardedJob] = []
+        self.discards = DiscardStore(database, on_discarded=self.reported.extend)
 
     async def scan(self, destination: Destination, *, width: int = 3) -> None:
         """Scans all waiting jobs, in steps that end inside of lanes."""
-        async for _ in self.discards.scan(destination, width=width):
+        async for _ in self.discards.scan(destination, batch_size=width):
             pass
 
     async def look(self, job: Job, *, width: int = 3) -> Discard | None:
         """Looks ahead until the claimed job is decided."""
         from_id = job.id + 1
         while from_id is not None:
-            [(discard, from_id)] = await self.discards.look_ahead(LATEST, [LaneRead(job, from_id)], width=width)
+            [(discard, from_id)] = await self.discards.look_ahead(LATEST, [LaneRead(job, from_id)], batch_size=width)
         return discard
 
     async def ended(self) -> dict[int, object]:
@@ -75,7 +75,7 @@ async def rules(open_database: Callable[..., Awaitable[Database]], jobs: Jobs) -
 def discarded(job: Job, reason: DiscardReason, by: int | None = None, *, chain: bool = False) -> Settlement:
     """Returns the settlement of a job that a rule discards."""
     discard = Discard(job.id, job.destination, job.entity_key, reason, by, AGED.max_age_s)
-    return Settlement(job, "discarded", charged=False, chain=chain, discard=discard)
+    return Settlement(job, "discarded", counts_as_attempt=False, chain=chain, discard=discard)
 
 
 async def test_a_claimed_job_is_discarded_without_an_attempt_and_its_lane_goes_on(store: Store, jobs: Jobs) -> None:
@@ -133,12 +133,12 @@ async def test_a_claimed_job_is_released_if_its_successor_was_cancelled(store: S
 async def test_every_way_to_start_a_job_returns_it_with_its_expiry(store: Store, jobs: Jobs) -> None:
     for expires_at in (PAST, "-infinity", LATER, "infinity", None):
         await jobs.add("e", expires_at=expires_at)
-    started, _ = await store.claim_few("a", width=4)
+    started, _ = await store.claim_fast("a", batch_size=4)
     await store.settle([done(started[0])])
     started += await claim(store)
     for _ in range(3):
         started += (await store.settle([done(started[-1], chain=True)])).started
-    assert [bool(expiry(job, LATEST, time.monotonic())) for job in started] == [True, True, False, False, False]
+    assert [bool(check_expiry(job, LATEST, time.monotonic())) for job in started] == [True, True, False, False, False]
     assert [job.expires_s for job in started[3:]] == [math.inf, math.inf]
 
 
@@ -155,7 +155,7 @@ async def test_an_expired_job_that_waits_is_discarded_and_its_lane_goes_on(
     paused = await jobs.add(None, "b", expires_at=PAST)
     scheduled = await jobs.add(run_at=LATER, expires_at=PAST)
     await jobs.add(run_at=LATER, expires_at=LATER)
-    assert not await rules.discards.check_expiry(width=100)
+    assert not await rules.discards.check_expiry(batch_size=100)
     assert await rules.ended() == dict.fromkeys([in_backoff, blocked, paused, scheduled], "expired")
     assert {each.id for each in rules.reported} == set(await rules.ended())
     assert await claim_ids(store) == [behind_it]
@@ -164,10 +164,10 @@ async def test_an_expired_job_that_waits_is_discarded_and_its_lane_goes_on(
 async def test_a_job_that_ran_when_it_expired_is_checked_again(store: Store, jobs: Jobs, rules: Rules) -> None:
     id_ = await jobs.add(expires_at=PAST)
     [job] = await claim(store)
-    await rules.discards.check_expiry(width=100)
+    await rules.discards.check_expiry(batch_size=100)
     await store.settle([retry(job, 3_600)])
     await jobs.connection.execute("UPDATE outbox.expiry SET check_at = check_at - interval '30 s'")
-    await rules.discards.check_expiry(width=100)
+    await rules.discards.check_expiry(batch_size=100)
     assert await rules.ended() == {id_: "expired"}
 
 
@@ -178,7 +178,7 @@ async def test_a_distant_expiry_is_forgotten_within_an_hour_of_the_delivery(
     await store.settle([done(job) for job in await claim(store)])
     waiting = await jobs.add(expires_at=LATER)
     await jobs.connection.execute("UPDATE outbox.expiry SET check_at = check_at - interval '1 h'")
-    await rules.discards.check_expiry(width=100)
+    await rules.discards.check_expiry(batch_size=100)
     assert await jobs.value("SELECT array_agg(job_id) FROM outbox.expiry") == [waiting]
     assert await rules.ended() == {}
 
@@ -249,7 +249,7 @@ async def test_a_locked_job_keeps_no_other_from_expiring(database: str, jobs: Jo
     locked, free = await jobs.add("e", expires_at=PAST), await jobs.add("f", expires_at=PAST)
     async with await psycopg.AsyncConnection.connect(database) as person:
         await person.execute("SELECT FROM outbox.job WHERE id = %s FOR UPDATE", [locked])
-        await rules.discards.check_expiry(width=100)
+        await rules.discards.check_expiry(batch_size=100)
     assert await rules.ended() == {free: "expired"}
     assert await jobs.value("SELECT count(*) FROM outbox.expiry WHERE job_id = %s", locked) == 1
 
@@ -268,7 +268,7 @@ async def test_no_rule_applies_to_a_job_that_was_redriven_or_replayed(store: Sto
     replayer = Replayer(rules.database)
     while await jobs.statuses(delivered.id) == ["done"]:
         await replayer.step()
-    await rules.discards.check_expiry(width=100)
+    await rules.discards.check_expiry(batch_size=100)
     await rules.scan(both)
     assert await jobs.statuses(*ids, *newer) == ["pending"] * 4
 
@@ -276,24 +276,24 @@ async def test_no_rule_applies_to_a_job_that_was_redriven_or_replayed(store: Sto
     await jobs.change(delivered.id, "run_at = now()")
     claimed = await claim(store)
     assert [job.id for job in claimed] == ids
-    assert not any(expiry(j, both, 1e18) or rejection(j, both) or may_be_superseded(j, both) for j in claimed)
+    assert not any(check_expiry(j, both, 1e18) or check_filter(j, both) or may_be_superseded(j, both) for j in claimed)
 
 
 async def test_payloads_are_read_a_few_at_a_time(jobs: Jobs, rules: Rules, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("relay.discards.verdicts._BYTES_AT_ONCE", 1)
+    monkeypatch.setattr("relay.discards.filtering._MAX_BATCH_BYTES", 1)
     ids = [await jobs.add(), 404, await jobs.add(payload=UNWANTED), await jobs.add(body=b"x", content_type="a/b")]
-    assert list((await verdicts(rules.database, LATEST.filter, ids)).values()) == [True, None, False, None]
+    assert list((await evaluate_filter(rules.database, LATEST.filter, ids)).values()) == [True, None, False, None]
 
 
 async def test_routed_copies_keep_the_expiry_and_expire(jobs: Jobs, rules: Rules) -> None:
     await jobs.add(None, None, expires_at=PAST)
-    await rules.discards.check_expiry(width=100)
+    await rules.discards.check_expiry(batch_size=100)
     assert await jobs.statuses() == ["unrouted"]
     subscribers = [Destination(name, "", topics=("t",)) for name in "ab"]
     await Destinations(rules.database).sync(subscribers, generation=0, retire=[])
     await route(rules.database, Routed(dry_run=False), actor="ada", topic=None, why=None)
     await jobs.connection.execute("SELECT outbox.enqueue_ordered('t', 'e', '{}', expires_at => '2020-01-01')")
-    await rules.discards.check_expiry(width=100)
+    await rules.discards.check_expiry(batch_size=100)
     assert await rules.ended() == dict.fromkeys([1, 2, 3, 4], "expired")
 
 
@@ -307,10 +307,10 @@ async def test_a_backfill_keeps_the_expiry_and_counts_what_a_rule_had_discarded(
     await jobs.add("e", expires_at=PAST, topic="unsubscribed")
     await jobs.add("e", expires_at="2222-02-02Z")
     await SingleJobs(rules.database, actor="ada").cancel(await jobs.add("e"), None)
-    await rules.discards.check_expiry(width=100)
+    await rules.discards.check_expiry(batch_size=100)
     if registered:
         await registry.sync([new], generation=0, retire=[])
-    backfiller = Backfiller(rules.database, actor="ada", tell=lambda _: None)
+    backfiller = Backfiller(rules.database, actor="ada", report=lambda _: None)
     ended = await backfiller.run(new, Selection(destination="a"), generation=0, why=None)
     assert (ended.copied, ended.lacking) == (1, 1)
     assert await jobs.value("SELECT expires_at = '2222-02-02Z' FROM outbox.job WHERE destination = 'new'")
@@ -333,7 +333,7 @@ async def test_a_settle_of_discards_beside_other_outcomes_writes_nothing(store: 
         "INSERT INTO outbox.job (destination, topic, payload) VALUES ('a', 't', '1'), ('a', 't', '2')"
     )
     first, second = await claim(store)
-    discarded = Settlement(first, "discarded", charged=False, discard=Discard(first.id, "a", None, "expired"))
+    discarded = Settlement(first, "discarded", counts_as_attempt=False, discard=Discard(first.id, "a", None, "expired"))
     with pytest.raises(ValueError, match="cannot write discards together with other outcomes"):
         await store.settle([discarded, done(second)])
     assert await jobs.value("SELECT count(*) FROM outbox.job WHERE status = 'running'") == 2
@@ -354,10 +354,10 @@ async def test_a_look_ahead_does_not_wait_for_versions_that_are_locked(
 async def test_the_lanes_that_do_not_fit_into_one_look_get_the_next(
     store: Store, jobs: Jobs, rules: Rules, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr("relay.discards.supersede._LANES_AT_ONCE", 2)
+    monkeypatch.setattr("relay.discards.supersede._LANES_PER_BATCH", 2)
     lanes = [await jobs.add_many(2, key) for key in "efg"]
     seen: list[tuple[int, DiscardReason | None]] = []
-    superseder = Superseder(rules.discards, on_seen=lambda job, found: seen.append((job.id, found and found.reason)))
+    superseder = Superseder(rules.discards, on_checked=lambda job, found: seen.append((job.id, found and found.reason)))
     for job in await claim(store):
         superseder.put(job, LATEST)
     assert [await superseder.step(), await superseder.step()] == [0.0, math.inf]

@@ -10,7 +10,7 @@ from relay.config.sections import RetentionSection
 from relay.database.connection.pool import Database
 from relay.discards import expiry as discarding
 from relay.discards.expiry import Discarder
-from relay.discards.store import Discards
+from relay.discards.store import DiscardStore
 from relay.model.destination import Destination
 from relay.model.served import ServedDestinations
 from tests.support.engine.jobs import Jobs
@@ -23,11 +23,11 @@ OLD = sql.SQL("now() - interval '2 h'")
 async def test_a_scan_discards_no_more_once_its_rule_is_taken_back(
     connections: Database, connection: Connection, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(discarding, "_WIDTH", 2)
+    monkeypatch.setattr(discarding, "_BATCH_SIZE", 2)
     jobs, served = Jobs(connection), ServedDestinations([AGED])
     for lane in range(6):
         await jobs.add(f"e{lane}", created_at=OLD)
-    discards = Discards(connections, on_discarded=lambda _: None)
+    discards = DiscardStore(connections, on_discarded=lambda _: None)
     discarder = Discarder(discards, served, RetentionSection, rng=random.Random(1))
     await discarder.scan()
     before = await jobs.statuses()

@@ -3,15 +3,15 @@
 import random
 
 from relay.config.sections import RetentionSection
-from relay.discards.store import Discards
-from relay.endpoints.maintenance import EndpointKeeper
-from relay.endpoints.scope import Scope
+from relay.discards.store import DiscardStore
+from relay.endpoints.maintenance import EndpointMaintenance
+from relay.endpoints.scope import TenantScope
 from tests.support.table import Connection
 
 PROBING = "UPDATE outbox.endpoint SET failing_since = now(), probing = true, probe_at = '2200-01-01Z'"
 
 
-async def is_sent_to(scope: Scope, name: str) -> bool:
+async def is_sent_to(scope: TenantScope, name: str) -> bool:
     """Whether a replica that looks for the endpoint now gets it."""
     wanted = {"names": [name], "key_ids": scope.keyring.ids, "probes": 0, "lease_s": 60}
     [loaded] = await scope.database.transact(("endpoint_load", wanted))
@@ -28,12 +28,14 @@ async def fill(connection: Connection, jobs: int) -> None:
     await connection.execute(BACK_OFF)
 
 
-def keeper(scope: Scope) -> EndpointKeeper:
+def keeper(scope: TenantScope) -> EndpointMaintenance:
     """The part of a replica that does chores."""
-    discards = Discards(scope.database, on_discarded=lambda _: None)
-    return EndpointKeeper(scope.database, discards, scope.policy, RetentionSection, actor="r1", rng=random.Random(1))
+    discards = DiscardStore(scope.database, on_discarded=lambda _: None)
+    return EndpointMaintenance(
+        scope.database, discards, scope.policy, RetentionSection, actor="r1", rng=random.Random(1)
+    )
 
 
-async def do_chores(replica: EndpointKeeper) -> None:
-    while await replica.do_chores() == 0:
+async def do_chores(replica: EndpointMaintenance) -> None:
+    while await replica.run_tasks() == 0:
         pass

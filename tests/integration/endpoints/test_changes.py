@@ -5,10 +5,10 @@ from typing import Any
 
 import pytest
 
-from relay.endpoints.scope import Scope
+from relay.endpoints.scope import TenantScope
 from relay.errors import InvalidFieldError, NotFoundError, UnreadableCredentialsError
-from relay.operator.endpoints import changes, oversight, rotation, viewing
-from relay.operator.endpoints.changes import Fields
+from relay.operator.endpoints import administration, changes, secret_rotation, viewing
+from relay.operator.endpoints.changes import EndpointFields
 from relay.operator.endpoints.rekey import rekey
 from tests.support.endpoints.policy import FIRST, OTHER
 from tests.support.endpoints.rows import BLOCKING, URL, added, job, stored, with_policy
@@ -18,16 +18,18 @@ from tests.support.table import Connection, rows
 HEADERS = {"Authorization": "Bearer hunter2-header"}
 
 
-async def test_no_credential_reaches_a_row_even_within_the_transaction(acme: Scope, connection: Connection) -> None:
+async def test_no_credential_reaches_a_row_even_within_the_transaction(
+    acme: TenantScope, connection: Connection
+) -> None:
     await connection.execute(
         "CREATE FUNCTION public.spy() RETURNS trigger LANGUAGE plpgsql AS $$ BEGIN"
         " ASSERT NEW::text !~ 'hunter2|whsec_'; RETURN NEW; END $$;"
         " CREATE TRIGGER spy BEFORE INSERT OR UPDATE ON outbox.endpoint FOR EACH ROW EXECUTE FUNCTION public.spy()"
     )
     try:
-        new = await changes.add(acme, Fields(URL, headers=HEADERS), secret=SECRET)
-        changed = await changes.change(acme, new.endpoint.name, Fields(URL + "2", headers=HEADERS))
-        await rotation.rotate(acme, changed.name)
+        new = await changes.add(acme, EndpointFields(URL, headers=HEADERS), secret=SECRET)
+        changed = await changes.change(acme, new.endpoint.name, EndpointFields(URL + "2", headers=HEADERS))
+        await secret_rotation.rotate(acme, changed.name)
     finally:
         await connection.execute("DROP FUNCTION public.spy CASCADE")
     assert (new.secret, changed.url, changed.header_names) == (SECRET, URL + "2", ["Authorization"])
@@ -37,8 +39,10 @@ async def test_no_credential_reaches_a_row_even_within_the_transaction(acme: Sco
     ]
 
 
-async def test_concurrent_additions_with_one_key_add_one_endpoint(acme: Scope) -> None:
-    both = await asyncio.gather(*(changes.add(acme, Fields(f"{URL}{n}"), idempotency_key="k") for n in range(2)))
+async def test_concurrent_additions_with_one_key_add_one_endpoint(acme: TenantScope) -> None:
+    both = await asyncio.gather(
+        *(changes.add(acme, EndpointFields(f"{URL}{n}"), idempotency_key="k") for n in range(2))
+    )
     assert sorted(each.created for each in both) == [False, True]
     assert len({(each.endpoint.name, each.endpoint.url, each.secret) for each in both}) == 1
 
@@ -60,10 +64,10 @@ async def test_concurrent_additions_with_one_key_add_one_endpoint(acme: Scope) -
     ],
 )
 async def test_an_invalid_field_is_named_and_nothing_is_written(
-    acme: Scope, connection: Connection, field: str, value: Any
+    acme: TenantScope, connection: Connection, field: str, value: Any
 ) -> None:
     name = await added(acme)
-    before, fields = await stored(connection), Fields(**{"url": URL + "2", field: value})
+    before, fields = await stored(connection), EndpointFields(**{"url": URL + "2", field: value})
     for attempt in (changes.add(acme, fields), changes.change(acme, name, fields)):
         with pytest.raises(InvalidFieldError) as refusal:
             await attempt
@@ -72,58 +76,60 @@ async def test_an_invalid_field_is_named_and_nothing_is_written(
     assert await stored(connection) == before
 
 
-async def test_only_another_origin_removes_the_headers(acme: Scope) -> None:
+async def test_only_another_origin_removes_the_headers(acme: TenantScope) -> None:
     name = await added(acme, headers=HEADERS)
-    assert (await changes.change(acme, name, Fields("http://127.0.0.1:9/other"))).header_names == ["Authorization"]
-    assert (await changes.change(acme, name, Fields("http://127.0.0.2:9/other"))).header_names == []
+    assert (await changes.change(acme, name, EndpointFields("http://127.0.0.1:9/other"))).header_names == [
+        "Authorization"
+    ]
+    assert (await changes.change(acme, name, EndpointFields("http://127.0.0.2:9/other"))).header_names == []
 
 
-async def test_a_filter_can_be_set_and_removed(acme: Scope) -> None:
+async def test_a_filter_can_be_set_and_removed(acme: TenantScope) -> None:
     name = await added(acme)
-    changed = await changes.change(acme, name, Fields(filter='{"path": "$.total", "gte": 1}'))
+    changed = await changes.change(acme, name, EndpointFields(filter='{"path": "$.total", "gte": 1}'))
     assert (changed.filter, changed.why) == ({"path": "$.total", "gte": 1}, "no jobs are waiting")
-    assert (await changes.change(acme, name, Fields(filter=changes.NO_FILTER))).filter is None
+    assert (await changes.change(acme, name, EndpointFields(filter=changes.NO_FILTER))).filter is None
 
 
-async def test_an_endpoint_from_sql_is_sealed_when_it_is_read(acme: Scope, connection: Connection) -> None:
+async def test_an_endpoint_from_sql_is_sealed_when_it_is_read(acme: TenantScope, connection: Connection) -> None:
     [(name,)] = await rows(connection, "SELECT outbox.add_endpoint('acme', %s)", URL)
     assert "is waiting for a replica" in (await viewing.show(acme, name, with_url=False)).why
     assert (await viewing.show(acme, name, with_url=True)).url == URL
     assert "hunter2" not in await stored(connection)
 
 
-async def test_an_unreadable_filter_from_sql_is_the_endpoints_fault(acme: Scope, connection: Connection) -> None:
+async def test_an_unreadable_filter_from_sql_is_the_endpoints_fault(acme: TenantScope, connection: Connection) -> None:
     deep = '{"not":' * 1_000 + "{}" + "}" * 1_000
     await connection.execute("SELECT outbox.add_endpoint('acme', %s, filter => %s)", (URL, deep))
     [shown] = await viewing.list_endpoints(acme, with_url=True)
     assert (shown.filter, str(shown.fault).startswith("filter:")) == (None, True)
 
 
-async def test_a_rotation_repairs_a_secret_that_sql_has_imported(acme: Scope, connection: Connection) -> None:
+async def test_a_rotation_repairs_a_secret_that_sql_has_imported(acme: TenantScope, connection: Connection) -> None:
     [(name,)] = await rows(connection, "SELECT outbox.add_endpoint('acme', %s, secret => 'whsec_not base64')", URL)
     assert "secret:" in (await viewing.show(acme, name, with_url=True)).why
-    assert (await rotation.rotate(acme, name)).previous_until == []
+    assert (await secret_rotation.rotate(acme, name)).previous_until == []
     assert (await viewing.show(acme, name, with_url=True)).fault is None
 
 
-async def test_a_bounded_number_of_earlier_secrets_signs(acme: Scope) -> None:
+async def test_a_bounded_number_of_earlier_secrets_signs(acme: TenantScope) -> None:
     name = await added(acme)
-    counts = [len((await rotation.rotate(acme, name)).previous_until) for _ in range(6)]
+    counts = [len((await secret_rotation.rotate(acme, name)).previous_until) for _ in range(6)]
     assert counts == [1, 2, 3, 4, 4, 4]
-    assert (await rotation.rotate(acme, name, secret=SECRET, overlap_s=0)).previous_until == []
-    assert await rotation.rotate(acme, name, secret=SECRET) == rotation.CurrentSecret(name, SECRET, [])
+    assert (await secret_rotation.rotate(acme, name, secret=SECRET, overlap_s=0)).previous_until == []
+    assert await secret_rotation.rotate(acme, name, secret=SECRET) == secret_rotation.CurrentSecret(name, SECRET, [])
 
 
-async def test_only_the_operator_undoes_what_the_operator_has_disabled(acme: Scope) -> None:
+async def test_only_the_operator_undoes_what_the_operator_has_disabled(acme: TenantScope) -> None:
     name = await added(acme)
-    assert "disabled by the operator" in (await oversight.disable(acme, name)).why
+    assert "disabled by the operator" in (await administration.disable(acme, name)).why
     with pytest.raises(InvalidFieldError, match="only the operator"):
         await changes.resume(acme, name)
-    enabled = await oversight.enable(acme, name)
+    enabled = await administration.enable(acme, name)
     assert (enabled.state, enabled.missed_until is None) == ("active", False)
 
 
-async def test_an_endpoint_says_what_its_jobs_wait_for(acme: Scope, connection: Connection) -> None:
+async def test_an_endpoint_says_what_its_jobs_wait_for(acme: TenantScope, connection: Connection) -> None:
     name = await added(acme, on_dead="block")
     blocking = await job(connection, "acme", BLOCKING, entity_key="a")
     await job(connection, "acme", {"status": "'blocked'"}, entity_key="a")
@@ -142,7 +148,7 @@ async def test_an_endpoint_says_what_its_jobs_wait_for(acme: Scope, connection: 
     assert ("until it is resumed" in paused.why, paused.next_try_at) == (True, None)
 
 
-async def test_an_endpoint_that_fails_some_jobs_names_their_topics(acme: Scope, connection: Connection) -> None:
+async def test_an_endpoint_that_fails_some_jobs_names_their_topics(acme: TenantScope, connection: Connection) -> None:
     name = await added(acme)
     await job(connection, "acme", {"attempts": "1", "claims": "1"}, topic="order.shipped")
     await job(connection, "acme")
@@ -158,23 +164,23 @@ async def shown_why(scope, name):
     return (await viewing.show(scope, name, with_url=False)).why
 
 
-async def test_a_deleted_endpoint_is_not_found(acme: Scope) -> None:
+async def test_a_deleted_endpoint_is_not_found(acme: TenantScope) -> None:
     name = await added(acme)
     await changes.delete(acme, name)
     with pytest.raises(NotFoundError):
         await changes.delete(acme, name)
 
 
-async def test_a_search_returns_each_match_once_over_its_pages(acme: Scope, globex: Scope) -> None:
+async def test_a_search_returns_each_match_once_over_its_pages(acme: TenantScope, globex: TenantScope) -> None:
     names = [await added(acme), await added(acme), await added(globex)]
-    first = await oversight.find(acme.database, most=2)
-    second = await oversight.find(acme.database, most=2, cursor=first.cursor)
+    first = await administration.find(acme.database, limit=2)
+    second = await administration.find(acme.database, limit=2, cursor=first.cursor)
     assert ([each.name for each in first.endpoints + second.endpoints], second.cursor) == (names, None)
-    assert [each.name for each in (await oversight.find(acme.database, "LOB")).endpoints] == names[2:]
-    assert [each.name for each in (await oversight.find(acme.database, tenant="acme")).endpoints] == names[:2]
+    assert [each.name for each in (await administration.find(acme.database, "LOB")).endpoints] == names[2:]
+    assert [each.name for each in (await administration.find(acme.database, tenant="acme")).endpoints] == names[:2]
 
 
-async def test_rekey_skips_a_locked_endpoint_and_keeps_the_versions(acme: Scope, connection: Connection) -> None:
+async def test_rekey_skips_a_locked_endpoint_and_keeps_the_versions(acme: TenantScope, connection: Connection) -> None:
     locked, free = await added(acme), await added(acme)
     both, new = with_policy(acme, keys=(OTHER, FIRST)), with_policy(acme, keys=(OTHER,))
     versions = await rows(connection, "SELECT name, version FROM outbox.endpoint ORDER BY name")
@@ -184,7 +190,7 @@ async def test_rekey_skips_a_locked_endpoint_and_keeps_the_versions(acme: Scope,
         done = await rekey(acme.database, both.policy, actor="Ada")
     assert (done.rekeyed, done.locked, (await viewing.show(new, free, with_url=True)).url) == (1, 1, URL)
     with pytest.raises(UnreadableCredentialsError):
-        await rotation.show_secret(new, locked)
+        await secret_rotation.show_secret(new, locked)
     done = await rekey(acme.database, both.policy, actor="Ada")
     assert (done.rekeyed, done.locked, (await viewing.show(new, locked, with_url=True)).url) == (1, 0, URL)
     assert await rows(connection, "SELECT name, version FROM outbox.endpoint ORDER BY name") == versions

@@ -9,7 +9,7 @@ import pytest
 
 from relay.database.connection.pool import Database
 from relay.database.schema.migrate import migrate
-from relay.operator.endpoints.catalogue import sync_catalogue
+from relay.operator.endpoints.catalog import sync_catalog
 from relay.operator.jobs.dead_groups import dead_groups
 from relay.operator.jobs.search import executor, listing
 from relay.operator.jobs.search.cursor import parse_cursor
@@ -48,7 +48,7 @@ async def database(server, request):
     dsn = server.create_database(request.param[:2])
     await migrate(dsn, endpoints=True)
     async with Database(dsn, name="test", pool_size=1) as pool, connected(dsn) as connection:
-        await sync_catalogue(pool, POLICY, generation=0, actor="test")
+        await sync_catalog(pool, POLICY, generation=0, actor="test")
         names = await column(
             connection, "SELECT outbox.add_endpoint('acme', 'http://127.0.0.1:9/' || n) FROM generate_series(1, 3) n"
         )
@@ -90,7 +90,7 @@ async def test_the_cursor_lists_each_dead_letter_once(pool, connection, monkeypa
 
 async def test_grouping_dead_letters_reaches_the_end(pool, monkeypatch):
     monkeypatch.setattr(executor, "BATCH_SIZE", 2)
-    found, rest = await dead_groups(pool, Selection(), most=10, max_batches=40)
+    found, rest = await dead_groups(pool, Selection(), limit=10, max_batches=40)
     assert (sorted(each.destination for each in found.groups), rest) == (CONFIGURED, None)
 
 
@@ -100,7 +100,7 @@ async def test_the_poll_finds_each_configured_destination(pool):
 
 
 async def test_the_census_counts_the_jobs_of_each_endpoint(pool):
-    [row] = await pool.fetch("endpoint_census", {"most": 100, "cap": 100})
+    [row] = await pool.fetch("endpoint_counts", {"limit": 100, "cap": 100})
     assert row.pending == 5 * len(ENDPOINTS)
 
 

@@ -2,8 +2,8 @@
 
 import pytest
 
-from relay.operator.endpoints import changes, oversight, viewing
-from relay.operator.endpoints.catalogue import sync_catalogue
+from relay.operator.endpoints import administration, changes, viewing
+from relay.operator.endpoints.catalog import sync_catalog
 from relay.operator.jobs.single import Jobs
 from tests.support.endpoints.rows import added, job, with_policy
 from tests.support.schema.rows import subscribe
@@ -15,7 +15,7 @@ TIME_IS_UP = "UPDATE outbox.endpoint SET collects_until = now()"
 
 @pytest.fixture
 async def name(acme):
-    await sync_catalogue(acme.database, with_policy(acme, collect_disabled_s=3600).policy, generation=0, actor="test")
+    await sync_catalog(acme.database, with_policy(acme, collect_disabled_s=3600).policy, generation=0, actor="test")
     return await added(acme, topics=["order.paid"])
 
 
@@ -43,13 +43,13 @@ async def test_only_the_time_after_collecting_counts_as_missed(acme, name, conne
 
 
 async def test_an_endpoint_that_its_tenant_has_disabled_collects_nothing(acme, name, connection):
-    await changes.change(acme, name, changes.Fields(), state="disabled")
+    await changes.change(acme, name, changes.EndpointFields(), state="disabled")
     assert not await is_collected(connection)
 
 
 async def test_the_operators_disabling_ends_the_collecting(acme, name, connection):
     await connection.execute(GONE)
-    await oversight.disable(acme, name)
+    await administration.disable(acme, name)
     assert not await is_collected(connection)
 
 
@@ -67,6 +67,6 @@ async def test_a_job_names_the_disabled_endpoint_also_after_it_is_enabled(acme, 
 async def test_the_job_of_another_subscriber_names_the_endpoint_that_got_no_copy(acme, name, connection):
     await subscribe(connection, "billing", "*")
     before = await job(connection, "acme")
-    await oversight.disable(acme, name)
+    await administration.disable(acme, name)
     assert (await why(acme, await job(connection, "acme"))).endswith("was disabled and did not receive a copy")
     assert "disabled" not in await why(acme, before)

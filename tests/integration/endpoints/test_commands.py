@@ -1,6 +1,6 @@
 """`relay endpoint`, as an operator runs it."""
 
-from relay.endpoints.scope import Scope
+from relay.endpoints.scope import TenantScope
 from tests.integration.cli.jobs import fail
 from tests.integration.endpoints.commands import result, said
 from tests.support.endpoints.installation import SECTION
@@ -22,7 +22,7 @@ async def test_credentials_come_from_references_and_are_printed_only_on_request(
         assert "hunter2" not in await said(installation, f"endpoint {line}")
 
 
-async def test_a_tenants_text_reaches_no_terminal(installation: Installation, acme: Scope) -> None:
+async def test_a_tenants_text_reaches_no_terminal(installation: Installation, acme: TenantScope) -> None:
     name = await added(acme, description="\x1b[2J")
     assert "\\x1b[2J" in await said(installation, f"endpoint show {name}")
 
@@ -35,7 +35,9 @@ async def test_a_refusal_is_a_sentence(installation: Installation) -> None:
     assert "endpoints: this section is missing" in await said(installation, "endpoint list", code=2)
 
 
-async def test_dead_jobs_are_listed_and_resent(installation: Installation, acme: Scope, connection: Connection) -> None:
+async def test_dead_jobs_are_listed_and_resent(
+    installation: Installation, acme: TenantScope, connection: Connection
+) -> None:
     name = await added(acme)
     first, second = [await job(connection, "acme", DEAD) for _ in range(2)]
     assert (await result(installation, f"endpoint resend {name} {first}"))["resent"] == 1
@@ -44,7 +46,7 @@ async def test_dead_jobs_are_listed_and_resent(installation: Installation, acme:
 
 
 async def test_the_job_list_says_when_the_limit_cuts_it_off(
-    installation: Installation, acme: Scope, connection: Connection
+    installation: Installation, acme: TenantScope, connection: Connection
 ) -> None:
     name = await added(acme)
     for _ in range(2):
@@ -53,14 +55,14 @@ async def test_the_job_list_says_when_the_limit_cuts_it_off(
     assert ["there may be more" in error for error in errors] == [True, False]
 
 
-async def test_rekey_says_what_it_cannot_decrypt(installation: Installation, acme: Scope) -> None:
+async def test_rekey_says_what_it_cannot_decrypt(installation: Installation, acme: TenantScope) -> None:
     await added(acme)
     installation.configure({}, endpoints={**SECTION, "keys": [{"env": "OTHER_KEY"}]})
     assert "1 endpoint skipped: no key" in await said(installation, "endpoint rekey", code=5)
 
 
 async def test_an_erasure_reports_what_it_keeps(
-    installation: Installation, acme: Scope, connection: Connection
+    installation: Installation, acme: TenantScope, connection: Connection
 ) -> None:
     await added(acme)
     await job(connection, "acme")
@@ -80,7 +82,7 @@ async def test_a_tenant_erasure_reports_a_locked_response(
     assert "job or timer skipped" not in printed
 
 
-async def test_saving_prints_its_warnings_and_what_differs(installation: Installation, acme: Scope) -> None:
+async def test_saving_prints_its_warnings_and_what_differs(installation: Installation, acme: TenantScope) -> None:
     name = await added(acme, headers={"X-Key": "a"})
     assert f"relay: warning: {name} has the same URL" in await said(installation, f"endpoint add acme {URL} --key k")
     assert "was not changed; it differs in url" in await said(installation, f"endpoint add acme {URL}2 --key k")
@@ -89,7 +91,7 @@ async def test_saving_prints_its_warnings_and_what_differs(installation: Install
 
 
 async def test_a_test_prints_the_headers_of_its_request(
-    installation: Installation, acme: Scope, receiver: Receiver
+    installation: Installation, acme: TenantScope, receiver: Receiver
 ) -> None:
     printed = await said(installation, f"endpoint test {await added(acme, receiver.url(), headers={'X-Key': 'a'})}")
     assert f"  webhook-id: {receiver.arrivals[0].key}\n" in printed

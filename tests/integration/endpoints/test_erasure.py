@@ -4,7 +4,7 @@ import pytest
 
 from relay.database import orphaned_responses
 from relay.endpoints import erasure
-from relay.endpoints.maintenance import Eraser
+from relay.endpoints.maintenance import TenantEraser
 from relay.errors import NotFoundError
 from relay.operator.bulk.route import Routed, route
 from relay.operator.endpoints import history
@@ -25,7 +25,7 @@ TIMERS = "SELECT name FROM outbox.timer ORDER BY name"
 
 
 async def sweep(scope):
-    eraser = Eraser(scope.database, scope.policy, lambda: IDLE_S, actor="pod-1")
+    eraser = TenantEraser(scope.database, scope.policy, lambda: IDLE_S, actor="pod-1")
     while await eraser.step() != IDLE_S:
         pass
 
@@ -96,7 +96,7 @@ async def test_an_unrouted_job_is_not_routed_to_a_later_tenant(acme, connection)
 
 
 async def test_a_replica_erases_more_missed_jobs_than_one_step_reads(acme, producer, connection, monkeypatch):
-    monkeypatch.setattr(erasure, "WIDTH", 2)
+    monkeypatch.setattr(erasure, "SCAN_SIZE", 2)
     await added(acme)
     for _ in range(5):
         await job(producer, "acme")
@@ -111,10 +111,10 @@ async def test_all_timers_of_the_tenant_are_deleted_but_a_locked_one(acme, produ
     for name, tenant in (("locked", "acme"), ("other", "globex"), ("shared", None)):
         await connection.execute(SCHEDULE, (name, tenant))
     many = "SELECT outbox.schedule('a', n::text, now(), '{}', tenant => 'acme') FROM generate_series(1, %s) n"
-    await connection.execute(many, [erasure.WIDTH + 1])
-    assert await erasure.erase_tenant(acme, dry_run=True) == erasure.ErasedTenant(timers=erasure.WIDTH + 2)
+    await connection.execute(many, [erasure.SCAN_SIZE + 1])
+    assert await erasure.erase_tenant(acme, dry_run=True) == erasure.ErasedTenant(timers=erasure.SCAN_SIZE + 2)
     await producer.execute(SCHEDULE, ("locked", "acme"))
-    assert await erasure.erase_tenant(acme) == erasure.ErasedTenant(timers=erasure.WIDTH + 1, left=1)
+    assert await erasure.erase_tenant(acme) == erasure.ErasedTenant(timers=erasure.SCAN_SIZE + 1, left=1)
     assert await column(connection, TIMERS) == ["locked", "other", "shared"]
 
 
@@ -128,7 +128,7 @@ async def test_a_replica_deletes_the_timer_of_an_open_transaction_and_spares_a_l
 
 
 async def test_the_responses_of_deleted_jobs_are_cleared_in_bounded_steps(acme, connection, monkeypatch):
-    monkeypatch.setattr(orphaned_responses, "SCANNED", 1)
+    monkeypatch.setattr(orphaned_responses, "SCAN_BATCH_SIZE", 1)
     await connection.execute(ORPHANS, [15])
     remaining = "SELECT count(*) FROM outbox.attempt WHERE response <> ''"
     first = await erasure.erase_tenant(acme)

@@ -1,13 +1,13 @@
-"""An endpoint's limits stand in the SQL functions and in relay/endpoints/input.py. These tests compare them."""
+"""An endpoint's limits stand in the SQL functions and in relay/endpoints/validation.py. These tests compare them."""
 
 import json
 
 import pytest
 from psycopg import errors
 
-from relay.endpoints.input import LONGEST_URL, MOST_HEADER_BYTES, MOST_HEADERS
+from relay.endpoints.validation import MAX_HEADER_BYTES, MAX_HEADERS, MAX_URL_LENGTH
 from relay.errors import InvalidFieldError
-from relay.model.codes import faulty_field
+from relay.model.error_codes import parse_invalid_field
 from relay.operator.endpoints import changes, viewing
 from tests.integration.schema.tenants import add
 from tests.support.endpoints.rows import URL, with_policy
@@ -41,7 +41,7 @@ async def refused_by_sql(connection, given):
 async def refused_by_python(scope, given):
     """Returns the field that the API refuses, if any. It passes SQL neither the path nor the headers nor the secret."""
     try:
-        fields = changes.Fields(given.get("url", URL), headers=given.get("headers"))
+        fields = changes.EndpointFields(given.get("url", URL), headers=given.get("headers"))
         await changes.add(scope, fields, secret=given.get("secret"))
     except InvalidFieldError as error:
         return error.field
@@ -51,7 +51,7 @@ async def refused_by_python(scope, given):
 @pytest.mark.parametrize(
     ("inside", "outside"),
     [
-        pytest.param(url(LONGEST_URL), url(LONGEST_URL + 1), id="longest url"),
+        pytest.param(url(MAX_URL_LENGTH), url(MAX_URL_LENGTH + 1), id="longest url"),
         pytest.param({"secret": "x" * 8}, {"secret": "x" * 7}, id="shortest secret"),
         pytest.param({"secret": "x" * 256}, {"secret": "x" * 257}, id="longest secret"),
     ],
@@ -72,14 +72,14 @@ async def test_both_accept_plain_http_only_if_it_is_allowed(acme, connection, al
 
 
 async def test_both_allow_headers_the_same_bytes_but_sql_counts_their_punctuation(acme, connection):
-    sizes = (MOST_HEADER_BYTES, MOST_HEADER_BYTES + 1)
+    sizes = (MAX_HEADER_BYTES, MAX_HEADER_BYTES + 1)
     assert [await refused_by_sql(connection, header(size - PUNCTUATION)) for size in sizes] == [None, "headers"]
     assert [await refused_by_python(acme, header(size)) for size in sizes] == [None, "headers"]
 
 
 async def test_sql_leaves_the_number_of_headers_to_the_seal(acme, globex, connection):
-    counts = (MOST_HEADERS, MOST_HEADERS + 1)
+    counts = (MAX_HEADERS, MAX_HEADERS + 1)
     assert [await refused_by_python(acme, headers(count)) for count in counts] == [None, "headers"]
     assert [await refused_by_sql(connection, headers(count)) for count in counts] == [None, None]
     sealed = await viewing.list_endpoints(globex, with_url=True)
-    assert [faulty_field(each.fault or "") for each in sealed] == [None, "headers"]
+    assert [parse_invalid_field(each.fault or "") for each in sealed] == [None, "headers"]

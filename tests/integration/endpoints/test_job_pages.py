@@ -7,7 +7,7 @@ from collections.abc import AsyncIterator
 import httpx
 import pytest
 
-from relay.endpoints.scope import Scope
+from relay.endpoints.scope import TenantScope
 from relay.operator.endpoints import changes
 from tests.integration.endpoints.commands import result
 from tests.support.endpoints.policy import POLICY
@@ -29,7 +29,7 @@ def listed(page: httpx.Response) -> list[int]:
 
 
 async def test_jobs_are_listed_by_the_reasons_that_no_redrive_revokes(
-    acme: Scope, admin: httpx.AsyncClient, installation: Installation, connection: Connection
+    acme: TenantScope, admin: httpx.AsyncClient, installation: Installation, connection: Connection
 ) -> None:
     await added(acme)
     deleted = {**DEAD, "status": "'discarded'", "discard_reason": "'endpoint deleted'"}
@@ -43,7 +43,7 @@ async def test_jobs_are_listed_by_the_reasons_that_no_redrive_revokes(
 
 @pytest.mark.parametrize("configured", [False, True], ids=["only endpoints", "both kinds"])
 async def test_the_tab_dead_offers_only_what_works_for_its_jobs(
-    acme: Scope, admin: httpx.AsyncClient, connection: Connection, *, configured: bool
+    acme: TenantScope, admin: httpx.AsyncClient, connection: Connection, *, configured: bool
 ) -> None:
     await added(acme)
     ids = [await job(connection, "acme", DEAD, destination="billing")] if configured else []
@@ -58,7 +58,7 @@ async def test_the_tab_dead_offers_only_what_works_for_its_jobs(
 
 
 async def test_the_find_box_takes_the_name_of_an_endpoint(
-    acme: Scope, admin: httpx.AsyncClient, connection: Connection
+    acme: TenantScope, admin: httpx.AsyncClient, connection: Connection
 ) -> None:
     name = await added(acme)
     assert (await admin.get(f"/admin/jobs?q={name}")).headers["location"] == f"/admin/endpoints/{name}"

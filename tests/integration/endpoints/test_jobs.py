@@ -8,8 +8,8 @@ import pytest
 
 from relay.database.connection.pool import Database
 from relay.endpoints import erasure
-from relay.endpoints.scope import Scope
-from relay.errors import AllowanceError, NotFoundError, RelayError
+from relay.endpoints.scope import TenantScope
+from relay.errors import NotFoundError, QuotaExceededError, RelayError
 from relay.operator.endpoints import changes, history, resending
 from relay.operator.endpoints.history import JobFilter
 from tests.integration.paging import BEGAN, SmallPages
@@ -21,11 +21,13 @@ RUNNING = {"status": "'running'", "claims": "1", "attempts": "1", "locked_by": "
 MANY = "INSERT INTO outbox.job (tenant, topic, payload) SELECT 'acme', %s, '{}' FROM generate_series(1, %s)"
 
 
-async def listed(scope: Scope, wanted: JobFilter) -> list[int]:
+async def listed(scope: TenantScope, wanted: JobFilter) -> list[int]:
     return [each.id for each in (await history.list_jobs(scope, wanted)).jobs]
 
 
-async def test_a_tenant_sees_only_the_jobs_of_its_endpoints(acme: Scope, globex: Scope, connection: Connection) -> None:
+async def test_a_tenant_sees_only_the_jobs_of_its_endpoints(
+    acme: TenantScope, globex: TenantScope, connection: Connection
+) -> None:
     unwanted = await job(connection, "acme")
     await added(acme)
     await added(globex)
@@ -40,7 +42,7 @@ async def test_a_tenant_sees_only_the_jobs_of_its_endpoints(acme: Scope, globex:
             await history.show_job(acme, hidden)
 
 
-async def test_each_filter_selects_its_jobs(acme: Scope, connection: Connection) -> None:
+async def test_each_filter_selects_its_jobs(acme: TenantScope, connection: Connection) -> None:
     await added(acme, topics=["order.*"])
     invoices = await added(acme, topics=["invoice.sent"])
     old = await job(connection, "acme", {**DONE, "created_at": "now() - interval '1 d'", "idempotency_key": "'k'"})
@@ -52,19 +54,19 @@ async def test_each_filter_selects_its_jobs(acme: Scope, connection: Connection)
     assert await listed(acme, JobFilter(until=HOUR)) == [old]
 
 
-async def test_a_page_scans_a_bounded_number_of_jobs(acme: Scope, connection: Connection) -> None:
+async def test_a_page_scans_a_bounded_number_of_jobs(acme: TenantScope, connection: Connection) -> None:
     await added(acme, topics=["order.paid"])
     ids = [await job(connection, "acme") for _ in range(3)]
     await connection.execute(MANY, ("invoice.sent", history.BATCH_SIZE))
-    pages = [await history.list_jobs(acme, JobFilter(), most=2)]
+    pages = [await history.list_jobs(acme, JobFilter(), limit=2)]
     while pages[-1].cursor:
-        pages.append(await history.list_jobs(acme, JobFilter(), most=2, cursor=pages[-1].cursor))
+        pages.append(await history.list_jobs(acme, JobFilter(), limit=2, cursor=pages[-1].cursor))
     assert [[each.id for each in page.jobs] for page in pages] == [[], [ids[2], ids[1]], [ids[0]]]
 
 
 @pytest.mark.parametrize(("width", "most"), [(2, 1), (2, 50), (100, 1), (100, 50)])
 async def test_every_range_lists_the_jobs_of_long_transactions_once(
-    acme: Scope, connection: Connection, database: str, width: int, most: int
+    acme: TenantScope, connection: Connection, database: str, width: int, most: int
 ) -> None:
     await added(acme)
     began = {await job(connection, "acme", {"created_at": f"now() - interval '{hours} h'"}): hours for hours in BEGAN}
@@ -72,14 +74,14 @@ async def test_every_range_lists_the_jobs_of_long_transactions_once(
         scope = replace(acme, database=pool)
         for since, until in [(31, 29), (17.5, 16.5), (16.5, 12.5), (19.5, 9.5), (6, 0)]:
             wanted = JobFilter(since=since * HOUR, until=until * HOUR)
-            pages = [await history.list_jobs(scope, wanted, most=most)]
+            pages = [await history.list_jobs(scope, wanted, limit=most)]
             while pages[-1].cursor:
-                pages.append(await history.list_jobs(scope, wanted, most=most, cursor=pages[-1].cursor))
+                pages.append(await history.list_jobs(scope, wanted, limit=most, cursor=pages[-1].cursor))
             found = sorted(each.id for page in pages for each in page.jobs)
             assert found == [each for each, hours in began.items() if until < hours < since], (since, until)
 
 
-async def test_a_search_ends_at_a_job_that_finished_before_its_range(acme: Scope, connection: Connection) -> None:
+async def test_a_search_ends_at_a_job_that_finished_before_its_range(acme: TenantScope, connection: Connection) -> None:
     await added(acme)
     await connection.execute(MANY, ("order.paid", history.BATCH_SIZE))
     await connection.execute("UPDATE outbox.job SET created_at = now() - interval '3 h'")
@@ -92,7 +94,7 @@ async def test_a_search_ends_at_a_job_that_finished_before_its_range(acme: Scope
 @pytest.mark.parametrize("status", ["pending", "blocked"])
 @pytest.mark.parametrize("waiting", [3, 30], ids=["few", "more than a scan"])
 async def test_newer_jobs_hide_no_waiting_one(
-    acme: Scope, connection: Connection, monkeypatch: pytest.MonkeyPatch, status: str, waiting: int
+    acme: TenantScope, connection: Connection, monkeypatch: pytest.MonkeyPatch, status: str, waiting: int
 ) -> None:
     monkeypatch.setattr(history, "BATCH_SIZE", 5)
     monkeypatch.setattr(history, "_MERGE_SIZE", 10)
@@ -105,9 +107,9 @@ async def test_newer_jobs_hide_no_waiting_one(
         ids.append(await job(connection, "acme", state, entity_key=f"order-{place:02}"))
     for _ in range(6):
         await job(connection, "acme", DONE)
-    pages = [await history.list_jobs(acme, JobFilter(status=status), most=4)]
+    pages = [await history.list_jobs(acme, JobFilter(status=status), limit=4)]
     while pages[-1].cursor:
-        pages.append(await history.list_jobs(acme, JobFilter(status=status), most=4, cursor=pages[-1].cursor))
+        pages.append(await history.list_jobs(acme, JobFilter(status=status), limit=4, cursor=pages[-1].cursor))
     assert all(page.jobs for page in pages)
     assert [each.id for page in pages for each in page.jobs] == ids[::-1]
     assert ids[0] in await listed(acme, JobFilter(status=status, entity_key=f"order-{waiting:02}"))
@@ -115,7 +117,7 @@ async def test_newer_jobs_hide_no_waiting_one(
 
 @pytest.mark.parametrize("status", ["pending", "blocked"])
 async def test_more_waiting_jobs_than_a_page_may_sort_are_all_listed(
-    acme: Scope, connection: Connection, monkeypatch: pytest.MonkeyPatch, status: str
+    acme: TenantScope, connection: Connection, monkeypatch: pytest.MonkeyPatch, status: str
 ) -> None:
     for name, value in (("BATCH_SIZE", 5), ("_MERGE_SIZE", 3), ("_SORT_SIZE", 6)):
         monkeypatch.setattr(history, name, value)
@@ -133,7 +135,7 @@ async def test_more_waiting_jobs_than_a_page_may_sort_are_all_listed(
         assert [each.id for page in pages for each in page.jobs] == expected[::-1]
 
 
-async def test_a_resent_job_is_marked_if_it_may_arrive_twice_or_late(acme: Scope, connection: Connection) -> None:
+async def test_a_resent_job_is_marked_if_it_may_arrive_twice_or_late(acme: TenantScope, connection: Connection) -> None:
     await added(acme)
     for state, entity_key in ((DONE, None), (DEAD, "a"), (BLOCKING, "b")):
         job_id = await job(connection, "acme", state, entity_key=entity_key)
@@ -141,7 +143,7 @@ async def test_a_resent_job_is_marked_if_it_may_arrive_twice_or_late(acme: Scope
     assert await rows(connection, "SELECT redrive FROM outbox.job ORDER BY id") == [(True,), (True,), (False,)]
 
 
-async def test_a_job_that_may_no_longer_be_sent_is_not_resent(acme: Scope, connection: Connection) -> None:
+async def test_a_job_that_may_no_longer_be_sent_is_not_resent(acme: TenantScope, connection: Connection) -> None:
     name = await added(acme)
     paid, shipped = await job(connection, "acme", DEAD), await job(connection, "acme", DEAD, topic="order.shipped")
     await connection.execute("DELETE FROM outbox.topic WHERE name = 'order.shipped'")
@@ -152,19 +154,21 @@ async def test_a_job_that_may_no_longer_be_sent_is_not_resent(acme: Scope, conne
         await resending.resend(acme, paid)
 
 
-async def test_a_bulk_resend_takes_the_oldest_jobs_within_the_allowance(acme: Scope, connection: Connection) -> None:
+async def test_a_bulk_resend_takes_the_oldest_jobs_within_the_allowance(
+    acme: TenantScope, connection: Connection
+) -> None:
     name, limited = await added(acme), with_policy(acme, resends_per_hour=2)
     await job(connection, "acme", {**DEAD, "finished_at": "now() - interval '1 d'"})
     ids = [await job(connection, "acme", DEAD, entity_key="a") for _ in range(3)]
     first = await resending.resend_dead(limited, name, since=HOUR)
     assert (first.resent, await listed(acme, JobFilter(status="pending"))) == (2, [ids[1], ids[0]])
-    with pytest.raises(AllowanceError):
+    with pytest.raises(QuotaExceededError):
         await resending.resend_dead(limited, name, since=HOUR, cursor=first.cursor)
     await connection.execute("UPDATE outbox.tenant_allowance SET ends_at = now()")
     assert await resending.resend_dead(limited, name, since=HOUR, cursor=first.cursor) == resending.Resent(1, None)
 
 
-async def test_concurrent_resends_share_one_allowance(acme: Scope, connection: Connection) -> None:
+async def test_concurrent_resends_share_one_allowance(acme: TenantScope, connection: Connection) -> None:
     topics = ("order.paid", "order.shipped", "invoice.sent")
     for topic in topics:
         await added(acme, topics=[topic])
@@ -173,10 +177,10 @@ async def test_concurrent_resends_share_one_allowance(acme: Scope, connection: C
         with_policy(acme, resends_per_hour=2),
     )
     results = await asyncio.gather(*(resending.resend(limited, each) for each in ids), return_exceptions=True)
-    assert sorted(type(each).__name__ for each in results) == ["AllowanceError", "EndpointJob", "EndpointJob"]
+    assert sorted(type(each).__name__ for each in results) == ["QuotaExceededError", "EndpointJob", "EndpointJob"]
 
 
-async def test_skipping_a_blocking_job_makes_the_next_one_due(acme: Scope, connection: Connection) -> None:
+async def test_skipping_a_blocking_job_makes_the_next_one_due(acme: TenantScope, connection: Connection) -> None:
     await added(acme, on_dead="block")
     blocking = await job(connection, "acme", BLOCKING, entity_key="a")
     behind = await job(connection, "acme", {"status": "'blocked'"}, entity_key="a")
@@ -186,7 +190,9 @@ async def test_skipping_a_blocking_job_makes_the_next_one_due(acme: Scope, conne
     assert (await history.find_job(acme, behind)).status == "pending"
 
 
-async def test_an_erasure_keeps_what_others_wait_for(acme: Scope, globex: Scope, connection: Connection) -> None:
+async def test_an_erasure_keeps_what_others_wait_for(
+    acme: TenantScope, globex: TenantScope, connection: Connection
+) -> None:
     await job(connection, "acme")
     await added(acme)
     await added(globex)
@@ -208,8 +214,8 @@ async def test_an_erasure_keeps_what_others_wait_for(acme: Scope, globex: Scope,
     assert await rows(connection, "SELECT FROM outbox.attempt") == []
 
 
-async def test_an_erasure_proceeds_in_bounded_steps(acme: Scope, connection: Connection) -> None:
-    await connection.execute(MANY, ("order.paid", erasure.WIDTH + 1))
+async def test_an_erasure_proceeds_in_bounded_steps(acme: TenantScope, connection: Connection) -> None:
+    await connection.execute(MANY, ("order.paid", erasure.SCAN_SIZE + 1))
     first = await erasure.erase_tenant(acme)
-    assert first.deleted == erasure.WIDTH
+    assert first.deleted == erasure.SCAN_SIZE
     assert await erasure.erase_tenant(acme, cursor=first.cursor) == erasure.ErasedTenant(deleted=1)

@@ -2,22 +2,22 @@
 
 import pytest
 
-from relay.endpoints.scope import Scope
+from relay.endpoints.scope import TenantScope
 from tests.integration.endpoints.failing import keeper
 from tests.support.endpoints.rows import added, job
 from tests.support.table import Connection, rows
 
 
 async def test_old_jobs_are_discarded_batch_by_batch_and_young_ones_stay(
-    acme: Scope, connection: Connection, monkeypatch: pytest.MonkeyPatch
+    acme: TenantScope, connection: Connection, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr("relay.endpoints.maintenance._BATCH", 2)
+    monkeypatch.setattr("relay.endpoints.maintenance._BATCH_SIZE", 2)
     await added(acme)
     for _ in range(3):
         await job(connection, "acme", {"created_at": "now() - interval '10 years'"})
     await job(connection, "acme")
     replica, statuses = keeper(acme), "SELECT status FROM outbox.job ORDER BY id"
-    await replica.end_lapsed()
+    await replica.expire()
     assert await rows(connection, statuses) == [("discarded",)] * 2 + [("pending",)] * 2
-    await replica.end_lapsed()
+    await replica.expire()
     assert await rows(connection, statuses) == [("discarded",)] * 3 + [("pending",)]

@@ -12,14 +12,14 @@ import psycopg
 import pytest
 
 from relay.database.connection.pool import Database
-from relay.endpoints.scope import Scope
+from relay.endpoints.scope import TenantScope
 from relay.operator.bulk.cancellation import WaitingJobs
 from relay.operator.bulk.dead_letters import DeadLetters
 from relay.operator.bulk.retries import Retries
 from relay.operator.endpoints import changes
 from relay.operator.jobs.search import listing
 from relay.operator.jobs.search.cursor import parse_cursor
-from relay.operator.jobs.search.keys import look_up
+from relay.operator.jobs.search.keys import list_by_key
 from relay.operator.jobs.search.listing import count_jobs, list_jobs
 from relay.operator.jobs.search.query import JobQuery
 from relay.operator.jobs.selection import Selection
@@ -51,7 +51,7 @@ class World:
 
 
 @pytest.fixture
-async def world(acme: Scope, globex: Scope, connection: Connection) -> World:
+async def world(acme: TenantScope, globex: TenantScope, connection: Connection) -> World:
     ours, theirs = await added(acme, description="Warehouse"), await added(globex)
     ids = {}
     for tenant, names in (("acme", "abcdefghi"), ("globex", "ABCDEFGHI")):
@@ -137,7 +137,7 @@ async def test_a_reader_finds_each_job_once_on_pages_of_any_size(
 
 
 async def test_a_tenants_jobs_are_on_the_first_page_however_many_others_are_newer(
-    acme: Scope, world: World, connection: Connection, admin: httpx.AsyncClient
+    acme: TenantScope, world: World, connection: Connection, admin: httpx.AsyncClient
 ) -> None:
     await connection.execute(
         "INSERT INTO outbox.job (destination, topic, payload, status, finished_at, holds_lane) "
@@ -147,7 +147,7 @@ async def test_a_tenants_jobs_are_on_the_first_page_however_many_others_are_newe
     page = await list_jobs(acme.database, JobQuery(Selection(tenant="acme")), limit=50)
     assert (world.names([each.id for each in page.jobs]), page.complete) == ("ihgfedcba", True)
     query = JobQuery(Selection(tenant="acme", idempotency_key=page.jobs[-1].idempotency_key))
-    by_key = await look_up(acme.database, query, limit=5)
+    by_key = await list_by_key(acme.database, query, limit=5)
     assert world.names([each.id for each in by_key.jobs]) == "a"
     counts = await count_jobs(acme.database, Selection(tenant="acme"))
     assert [counts[status].jobs for status in ("done", "dead", "waiting")] == [1, 3, 4]
@@ -173,7 +173,7 @@ async def test_a_change_with_a_tenant_selects_only_its_jobs(database: str, world
 
 
 async def test_the_commands_show_a_reader_the_tenant_and_the_description_or_host(
-    installation: Installation, database: str, world: World, acme: Scope
+    installation: Installation, database: str, world: World, acme: TenantScope
 ) -> None:
     installation.dsn = as_reader(database)
     installation.configure({}, endpoints=SECTION)
@@ -195,10 +195,10 @@ async def test_the_commands_show_a_reader_the_tenant_and_the_description_or_host
 
 
 async def test_a_tenants_text_stays_text(
-    installation: Installation, admin: httpx.AsyncClient, acme: Scope, connection: Connection
+    installation: Installation, admin: httpx.AsyncClient, acme: TenantScope, connection: Connection
 ) -> None:
     tenant = "<b>\x1b[2J&x=1"
-    await added(Scope(acme.database, POLICY, tenant, "Ada"), description="<b>\u202e" + "long " * 200)
+    await added(TenantScope(acme.database, POLICY, tenant, "Ada"), description="<b>\u202e" + "long " * 200)
     job_id = await job(connection, tenant, DEAD)
     table = await said(installation, "job list --tenant", tenant)
     assert (table.replace("\n", "").isprintable(), "<b>\\x1b[2J" in table, len(table) < 500) == (True, True, True)

@@ -2,8 +2,8 @@
 
 import pytest
 
-from relay.operator.findings.facts import Expected
-from relay.operator.findings.reading import examine
+from relay.operator.findings.diagnosis import diagnose
+from relay.operator.findings.facts import ExpectedConfig
 
 REPLICA = """
 INSERT INTO outbox.replica (name, version, started_at, seen_at, destinations, state)
@@ -32,5 +32,5 @@ async def test_a_missing_topic_is_reported_after_the_grace_period(
     await connection.execute(REPLICA, replica)
     if removed_s is not None:
         await connection.execute(REMOVAL, [removed_s])
-    status = await examine(connections, Expected({}, 0, endpoint_topics=["parcel.sent"]))
+    status = await diagnose(connections, ExpectedConfig({}, 0, endpoint_topics=["parcel.sent"]))
     assert any(each.code == "endpoint_topics_missing" for each in status.findings) == reported

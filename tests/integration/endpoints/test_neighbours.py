@@ -6,7 +6,7 @@ import math
 
 import pytest
 
-from relay.database.connection import yielding
+from relay.database.connection import lock_wait
 from relay.database.connection.pool import Database
 from relay.errors import RelayError
 from relay.operator.endpoints import changes
@@ -26,7 +26,7 @@ async def somebody_waits_for(connection):
 @pytest.fixture
 def patient(monkeypatch):
     """Lets calls wait until the test frees the rows, however slow the machine is."""
-    monkeypatch.setattr(yielding, "_PATIENCE_S", math.inf)
+    monkeypatch.setattr(lock_wait, "_LOCK_TIMEOUT_S", math.inf)
 
 
 def changing(scope, call, name):
@@ -65,7 +65,7 @@ async def test_a_call_that_waits_too_long_is_told_to_try_again(acme, connection)
 async def test_a_call_that_has_waited_sees_what_the_application_has_added(acme, connection):
     async with connection.transaction():
         first = await value(connection, ADD)
-        waiting = asyncio.create_task(changes.add(acme, changes.Fields(URL), idempotency_key="first"))
+        waiting = asyncio.create_task(changes.add(acme, changes.EndpointFields(URL), idempotency_key="first"))
         await somebody_waits_for(connection)
     repeated = await waiting
     assert (repeated.endpoint.name, repeated.created) == (first, False)

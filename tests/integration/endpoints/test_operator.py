@@ -3,12 +3,12 @@
 import json
 from dataclasses import replace
 
-from relay.endpoints.scope import Scope
+from relay.endpoints.scope import TenantScope
 from relay.operator.bulk.batches import SCAN_SIZE
 from relay.operator.bulk.dead_letters import DeadLetters
 from relay.operator.bulk.route import Routed, route
 from relay.operator.destinations.registry import Destinations
-from relay.operator.endpoints import changes, oversight
+from relay.operator.endpoints import administration, changes
 from relay.operator.jobs.selection import Selection
 from relay.operator.jobs.single import Jobs
 from tests.integration.endpoints.commands import said
@@ -25,7 +25,7 @@ async def findings(installation: Installation) -> list[tuple[str, str]]:
     return [(each["level"], each["sentence"]) for each in lines if each["subject"] == "endpoints"]
 
 
-async def why(scope: Scope, job_id: int) -> str:
+async def why(scope: TenantScope, job_id: int) -> str:
     [shown] = await Jobs(scope.database, actor="Ada").show(str(job_id), by_key=False, budgets={}, content=False)
     assert shown.job.tenant == scope.tenant
     return shown.why
@@ -36,7 +36,9 @@ async def test_a_configuration_with_only_endpoints_passes_the_check(installation
     assert "0 endpoints: 0 failing" in await said(installation, "status")
 
 
-async def test_the_check_names_each_difference_and_counts_missing_keys(installation: Installation, acme: Scope) -> None:
+async def test_the_check_names_each_difference_and_counts_missing_keys(
+    installation: Installation, acme: TenantScope
+) -> None:
     await added(acme)
     other = {"topics": {**SECTION["topics"], "new": {}}, "max_per_tenant": 3, "keys": [{"env": "OTHER_KEY"}]}
     installation.configure({}, endpoints={**SECTION, **other})
@@ -49,7 +51,9 @@ async def test_the_check_names_each_difference_and_counts_missing_keys(installat
     assert "to stop customer webhooks for all services" in sentence
 
 
-async def test_commands_for_configured_destinations_refuse_an_endpoint(installation: Installation, acme: Scope) -> None:
+async def test_commands_for_configured_destinations_refuse_an_endpoint(
+    installation: Installation, acme: TenantScope
+) -> None:
     name = await added(acme)
     for line, code in (
         ("pause", 5),
@@ -61,7 +65,7 @@ async def test_commands_for_configured_destinations_refuse_an_endpoint(installat
     assert "0 dead letters" in await said(installation, "dead list --destination", name)
 
 
-async def test_a_job_says_what_its_endpoint_waits_for(acme: Scope, connection: Connection) -> None:
+async def test_a_job_says_what_its_endpoint_waits_for(acme: TenantScope, connection: Connection) -> None:
     name = await added(acme)
     job_id = await job(connection, "acme")
     assert "no replica" in await why(acme, job_id)
@@ -71,14 +75,14 @@ async def test_a_job_says_what_its_endpoint_waits_for(acme: Scope, connection: C
     assert await why(acme, job_id) == f"endpoint {name} was deleted, so a replica will discard the job"
 
 
-async def test_a_job_without_a_subscriber_is_not_redriven(acme: Scope, connection: Connection) -> None:
+async def test_a_job_without_a_subscriber_is_not_redriven(acme: TenantScope, connection: Connection) -> None:
     job_id = await job(connection, "acme")
     assert "none of the tenant's endpoints" in await why(acme, job_id)
     report = await DeadLetters(acme.database, actor="Ada").redrive(Selection(ids=(job_id,)), force=True)
     assert (report.changed, report.refused, "had no subscriber" in report.reasons[0]) == (0, 1, True)
 
 
-async def test_route_sends_a_tenants_job_to_its_endpoints(acme: Scope, connection: Connection) -> None:
+async def test_route_sends_a_tenants_job_to_its_endpoints(acme: TenantScope, connection: Connection) -> None:
     name = await added(acme)
     await connection.execute("UPDATE outbox.topic SET routed = false")
     for tenant in ("acme", "globex"):
@@ -90,7 +94,7 @@ async def test_route_sends_a_tenants_job_to_its_endpoints(acme: Scope, connectio
     assert found == [(name, None), (None, "no subscriber")]
 
 
-async def test_dead_jobs_of_endpoints_are_listed_only_by_name(acme: Scope, connection: Connection) -> None:
+async def test_dead_jobs_of_endpoints_are_listed_only_by_name(acme: TenantScope, connection: Connection) -> None:
     name = await added(acme)
     await connection.execute(
         "INSERT INTO outbox.job (tenant, topic, payload) SELECT 'acme', 'order.paid', '{}' FROM generate_series(0, %s)",
@@ -99,14 +103,14 @@ async def test_dead_jobs_of_endpoints_are_listed_only_by_name(acme: Scope, conne
     await connection.execute("UPDATE outbox.job SET status = 'dead', finished_at = now(), holds_lane = false")
     ids = [await job(connection, "acme", DEAD, destination=each) for each in ("billing", "epsilon", "search")]
     letters = DeadLetters(acme.database, actor="Ada")
-    page = await letters.page(Selection(), after=None, most=50, behind_cap=1)
+    page = await letters.page(Selection(), after=None, limit=50, behind_cap=1)
     assert ([each.id for each in page.jobs], page.after) == (ids, None)
     assert len(await letters.find(Selection(destination=name))) == SCAN_SIZE + 1
     assert name not in [each.name for each in (await Destinations(acme.database).status()).destinations]
 
 
 async def test_the_dashboard_finds_explains_and_disables_an_endpoint(
-    database: str, acme: Scope, connection: Connection
+    database: str, acme: TenantScope, connection: Connection
 ) -> None:
     tenant = replace(acme, tenant="<b>acme</b>")
     name = await added(tenant, description="<b>ours</b>", filter='{"path": "$.a", "eq": "<b>"}')
@@ -128,4 +132,4 @@ async def test_the_dashboard_finds_explains_and_disables_an_endpoint(
             assert (words in page, "<b>" in page, "hunter2" in page) == (True, False, False), path
         enable = f"/admin/endpoints/{name}/enable"
         await admin.post(enable, data={"form_token": form_token(await admin.get(enable))})
-    assert [each.state for each in (await oversight.find(acme.database)).endpoints] == ["active"]
+    assert [each.state for each in (await administration.find(acme.database)).endpoints] == ["active"]

@@ -4,7 +4,7 @@ import re
 
 import pytest
 
-from relay.endpoints.scope import Scope
+from relay.endpoints.scope import TenantScope
 from relay.operator.bulk.retries import Retries
 from relay.operator.endpoints import changes
 from relay.operator.jobs.selection import Selection
@@ -20,7 +20,7 @@ PLANNED = "SELECT tenant FROM outbox.endpoint WHERE probe_at IS NOT NULL ORDER B
 @pytest.mark.parametrize("state", [BACKING_OFF, EARLY_TRY_DUE, {}], ids=["backing off", "early try due", "due"])
 @pytest.mark.parametrize("by", ["ids", "tenant", "destination", "topic"])
 async def test_a_retry_makes_the_probe_due_for_the_selected_jobs_only(
-    acme: Scope, globex: Scope, connection: Connection, state: dict[str, str], by: str
+    acme: TenantScope, globex: TenantScope, connection: Connection, state: dict[str, str], by: str
 ) -> None:
     name, _ = await added(acme), await added(globex)
     ids = tuple([await job(connection, "acme", state) for _ in range(2)])
@@ -46,7 +46,9 @@ async def test_a_retry_makes_the_probe_due_for_the_selected_jobs_only(
     assert await rows(connection, "SELECT used FROM outbox.tenant_allowance") == []
 
 
-async def test_a_job_that_no_probe_would_send_is_refused(acme: Scope, globex: Scope, connection: Connection) -> None:
+async def test_a_job_that_no_probe_would_send_is_refused(
+    acme: TenantScope, globex: TenantScope, connection: Connection
+) -> None:
     _, paused = await added(acme), await added(globex)
     ids = await job(connection, "acme", {"run_at": "now() + interval '1 h'"}), await job(connection, "globex")
     await changes.pause(globex, paused)
@@ -59,7 +61,7 @@ async def test_a_job_that_no_probe_would_send_is_refused(acme: Scope, globex: Sc
 
 
 async def test_an_endpoint_that_an_application_holds_is_named_and_delays_no_other(
-    acme: Scope, globex: Scope, connection: Connection
+    acme: TenantScope, globex: TenantScope, connection: Connection
 ) -> None:
     held, free = await added(acme), await added(globex)
     for tenant in ("acme", "globex"):
@@ -78,7 +80,7 @@ async def test_an_endpoint_that_an_application_holds_is_named_and_delays_no_othe
 
 
 async def test_the_page_of_a_failing_endpoint_offers_the_admin_a_retry(
-    acme: Scope, database: str, connection: Connection
+    acme: TenantScope, database: str, connection: Connection
 ) -> None:
     name = await added(acme)
     await job(connection, "acme")

@@ -7,13 +7,13 @@ import re
 
 import pytest
 
-from relay.database.clock import Clock
-from relay.endpoints.counts import Census, line
-from relay.endpoints.scope import Scope
+from relay.database.clock import DatabaseClock
+from relay.endpoints.counts import Census, format_summary
+from relay.endpoints.scope import TenantScope
 from relay.maintenance.gauges import Sampler
-from relay.operator.status.snapshot import status
-from relay.operator.status.traffic import traffic
-from relay.telemetry.tally import Tally
+from relay.operator.status.snapshot import load_status
+from relay.operator.status.traffic import load_traffic
+from relay.telemetry.counters import Counters
 from relay.web.admin import chart
 from tests.integration.cli.output import cells
 from tests.integration.endpoints.commands import result, said
@@ -26,7 +26,7 @@ from tests.support.web.dashboard import TOKENS, log_in, site
 
 
 @pytest.fixture
-async def names(acme: Scope, connection: Connection) -> dict[str, str]:
+async def names(acme: TenantScope, connection: Connection) -> dict[str, str]:
     """The endpoints of `outage` by tenant."""
     return await outage(acme, connection)
 
@@ -37,8 +37,10 @@ async def overview(database: str) -> str:
         return (await viewer.get("/admin/")).text
 
 
-def sampler(scope: Scope, tally: Tally) -> Sampler:
-    return Sampler(scope.database, tally, locked_by="a", clock=Clock(), every_s=lambda: 3600.0, rng=random.Random(1))
+def sampler(scope: TenantScope, tally: Counters) -> Sampler:
+    return Sampler(
+        scope.database, tally, locked_by="a", clock=DatabaseClock(), every_s=lambda: 3600.0, rng=random.Random(1)
+    )
 
 
 @pytest.mark.usefixtures("names")
@@ -83,14 +85,14 @@ async def test_failures_need_attention_only_if_many_tenants_have_them(
 
 
 @pytest.mark.usefixtures("names")
-async def test_the_charts_and_the_gauges_have_the_endpoints(acme: Scope, connection: Connection) -> None:
+async def test_the_charts_and_the_gauges_have_the_endpoints(acme: TenantScope, connection: Connection) -> None:
     await job(connection, "initech", DEAD)
-    tally = Tally([])
+    tally = Counters([])
     tally.endpoints.delivered, tally.endpoints.failed["status"] = 9, 3
     tally.endpoints.discarded["forbidden"] += 1
     tally.endpoints.attempt_s.add(0.02)
     await (one := sampler(acme, tally)).step()
-    [step] = [each for each in await traffic(acme.database, "1h") if each.delivered]
+    [step] = [each for each in await load_traffic(acme.database, "1h") if each.delivered]
     assert (step.delivered, step.failed, step.backlog, step.dead, step.p50_s is None) == (9, 3, 5, 1, False)
     gauges = {(each.name, each.state): each.value for each in one.gauges if re.search("endpoint|tenant", each.name)}
     assert gauges == {
@@ -101,15 +103,17 @@ async def test_the_charts_and_the_gauges_have_the_endpoints(acme: Scope, connect
         ("relay.tenants.failing", ""): 1,
         ("relay.tenants.newly_failing", ""): 0,
     }
-    found = await status(acme.database, 0)
+    found = await load_status(acme.database, 0)
     assert found.endpoints is not None
     assert found.endpoints.last_hour is not None
     assert (found.destinations, found.endpoints.last_hour.attempts) == ([], 12)
 
 
 @pytest.mark.usefixtures("names")
-async def test_the_waiting_jobs_of_endpoints_keep_no_idle_replica_sampling(acme: Scope, connection: Connection) -> None:
-    await (one := sampler(acme, Tally([]))).step()
+async def test_the_waiting_jobs_of_endpoints_keep_no_idle_replica_sampling(
+    acme: TenantScope, connection: Connection
+) -> None:
+    await (one := sampler(acme, Counters([]))).step()
     await connection.execute("DELETE FROM outbox.sample")
     await one.step()
     assert await (await connection.execute("SELECT FROM outbox.sample")).fetchall() == []
@@ -117,20 +121,20 @@ async def test_the_waiting_jobs_of_endpoints_keep_no_idle_replica_sampling(acme:
 
 @pytest.mark.usefixtures("names")
 async def test_the_counts_stop_early_and_skip_a_destination_named_like_an_endpoint(
-    acme: Scope, connection: Connection
+    acme: TenantScope, connection: Connection
 ) -> None:
     await connection.execute("INSERT INTO outbox.destination (name) VALUES ('epay')")
     for _ in range(8):
         await job(connection, "acme", entity_key="order-1", destination="epay")
     [whole], [cut] = await acme.database.transact(
-        ("endpoint_census", {"most": 4, "cap": 4}), ("endpoint_census", {"most": 2, "cap": 2})
+        ("endpoint_counts", {"limit": 4, "cap": 4}), ("endpoint_counts", {"limit": 2, "cap": 2})
     )
-    assert line(whole.into(Census)) == LINE
+    assert format_summary(whole.into(Census)) == LINE
     assert (cut.total, cut.more, cut.pending, cut.waiting_more) == (2, True, 2, True)
 
 
-async def test_a_minute_without_a_sample_is_not_drawn_as_zero(acme: Scope, connection: Connection) -> None:
-    await sampler(acme, Tally([])).step()
+async def test_a_minute_without_a_sample_is_not_drawn_as_zero(acme: TenantScope, connection: Connection) -> None:
+    await sampler(acme, Counters([])).step()
     await connection.execute("UPDATE outbox.sample SET taken_at = now() - interval '1 min'")
     # Five jobs waited; no replica ran; none waited; and a replica has added its attempts before the next sample.
     await connection.execute(
@@ -138,5 +142,5 @@ async def test_a_minute_without_a_sample_is_not_drawn_as_zero(acme: Scope, conne
         " SELECT 'minute', date_trunc('minute', taken_at) + (1 - ago) * interval '1 min', 'ep.*', 1, backlog"
         " FROM outbox.sample, (VALUES (4, 5), (2, 0), (0, 0)) AS v (ago, backlog)"
     )
-    lines = chart.waiting(await traffic(acme.database, "1h")).lines["backlog"]
+    lines = chart.waiting(await load_traffic(acme.database, "1h")).lines["backlog"]
     assert [re.findall(r",(\S+)", points) for points in lines] == [["0.0"] * 2, ["120.0"] * 2]

@@ -4,27 +4,27 @@ from collections.abc import Awaitable, Callable
 
 import pytest
 
-from relay.endpoints.scope import Scope
-from relay.errors import AllowanceError
+from relay.endpoints.scope import TenantScope
+from relay.errors import QuotaExceededError
 from relay.operator.endpoints import changes, trial
-from relay.operator.endpoints.changes import Fields
+from relay.operator.endpoints.changes import EndpointFields
 from tests.integration.endpoints.failing import PROBING, is_sent_to
 from tests.support.endpoints.rows import URL, added, job, with_policy
 from tests.support.table import Connection, rows
 
 GONE = "UPDATE outbox.endpoint SET failing_since = now(), probing = false, state = 'disabled', state_by = 'relay'"
-Change = Callable[[Scope, str], Awaitable[object]]
+Change = Callable[[TenantScope, str], Awaitable[object]]
 
 
-async def save_url(scope: Scope, name: str) -> None:
-    await changes.change(scope, name, Fields(URL))
+async def save_url(scope: TenantScope, name: str) -> None:
+    await changes.change(scope, name, EndpointFields(URL))
 
 
-async def save_headers(scope: Scope, name: str) -> None:
-    await changes.change(scope, name, Fields(headers={}))
+async def save_headers(scope: TenantScope, name: str) -> None:
+    await changes.change(scope, name, EndpointFields(headers={}))
 
 
-async def pause_and_resume(scope: Scope, name: str) -> None:
+async def pause_and_resume(scope: TenantScope, name: str) -> None:
     await changes.pause(scope, name)
     await changes.resume(scope, name)
 
@@ -40,7 +40,7 @@ async def pause_and_resume(scope: Scope, name: str) -> None:
     ],
 )
 async def test_changes_cause_no_more_probes_than_the_allowance(
-    acme: Scope, connection: Connection, failure: str, change: Change
+    acme: TenantScope, connection: Connection, failure: str, change: Change
 ) -> None:
     scope, name, probed = with_policy(acme, tests_per_hour=2), await added(acme), []
     await job(connection, "acme")
@@ -49,23 +49,23 @@ async def test_changes_cause_no_more_probes_than_the_allowance(
         await change(scope, name)
         probed.append(await is_sent_to(scope, name))
     assert probed == [True, True, False, False]
-    with pytest.raises(AllowanceError):
+    with pytest.raises(QuotaExceededError):
         await trial.send_test(scope, name)
 
 
 async def test_a_change_beyond_the_allowance_is_stored_and_keeps_the_planned_probe(
-    acme: Scope, connection: Connection
+    acme: TenantScope, connection: Connection
 ) -> None:
     scope, name = with_policy(acme, tests_per_hour=0), await added(acme)
     await job(connection, "acme")
     await connection.execute(PROBING)
     await pause_and_resume(scope, name)
-    changed = await changes.change(scope, name, Fields("http://127.0.0.1:9/repaired"))
+    changed = await changes.change(scope, name, EndpointFields("http://127.0.0.1:9/repaired"))
     assert (changed.url, changed.state) == ("http://127.0.0.1:9/repaired", "active")
     assert "the next try is at 2200-01-01" in changed.why
 
 
-async def test_without_a_planned_probe_the_next_comes_within_the_cap(acme: Scope, connection: Connection) -> None:
+async def test_without_a_planned_probe_the_next_comes_within_the_cap(acme: TenantScope, connection: Connection) -> None:
     name = await added(acme)
     await connection.execute(GONE)
     await changes.resume(with_policy(acme, tests_per_hour=0, probe_cap_s=600), name)
@@ -73,12 +73,12 @@ async def test_without_a_planned_probe_the_next_comes_within_the_cap(acme: Scope
     assert await rows(connection, planned) == [(True,)]
 
 
-async def test_a_change_that_brings_no_probe_is_not_counted(acme: Scope, connection: Connection) -> None:
+async def test_a_change_that_brings_no_probe_is_not_counted(acme: TenantScope, connection: Connection) -> None:
     name = await added(acme)
     await save_url(acme, name)
     await pause_and_resume(acme, name)
     await connection.execute(PROBING)
-    await changes.change(acme, name, Fields(description="billing"))
+    await changes.change(acme, name, EndpointFields(description="billing"))
     await changes.resume(acme, name)
     await changes.pause(acme, name)
     assert await rows(connection, "SELECT used FROM outbox.tenant_allowance") == []

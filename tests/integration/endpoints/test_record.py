@@ -5,7 +5,7 @@ from datetime import UTC, datetime
 import pytest
 
 from relay.endpoints import erasure
-from relay.endpoints.scope import Scope
+from relay.endpoints.scope import TenantScope
 from relay.model.job_state import EarlierDelivery
 from relay.operator.bulk.erasure import Erasure
 from relay.operator.endpoints import history, outcomes, resending
@@ -22,7 +22,7 @@ UPDATE outbox.job
 KEPT = "SELECT job_id FROM outbox.delivery"
 
 
-async def resent(scope: Scope, connection: Connection) -> int:
+async def resent(scope: TenantScope, connection: Connection) -> int:
     """Returns a job that was delivered, resent, and delivered again."""
     await added(scope)
     job_id = await job(connection, scope.tenant, FIRST)
@@ -31,7 +31,7 @@ async def resent(scope: Scope, connection: Connection) -> int:
     return job_id
 
 
-async def test_each_resend_keeps_the_delivery_that_it_replaces(acme: Scope, connection: Connection) -> None:
+async def test_each_resend_keeps_the_delivery_that_it_replaces(acme: TenantScope, connection: Connection) -> None:
     job_id = await resent(acme, connection)
     await resending.resend(acme, job_id)
 
@@ -44,7 +44,7 @@ async def test_each_resend_keeps_the_delivery_that_it_replaces(acme: Scope, conn
     assert await rows(connection, "SELECT FROM outbox.attempt") == []
 
 
-async def test_resending_a_dead_job_records_no_delivery(acme: Scope, connection: Connection) -> None:
+async def test_resending_a_dead_job_records_no_delivery(acme: TenantScope, connection: Connection) -> None:
     await added(acme)
     await resending.resend(acme, await job(connection, "acme", DEAD))
     assert await rows(connection, KEPT) == []
@@ -52,12 +52,12 @@ async def test_resending_a_dead_job_records_no_delivery(acme: Scope, connection:
 
 @pytest.mark.parametrize("end", ["retention", "job erase", "tenant erase"])
 async def test_earlier_deliveries_end_with_their_job(
-    acme: Scope, globex: Scope, connection: Connection, end: str
+    acme: TenantScope, globex: TenantScope, connection: Connection, end: str
 ) -> None:
     job_id, other = await resent(acme, connection), await resent(globex, connection)
     if end == "retention":
         await connection.execute("UPDATE outbox.job SET finished_at = '2026-01-02Z' WHERE id = %s", (job_id,))
-        await acme.database.transact(("retain_jobs", {"after": None, "age_s": 3_600, "limit": 10}))
+        await acme.database.transact(("prune_jobs", {"after": None, "age_s": 3_600, "limit": 10}))
     elif end == "job erase":
         await Erasure(acme.database, actor="Ada").erase(Selection(ids=(job_id,)))
     else:
@@ -65,7 +65,7 @@ async def test_earlier_deliveries_end_with_their_job(
     assert await rows(connection, KEPT) == [(other,)]
 
 
-async def test_a_job_has_its_limit_of_attempts_and_their_schedule(acme: Scope, connection: Connection) -> None:
+async def test_a_job_has_its_limit_of_attempts_and_their_schedule(acme: TenantScope, connection: Connection) -> None:
     await added(acme)
     usual = await history.show_job(acme, await job(connection, "acme", BACKING_OFF))
     own = await history.show_job(acme, await job(connection, "acme", BACKING_OFF | {"max_attempts": "5"}))
@@ -74,7 +74,7 @@ async def test_a_job_has_its_limit_of_attempts_and_their_schedule(acme: Scope, c
 
 
 async def test_the_outcomes_count_the_newest_jobs_of_each_endpoint(
-    acme: Scope, globex: Scope, connection: Connection
+    acme: TenantScope, globex: TenantScope, connection: Connection
 ) -> None:
     orders, invoices = await added(acme, topics=["order.*"]), await added(acme, topics=["invoice.sent"])
     await added(globex)
@@ -83,10 +83,12 @@ async def test_the_outcomes_count_the_newest_jobs_of_each_endpoint(
     for state in (FIRST, FIRST, DEAD, BACKING_OFF, DEAD | {"status": "'discarded'"}):
         await job(connection, "acme", state)
     insert = b"INSERT INTO outbox.job (tenant, topic, payload) SELECT 'acme', 'order.paid', '{}'"
-    await connection.execute(insert + b" FROM generate_series(5, %s)", (outcomes.MOST,))
+    await connection.execute(insert + b" FROM generate_series(5, %s)", (outcomes.JOBS_PER_ENDPOINT,))
     await job(connection, "globex", DONE)
 
-    assert (await outcomes.recent(acme)).outcomes == [
-        outcomes.RecentOutcomes(orders, 2, 1, 1, outcomes.MOST - 4, datetime(2026, 1, 1, 0, 0, 2, tzinfo=UTC)),
+    assert (await outcomes.recent_outcomes(acme)).outcomes == [
+        outcomes.RecentOutcomes(
+            orders, 2, 1, 1, outcomes.JOBS_PER_ENDPOINT - 4, datetime(2026, 1, 1, 0, 0, 2, tzinfo=UTC)
+        ),
         outcomes.RecentOutcomes(invoices, 0, 1, 0, 0, None),
     ]

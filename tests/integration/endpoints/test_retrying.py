@@ -2,13 +2,13 @@
 
 import pytest
 
-from relay.endpoints import backlog
-from relay.endpoints.scope import Scope
-from relay.errors import AllowanceError, RelayError
+from relay.endpoints import bulk_retry
+from relay.endpoints.scope import TenantScope
+from relay.errors import QuotaExceededError, RelayError
 from relay.operator.endpoints import changes, retrying, viewing
-from relay.operator.endpoints.changes import Fields
+from relay.operator.endpoints.changes import EndpointFields
+from relay.operator.endpoints.editor import EndpointEditor
 from relay.operator.endpoints.retrying import Retried
-from relay.operator.endpoints.saving import Saving
 from tests.integration.endpoints.failing import BACK_OFF, NEW_URL, PROBING, do_chores, fill, is_sent_to, keeper
 from tests.support.endpoints.rows import BACKING_OFF, BLOCKING, DONE, EARLY_TRY_DUE, URL, added, job, with_policy
 from tests.support.table import Connection, rows
@@ -22,7 +22,7 @@ async def due(connection: Connection) -> list[int]:
 
 
 async def test_a_retry_moves_only_the_times_of_its_endpoints_failed_jobs(
-    acme: Scope, globex: Scope, connection: Connection
+    acme: TenantScope, globex: TenantScope, connection: Connection
 ) -> None:
     name, _ = await added(acme), await added(globex)
     failed = [await job(connection, "acme", BACKING_OFF | {"priority": str(priority)}) for priority in (0, 3)]
@@ -40,7 +40,9 @@ async def test_a_retry_moves_only_the_times_of_its_endpoints_failed_jobs(
     ]
 
 
-async def test_retrying_a_job_retries_the_first_of_its_entity_and_no_other(acme: Scope, connection: Connection) -> None:
+async def test_retrying_a_job_retries_the_first_of_its_entity_and_no_other(
+    acme: TenantScope, connection: Connection
+) -> None:
     await added(acme)
     first = await job(connection, "acme", BACKING_OFF, entity_key="order-1")
     later = await job(connection, "acme", {"status": "'blocked'"}, entity_key="order-1")
@@ -50,7 +52,7 @@ async def test_retrying_a_job_retries_the_first_of_its_entity_and_no_other(acme:
     assert await due(connection) == [first]
 
 
-async def test_a_retry_that_cannot_help_says_what_does(acme: Scope, connection: Connection) -> None:
+async def test_a_retry_that_cannot_help_says_what_does(acme: TenantScope, connection: Connection) -> None:
     name = await added(acme, on_dead="block")
     dead = await job(connection, "acme", BLOCKING, entity_key="order-1")
     behind = await job(connection, "acme", {"status": "'blocked'"}, entity_key="order-1")
@@ -72,24 +74,24 @@ async def test_a_retry_that_cannot_help_says_what_does(acme: Scope, connection: 
     assert (await due(connection), await rows(connection, USED)) == ([], [])
 
 
-async def test_retries_and_changes_share_one_allowance(acme: Scope, connection: Connection) -> None:
+async def test_retries_and_changes_share_one_allowance(acme: TenantScope, connection: Connection) -> None:
     scope, name = with_policy(acme, tests_per_hour=3), await added(acme)
     job_id = await job(connection, "acme")
     for end_waits in (
         lambda: retrying.retry_endpoint(scope, name),
         lambda: retrying.retry_job(scope, job_id),
-        lambda: changes.change(scope, name, Fields(NEW_URL)),
+        lambda: changes.change(scope, name, EndpointFields(NEW_URL)),
     ):
         await connection.execute(f"{BACK_OFF}; {PROBING}".encode())
         await end_waits()
         assert [await is_sent_to(scope, name) for _ in range(2)] == [True, False]
 
     await connection.execute(f"{BACK_OFF}; {PROBING}".encode())
-    with pytest.raises(AllowanceError, match="a retry counts as a test"):
+    with pytest.raises(QuotaExceededError, match="a retry counts as a test"):
         await retrying.retry_endpoint(scope, name)
-    with pytest.raises(AllowanceError):
+    with pytest.raises(QuotaExceededError):
         await retrying.retry_job(scope, job_id)
-    assert (await changes.change(scope, name, Fields(URL))).url == URL
+    assert (await changes.change(scope, name, EndpointFields(URL))).url == URL
     await do_chores(keeper(scope))
     assert (await due(connection), await is_sent_to(scope, name)) == ([], False)
 
@@ -99,13 +101,18 @@ async def test_a_change_beyond_the_allowance_says_that_the_jobs_still_wait(acme,
     scope, name = with_policy(acme, tests_per_hour=1), await added(acme)
     await job(connection, "acme")
     warnings = []
-    for fields in (Fields(NEW_URL), Fields(URL), Fields(headers={"X-Key": "1"}), Fields(description="shop")):
+    for fields in (
+        EndpointFields(NEW_URL),
+        EndpointFields(URL),
+        EndpointFields(headers={"X-Key": "1"}),
+        EndpointFields(description="shop"),
+    ):
         await connection.execute(waiting.encode())
-        warnings.append([each.code for each in (await Saving().change(scope, name, fields)).warnings])
+        warnings.append([each.code for each in (await EndpointEditor().change(scope, name, fields)).warnings])
     assert warnings == [[], ["not_retried"], ["not_retried"], []]
 
 
-async def test_a_retry_that_ends_no_wait_is_not_counted(acme: Scope, connection: Connection) -> None:
+async def test_a_retry_that_ends_no_wait_is_not_counted(acme: TenantScope, connection: Connection) -> None:
     name, job_id = await added(acme), await job(connection, "acme")
     assert await retrying.retry_endpoint(acme, name) == Retried(0, more=False, probe=False)
     assert (await retrying.retry_job(acme, await job(connection, "acme"))).id > job_id
@@ -115,15 +122,15 @@ async def test_a_retry_that_ends_no_wait_is_not_counted(acme: Scope, connection:
 @pytest.mark.parametrize(
     ("fields", "in_sql", "is_retried"),
     [
-        (Fields(NEW_URL), f"url => '{NEW_URL}'", True),
-        (Fields(headers={"X-Key": "new"}), """headers => '{"X-Key": "new"}'""", True),
-        (Fields(URL), f"url => '{URL}'", False),
-        (Fields(description="billing"), "description => 'billing'", False),
+        (EndpointFields(NEW_URL), f"url => '{NEW_URL}'", True),
+        (EndpointFields(headers={"X-Key": "new"}), """headers => '{"X-Key": "new"}'""", True),
+        (EndpointFields(URL), f"url => '{URL}'", False),
+        (EndpointFields(description="billing"), "description => 'billing'", False),
     ],
 )
 @pytest.mark.parametrize("way", ["api", "sql"])
 async def test_only_another_url_or_header_makes_the_waiting_jobs_due(
-    acme: Scope, connection: Connection, fields: Fields, in_sql: str, way: str, *, is_retried: bool
+    acme: TenantScope, connection: Connection, fields: EndpointFields, in_sql: str, way: str, *, is_retried: bool
 ) -> None:
     name = await added(acme)
     job_id = await job(connection, "acme", BACKING_OFF)
@@ -136,15 +143,15 @@ async def test_only_another_url_or_header_makes_the_waiting_jobs_due(
     assert await due(connection) == ([job_id] if is_retried else [])
 
 
-async def test_a_backlog_is_retried_in_batches_and_each_job_once(acme: Scope, connection: Connection) -> None:
+async def test_a_backlog_is_retried_in_batches_and_each_job_once(acme: TenantScope, connection: Connection) -> None:
     name, replica = await added(acme), keeper(acme)
-    await fill(connection, 2 * backlog.WIDTH + 7)
+    await fill(connection, 2 * bulk_retry.BATCH_SIZE + 7)
 
-    assert await retrying.retry_endpoint(acme, name) == Retried(backlog.WIDTH, more=True, probe=False)
+    assert await retrying.retry_endpoint(acme, name) == Retried(bulk_retry.BATCH_SIZE, more=True, probe=False)
     for _ in range(2):  # the replica's first batch scans the jobs that are already due
-        await replica.do_chores()
+        await replica.run_tasks()
     fail_again = await due(connection)
-    assert len(fail_again) == 2 * backlog.WIDTH
+    assert len(fail_again) == 2 * bulk_retry.BATCH_SIZE
     await connection.execute(BACK_OFF + " WHERE id = ANY (%s)", (fail_again,))
     await connection.execute(
         "INSERT INTO outbox.attempt (job_id, claim, attempt, replica, error_class, detail, duration_s)"
@@ -158,7 +165,7 @@ async def test_a_backlog_is_retried_in_batches_and_each_job_once(acme: Scope, co
 
 
 async def test_a_locked_job_keeps_its_chore_and_delays_no_other(
-    acme: Scope, globex: Scope, connection: Connection
+    acme: TenantScope, globex: TenantScope, connection: Connection
 ) -> None:
     names, replica = [await added(acme), await added(globex)], keeper(acme)
     jobs = [await job(connection, tenant, BACKING_OFF) for tenant in ("acme", "globex")]

@@ -7,14 +7,14 @@ import threading
 import pytest
 
 from relay.model.endpoints import EndpointProxy
-from relay.operator.endpoints import changes, saving
-from relay.operator.endpoints.changes import Fields
-from relay.operator.endpoints.saving import Saving
+from relay.operator.endpoints import changes, editor
+from relay.operator.endpoints.changes import EndpointFields
+from relay.operator.endpoints.editor import EndpointEditor
 from tests.support.endpoints.rows import URL, added
 
 pytestmark = pytest.mark.usefixtures("names")
 
-FIRST = Fields(URL, ["order.paid", "invoice.sent"], "ERP", {"X-Key": "a"}, '{"path": "$.a", "eq": 1}', "block")
+FIRST = EndpointFields(URL, ["order.paid", "invoice.sent"], "ERP", {"X-Key": "a"}, '{"path": "$.a", "eq": 1}', "block")
 
 
 def codes(result):
@@ -26,11 +26,11 @@ async def test_a_repeated_key_names_each_field_that_differs(acme):
         return (await changes.add(acme, fields, secret=secret, idempotency_key="k")).differs
 
     assert await differs(FIRST, "first-secret") == []
-    others = Fields(URL + "2", ["order.paid"], "CRM", {"X-Key": "b"}, '{"path": "$.a", "eq": true}', "skip")
+    others = EndpointFields(URL + "2", ["order.paid"], "CRM", {"X-Key": "b"}, '{"path": "$.a", "eq": true}', "skip")
     for name, value in dataclasses.asdict(others).items():
         assert await differs(dataclasses.replace(FIRST, **{name: value})) == [name]
     assert await differs(FIRST, "other-secret") == ["secret"]
-    assert await differs(Fields(URL)) == ["topics", "description", "headers", "filter", "on_dead"]
+    assert await differs(EndpointFields(URL)) == ["topics", "description", "headers", "filter", "on_dead"]
 
 
 async def test_another_spelling_or_a_default_is_no_difference(acme):
@@ -41,7 +41,7 @@ async def test_another_spelling_or_a_default_is_no_difference(acme):
     }
     for key, one, other in (
         ("spelling", FIRST, dataclasses.replace(FIRST, url=URL.replace("http", "HTTP"), **respelled)),
-        ("defaults", Fields(URL), Fields(URL, ["*"], "", {}, changes.NO_FILTER, "skip")),
+        ("defaults", EndpointFields(URL), EndpointFields(URL, ["*"], "", {}, changes.NO_FILTER, "skip")),
     ):
         await changes.add(acme, one, idempotency_key=key)
         for repeated in (one, other):
@@ -49,10 +49,11 @@ async def test_another_spelling_or_a_default_is_no_difference(acme):
 
 
 async def test_a_refused_name_gets_the_same_warning_as_one_that_does_not_exist(acme, names, monkeypatch):
-    monkeypatch.setattr(saving, "_LOOK_UP_S", 60.0)
+    monkeypatch.setattr(editor, "_DNS_TIMEOUT_S", 60.0)
     names |= {"intranet.test": ["10.1.2.3"], "mixed.test": ["10.1.2.3", "127.0.0.1"]}
     refused, unknown, mixed = [
-        await Saving().add(acme, Fields(f"https://{host}.test/")) for host in ("intranet", "unknown", "mixed")
+        await EndpointEditor().add(acme, EndpointFields(f"https://{host}.test/"))
+        for host in ("intranet", "unknown", "mixed")
     ]
     assert (refused.created, codes(refused), codes(mixed)) == (True, ["no_allowed_address"], [])
     assert refused.warnings == unknown.warnings
@@ -67,9 +68,9 @@ async def test_a_look_up_that_hangs_gives_no_warning(acme, monkeypatch):
         return resolve(host, *arguments, **options)
 
     monkeypatch.setattr(socket, "getaddrinfo", hang)
-    monkeypatch.setattr(saving, "_LOOK_UP_S", 0.01)
+    monkeypatch.setattr(editor, "_DNS_TIMEOUT_S", 0.01)
     try:
-        changed = await Saving().change(acme, name, Fields("https://slow.test/"))
+        changed = await EndpointEditor().change(acme, name, EndpointFields("https://slow.test/"))
     finally:
         released.set()
     assert (changed.url, changed.warnings) == ("https://slow.test/", [])
@@ -77,27 +78,34 @@ async def test_a_look_up_that_hangs_gives_no_warning(acme, monkeypatch):
 
 async def test_only_another_endpoint_of_the_same_tenant_is_a_duplicate(acme, globex):
     await added(globex)
-    first, repeated = [await Saving().add(acme, Fields(URL), idempotency_key="k") for _ in range(2)]
-    assert codes(first) == codes(repeated) == codes(await Saving().change(acme, first.endpoint.name, Fields(URL))) == []
-    second = await Saving().add(acme, Fields(URL))
+    first, repeated = [await EndpointEditor().add(acme, EndpointFields(URL), idempotency_key="k") for _ in range(2)]
+    assert (
+        codes(first)
+        == codes(repeated)
+        == codes(await EndpointEditor().change(acme, first.endpoint.name, EndpointFields(URL)))
+        == []
+    )
+    second = await EndpointEditor().add(acme, EndpointFields(URL))
     assert codes(second) == ["duplicate_url"]
     assert first.endpoint.name in second.warnings[0].text
-    assert codes(await Saving().change(acme, await added(acme, URL + "2"), Fields(URL))) == ["duplicate_url"]
+    assert codes(await EndpointEditor().change(acme, await added(acme, URL + "2"), EndpointFields(URL))) == [
+        "duplicate_url"
+    ]
 
 
 async def test_headers_that_another_origin_removes_get_a_warning(acme):
     name = await added(acme, headers={"X-Key": "a"})
     for fields, expected in (
-        (Fields("http://127.0.0.1:9/other"), []),
-        (Fields("http://127.0.0.1:10/", headers={"X-Key": "b"}), []),
-        (Fields("https://127.0.0.1:10/"), ["headers_removed"]),
-        (Fields("https://127.0.0.1:11/"), []),
+        (EndpointFields("http://127.0.0.1:9/other"), []),
+        (EndpointFields("http://127.0.0.1:10/", headers={"X-Key": "b"}), []),
+        (EndpointFields("https://127.0.0.1:10/"), ["headers_removed"]),
+        (EndpointFields("https://127.0.0.1:11/"), []),
     ):
-        assert codes(await Saving().change(acme, name, fields)) == expected
+        assert codes(await EndpointEditor().change(acme, name, fields)) == expected
 
 
 @pytest.mark.parametrize(("enforces", "warned"), [(False, ["no_allowed_address"]), (True, [])])
 async def test_a_name_that_is_left_to_the_proxy_gets_no_warning(acme, enforces, warned):
     proxy = EndpointProxy("http://127.0.0.1:1", "http://127.0.0.1:1/", enforces)
     scope = dataclasses.replace(acme, policy=dataclasses.replace(acme.policy, proxy=proxy))
-    assert codes(await Saving().add(scope, Fields("https://unknown.test/"))) == warned
+    assert codes(await EndpointEditor().add(scope, EndpointFields("https://unknown.test/"))) == warned

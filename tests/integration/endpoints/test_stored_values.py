@@ -3,8 +3,8 @@
 import pytest
 
 from relay.errors import InvalidFieldError
-from relay.operator.endpoints import changes, rotation, viewing
-from relay.operator.endpoints.changes import Fields
+from relay.operator.endpoints import changes, secret_rotation, viewing
+from relay.operator.endpoints.changes import EndpointFields
 from relay.web.portal.endpoint_form import EndpointForm
 from tests.support.endpoints.rows import added, with_policy
 
@@ -25,14 +25,19 @@ async def fault(scope, name: str) -> str | None:
 
 
 @pytest.mark.parametrize(
-    "fields", [Fields(headers={"X-A": "b"}), Fields(url="http://127.0.0.1:9/new"), Fields(headers={}, filter=REPEATED)]
+    "fields",
+    [
+        EndpointFields(headers={"X-A": "b"}),
+        EndpointFields(url="http://127.0.0.1:9/new"),
+        EndpointFields(headers={}, filter=REPEATED),
+    ],
 )
 async def test_a_change_of_another_value_leaves_the_endpoint_working(acme, name, fields):
     assert (await changes.change(acme, name, fields)).fault is None
 
 
 async def test_a_rotation_leaves_it_working(acme, name):
-    await rotation.rotate(acme, name)
+    await secret_rotation.rotate(acme, name)
     assert await fault(acme, name) is None
 
 
@@ -43,21 +48,23 @@ async def test_a_change_in_sql_leaves_it_working(acme, name, connection):
 
 async def test_the_portals_form_can_be_saved(acme, name):
     endpoint = await viewing.show(acme, name, with_url=True)
-    assert (await changes.change(acme, name, EndpointForm.of(endpoint).changes_of(endpoint))).fault is None
+    assert (await changes.change(acme, name, EndpointForm.from_endpoint(endpoint).to_update(endpoint))).fault is None
 
 
 async def test_a_stricter_setting_does_not_apply_to_a_url_that_stays(acme, name):
-    assert (await changes.change(with_policy(acme, insecure_http=False), name, Fields(headers={}))).fault is None
+    assert (
+        await changes.change(with_policy(acme, insecure_http=False), name, EndpointFields(headers={}))
+    ).fault is None
 
 
 async def test_a_new_filter_must_keep_the_rule(acme, name):
     with pytest.raises(InvalidFieldError, match="filter"):
-        await changes.change(acme, name, Fields(filter=REPEATED.replace("$.a", "$.b")))
+        await changes.change(acme, name, EndpointFields(filter=REPEATED.replace("$.a", "$.b")))
 
 
 @pytest.mark.parametrize("headers", [None, '{"X-A": "b"}'])
 async def test_a_new_filter_from_sql_stays_a_fault_until_it_is_corrected(acme, name, connection, headers):
     await connection.execute(IN_SQL, [name, headers, REPEATED.replace("$.a", "$.b")])
     assert (await fault(acme, name)).startswith("filter")
-    assert (await changes.change(acme, name, Fields(headers={}))).fault.startswith("filter")
-    assert (await changes.change(acme, name, Fields(filter=changes.NO_FILTER))).fault is None
+    assert (await changes.change(acme, name, EndpointFields(headers={}))).fault.startswith("filter")
+    assert (await changes.change(acme, name, EndpointFields(filter=changes.NO_FILTER))).fault is None

@@ -8,7 +8,7 @@ from collections.abc import AsyncIterator
 import psycopg
 import pytest
 
-from relay.endpoints.scope import Scope
+from relay.endpoints.scope import TenantScope
 from tests.integration.endpoints.commands import result, said
 from tests.support.endpoints.installation import KEY
 from tests.support.endpoints.outage import LINE, STATES, outage
@@ -20,7 +20,7 @@ from tests.support.web.dashboard import TOKENS, form_token, log_in, site
 
 
 @pytest.fixture
-async def name(acme: Scope, connection: Connection) -> str:
+async def name(acme: TenantScope, connection: Connection) -> str:
     """The endpoint that fails."""
     return (await outage(acme, connection))["acme"]
 

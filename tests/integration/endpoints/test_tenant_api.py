@@ -9,8 +9,8 @@ from urllib.parse import quote
 import httpx
 import pytest
 
-from relay.endpoints.scope import Scope
-from relay.web.admin.access import Access, SignOn
+from relay.endpoints.scope import TenantScope
+from relay.web.admin.access import Authenticator, ProxyAuth
 from relay.web.admin.app import mount
 from relay.web.admin.service import AdminService
 from tests.integration.web.documents import DOCUMENT, conforms
@@ -31,7 +31,7 @@ class _Unused:
 
 ROUTES = [
     (method, path.removeprefix(API))
-    for method, path in all_routes([mount(cast("AdminService", _Unused()), TOKENS, SignOn())])
+    for method, path in all_routes([mount(cast("AdminService", _Unused()), TOKENS, ProxyAuth())])
     if path.startswith(f"{API}/v1/")
 ]
 OF_TENANT = [(method, path) for method, path in ROUTES if "{tenant}" in path]
@@ -49,7 +49,7 @@ class Owned:
 
 
 @pytest.fixture
-async def owned(acme: Scope, connection: Connection, receiver: Receiver) -> Owned:
+async def owned(acme: TenantScope, connection: Connection, receiver: Receiver) -> Owned:
     name = await added(acme, receiver.url("/hunter2-path"), on_dead="block", headers={"X-Key": "hunter2-header"})
     job_id = await job(connection, "acme", BLOCKING, entity_key="order-of-acme")
     await failed(connection, job_id)
@@ -100,7 +100,7 @@ def test_the_document_has_exactly_these_routes() -> None:
 
 @pytest.mark.parametrize(("method", "path"), OF_TENANT)
 async def test_no_route_reaches_another_tenants_endpoint_or_job(
-    application: httpx.AsyncClient, owned: Owned, globex: Scope, connection: Connection, receiver: Receiver,
+    application: httpx.AsyncClient, owned: Owned, globex: TenantScope, connection: Connection, receiver: Receiver,
     method: str, path: str,
 ) -> None:  # fmt: skip
     await added(globex)
@@ -137,8 +137,8 @@ async def test_the_token_for_endpoints_opens_no_route_of_the_operator(
 
 @pytest.mark.parametrize("role", ["endpoints", "viewer"])
 def test_the_holder_of_the_only_token_cannot_sign_an_administrators_session(role: Any) -> None:
-    access = Access({role: ENDPOINTS_TOKEN})
-    assert access.session(access.start("admin")[1]) is None
+    access = Authenticator({role: ENDPOINTS_TOKEN})
+    assert access.read_session(access.start_session("admin")[1]) is None
 
 
 async def test_the_viewer_changes_nothing_and_sees_no_credential(
@@ -225,7 +225,7 @@ async def test_without_the_section_every_route_says_so(database: str, owned: Own
             assert (answer.status_code, "no endpoints section" in answer.text) == (409, True), path
 
 
-async def test_a_response_has_its_warnings_and_what_differs(application: httpx.AsyncClient, acme: Scope) -> None:
+async def test_a_response_has_its_warnings_and_what_differs(application: httpx.AsyncClient, acme: TenantScope) -> None:
     name, path = await added(acme, headers={"X-Key": "a"}), f"{API}/v1/tenants/acme/endpoints"
     first, second = [
         (await application.post(path, json={"url": url, "idempotency_key": "k"})).json() for url in (URL, URL + "2")

@@ -4,18 +4,21 @@ import pytest
 from aiohttp import web
 from standardwebhooks import Webhook
 
-from relay.endpoints.scope import Scope
-from relay.errors import AllowanceError, InvalidFieldError, RelayError
-from relay.operator.endpoints import oversight, rotation
+from relay.endpoints.scope import TenantScope
+from relay.errors import InvalidFieldError, QuotaExceededError, RelayError
+from relay.operator.endpoints import administration, secret_rotation
 from relay.operator.endpoints.trial import send_test
 from tests.support.endpoints.policy import policy
 from tests.support.endpoints.rows import added, with_policy
 from tests.support.receiver import Arrival, Receiver
 
 
-async def test_the_example_is_signed_with_both_secrets_of_a_rotation(acme: Scope, receiver: Receiver) -> None:
+async def test_the_example_is_signed_with_both_secrets_of_a_rotation(acme: TenantScope, receiver: Receiver) -> None:
     name = await added(acme, receiver.url(), topics=["order.*"])
-    secrets = [(await rotation.show_secret(acme, name)).secret, (await rotation.rotate(acme, name)).secret]
+    secrets = [
+        (await secret_rotation.show_secret(acme, name)).secret,
+        (await secret_rotation.rotate(acme, name)).secret,
+    ]
     tried = await send_test(acme, name)
     assert (tried.delivered, tried.status, tried.topic) == (True, 204, "order.paid")
     [arrival] = receiver.arrivals
@@ -23,7 +26,7 @@ async def test_the_example_is_signed_with_both_secrets_of_a_rotation(acme: Scope
     assert arrival.headers["Relay-Test"] == "true"
 
 
-async def test_the_response_is_bounded_text_without_credentials(acme: Scope, receiver: Receiver) -> None:
+async def test_the_response_is_bounded_text_without_credentials(acme: TenantScope, receiver: Receiver) -> None:
     async def echo(arrival: Arrival) -> web.StreamResponse:
         return web.Response(status=500, body=b"\xff" + arrival.target.encode() + b"x" * 10_000)
 
@@ -34,7 +37,7 @@ async def test_the_response_is_bounded_text_without_credentials(acme: Scope, rec
     assert len(tried.response) <= 4096
 
 
-async def test_a_refused_name_does_not_reveal_its_address(acme: Scope, receiver: Receiver) -> None:
+async def test_a_refused_name_does_not_reveal_its_address(acme: TenantScope, receiver: Receiver) -> None:
     public = with_policy(acme, template=policy(egress="public").template)
     tried = await send_test(public, await added(public, f"http://localhost:{receiver.port}/"))
     assert str(tried.error).startswith("egress")
@@ -42,26 +45,26 @@ async def test_a_refused_name_does_not_reveal_its_address(acme: Scope, receiver:
     assert receiver.arrivals == []
 
 
-async def test_tests_are_limited_for_each_tenant(acme: Scope, globex: Scope, receiver: Receiver) -> None:
+async def test_tests_are_limited_for_each_tenant(acme: TenantScope, globex: TenantScope, receiver: Receiver) -> None:
     one, other = with_policy(acme, tests_per_hour=1), with_policy(globex, tests_per_hour=1)
     with pytest.raises(InvalidFieldError, match="topic"):
         await send_test(one, await added(one, receiver.url()), "internal.topic")
     await send_test(one, await added(one, receiver.url()))
-    with pytest.raises(AllowanceError):
+    with pytest.raises(QuotaExceededError):
         await send_test(one, await added(one, receiver.url()))
     await send_test(other, await added(other, receiver.url()))
     assert len(receiver.arrivals) == 2
 
 
-async def test_an_endpoint_that_the_operator_has_disabled_gets_none(acme: Scope, receiver: Receiver) -> None:
-    name = (await oversight.disable(acme, await added(acme, receiver.url()))).name
+async def test_an_endpoint_that_the_operator_has_disabled_gets_none(acme: TenantScope, receiver: Receiver) -> None:
+    name = (await administration.disable(acme, await added(acme, receiver.url()))).name
     with pytest.raises(RelayError, match="the operator has disabled"):
         await send_test(acme, name)
     assert receiver.arrivals == []
 
 
 async def test_the_result_has_the_headers_that_arrived_without_the_endpoints_own_values(
-    acme: Scope, receiver: Receiver
+    acme: TenantScope, receiver: Receiver
 ) -> None:
     tried = await send_test(acme, await added(acme, receiver.url("/hunter2"), headers={"X-Pin": "1234"}))
     assert tried.request_headers == {**receiver.arrivals[0].headers, "X-Pin": "[withheld]"}

@@ -9,7 +9,7 @@ import psycopg
 from psycopg import sql
 
 from relay.database.connection.pool import Database
-from relay.model.claim import START, Range
+from relay.model.claim import START, ClaimRange
 from relay.operator.destinations.registry import Destinations
 from tests.support.engine.jobs import BUDGET, LEASE_S, Jobs, claim, claim_ids, ranges
 from tests.support.engine.store import Store
@@ -171,7 +171,7 @@ async def test_the_next_claim_continues_after_the_last_scanned_row(store: Store,
     seen: list[int] = []
     after = START
     for _ in range(4):
-        claimed = await store.claim([Range("a", 1, 10, 2, after)], payload_bytes=BUDGET)
+        claimed = await store.claim([ClaimRange("a", 1, 10, 2, after)], payload_bytes=BUDGET)
         seen += [job.id for job in claimed.jobs]
         after = claimed.scanned[0].last
     assert seen == [1, quiet]
@@ -182,17 +182,17 @@ async def test_a_claim_continues_past_a_window_full_of_one_locked_lane(store: St
     quiet = await jobs.add("quiet")
     async with await psycopg.AsyncConnection.connect(database) as blocker:
         await blocker.execute(ROW_LOCK, [lane[0]])
-        claimed = await store.claim([Range("a", 1, 10, 4, START)], payload_bytes=BUDGET)
+        claimed = await store.claim([ClaimRange("a", 1, 10, 4, START)], payload_bytes=BUDGET)
         assert (claimed.jobs, claimed.scanned[0].rows) == ([], 4)
         assert await jobs.statuses(*lane) == ["pending"] * 5
-        claimed = await store.claim([Range("a", 1, 10, 8, claimed.scanned[0].last)], payload_bytes=BUDGET)
+        claimed = await store.claim([ClaimRange("a", 1, 10, 8, claimed.scanned[0].last)], payload_bytes=BUDGET)
         assert [job.id for job in claimed.jobs] == [quiet]
 
 
 async def test_a_cursor_separates_rows_of_equal_due_time_by_id(store: Store, jobs: Jobs) -> None:
     ids = await jobs.add_many(4, run_at=datetime(2020, 1, 1, tzinfo=UTC))
-    first = await store.claim([Range("a", 1, 2, 2, START)], payload_bytes=BUDGET)
-    second = await store.claim([Range("a", 1, 2, 2, first.scanned[0].last)], payload_bytes=BUDGET)
+    first = await store.claim([ClaimRange("a", 1, 2, 2, START)], payload_bytes=BUDGET)
+    second = await store.claim([ClaimRange("a", 1, 2, 2, first.scanned[0].last)], payload_bytes=BUDGET)
     assert sorted(job.id for job in first.jobs) + sorted(job.id for job in second.jobs) == ids
 
 

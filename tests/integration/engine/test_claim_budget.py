@@ -7,7 +7,7 @@ import pytest
 from hypothesis import HealthCheck, given, settings
 from hypothesis import strategies as st
 
-from relay.model.claim import Range
+from relay.model.claim import ClaimRange
 from tests.support.engine.jobs import Jobs, claim_ids, ranges
 from tests.support.engine.store import Store
 
@@ -73,7 +73,7 @@ async def test_a_claim_respects_slots_bytes_and_lanes(
     await fill(jobs, table)
     stranded_before = set(await jobs.stranded())
     free = dict(zip(DESTINATIONS, frees, strict=True))
-    asked = [Range(name, priority, free[name], width) for name in DESTINATIONS for priority in range(4)]
+    asked = [ClaimRange(name, priority, free[name], width) for name in DESTINATIONS for priority in range(4)]
     claimed = (await store.claim(asked, payload_bytes=budget)).jobs
     started = Counter(job.destination for job in claimed)
     assert all(started[name] <= free[name] for name in DESTINATIONS)

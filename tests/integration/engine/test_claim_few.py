@@ -12,7 +12,7 @@ WIDTH = 4
 
 async def claim_few(store: Store) -> tuple[list[int], bool]:
     """Returns the ids of the started jobs, and whether others may be due."""
-    jobs, more = await store.claim_few("a", width=WIDTH)
+    jobs, more = await store.claim_fast("a", batch_size=WIDTH)
     return sorted(job.id for job in jobs), more
 
 
@@ -27,7 +27,7 @@ async def test_due_jobs_of_every_range_start(store: Store, jobs: Jobs) -> None:
 
 async def test_its_jobs_are_those_of_the_long_claim(store: Store, jobs: Jobs) -> None:
     await jobs.add("e", headers='{"x-a": "1"}', traceparent="tp", tracestate="ts", max_attempts=7)
-    [[job], _] = await store.claim_few("a", width=WIDTH)
+    [[job], _] = await store.claim_fast("a", batch_size=WIDTH)
     await store.settle([release(job)])
     [same] = await claim(store)
     assert replace(same, claims=1, locked_by=job.locked_by) == job

@@ -2,7 +2,7 @@
 
 import pytest
 
-from relay.model.claim import Range
+from relay.model.claim import ClaimRange
 from tests.support.engine.jobs import BUDGET, Jobs, claim, claim_ids, done, ranges, release, retry
 from tests.support.engine.store import Store
 
@@ -45,7 +45,7 @@ async def test_a_holder_that_loses_the_slot_to_a_more_urgent_job_is_next(store: 
 async def test_a_retry_that_finds_no_slot_for_retries_is_next(store: Store, jobs: Jobs) -> None:
     holder, urgent = await imported(jobs), await jobs.add("e")
     await jobs.change(holder, "attempts = 1, claims = 1")
-    assert (await store.claim([Range("a", 1, 1, 1, retries_free=0)], payload_bytes=BUDGET)).jobs == []
+    assert (await store.claim([ClaimRange("a", 1, 1, 1, retries_free=0)], payload_bytes=BUDGET)).jobs == []
     assert await delivered(store, 2) == [holder, urgent]
 
 

@@ -4,7 +4,7 @@ import psycopg
 import pytest
 from psycopg import sql
 
-from relay.model.claim import Range
+from relay.model.claim import ClaimRange
 from tests.support.engine.fixtures import ROLES
 from tests.support.engine.jobs import BUDGET, Jobs, claim, claim_ids, done, ranges
 from tests.support.engine.store import Store
@@ -70,7 +70,7 @@ async def test_a_more_urgent_job_does_not_overtake_in_its_lane(store: Store, job
 async def test_a_due_job_leads_to_a_holder_outside_the_window(store: Store, jobs: Jobs) -> None:
     head, second = await jobs.add_many(2, "e")
     await jobs.change(second, "run_at = now() - interval '1 hour'")
-    assert [job.id for job in (await store.claim([Range("a", 1, 1, 1)], payload_bytes=BUDGET)).jobs] == [head]
+    assert [job.id for job in (await store.claim([ClaimRange("a", 1, 1, 1)], payload_bytes=BUDGET)).jobs] == [head]
     assert await jobs.statuses(second) == ["blocked"]
 
 

@@ -6,7 +6,7 @@ from collections.abc import Sequence
 import pytest
 
 from relay.engine.claim.search import PRIORITIES
-from relay.model.claim import Range
+from relay.model.claim import ClaimRange
 from relay.model.delivery import Job, Settlement
 from tests.support.engine.jobs import BUDGET, Jobs
 from tests.support.engine.store import Store
@@ -26,14 +26,14 @@ SELECT count(*) FROM outbox.job b
 """
 
 
-def asked(dice: random.Random) -> Sequence[Range]:
+def asked(dice: random.Random) -> Sequence[ClaimRange]:
     """Returns the ranges of one claim in random order, with a random share of the slots for retries."""
     free, width = dice.randrange(1, 5), dice.choice((1, 2, 4, 64))
     retries = dice.randrange(free + 1)
     levels = [(priority, retry) for priority in PRIORITIES for retry in (False, True) if retries or not retry]
     dice.shuffle(levels)
     return [
-        Range("a", priority, free, min(width, retries) if retry else width, retries=retry, retries_free=retries)
+        ClaimRange("a", priority, free, min(width, retries) if retry else width, retries=retry, retries_free=retries)
         for priority, retry in levels
     ]
 
@@ -45,7 +45,7 @@ def outcome(dice: random.Random, job: Job) -> Settlement | None:
             Settlement(job, "done", chain=dice.random() < 0.5),
             Settlement(job, "done"),
             Settlement(job, "pending"),
-            Settlement(job, "pending", charged=False),
+            Settlement(job, "pending", counts_as_attempt=False),
             None,
         ]
     )

@@ -6,7 +6,7 @@ from collections.abc import Awaitable, Callable
 from psycopg.conninfo import make_conninfo
 
 from relay.database.connection.pool import Database
-from relay.model.claim import Claimed
+from relay.model.claim import ClaimResult
 from tests.support.engine.jobs import BUDGET, Jobs, done, ranges
 from tests.support.engine.store import Store
 from tests.support.schema.rows import connected
@@ -14,19 +14,19 @@ from tests.support.schema.rows import connected
 LOCK = "SELECT pg_advisory_xact_lock(hashtextextended('a', 7236828794))"
 
 
-async def claim(store: Store, total: int, free: int = 64) -> Claimed:
+async def claim(store: Store, total: int, free: int = 64) -> ClaimResult:
     """Claims jobs of `a`, of which the whole fleet may run `total`."""
-    return await store.claim_within({"a": total}, ranges("a", free=free, width=free), payload_bytes=BUDGET)
+    return await store.claim_within_limits({"a": total}, ranges("a", free=free, width=free), payload_bytes=BUDGET)
 
 
 async def test_running_jobs_of_every_replica_count(store: Store, other: Store, jobs: Jobs) -> None:
     await jobs.add_many(10)
     first = await claim(store, 5, free=3)
-    assert (len(first.jobs), first.left) == (3, {"a": 5})
+    assert (len(first.jobs), first.fleet_slots) == (3, {"a": 5})
     second = await claim(other, 5)
-    assert (len(second.jobs), second.left) == (2, {"a": 2})
+    assert (len(second.jobs), second.fleet_slots) == (2, {"a": 2})
     third = await claim(store, 5)
-    assert (third.jobs, third.scanned, third.left) == ([], [], {"a": 0})
+    assert (third.jobs, third.scanned, third.fleet_slots) == ([], [], {"a": 0})
     await store.settle([done(job) for job in first.jobs])
     assert len((await claim(other, 5)).jobs) == 3
 
@@ -34,7 +34,7 @@ async def test_running_jobs_of_every_replica_count(store: Store, other: Store, j
 async def test_a_lower_limit_starts_nothing_until_enough_jobs_ended(store: Store, jobs: Jobs) -> None:
     await jobs.add_many(10)
     running = (await claim(store, 5)).jobs
-    assert (await claim(store, 2)).left == {"a": 0}
+    assert (await claim(store, 2)).fleet_slots == {"a": 0}
     await store.settle([done(job) for job in running[:4]])
     assert len((await claim(store, 2)).jobs) == 1
 
@@ -47,7 +47,7 @@ async def test_nobody_waits_for_a_replica_that_is_claiming(
     async with (await open_database()).transaction() as transaction:
         assert sorted(await transaction.fetch("total_locks", {"names": ["a", "b"]})) == [("a",), ("b",)]
         claimed = await claim(store, 5)
-        assert (claimed.jobs, claimed.left) == ([], {"a": None})
+        assert (claimed.jobs, claimed.fleet_slots) == ([], {"a": None})
     assert len((await claim(store, 5)).jobs) == 3
 
 
@@ -73,7 +73,7 @@ async def test_each_destination_has_its_own_limit(store: Store, jobs: Jobs) -> N
     await jobs.add_many(5, destination="a")
     await jobs.add_many(5, destination="b")
     asked = [*ranges("a", free=9, width=9), *ranges("b", free=9, width=9)]
-    claimed = await store.claim_within({"a": 1, "b": 3}, asked, payload_bytes=BUDGET)
+    claimed = await store.claim_within_limits({"a": 1, "b": 3}, asked, payload_bytes=BUDGET)
     assert sorted(job.destination for job in claimed.jobs) == ["a", "b", "b", "b"]
 
 
@@ -81,7 +81,7 @@ async def test_a_replica_of_an_earlier_release_excludes_a_claim(store, jobs, dat
     await jobs.add_many(3)
     async with connected(database) as earlier, earlier.transaction():
         await earlier.execute(LOCK)
-        assert (await claim(store, 5)).left == {"a": None}
+        assert (await claim(store, 5)).fleet_slots == {"a": None}
     assert len((await claim(store, 5)).jobs) == 3
 
 
@@ -94,5 +94,5 @@ async def test_a_producer_cannot_stop_the_claims_of_a_destination(store, jobs, d
         async with (await open_database()).transaction() as transaction:
             assert await transaction.fetch("sample_lock", {}) == [(True,)]
             assert await transaction.fetch("total_locks", {"names": ["a"]}) == [("a",)]
-            assert (await claim(store, 5)).left == {"a": None}
+            assert (await claim(store, 5)).fleet_slots == {"a": None}
     await jobs.connection.execute("DROP ROLE locksmith")

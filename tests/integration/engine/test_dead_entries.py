@@ -10,7 +10,7 @@ import pytest
 from relay.database.statements import Parameters
 from relay.engine.claim.store import claim_parameters
 from relay.engine.lanes.locking import lane_parameters
-from relay.model.claim import Cursor, Range
+from relay.model.claim import ClaimRange, Cursor
 from tests.support.engine.backlog import freeze
 from tests.support.engine.plan import Mode, Planner, buffers
 from tests.support.postgres import Postgres
@@ -97,7 +97,7 @@ def test_statements_from_a_mark_pass_no_dead_entry(held_back: Planner, mode: Mod
             "status": {"cap": 50, "running": True, "left_out": [], "large": []},
             "lanes": {
                 "destinations": ["lanes"],
-                "walk": 9,
+                "max_lanes": 9,
                 "first_ids": [],
                 "left_out": [],
                 "late_ids": [],
@@ -117,7 +117,7 @@ def test_a_lanes_dead_entries_are_passed_only_where_no_live_row_ends_the_search(
 
     def claim_the_next_job() -> int:
         [(run_at,)] = held_back.fetch(_NEXT)
-        ranges = claim_parameters([Range("lanes", 1, 8, 8, Cursor(run_at))], narrow=False)
+        ranges = claim_parameters([ClaimRange("lanes", 1, 8, 8, Cursor(run_at))], single_row=False)
         return passes("claim", {**ranges, "payload_bytes": 1 << 20})
 
     with held_back.knowing("analysed"):

@@ -6,7 +6,7 @@ from typing import Any
 
 import pytest
 
-from relay.database.connection.faults import CONFLICTS
+from relay.database.connection.errors import CONFLICT_ERRORS
 from relay.database.connection.pool import Database
 from relay.engine.lanes.repair import report_blocked
 from relay.model.delivery import ErrorClass, Settlement
@@ -220,10 +220,10 @@ async def test_an_event_that_cannot_be_written_aborts_its_settle_once(
     store = Store(await open_database("losing", on_warning=lost.append), locked_by="losing", lease_s=60)
     id_ = await refusing.add()
     [job] = await claim(store)
-    gone = Settlement(job, "dead", pauses=True, failure=FAILURE)
-    with pytest.raises(CONFLICTS):
+    gone = Settlement(job, "dead", pauses_destination=True, failure=FAILURE)
+    with pytest.raises(CONFLICT_ERRORS):
         await store.settle([gone])
     assert (await refusing.count("running"), lost) == (1, [])
-    assert settled_ids(await store.settle([gone], patient=False)) == {id_}
+    assert settled_ids(await store.settle([gone], wait_for_locks=False)) == {id_}
     assert {text.split()[3] for text in lost} == {"relay.job.dead", "relay.destination.paused", "relay.operation"}
     assert await refusing.count("dead") == 1

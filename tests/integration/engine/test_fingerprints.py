@@ -5,10 +5,10 @@ from dataclasses import replace
 
 import pytest
 
-from relay.engine.fleet.fingerprints import FINGERPRINTS, disagreements
-from relay.engine.fleet.store import Fleet
+from relay.engine.fleet.fingerprints import FINGERPRINTS_STATEMENT, find_disagreements
+from relay.engine.fleet.store import FleetStore
 from relay.model.destination import Destination
-from relay.model.fleet import ALIVE_S
+from relay.model.fleet import HEARTBEAT_TTL_S
 from relay.model.served import ServedDestinations
 from relay.rules.diagnosis.fingerprints import ROLLOUT_S
 from tests.support.engine.fleets import compare
@@ -25,7 +25,7 @@ async def connections(open_database):
     return await open_database()
 
 
-class Replica(Fleet):
+class Replica(FleetStore):
     """A replica's row in the fleet, with the destinations that it serves."""
 
     def __init__(self, connections, destinations, name):
@@ -40,8 +40,8 @@ def fleets(connections):
 
 
 async def found(connections):
-    [published] = await connections.transact(FINGERPRINTS)
-    return {name: (each.about, each.groups) for name, each in disagreements(published).items()}
+    [published] = await connections.transact(FINGERPRINTS_STATEMENT)
+    return {name: (each.about, each.groups) for name, each in find_disagreements(published).items()}
 
 
 async def test_different_urls_are_found_until_a_reload_ends_them(connections, fleets):
@@ -57,7 +57,7 @@ async def test_different_secrets_are_found_while_both_replicas_live(connections,
     await compare(*fleets([SHOP], [replace(SHOP, secrets=(b"other",))]))
     assert await found(connections) == {"shop": (["secrets"], [["a"], ["b"]])}
     await connection.execute(
-        "UPDATE outbox.replica SET seen_at = now() - %s * interval '1 s' WHERE name = 'b'", [ALIVE_S + 1]
+        "UPDATE outbox.replica SET seen_at = now() - %s * interval '1 s' WHERE name = 'b'", [HEARTBEAT_TTL_S + 1]
     )
     assert await found(connections) == {}
 

@@ -7,16 +7,16 @@ import pytest
 
 from relay import __version__
 from relay.database.connection.pool import Database
-from relay.engine.fleet.store import Fleet
+from relay.engine.fleet.store import FleetStore
 from relay.model.destination import Destination
 from relay.model.destination_state import DestinationState
-from relay.model.fleet import ALIVE_S
-from relay.model.flow import StoredWait
+from relay.model.fleet import HEARTBEAT_TTL_S
+from relay.model.flow import StoredHold
 from relay.model.served import ServedDestinations
 from tests.support.table import Connection, rows, until, value
 
-Join = Callable[[str], Awaitable[Fleet]]
-EXPIRE = f"UPDATE outbox.replica SET seen_at = now() - interval '{ALIVE_S + 1} s' WHERE name = %s"  # noqa: S608
+Join = Callable[[str], Awaitable[FleetStore]]
+EXPIRE = f"UPDATE outbox.replica SET seen_at = now() - interval '{HEARTBEAT_TTL_S + 1} s' WHERE name = %s"  # noqa: S608
 SET_BACK = "UPDATE outbox.replica SET seen_at = seen_at + interval '1 h', joined_at = joined_at + interval '1 h'"
 IDLE = "SELECT pg_sequence_last_value('outbox.idle') > 0"
 
@@ -31,15 +31,15 @@ def served() -> ServedDestinations:
 async def join(open_database: Callable[..., Awaitable[Database]], served: ServedDestinations) -> Join:
     """Starts a replica with this name."""
 
-    async def start(name: str) -> Fleet:
-        return Fleet(await open_database(), served, name=name)
+    async def start(name: str) -> FleetStore:
+        return FleetStore(await open_database(), served, name=name)
 
     return start
 
 
-async def known(fleet: Fleet) -> dict[str, bool]:
+async def known(fleet: FleetStore) -> dict[str, bool]:
     """Every live replica after a beat, and whether it knows this one."""
-    return {each.name: each.knows for each in await fleet.heartbeat({}, idle=False)}
+    return {each.name: each.has_seen_us for each in await fleet.heartbeat({}, idle=False)}
 
 
 async def test_a_replica_publishes_its_version_and_destinations(
@@ -116,7 +116,7 @@ async def test_a_replica_killed_before_the_clock_was_set_back_counts_for_15_s(
     for _ in range(2):
         assert (await known(one)).keys() == {"one", "killed"}
     await connection.execute(
-        "UPDATE outbox.replica SET seen_at = seen_at - %s * interval '1 s' WHERE name = 'killed'", [ALIVE_S]
+        "UPDATE outbox.replica SET seen_at = seen_at - %s * interval '1 s' WHERE name = 'killed'", [HEARTBEAT_TTL_S]
     )
     assert await known(one) == {"one": True}
 
@@ -142,7 +142,7 @@ async def test_a_resume_from_before_the_clock_was_set_back_hides_no_retry_after(
     )
     await two.heartbeat({"shop": DestinationState("held", 4e9)}, idle=False)
     await one.heartbeat({}, idle=False)
-    assert one.waits == [StoredWait("shop", 4e9)]
+    assert one.holds == [StoredHold("shop", 4e9)]
 
 
 async def test_a_joining_replica_deletes_the_rows_of_killed_ones(join: Join, connection: Connection) -> None:
@@ -186,7 +186,7 @@ async def test_the_waits_of_other_replicas_are_returned(join: Join) -> None:
     }
     await one.heartbeat(state, idle=False)
     await two.heartbeat(state, idle=False)
-    assert two.waits == [StoredWait("shop", 4e9, 1.7e9, "a")]
+    assert two.holds == [StoredHold("shop", 4e9, 1.7e9, "a")]
 
 
 async def test_a_heartbeat_ends_the_pauses_whose_time_is_over(join: Join, connection: Connection) -> None:
@@ -205,6 +205,8 @@ async def test_a_heartbeat_ends_the_pauses_whose_time_is_over(join: Join, connec
 async def test_a_heartbeat_reads_which_of_its_destinations_the_others_do_not_serve(
     join: Join, connections: Database
 ) -> None:
-    await known(Fleet(connections, ServedDestinations([Destination("shop", ""), Destination("crm", "")]), name="two"))
+    await known(
+        FleetStore(connections, ServedDestinations([Destination("shop", ""), Destination("crm", "")]), name="two")
+    )
     peers = await (await join("one")).heartbeat({}, idle=False)
     assert {each.name: each.unserved for each in peers} == {"one": set(), "two": {"mail"}}

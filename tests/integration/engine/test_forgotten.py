@@ -6,7 +6,7 @@ import pytest
 
 from relay.database.connection.pool import Database
 from relay.database.schema.migrate import migrate
-from relay.engine.vacuum.marks import read_sessions
+from relay.engine.vacuum.watermarks import read_sessions
 from tests.support.engine.crash import CrashingDatabase, crashable
 from tests.support.engine.jobs import LEASE_S, Jobs, claim, done
 from tests.support.engine.store import Store
@@ -69,7 +69,7 @@ async def test_a_crash_loses_no_claim(store: Store, crash: Crash, short: bool) -
         await jobs.add("e", destination="a")
         await jobs.add(destination="b")
         for name in ("a", "b"):
-            await (store.claim_few(name, width=1) if short else claim(store, name))
+            await (store.claim_fast(name, batch_size=1) if short else claim(store, name))
         assert await jobs.statuses() == ["running", "running"]
 
     assert await crash(work) == ["running", "running"]

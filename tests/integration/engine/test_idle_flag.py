@@ -5,7 +5,7 @@ import pytest
 
 from relay.database.connection.pool import Database
 from relay.database.schema.migrate import migrate
-from relay.engine.fleet.store import Fleet
+from relay.engine.fleet.store import FleetStore
 from relay.model.served import ServedDestinations
 from tests.support.databases import connected
 from tests.support.table import value
@@ -17,10 +17,10 @@ FLAG = "SELECT pg_sequence_last_value('outbox.idle')"
 @pytest.mark.parametrize(("commits", "jobs_in_each"), [(0, 1), (7, 1), (3, 10), (30, 10)])
 async def test_a_transaction_counts_once_however_many_jobs_it_inserts(store, connection, commits, jobs_in_each):
     await connection.execute(INSERT, [5])
-    before = await store.producers(after_id=None)
+    before = await store.producer_activity(after_id=None)
     for _ in range(commits):
         await connection.execute(INSERT, [jobs_in_each])
-    after = await store.producers(after_id=before.last_id)
+    after = await store.producer_activity(after_id=before.last_id)
     assert after.commits == pytest.approx(commits)
 
 
@@ -29,30 +29,30 @@ async def test_the_first_look_counts_the_transactions_of_the_last_second(store, 
         await connection.execute(INSERT, [2])
     # A time in the future stays within the last second, however slow this machine is.
     await connection.execute("UPDATE outbox.job SET created_at = created_at + sign(id - 8.5) * interval '1 h'")
-    assert (await store.producers(after_id=None)).commits == 3
+    assert (await store.producer_activity(after_id=None)).commits == 3
 
 
 async def test_jobs_that_are_deleted_already_count_as_a_transaction_each(store, connection):
     await connection.execute(INSERT, [1])
-    before = await store.producers(after_id=None)
+    before = await store.producer_activity(after_id=None)
     await connection.execute(INSERT, [7])
     await connection.execute("DELETE FROM outbox.job")
-    assert (await store.producers(after_id=before.last_id)).commits == 7
+    assert (await store.producer_activity(after_id=before.last_id)).commits == 7
 
 
 async def test_a_transaction_that_is_open_when_the_flag_is_raised_can_be_seen(store, database):
     async with await psycopg.AsyncConnection.connect(database) as producer:
         await producer.execute(INSERT, [1])
         its_id = await value(producer, "SELECT pg_current_xact_id()::text::bigint")
-        await store.set_idle(idle=True)
-        found = await store.producers(after_id=None)
+        await store.set_idle_flag(idle=True)
+        found = await store.producer_activity(after_id=None)
     assert found.oldest_transaction <= its_id < found.next_transaction
 
 
 async def test_only_the_lowering_of_a_raised_flag_is_told_to_the_other_replicas(store, connection):
     await connection.execute("LISTEN outbox")
     for idle in (False, True, True, False, False):
-        await store.set_idle(idle=idle)
+        await store.set_idle_flag(idle=idle)
     async with connected(connection.info.dsn) as other:
         await other.execute("NOTIFY outbox, 'the end'")
     assert [each.payload async for each in connection.notifies(timeout=30, stop_after=2)] == ["flag lowered", "the end"]
@@ -60,14 +60,14 @@ async def test_only_the_lowering_of_a_raised_flag_is_told_to_the_other_replicas(
 
 async def test_a_heartbeat_lowers_a_flag_that_would_never_expire(store, connection):
     await connection.execute("SELECT setval('outbox.idle', 1)")
-    await Fleet(store.database, ServedDestinations(), name="one").heartbeat({}, idle=False)
+    await FleetStore(store.database, ServedDestinations(), name="one").heartbeat({}, idle=False)
     assert await value(connection, FLAG) == 0
 
 
 async def test_the_databases_of_a_server_name_the_same_server(store, new_database):
     await migrate(new_database)
     async with Database(new_database, name="other") as other:
-        fleets = [Fleet(each, ServedDestinations(), name="one") for each in (store.database, other)]
+        fleets = [FleetStore(each, ServedDestinations(), name="one") for each in (store.database, other)]
         for fleet in fleets:
-            await fleet.heartbeat({}, idle=False, timed=True)
-    assert len({fleet.commit.server for fleet in fleets}) == 1
+            await fleet.heartbeat({}, idle=False, time_commit=True)
+    assert len({fleet.commit_latency.server for fleet in fleets}) == 1

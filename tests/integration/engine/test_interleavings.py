@@ -9,12 +9,12 @@ import pytest
 from psycopg import IsolationLevel
 from psycopg.types.numeric import Int8Dumper
 
-from relay.database.connection.faults import CONFLICTS
+from relay.database.connection.errors import CONFLICT_ERRORS
 from relay.database.connection.pool import Database
-from relay.database.statements import CONSTANTS, Parameters
+from relay.database.statements import CONSTANT_PARAMETERS, Parameters
 from relay.engine.lanes.locking import lane_parameters
-from relay.engine.lanes.repair import repair_stranded, unblock_lanes
-from relay.engine.settle.store import failure_parameters, lanes_of, outcome_parameters
+from relay.engine.lanes.repair import repair_stranded, skip_dead_holders
+from relay.engine.settle.store import batch_lanes, failure_parameters, outcome_parameters
 from relay.model.delivery import Job, Settlement
 from tests.support.engine.fixtures import ROLES
 from tests.support.engine.gate import Gate
@@ -35,12 +35,17 @@ async def gate(connection: Connection) -> AsyncIterator[Gate]:
 
 def outcomes(*settlements: Settlement, replica: str = "first") -> Parameters:
     """Returns the parameters of settle.sql."""
-    return {**CONSTANTS, **outcome_parameters(settlements), **failure_parameters(settlements), "replica": replica}
+    return {
+        **CONSTANT_PARAMETERS,
+        **outcome_parameters(settlements),
+        **failure_parameters(settlements),
+        "replica": replica,
+    }
 
 
 def lanes(*settlements: Settlement, locked_by: str = "first") -> Parameters:
     """Returns the parameters of settle_lanes.sql."""
-    return {**lane_parameters(lanes_of(settlements)), "locked_by": locked_by, "lease_s": LEASE_S}
+    return {**lane_parameters(batch_lanes(settlements)), "locked_by": locked_by, "lease_s": LEASE_S}
 
 
 async def a_claim_blocks_a_follower(
@@ -174,7 +179,7 @@ async def test_unblocking_during_the_settle_of_a_late_job_strands_none(
     settlement = done(running)
     async with (await open_database()).transaction() as transaction:
         await transaction.fetch("settle", outcomes(settlement))
-        releasing = asyncio.create_task(unblock_lanes(other.database, ["a"], limit=10))
+        releasing = asyncio.create_task(skip_dead_holders(other.database, ["a"], limit=10))
         await gate.waits("second")
         await transaction.fetch("settle_lanes", lanes(settlement))
     assert await releasing == 1
@@ -215,7 +220,7 @@ async def test_a_claim_gives_up_on_a_lane_that_another_claim_starts(
     claiming = asyncio.create_task(claim(store))
     await gate.stopped("first")
     await jobs.add("e", id=late)
-    with pytest.raises(CONFLICTS):
+    with pytest.raises(CONFLICT_ERRORS):
         await claim(other)
     assert await jobs.statuses(late, higher) == ["pending", "pending"]
     await gate.open()

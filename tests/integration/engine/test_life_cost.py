@@ -17,8 +17,8 @@ from benchmarks.kit.stage import OPTIONS, Stage, watched
 from benchmarks.ours import BY_TOPIC
 from relay.database.connection.pool import Database
 from relay.local.sandbox import Sandbox
-from relay.maintenance.deletion import retain_jobs
-from relay.model.claim import Range
+from relay.maintenance.deletion import prune_jobs
+from relay.model.claim import ClaimRange
 from tests.support.baseline import BASELINE
 from tests.support.engine.jobs import BUDGET, LEASE_S, done
 from tests.support.engine.store import Store
@@ -66,14 +66,14 @@ async def life_of(stage: Stage, *, keep_done: bool = True) -> Life:
         watcher.execute("ANALYZE outbox.job")
         async with Database(stage.dsn, name="life", pool_size=1) as database:
             store = Store(database, locked_by="life", lease_s=LEASE_S, keep_done=keep_done)
-            ranges = [Range(NAME, priority, SLOTS, SLOTS) for priority in range(4)]
+            ranges = [ClaimRange(NAME, priority, SLOTS, SLOTS) for priority in range(4)]
             with step("delivery"):
                 for _ in range(JOBS // SLOTS):
                     jobs = (await store.claim(ranges, payload_bytes=BUDGET)).jobs
                     assert len(jobs) == SLOTS
                     await store.settle([done(job) for job in jobs])
             with step("deletion"):
-                assert (await retain_jobs(database, 0.0, limit=JOBS)).rows == JOBS * keep_done
+                assert (await prune_jobs(database, 0.0, limit=JOBS)).rows == JOBS * keep_done
     life["whole"] = Cost(sum(each.wal_bytes for each in life.values()), sum(each.buffers for each in life.values()))
     print(stage.side.name, life)  # noqa: T201
     return life

@@ -10,21 +10,21 @@ import pytest
 from psycopg import sql
 
 from relay.config.sections import RetentionSection
-from relay.database.clock import Clock
+from relay.database.clock import DatabaseClock
 from relay.database.connection.pool import Database
 from relay.database.statements import SQL
 from relay.engine.claim import loops as fronts_module
-from relay.engine.claim.loops import MarkedPoll
+from relay.engine.claim.loops import WatermarkPoll
 from relay.engine.leases import sweep
 from relay.engine.leases.sweep import Sweeper
-from relay.engine.vacuum import full_pass, marks
+from relay.engine.vacuum import full_scan, watermarks
 from relay.engine.vacuum import positions as rules
 from relay.maintenance import gauges
 from relay.maintenance.gauges import Sampler
-from relay.maintenance.marker import Marker
-from relay.model.marks import Mark
-from relay.operator.status.snapshot import Status, status
-from relay.telemetry.tally import Tally
+from relay.maintenance.watermark import WatermarkUpdater
+from relay.model.watermarks import Watermark
+from relay.operator.status.snapshot import Status, load_status
+from relay.telemetry.counters import Counters
 from tests.support.engine.jobs import LEASE_S, Jobs, claim, dead, done, retry, webhook
 from tests.support.engine.standalone import StandaloneHost, SweepRecorder
 from tests.support.engine.store import Store
@@ -39,7 +39,7 @@ Move = Callable[[], Awaitable[list[int] | None]]
 @pytest.fixture(autouse=True)
 def _no_margin_and_no_full_pass_hides_a_miss(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(fronts_module, "_MARGIN_S", 0.0)
-    monkeypatch.setattr(rules, "_FULL_PASS_AT_LEAST_S", math.inf)
+    monkeypatch.setattr(rules, "_MIN_FULL_SCAN_INTERVAL_S", math.inf)
 
 
 @pytest.fixture
@@ -58,11 +58,11 @@ async def producer(database: str) -> AsyncIterator[Connection]:
 @pytest.fixture
 def move(pool: Database) -> Move:
     """Moves one mark, as each sample does. Returns the ids of the unfinished jobs."""
-    marker, last = Marker(), list[Mark | None]([None])
+    marker, last = WatermarkUpdater(), list[Watermark | None]([None])
 
     async def move_() -> list[int] | None:
         async with pool.transaction() as transaction:
-            last[0], found = await marker.move(transaction, last[0])
+            last[0], found = await marker.advance(transaction, last[0])
         return None if found is None else [job.id for job in found.jobs]
 
     return move_
@@ -71,14 +71,16 @@ def move(pool: Database) -> Move:
 @pytest.fixture
 async def sampler(pool: Database, producer: Connection, monkeypatch: pytest.MonkeyPatch) -> Sampler:
     """A sampler that has left a mark, since `producer` holds a snapshot."""
-    monkeypatch.setattr(gauges, "DEAD_ROWS", 0)
+    monkeypatch.setattr(gauges, "MIN_DEAD_TUPLES", 0)
     await producer.execute("SET TRANSACTION ISOLATION LEVEL REPEATABLE READ")
     await producer.execute("SELECT 1")
-    one = Sampler(pool, Tally([]), locked_by="first", clock=Clock(), every_s=lambda: 0.0, rng=random.Random(1))
+    one = Sampler(
+        pool, Counters([]), locked_by="first", clock=DatabaseClock(), every_s=lambda: 0.0, rng=random.Random(1)
+    )
     monkeypatch.setattr("relay.rules.cooldown._FACTOR", 0)
     for _ in range(3):
         await one.step()
-    assert one.mark is not None
+    assert one.watermark is not None
     return one
 
 
@@ -94,7 +96,7 @@ def sweeper_of(store: Store, pool: Database, sampler: Sampler) -> Sweeper:
     )
 
 
-async def first_ids(marked_poll: MarkedPoll) -> list[int]:
+async def first_ids(marked_poll: WatermarkPoll) -> list[int]:
     """Polls, and returns the id of each range's first due job."""
     found, *_ = await marked_poll.first_due()
     return [each.before.id + 1 for each in found]
@@ -103,7 +105,7 @@ async def first_ids(marked_poll: MarkedPoll) -> list[int]:
 async def test_the_poller_finds_a_job_that_commits_behind_its_mark(
     pool: Database, producer: Connection, store: Store, jobs: Jobs
 ) -> None:
-    marked_poll = MarkedPoll(pool, ["a"])
+    marked_poll = WatermarkPoll(pool, ["a"])
     await first_ids(marked_poll)
     await producer.execute("SELECT 1")
     for _ in range(3):
@@ -117,7 +119,7 @@ async def test_the_poller_finds_a_job_that_commits_behind_its_mark(
 
 
 async def test_the_poller_finds_a_retry_when_it_is_due(pool: Database, store: Store, jobs: Jobs) -> None:
-    marked_poll, id_ = MarkedPoll(pool, ["a"]), await jobs.add()
+    marked_poll, id_ = WatermarkPoll(pool, ["a"]), await jobs.add()
     await store.settle([retry(job, 3600) for job in await claim(store)])
     found, next_due_s, _ = await marked_poll.first_due()
     assert (found, 3000 < next_due_s <= 3600) == ([], True)
@@ -126,7 +128,7 @@ async def test_the_poller_finds_a_retry_when_it_is_due(pool: Database, store: St
 
 
 async def test_the_poller_keeps_the_old_jobs_of_a_paused_destination(pool: Database, jobs: Jobs) -> None:
-    marked_poll, id_ = MarkedPoll(pool, ["a"]), await jobs.add(created_at=AN_HOUR_AGO, run_at=AN_HOUR_AGO)
+    marked_poll, id_ = WatermarkPoll(pool, ["a"]), await jobs.add(created_at=AN_HOUR_AGO, run_at=AN_HOUR_AGO)
     await jobs.connection.execute(
         "INSERT INTO outbox.destination (name, paused_at, paused_why) VALUES ('a', now(), 'x')"
     )
@@ -137,7 +139,10 @@ async def test_the_poller_keeps_the_old_jobs_of_a_paused_destination(pool: Datab
 
 async def test_the_poller_finds_the_old_jobs_of_a_new_destination(pool: Database, jobs: Jobs) -> None:
     served = ["a"]
-    marked_poll, id_ = MarkedPoll(pool, served), await jobs.add(None, "b", created_at=AN_HOUR_AGO, run_at=AN_HOUR_AGO)
+    marked_poll, id_ = (
+        WatermarkPoll(pool, served),
+        await jobs.add(None, "b", created_at=AN_HOUR_AGO, run_at=AN_HOUR_AGO),
+    )
     assert [await first_ids(marked_poll) for _ in range(2)] == [[], []]
     served.append("b")
     assert await first_ids(marked_poll) == [id_]
@@ -146,9 +151,9 @@ async def test_the_poller_finds_the_old_jobs_of_a_new_destination(pool: Database
 async def test_a_full_pass_finds_a_job_that_was_changed_by_hand(
     pool: Database, store: Store, jobs: Jobs, move: Move, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(rules, "_FULL_PASS_AT_LEAST_S", 0.0)
+    monkeypatch.setattr(rules, "_MIN_FULL_SCAN_INTERVAL_S", 0.0)
     monkeypatch.setattr(rules, "_FULL_PASS_FACTOR", 0)
-    marked_poll, id_ = MarkedPoll(pool, ["a"]), await jobs.add()
+    marked_poll, id_ = WatermarkPoll(pool, ["a"]), await jobs.add()
     await store.settle([done(job) for job in await claim(store)])
     assert (await first_ids(marked_poll), await move()) == ([], [])
     await jobs.change(id_, f"{REDRIVE}, run_at = now() - interval '1 h'")
@@ -164,7 +169,7 @@ async def test_the_mark_finds_a_lower_id_that_commits_late(producer: Connection,
 
 
 async def test_an_operation_ends_every_mark(pool: Database, store: Store, jobs: Jobs, move: Move) -> None:
-    marked_poll, id_ = MarkedPoll(pool, ["a"]), await jobs.add()
+    marked_poll, id_ = WatermarkPoll(pool, ["a"]), await jobs.add()
     await store.settle([done(job) for job in await claim(store)])
     assert (await first_ids(marked_poll), await move()) == ([], [])
     await jobs.change(id_, f"{REDRIVE}, run_at = now() - interval '1 h'")
@@ -174,7 +179,7 @@ async def test_an_operation_ends_every_mark(pool: Database, store: Store, jobs: 
 
 @pytest.mark.parametrize("entity_key", [None, "e"])
 async def test_a_mark_has_all_jobs_except_those_of_large_backlogs_and_of_endpoints(jobs, move, monkeypatch, entity_key):
-    monkeypatch.setattr(full_pass, "MOST_OF_EACH", 3)
+    monkeypatch.setattr(full_scan, "MAX_PER_DESTINATION", 3)
     sizes = {"a": 2, "b": 7, "c": 2, "d": 2, "f": 3, "g": 1}
     ids = {name: await jobs.add_many(size, entity_key, name) for name, size in sizes.items()}
     await jobs.connection.execute(
@@ -193,7 +198,7 @@ async def test_a_mark_has_all_jobs_except_those_of_large_backlogs_and_of_endpoin
 async def test_a_full_pass_finds_jobs_that_start_or_fail_between_its_steps(
     pool, store, jobs, monkeypatch, most, was_running
 ):
-    monkeypatch.setattr(full_pass, "MOST_OF_EACH", most)
+    monkeypatch.setattr(full_scan, "MAX_PER_DESTINATION", most)
     id_ = await jobs.add()
     others = [await jobs.add(None, name) for name in "bcd"]
     running = list(await claim(store)) if was_running else []
@@ -210,11 +215,11 @@ async def test_a_full_pass_finds_jobs_that_start_or_fail_between_its_steps(
             return found
 
     async with pool.transaction() as transaction:
-        assert await full_pass.full_pass(Interleaved()) == ([id_, *others], [])
+        assert await full_scan.full_scan(Interleaved()) == ([id_, *others], [])
 
 
 async def test_a_mark_that_becomes_full_leaves_out_the_largest_destination(jobs, move, monkeypatch):
-    monkeypatch.setattr(marks, "MOST_UNFINISHED", 6)
+    monkeypatch.setattr(watermarks, "MAX_UNFINISHED", 6)
     small = await jobs.add_many(2)
     assert await move() == small
     await jobs.add_many(4, None, "b")
@@ -222,17 +227,17 @@ async def test_a_mark_that_becomes_full_leaves_out_the_largest_destination(jobs,
 
 
 async def test_an_earlier_release_finds_no_ids_in_a_mark_that_leaves_jobs_out(sampler, jobs, monkeypatch):
-    monkeypatch.setattr(marks, "MOST_UNFINISHED", 4)
+    monkeypatch.setattr(watermarks, "MAX_UNFINISHED", 4)
     listed = await jobs.add()
     await jobs.add_many(4, None, "b")
     await sampler.step()
     [(stored,)] = await rows(jobs.connection, "SELECT mark FROM outbox.sample")
-    assert (stored["ids"], marks.loaded(stored).ids) == (None, [listed])
+    assert (stored["ids"], watermarks.deserialize(stored).ids) == (None, [listed])
 
 
 def test_a_full_mark_of_an_earlier_release_is_not_taken_for_all_jobs():
     stored = {"at_s": 0.0, "era": "", "position": 0, "open": {}, "ids": list(range(20_000))}
-    assert marks.loaded(stored).ids is None
+    assert watermarks.deserialize(stored).ids is None
 
 
 @pytest.mark.usefixtures("sampler")
@@ -243,19 +248,19 @@ async def test_claims_learn_that_vacuum_is_held_back_although_the_sample_fails(
     await jobs.connection.execute(OPERATION)
     monkeypatch.setitem(SQL, statement, b"SELECT 1 / 0")
     monkeypatch.setitem(SQL, "vacuum", SQL["vacuum"].replace(b"pg_stat_get_dead_tuples('outbox.job'::regclass)", b"7"))
-    new = Sampler(pool, Tally([]), locked_by="new", clock=Clock(), every_s=lambda: 0.0, rng=random.Random(1))
+    new = Sampler(pool, Counters([]), locked_by="new", clock=DatabaseClock(), every_s=lambda: 0.0, rng=random.Random(1))
     with pytest.raises(psycopg.DataError):
         await new.step()
     assert new.unremovable_rows == 7
     if not fails_again:
         await new.step()
-        assert new.mark.ids is None
+        assert new.watermark.ids is None
 
 
 async def test_jobs_that_a_mark_leaves_out_are_counted_reclaimed_and_repaired(
     sampler: Sampler, pool: Database, store: Store, jobs: Jobs, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(marks, "MOST_UNFINISHED", 2)
+    monkeypatch.setattr(watermarks, "MAX_UNFINISHED", 2)
     monkeypatch.setattr(sweep, "_FULL_PASS_FACTOR", math.inf)
     stranded = await jobs.add("e", status="blocked")
     await jobs.add_many(3, None, "b")
@@ -265,18 +270,18 @@ async def test_jobs_that_a_mark_leaves_out_are_counted_reclaimed_and_repaired(
     await sampler.step()
     sweeper = sweeper_of(store, pool, sampler)
     await sweeper.reclaim()
-    monkeypatch.setattr(sweep, "_EXPIRED_FOR_S", 0.0)
+    monkeypatch.setattr(sweep, "_RECLAIM_GRACE_S", 0.0)
     await sweeper.reclaim()
     await sweeper.repair_stranded()
-    assert (sampler.mark.left_out, await jobs.statuses(stranded)) == (["a", "b"], ["pending"])
+    assert (sampler.watermark.left_out, await jobs.statuses(stranded)) == (["a", "b"], ["pending"])
     await jobs.connection.execute("DELETE FROM outbox.backlog")
-    assert [(each.name, each.due) for each in (await status(pool, 1)).destinations] == [("a", 2), ("b", 3)]
+    assert [(each.name, each.due) for each in (await load_status(pool, 1)).destinations] == [("a", 2), ("b", 3)]
 
 
 async def test_a_sample_has_no_mark_once_the_holder_has_ended(sampler: Sampler, producer: Connection) -> None:
     await producer.commit()
     # Autovacuum may hold a snapshot for a moment.
-    while sampler.mark is not None:
+    while sampler.watermark is not None:
         await sampler.step()
     assert sampler.unremovable_rows == 0
 
@@ -304,14 +309,14 @@ async def test_the_status_from_a_mark_is_that_from_the_indexes(
     await store.settle([done(started["done"]), retry(started["retried"], 3600), dead(started["dead"], blocks=True)])
     await jobs.add_many(2, None, "b")
     await jobs.add(None, None)
-    marked = await status(pool, 1)
+    marked = await load_status(pool, 1)
     assert [(each.due, each.later, each.running, each.blocked) for each in marked.destinations] == [
         (1, 1, 1, 7),
         (2, 0, 0, 0),
     ]
     assert sorted(each.why for each in marked.lanes) == ["backoff", "dead", "due", "running"]
     await jobs.connection.execute("UPDATE outbox.sample SET mark = NULL")
-    assert timeless(marked) == timeless(await status(pool, 1))
+    assert timeless(marked) == timeless(await load_status(pool, 1))
 
 
 @pytest.mark.parametrize(
@@ -320,10 +325,10 @@ async def test_the_status_from_a_mark_is_that_from_the_indexes(
 async def test_the_sweep_reads_the_jobs_since_a_mark_only_if_their_lease_can_have_expired(
     sampler, pool, store, jobs, monkeypatch, mark_age_s, of_the_new
 ):
-    monkeypatch.setattr(sweep, "_EXPIRED_FOR_S", 0.0)
+    monkeypatch.setattr(sweep, "_RECLAIM_GRACE_S", 0.0)
     old = await jobs.add()
     await sampler.step()
-    sampler.mark = replace(sampler.mark, at_s=sampler.mark.at_s - mark_age_s)
+    sampler.watermark = replace(sampler.watermark, at_s=sampler.watermark.at_s - mark_age_s)
     new, live = await jobs.add_many(2)
     await claim(store)
     for id_ in (old, new):
@@ -339,10 +344,10 @@ async def test_the_sweep_reads_the_jobs_since_a_mark_only_if_their_lease_can_hav
 async def test_the_sweep_finds_a_stranded_lane_from_a_mark(sampler, pool, store, jobs):
     await sampler.step()
     stranded = await jobs.add("e", status="blocked")
-    assert await marks.unfinished_since(pool, sampler.mark) is not None
+    assert await watermarks.list_unfinished_since(pool, sampler.watermark) is not None
     await sweeper_of(store, pool, sampler).repair_stranded()
     assert await jobs.statuses(stranded) == ["pending"]
 
 
 async def test_a_mark_from_before_a_restart_of_the_server_is_not_used(sampler, pool):
-    assert await marks.unfinished_since(pool, replace(sampler.mark, era="earlier")) is None
+    assert await watermarks.list_unfinished_since(pool, replace(sampler.watermark, era="earlier")) is None

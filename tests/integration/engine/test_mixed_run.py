@@ -9,7 +9,7 @@ from dataclasses import dataclass, replace
 import psycopg
 import pytest
 
-from relay.database.connection.faults import CONFLICTS
+from relay.database.connection.errors import CONFLICT_ERRORS
 from relay.model.delivery import Job, Settlement
 from tests.support import oracle
 from tests.support.cases import long_except
@@ -84,7 +84,7 @@ class Run:
             try:
                 free, width = self.rng.randint(1, 12), self.rng.randint(1, 20)
                 running += await claim(store, free=free, width=width)
-            except CONFLICTS:
+            except CONFLICT_ERRORS:
                 continue
             batch = [self.outcome(job) for job in running]
             forgotten = [s for s in batch if self.rng.random() < 0.05]
@@ -111,7 +111,7 @@ class Run:
         """Settles a batch. After a conflict it tries again without chains."""
         try:
             return (await store.settle(batch)).started
-        except CONFLICTS:
+        except CONFLICT_ERRORS:
             return await self.settle(store, [replace(s, chain=False) for s in batch])
 
     async def expire(self, job: Job) -> None:

@@ -2,7 +2,7 @@
 
 import pytest
 
-from relay.engine.lanes.repair import repair_stranded, unblock_lanes
+from relay.engine.lanes.repair import repair_stranded, skip_dead_holders
 from tests.support.engine.fixtures import ROLES
 from tests.support.engine.jobs import Jobs, claim, claim_ids, dead, retry
 from tests.support.engine.store import Store
@@ -81,7 +81,7 @@ async def test_one_stranded_lane_is_found_among_thousands(store: Store, jobs: Jo
 async def test_a_lane_behind_a_dead_job_is_unblocked_under_skip(store: Store, jobs: Jobs) -> None:
     head, second = await jobs.add_many(2, "e")
     await store.settle([dead((await claim(store))[0], blocks=True)])
-    assert await unblock_lanes(store.database, ["a"], limit=10) == 1
+    assert await skip_dead_holders(store.database, ["a"], limit=10) == 1
     assert await jobs.statuses(head, second) == ["dead", "pending"]
     assert await claim_ids(store) == [second]
 
@@ -89,7 +89,7 @@ async def test_a_lane_behind_a_dead_job_is_unblocked_under_skip(store: Store, jo
 async def test_blocked_lanes_of_other_destinations_stay_blocked(store: Store, jobs: Jobs) -> None:
     head, second = await jobs.add_many(2, "e", destination="b")
     await store.settle([dead((await claim(store, "b"))[0], blocks=True)])
-    assert await unblock_lanes(store.database, ["a"], limit=10) == 0
+    assert await skip_dead_holders(store.database, ["a"], limit=10) == 0
     assert await jobs.statuses(head, second) == ["dead", "blocked"]
 
 
@@ -97,11 +97,11 @@ async def test_no_more_lanes_than_the_limit_are_unblocked(store: Store, jobs: Jo
     for lane in range(5):
         await jobs.add_many(2, f"e{lane}")
     await store.settle([dead(job, blocks=True) for job in await claim(store)])
-    assert [await unblock_lanes(store.database, ["a"], limit=2) for _ in range(4)] == [2, 2, 1, 0]
+    assert [await skip_dead_holders(store.database, ["a"], limit=2) for _ in range(4)] == [2, 2, 1, 0]
     assert await jobs.count("pending") == 5
 
 
 async def test_a_dead_job_without_an_entity_key_blocks_no_lane(store: Store, jobs: Jobs) -> None:
     await jobs.add()
     await store.settle([dead((await claim(store))[0], blocks=False)])
-    assert await unblock_lanes(store.database, ["a"], limit=10) == 0
+    assert await skip_dead_holders(store.database, ["a"], limit=10) == 0

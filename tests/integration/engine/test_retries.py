@@ -7,10 +7,10 @@ from dataclasses import replace
 import pytest
 
 from relay.database.statements import SQL
-from relay.engine.deliver.outcome import decide
-from relay.engine.retries.loop import Memory, Retries, page_parameters
-from relay.engine.retries.recovery import MOST_DUE, Position
-from relay.model.delivery import NOTHING_OBSERVED, FailureMode, Observed, Settlement
+from relay.engine.deliver.outcome import decide_outcome
+from relay.engine.retries.recovery import MAX_DUE_RETRIES, RetryCursor
+from relay.engine.retries.scheduler import RetryHistory, RetryScheduler, expedite_parameters
+from relay.model.delivery import NO_RECENT_RESULTS, FailureMode, RecentResults, Settlement
 from relay.model.destination import Destination, RetryPolicy
 from tests.support.databases import connected
 from tests.support.engine.plan import buffers
@@ -31,28 +31,30 @@ class Relay:
 
     def __init__(self, store, connection, *, destination=SHOP, sleeps=False, until_idle=False):
         self.store, self.connection, self.destination = store, connection, destination
-        self.memory = Memory()
-        self.retries = Retries(
+        self.memory = RetryHistory()
+        self.retries = RetryScheduler(
             store.database,
             self.memory,
-            source="",
-            sleeps=sleeps,
+            database_name="",
+            can_sleep=sleeps,
             until_idle=until_idle,
-            destination=lambda _name: self.destination,
+            get_destination=lambda _name: self.destination,
             wake_loop=bool,
             on_due=bool,
         )
 
     async def claim(self, id_):
         await self.connection.execute("UPDATE outbox.job SET run_at = least(run_at, now()) WHERE id = %s", [id_])
-        jobs, _ = await self.store.claim_few("shop", width=1)
+        jobs, _ = await self.store.claim_fast("shop", batch_size=1)
         assert [job.id for job in jobs] == [id_]
         return jobs[0]
 
-    async def send(self, id_, status, retry_after_s=None, observed=NOTHING_OBSERVED):
+    async def send(self, id_, status, retry_after_s=None, observed=NO_RECENT_RESULTS):
         result, job = result_of(Reply(status, retry_after_s)), await self.claim(id_)
-        ended = decide(job, result, self.destination, duration_s=0.1, rng=0.0, now_epoch_s=0.0, observed=observed)
-        settlement = self.retries.scheduled(ended.settlement, self.destination)
+        ended = decide_outcome(
+            job, result, self.destination, duration_s=0.1, jitter=0.0, now_epoch_s=0.0, recent=observed
+        )
+        settlement = self.retries.schedule_early_try(ended.settlement, self.destination)
         await self.store.settle([settlement])
         self.retries.on_settled([settlement], {})
 
@@ -87,7 +89,7 @@ async def test_a_free_refusal_does_not_move_the_planned_time_earlier(relay, conn
     [job] = await insert_planned(connection)
     before = await rows(connection, PLAN)
 
-    await relay.send(job, 429, observed=Observed(overcame=frozenset({FailureMode(429)})))
+    await relay.send(job, 429, observed=RecentResults(recovered_from=frozenset({FailureMode(429)})))
 
     assert (await rows(connection, PLAN), await value(connection, DUE_IN_S)) == (before, 5)
 
@@ -96,16 +98,16 @@ async def test_a_released_try_is_due_and_keeps_the_planned_time(relay, connectio
     [job] = await insert_planned(connection)
     before = await rows(connection, PLAN)
 
-    await relay.store.settle([Settlement(await relay.claim(job), "pending", charged=False)])
+    await relay.store.settle([Settlement(await relay.claim(job), "pending", counts_as_attempt=False)])
 
     assert (await rows(connection, PLAN), await rows(connection, DUE)) == (before, [(job,)])
 
 
 async def test_a_released_attempt_still_knows_since_when_its_job_has_failed(relay, connection):
     [job] = await insert_planned(connection, planned_in_s=-5)
-    await relay.store.settle([Settlement(await relay.claim(job), "pending", charged=False)])
+    await relay.store.settle([Settlement(await relay.claim(job), "pending", counts_as_attempt=False)])
 
-    failing = (await relay.claim(job)).failing
+    failing = (await relay.claim(job)).retry_state
 
     assert (failing.is_early, failing.kind) == (False, "server_error")
     assert time.monotonic() - failing.since_s >= 300
@@ -235,21 +237,21 @@ async def test_an_old_job_that_is_brought_along_and_fails_at_another_replica_beg
 
 
 async def test_a_receiver_that_fails_again_gets_one_page_and_the_next_arrival_brings_the_next(relay, connection):
-    first, second, *waiting = await insert_planned(connection, jobs=2 * MOST_DUE + 50)
+    first, second, *waiting = await insert_planned(connection, jobs=2 * MAX_DUE_RETRIES + 50)
     await connection.execute("UPDATE outbox.job SET priority = 4 * id / (SELECT max(id) + 1 FROM outbox.job)")
     await relay.send(first, 204)
-    assert await relay.recover() == [second, *waiting[: MOST_DUE - 1]]
+    assert await relay.recover() == [second, *waiting[: MAX_DUE_RETRIES - 1]]
     await connection.execute("DELETE FROM outbox.job WHERE run_at <= now() AND id <> %s", [second])
 
     await relay.send(second, 204)
 
-    assert await relay.recover() == waiting[MOST_DUE - 1 : 2 * MOST_DUE - 1]
+    assert await relay.recover() == waiting[MAX_DUE_RETRIES - 1 : 2 * MAX_DUE_RETRIES - 1]
 
 
 async def test_retries_that_are_due_in_a_few_seconds_leave_room_for_others(relay, connection):
     [arrives, waiting] = await insert_planned(connection, jobs=2)
     await relay.send(arrives, 204)
-    await insert_planned(connection, jobs=MOST_DUE, planned_in_s=9)
+    await insert_planned(connection, jobs=MAX_DUE_RETRIES, planned_in_s=9)
     assert waiting in await relay.recover()
 
 
@@ -276,13 +278,15 @@ async def test_own_delays_are_kept(relay, connection):
 
 
 async def test_a_page_costs_no_more_among_many_waiting_jobs(connection):
-    explain, pages = b"EXPLAIN (ANALYZE, BUFFERS, FORMAT JSON) " + SQL["bring_along"], []
-    parameters = page_parameters("shop", SHOP, {"server_error": 1e6}, Position(), most=20, only_now=False)
+    explain, pages = b"EXPLAIN (ANALYZE, BUFFERS, FORMAT JSON) " + SQL["expedite_retries"], []
+    parameters = expedite_parameters(
+        "shop", SHOP, {"server_error": 1e6}, RetryCursor(), max_due=20, immediate_only=False
+    )
     await connection.execute("SET enable_seqscan = off; SET enable_bitmapscan = off")  # as in the sessions of a replica
     for jobs in (100, 3_000):
         await insert_planned(connection, jobs=jobs)
         async with connection.transaction(force_rollback=True):
-            cursor = await connection.execute(explain, {**parameters, "width": 50, "alive": "15 s"})
+            cursor = await connection.execute(explain, {**parameters, "batch_size": 50, "alive": "15 s"})
             [[[explained]]] = await cursor.fetchall()
         pages.append(buffers(explained["Plan"]))
 
@@ -347,11 +351,11 @@ async def test_no_try_is_planned_while_a_replica_is_alive_that_would_charge_it(r
 async def test_retries_are_taken_over_when_the_last_older_replica_has_gone(relay, store, connection):
     await connection.execute(OLDER, [["shop"]])
     waiting = await insert_waiting(connection, jobs=2)
-    relay.retries.on_polled({"shop"})
+    relay.retries.on_retries_found({"shop"})
     assert (await relay.recover(), await relay.retries.step() < math.inf) == ([], True)
     await connection.execute("DELETE FROM outbox.replica")
 
-    (later := Relay(store, connection)).retries.on_polled({"shop"})
+    (later := Relay(store, connection)).retries.on_retries_found({"shop"})
 
     assert (await later.recover(), await later.retries.step()) == (waiting, math.inf)
     assert (await later.claim(waiting[0])).early
@@ -384,5 +388,5 @@ async def test_these_jobs_of_an_earlier_release_do_not_become_due(relay, connect
     relay.destination = replace(SHOP, deadline_s=250)
     await insert_waiting(connection)
     await connection.execute(change)
-    relay.retries.on_polled({"shop"})
+    relay.retries.on_retries_found({"shop"})
     assert await relay.recover() == []

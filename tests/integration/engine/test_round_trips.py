@@ -5,7 +5,7 @@ from collections.abc import AsyncIterator, Awaitable, Callable
 import pytest
 from psycopg.conninfo import conninfo_to_dict, make_conninfo
 
-from relay.database.connection.faults import CONFLICTS
+from relay.database.connection.errors import CONFLICT_ERRORS
 from relay.database.connection.pool import Database
 from tests.support.engine.jobs import LEASE_S, Jobs, claim, done
 from tests.support.engine.store import Store
@@ -57,8 +57,8 @@ async def test_a_conflict_costs_one_more_round_trip_for_the_rollback(proxy: Prox
     [job] = await claim(store)
 
     async def work() -> None:
-        with pytest.raises(CONFLICTS):
-            await store.settle([done(job)], patient=False)
+        with pytest.raises(CONFLICT_ERRORS):
+            await store.settle([done(job)], wait_for_locks=False)
 
     async with jobs.connection.transaction():
         await jobs.change(job_id, "topic = 'held'")

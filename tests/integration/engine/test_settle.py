@@ -6,8 +6,8 @@ from dataclasses import replace
 import psycopg
 import pytest
 
-from relay.database.connection.faults import CONFLICTS
-from relay.model.delivery import ErrorClass, Failure, Job, Settlement
+from relay.database.connection.errors import CONFLICT_ERRORS
+from relay.model.delivery import AttemptError, ErrorClass, Job, Settlement
 from tests.support.engine.jobs import (
     FAILURE,
     TRACE,
@@ -38,7 +38,7 @@ async def test_a_delivered_job_is_done_and_has_no_lease(store: Store, jobs: Jobs
 async def test_a_delivered_job_keeps_the_answer_and_the_duration(store: Store, jobs: Jobs) -> None:
     id_ = await jobs.add()
     [job] = await claim(store)
-    await store.settle([Settlement(job, "done", duration_s=0.25, answer=204)])
+    await store.settle([Settlement(job, "done", duration_s=0.25, http_status=204)])
     row = await jobs.row(id_)
     assert (row["locked_by"], (row["finished_at"] - row["run_at"]).total_seconds()) == ("204", 0.25)
 
@@ -110,7 +110,7 @@ async def test_the_newest_50_failures_of_a_job_are_kept(store: Store, jobs: Jobs
 async def test_a_nul_in_a_failures_detail_is_replaced(store: Store, jobs: Jobs) -> None:
     await jobs.add()
     [job] = await claim(store)
-    failure = Failure(ErrorClass.READ, "got \0 there", 0.0)
+    failure = AttemptError(ErrorClass.READ, "got \0 there", 0.0)
     assert settled_ids(await store.settle([Settlement(job, "pending", failure=failure)])) == {job.id}
     assert await jobs.value("SELECT detail FROM outbox.attempt") == "got \ufffd there"
 
@@ -246,7 +246,13 @@ async def test_an_empty_batch_is_no_error(store: Store) -> None:
 async def test_a_settlement_can_pause_a_destination_for_all_replicas(store: Store, other: Store, jobs: Jobs) -> None:
     await jobs.add_many(2)
     job = (await claim(store, free=1))[0]
-    gone = Settlement(job, "pending", charged=False, pauses=True, failure=replace(FAILURE, detail="answered 410"))
+    gone = Settlement(
+        job,
+        "pending",
+        counts_as_attempt=False,
+        pauses_destination=True,
+        failure=replace(FAILURE, detail="answered 410"),
+    )
     await store.settle([gone])
     assert await claim(other) == []
     assert await jobs.value("SELECT paused_why FROM outbox.destination WHERE name = 'a'") == "answered 410"
@@ -257,7 +263,12 @@ async def test_a_pause_by_many_jobs_is_recorded_once(store: Store, jobs: Jobs) -
     first, second, third = await claim(store)
     gone = replace(FAILURE, detail="answered 410")
     for batch in ([first, second], [third]):
-        await store.settle([Settlement(job, "pending", charged=False, pauses=True, failure=gone) for job in batch])
+        await store.settle(
+            [
+                Settlement(job, "pending", counts_as_attempt=False, pauses_destination=True, failure=gone)
+                for job in batch
+            ]
+        )
     kept = await jobs.connection.execute("SELECT actor, verb, destination, job_id, detail FROM outbox.operation")
     assert await kept.fetchall() == [("first", "pause", "a", None, {"why": "answered 410"})]
 
@@ -267,7 +278,7 @@ async def test_a_batch_with_a_locked_row_raises_and_writes_nothing(store: Store,
     batch = await claim(store)
     async with await psycopg.AsyncConnection.connect(database) as blocker:
         await blocker.execute("SELECT FROM outbox.job WHERE id = %s FOR UPDATE", [second])
-        with pytest.raises(CONFLICTS):
+        with pytest.raises(CONFLICT_ERRORS):
             await store.settle([done(job) for job in batch])
     assert await jobs.statuses(first, second) == ["running", "running"]
     assert len(settled_ids(await store.settle([done(job) for job in batch]))) == 2

@@ -5,7 +5,7 @@ from collections.abc import Awaitable, Callable
 import pytest
 from psycopg import sql
 
-from relay.database.connection.faults import CONFLICTS
+from relay.database.connection.errors import CONFLICT_ERRORS
 from relay.database.connection.pool import Database
 from relay.operator.destinations.registry import Destinations
 from tests.support.engine.fixtures import ROLES
@@ -131,7 +131,7 @@ async def test_a_late_result_starts_no_lower_job_beside_a_running_one(store: Sto
     await jobs.change(running, "locked_by = 'second', claims = 2")
     await jobs.add("e", id=lower)
     assert await claim(store) == []
-    with pytest.raises(CONFLICTS):
+    with pytest.raises(CONFLICT_ERRORS):
         await store.settle([done(old, chain=True)])
     # The settler tries again without a chain.
     assert (await store.settle([done(old)])).started == []

@@ -7,7 +7,7 @@ import pytest
 
 from relay.database.connection.pool import Database
 from relay.engine.lanes.locking import lane_parameters
-from relay.engine.settle.store import failure_parameters, lanes_of, outcome_parameters
+from relay.engine.settle.store import batch_lanes, failure_parameters, outcome_parameters
 from tests.support.engine.gate import Gate
 from tests.support.engine.jobs import Jobs, claim, claim_ids, dead, retry
 from tests.support.engine.store import Store
@@ -62,7 +62,7 @@ async def test_a_job_that_failed_since_the_snapshot_does_not_overtake(
         await gate.stopped("second")
         outcomes = {**outcome_parameters([failed]), **failure_parameters([failed]), "replica": "first"}
         assert await settling.fetch("settle", outcomes) == [(1,)]
-        lanes = lane_parameters(lanes_of([failed]))
+        lanes = lane_parameters(batch_lanes([failed]))
         assert await settling.fetch("settle_lanes", {**lanes, "locked_by": "first", "lease_s": 60.0}) == []
     await gate.open()
     assert await claiming == []

@@ -5,10 +5,10 @@ from dataclasses import replace
 import pytest
 
 from relay.database.statements import SQL
-from relay.maintenance.deletion import retain_jobs
+from relay.maintenance.deletion import prune_jobs
 from relay.operator.bulk.erasure import Erasure
 from relay.operator.jobs.selection import Selection
-from relay.operator.jobs.single import Jobs, without_responses
+from relay.operator.jobs.single import Jobs, strip_responses
 from tests.support.engine.jobs import claim, done
 
 STORED = "SELECT array_agg(body ORDER BY job_id) FROM outbox.response"
@@ -16,7 +16,7 @@ RESEND = "status = 'pending', holds_lane = true, redrive = true, attempts = 0, f
 
 
 def answered(job, body, duration_s=0.0123456):
-    return replace(done(job), response=body, answer=200, duration_s=duration_s)
+    return replace(done(job), response=body, http_status=200, duration_s=duration_s)
 
 
 async def deliver(store, body):
@@ -47,7 +47,7 @@ async def test_job_details_include_the_response_unless_withheld(store, jobs, bod
     await deliver(store, body)
     details = await shown(store, job_id)
     assert (details.job.response, details.job.response_base64, details.job.failures) == (text, encoded, [])
-    withheld = without_responses(details).job
+    withheld = strip_responses(details).job
     assert (withheld.response, withheld.response_base64) == (None, None)
 
 
@@ -89,7 +89,7 @@ async def test_a_job_that_is_deleted_on_delivery_leaves_no_response(store, jobs,
 async def test_retention_deletes_the_response_with_its_job(store, jobs, destinations):
     await jobs.add()
     await deliver(store, b"second")
-    await retain_jobs(store.database, 0.0, limit=1, destinations=destinations)
+    await prune_jobs(store.database, 0.0, limit=1, destinations=destinations)
     assert await jobs.value(STORED) == [b"second"]
 
 
@@ -102,7 +102,7 @@ async def test_erasure_deletes_the_response(store, jobs, delivered, is_resent):
 
 
 @pytest.mark.usefixtures("delivered")
-@pytest.mark.parametrize("statement", [SQL["copy_empty"], "TRUNCATE outbox.job"], ids=["current", "earlier release"])
+@pytest.mark.parametrize("statement", [SQL["copy_truncate"], "TRUNCATE outbox.job"], ids=["current", "earlier release"])
 async def test_disarming_a_copy_deletes_all_responses(jobs, statement):
     async with jobs.connection.transaction(force_rollback=True):
         await jobs.connection.execute(statement)

@@ -6,10 +6,10 @@ from dataclasses import replace
 
 import pytest
 
-from relay.engine.fleet.state import state_of
+from relay.engine.fleet.state import build_state
 from relay.engine.flow.breaker import FAILURES_TO_OPEN
-from relay.model.delivery import BodyFault, ErrorClass, Failure
-from relay.rules.outcomes.classify import classify_body_fault
+from relay.model.delivery import AttemptError, BodyCheckError, ErrorClass
+from relay.rules.outcomes.classify import classify_body_error
 from tests.support.engine.jobs import FAILURE, claim, done, retry
 from tests.support.engine.reporter import Reporter
 from tests.support.engine.stage import job
@@ -24,14 +24,16 @@ TIMES = (
 )
 
 
-def failed_check(fault=BodyFault.MISMATCH, body=b'{"errors": [{"message": "email is invalid"}]}', status=200):
-    return Failure(ErrorClass.STATUS, classify_body_fault(status, fault).detail, 0.1, status, body, counts_as=200)
+def failed_check(fault=BodyCheckError.MISMATCH, body=b'{"errors": [{"message": "email is invalid"}]}', status=200):
+    return AttemptError(
+        ErrorClass.STATUS, classify_body_error(status, fault).detail, 0.1, status, body, effective_status=200
+    )
 
 
 def failure_of(cause):
-    if isinstance(cause, Failure):
+    if isinstance(cause, AttemptError):
         return cause
-    return replace(FAILURE, status=cause) if isinstance(cause, int) else Failure(cause, "it failed", 0.1)
+    return replace(FAILURE, status=cause) if isinstance(cause, int) else AttemptError(cause, "it failed", 0.1)
 
 
 class Story:
@@ -76,7 +78,9 @@ class Story:
     def breaker(self):
         """The first replica's breaker, in the metrics and in its row."""
         queue = self.one.queue
-        return queue.slots().state != "closed", state_of(queue, "", time.monotonic(), time.time()).breaker != "closed"
+        return queue.slot_usage().breaker_state != "closed", build_state(
+            queue, "", time.monotonic(), time.time()
+        ).breaker != "closed"
 
 
 @pytest.fixture
@@ -162,14 +166,14 @@ async def test_a_receiver_that_is_not_reached_is_failing_although_it_took_a_job_
         (422, 2, None, "ok"),
         (failed_check(), 2, None, "ok"),
         (failed_check(status=404), 2, None, "ok"),
-        (failed_check(BodyFault.NOT_JSON, b"invalid email"), 2, None, "ok"),
-        (failed_check(BodyFault.NOT_TEXT, b"\x08\x96\x01"), 2, None, "ok"),
-        (failed_check(BodyFault.ENCODING, b"\x1b\x03"), 2, None, "ok"),
-        (failed_check(BodyFault.EMPTY, b""), 2, None, "ok"),
-        (failed_check(BodyFault.INCOMPLETE, b"{"), 2, None, "event"),
-        (failed_check(BodyFault.TIMED_OUT, b"{"), 2, None, "event"),
-        (failed_check(BodyFault.NOT_JSON, b"<html>Maintenance</html>"), 2, None, "event"),
-        (failed_check(BodyFault.MISMATCH, b"<html>Maintenance</html>"), 2, None, "event"),
+        (failed_check(BodyCheckError.NOT_JSON, b"invalid email"), 2, None, "ok"),
+        (failed_check(BodyCheckError.NOT_TEXT, b"\x08\x96\x01"), 2, None, "ok"),
+        (failed_check(BodyCheckError.ENCODING, b"\x1b\x03"), 2, None, "ok"),
+        (failed_check(BodyCheckError.EMPTY, b""), 2, None, "ok"),
+        (failed_check(BodyCheckError.INCOMPLETE, b"{"), 2, None, "event"),
+        (failed_check(BodyCheckError.TIMED_OUT, b"{"), 2, None, "event"),
+        (failed_check(BodyCheckError.NOT_JSON, b"<html>Maintenance</html>"), 2, None, "event"),
+        (failed_check(BodyCheckError.MISMATCH, b"<html>Maintenance</html>"), 2, None, "event"),
     ],
 )
 async def test_two_new_jobs_behind_a_bad_one_show_an_outage_after_failing_after_s(it, status, new, run_at, state):
@@ -190,7 +194,7 @@ async def test_two_new_jobs_behind_a_bad_one_show_an_outage_after_failing_after_
 async def test_the_deliveries_of_another_database_hide_no_outage(it):
     failing = await it.fail(500)
     await it.wait(300)
-    it.one.end(done(replace(job(9, destination="a"), source="south")))
+    it.one.end(done(replace(job(9, destination="a"), database_name="south")))
     await it.fail(500, failing)
     assert (await it.state(), it.log()) == ("event", ["failing"])
 
@@ -202,7 +206,7 @@ async def test_a_delivery_in_the_future_hides_no_outage(it):
 
 
 async def test_a_failure_that_is_reported_after_a_later_delivery_is_over(it):
-    it.one.queue.health.record(retry(job(1, destination="a")), time.monotonic() - 60)
+    it.one.queue.failure_detector.record(retry(job(1, destination="a")), time.monotonic() - 60)
     await it.two.delivers()
     await it.one.report()
     assert await it.state() == "ok"
@@ -233,7 +237,7 @@ async def hears_of_delivery(it):
     async def has_heard():
         await it.two.delivers()
         await it.one.report()
-        return it.one.queue.health.has_recovered
+        return it.one.queue.failure_detector.has_recovered
 
     await eventually(has_heard)
 
@@ -251,7 +255,7 @@ async def test_another_replicas_delivery_ends_the_alarms_of_an_open_breaker_unti
 async def test_a_replica_that_fails_all_jobs_beside_one_that_delivers_logs_that_once(it):
     for _ in range(6):
         it.one.end(retry(job(1, destination="a")))
-        it.one.queue.health.hear(time.monotonic())
+        it.one.queue.failure_detector.record_fleet_delivery(time.monotonic())
         await it.two.delivers()
         await it.one.report()
     assert it.log() == ["failing"]

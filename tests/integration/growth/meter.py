@@ -6,7 +6,7 @@ from contextvars import ContextVar
 from typing import NamedTuple
 from unittest import mock
 
-from relay.database.connection.exchange import Exchange
+from relay.database.connection.pipeline import PipelineExecutor
 from relay.database.statements import SQL
 from relay.engine.loops import Loop
 
@@ -47,7 +47,7 @@ def relations(connection) -> str:
 @contextlib.contextmanager
 def metered(statements: Iterable[str], oids: str, record: Callable[[Execution], None]) -> Iterator[None]:
     """Records the executions in this process. Each keeps its place in its round trip and its transaction."""
-    run, run_loop, counters = Exchange.run, Loop.run, (_COUNTERS, {"relations": oids})
+    run, run_loop, counters = PipelineExecutor.run, Loop.run, (_COUNTERS, {"relations": oids})
     names = {SQL[name]: name for name in statements}
 
     async def counting(exchange, statements):
@@ -67,5 +67,5 @@ def metered(statements: Iterable[str], oids: str, record: Callable[[Execution], 
         _LOOP.set(loop.name)
         await run_loop(loop, *arguments)
 
-    with mock.patch.object(Exchange, "run", counting), mock.patch.object(Loop, "run", naming):
+    with mock.patch.object(PipelineExecutor, "run", counting), mock.patch.object(Loop, "run", naming):
         yield

@@ -20,7 +20,7 @@ from click.testing import CliRunner
 from relay.cli import runner
 from relay.cli.main import main
 from relay.database.connection.pool import Database
-from relay.endpoints.scope import Scope
+from relay.endpoints.scope import TenantScope
 from relay.web.admin.guard import FORM_TOKEN
 from tests.integration.growth import incident, meter
 from tests.integration.growth.cases import Case
@@ -166,7 +166,9 @@ class Outbox:
 
     @cached_property
     def _customer(self) -> portal.Customer:
-        return self.loop.call(self._entered(portal.site(Scope(self._site.connections, POLICY, "acme", "Ada"))).enter)
+        return self.loop.call(
+            self._entered(portal.site(TenantScope(self._site.connections, POLICY, "acme", "Ada"))).enter
+        )
 
 
 def _next_page(path: str, answer: httpx.Response) -> str | None:

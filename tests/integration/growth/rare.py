@@ -1,7 +1,7 @@
 """Statements that run only after a race or in a rare state. Their cases give them the parameters directly."""
 
-from relay.operator.findings.facts import Expected
-from relay.operator.findings.reading import may_have_findings
+from relay.operator.findings.diagnosis import precheck_statement
+from relay.operator.findings.facts import ExpectedConfig
 from tests.integration.growth.cases import Case
 
 _LEASE = {"ids": ["{due}"], "claims": [1], "locked_by": ["gone"]}
@@ -23,21 +23,21 @@ _PARAMETERS = {
         "incidents": "null",
         "events": "[]",
     },
-    "last_due": {"destinations": _BOTH, "retries": [True, True], "within_s": [86_400.0, 86_400.0]},
+    "newest_due_jobs": {"destinations": _BOTH, "retries": [True, True], "within_s": [86_400.0, 86_400.0]},
     "lost_leases": _LEASE,
-    "may_have_findings": may_have_findings(Expected({}, 0))[1],
-    "newest_due": {"limit": 100},
-    "newest_keys": {"destinations": _BOTH, "most": 100},
+    "may_have_findings": precheck_statement(ExpectedConfig({}, 0))[1],
+    "poll_recent": {"limit": 100},
+    "newest_keys": {"destinations": _BOTH, "limit": 100},
     "payloads": {"ids": ["{due}"], "max_bytes": 1_000},
-    "producers": {"after_id": None},
+    "producer_activity": {"after_id": None},
     "renew": {**_LEASE, "lease_s": 90.0},
     "sampled_jobs": {},
     "still_expired": {"ids": ["{due}"]},
     "store_responses": {"ids": ["{due}"], "claims": [1], "delays_s": [0.0], "bodies": [None]},
     "stranded": {"after_destination": "", "after_entity_key": "", "endpoints": False, "limit": 100},
-    "table_use": {"vacuumed_at": None},
-    "unread": {"locked_by": ["gone"]},
-    "claim_few": {"destination": "billing", "width": 1, "locked_by": "gone", "lease_s": 90.0},
+    "table_activity": {"vacuumed_at": None},
+    "unacked_jobs": {"locked_by": ["gone"]},
+    "claim_fast": {"destination": "billing", "batch_size": 1, "locked_by": "gone", "lease_s": 90.0},
     "route_later": {"after": 0, "limit": 100},
 }
 CASES = [Case("statement", name, story="rare", fields=fields) for name, fields in _PARAMETERS.items()]

@@ -143,16 +143,18 @@ def _in_the_outage(outbox: Outbox) -> list[Execution]:
         replica.start(_TAIL)
         replica.start(_TAIL_OF_ENTITY)
         replica.wait_for("reclaim check_expiry route_skipped route_failed timer_fire dead_events look_ahead total_left")
-        replica.wait_for("heartbeat tail status endpoint_newest", times=2)
-        replica.wait_for("settle_discarded first_due expired_leases endpoint_load endpoint_census tenant_jobs_forget")
-        replica.wait_for("backlog_count blocked_events health_read endpoint_walk endpoint_old_jobs")
+        replica.wait_for("heartbeat tail status endpoint_poll", times=2)
+        replica.wait_for(
+            "settle_discarded first_due expired_leases endpoint_load endpoint_counts tenant_jobs_anonymize"
+        )
+        replica.wait_for("backlog_count blocked_events health_read endpoint_scan endpoint_old_jobs")
     return replica.executions
 
 
 def _in_the_recovery(outbox: Outbox) -> list[Execution]:
     with _replica(outbox, {"billing": {"rate_per_s": 100}}) as replica:
         replica.start()
-        return replica.first("claim settle settle_lanes", times=10) + replica.first("bring_along")
+        return replica.first("claim settle settle_lanes", times=10) + replica.first("expedite_retries")
 
 
 def _under_a_snapshot(outbox: Outbox) -> list[Execution]:
@@ -171,7 +173,7 @@ def _with_rules(outbox: Outbox) -> list[Execution]:
     with _replica(outbox, {"billing": billing}, down="billing down") as replica:
         run_command(outbox.installation, "pause billing")
         replica.start()
-        return replica.first("scan_lanes scan_unordered discard_waiting blocking_dead unblock_lanes")
+        return replica.first("scan_lanes scan_unordered discard_waiting blocking_dead skip_dead_holders")
 
 
 def _with_retention(outbox: Outbox) -> list[Execution]:
@@ -181,7 +183,7 @@ def _with_retention(outbox: Outbox) -> list[Execution]:
     }
     with _replica(outbox, {"billing": {"retention": {"done_s": 3_600}}}, down="billing down", **groups) as replica:
         replica.start()
-        return replica.first("retain_jobs retain_own old_dead retain_dead retain_attempts endpoint_old_jobs")
+        return replica.first("prune_jobs prune_destination_jobs old_dead prune_dead prune_attempts endpoint_old_jobs")
 
 
 def _with_a_replay(outbox: Outbox) -> list[Execution]:

@@ -5,12 +5,12 @@ from collections.abc import Iterator, Sequence
 from types import SimpleNamespace
 from unittest import mock
 
-from relay.operator.endpoints import history, oversight
+from relay.operator.endpoints import administration, history
 from relay.operator.jobs.search.query import DUE_FILTERS, SORTS, STATUS_FILTERS
 from relay.web.admin import app
-from relay.web.admin.access import SignOn
+from relay.web.admin.access import ProxyAuth
 from relay.web.admin.guard import Guard
-from relay.web.portal import events, wording
+from relay.web.portal import events, messages
 from relay.web.portal.app import Portal
 from tests.integration.growth.cases import Case, Whole, values_of
 from tests.support.endpoints.policy import POLICY
@@ -30,7 +30,7 @@ _CHOICES = {
     "status": STATUS_FILTERS,
     "due": DUE_FILTERS,
     "sort": SORTS,
-    "state": oversight.CONDITIONS,
+    "state": administration.CONDITIONS,
 }
 # What the paths name, by their start.
 _NAMED = {
@@ -65,7 +65,7 @@ def _of_admin() -> dict[str, Sequence[str]]:
         return wrapped
 
     with mock.patch.multiple(Guard, page=noting(Guard.page), api=noting(Guard.api)):
-        routes = app.mount(SimpleNamespace(replica="", has_endpoints=True), ALL_TOKENS, SignOn()).app.routes
+        routes = app.mount(SimpleNamespace(replica="", has_endpoints=True), ALL_TOKENS, ProxyAuth()).app.routes
     [api] = [each for each in routes if each.path == "/api"]
     return {
         f"{method} {prefix}{route.path}": queries.get(route.endpoint, ())
@@ -91,7 +91,7 @@ def _example(route: str) -> str:
 
 def _choices(kind: str, route: str, name: str) -> Sequence[str]:
     if name == "status" and kind == "portal":
-        return tuple(wording.STATUSES)
+        return tuple(messages.STATUSES)
     return history.STATUSES if name == "status" and "/tenants/" in route else _CHOICES.get(name, ())
 
 

@@ -4,7 +4,7 @@ import re
 from pathlib import Path
 
 import relay
-from relay.database.statements import PARTS, SQL
+from relay.database.statements import FRAGMENTS, SQL
 from tests.support.repository import ROOT
 
 _TABLES = r"outbox\.(?:job|attempt|delivery)\b"
@@ -39,7 +39,7 @@ def _paths() -> dict[str, str]:
     pattern = _on_jobs()
     files = [each for each in _PACKAGE.rglob("*.sql") if pattern.search(_code(each.read_text()))]
     return {
-        each.relative_to(_PACKAGE).with_suffix("").as_posix(): each.stem for each in files if each.stem not in PARTS
+        each.relative_to(_PACKAGE).with_suffix("").as_posix(): each.stem for each in files if each.stem not in FRAGMENTS
     }
 
 

@@ -10,7 +10,7 @@ from relay.database.statements import SQL
 from relay.maintenance import counting
 from relay.maintenance.counting import SharedCount
 from relay.operator.status import full_count
-from relay.operator.status.full_count import count_within
+from relay.operator.status.full_count import count_with_timeout
 from tests.support.table import rows
 from tests.support.waiting import eventually
 
@@ -77,74 +77,82 @@ async def refreshed(pool, for_s=60.0):
 
 @pytest.mark.parametrize(("seed", "step"), [(1, 1), (2, 2), (3, 7), (4, 20)])
 async def test_steps_of_any_size_find_what_one_step_finds(pool, connection, monkeypatch, seed, step):
-    monkeypatch.setattr(full_count, "BUSY_FROM", 3)
+    monkeypatch.setattr(full_count, "BUSY_THRESHOLD", 3)
     await add(connection, random_jobs(random.Random(seed)))
-    whole = await count_within(pool, None, most=1_000, timeout_s=60.0)
-    monkeypatch.setattr(full_count, "STEP", step)
-    stepped = await count_within(pool, None, most=1_000, timeout_s=60.0)
+    whole = await count_with_timeout(pool, None, max_jobs=1_000, timeout_s=60.0)
+    monkeypatch.setattr(full_count, "BATCH_SIZE", step)
+    stepped = await count_with_timeout(pool, None, max_jobs=1_000, timeout_s=60.0)
     assert whole.jobs == 150
     assert in_minutes(stepped) == in_minutes(whole)
 
 
 @pytest.mark.parametrize("entity_key", [None, "one"])
 async def test_a_count_that_is_cut_short_has_a_share_of_each_large_backlog(pool, connection, monkeypatch, entity_key):
-    monkeypatch.setattr(full_count, "STEP", 10)
+    monkeypatch.setattr(full_count, "BATCH_SIZE", 10)
     await add(connection, [(name, entity_key, "pending", 0, 1, 1, False) for name in "amz" for _ in range(200)])
-    count = await count_within(pool, None, most=300, timeout_s=60.0)
+    count = await count_with_timeout(pool, None, max_jobs=300, timeout_s=60.0)
     assert not count.complete
-    assert all(70 <= count.of(name).due < 200 for name in "amz")
+    assert all(70 <= count.for_destination(name).due < 200 for name in "amz")
 
 
 @pytest.mark.parametrize("step", [1, 100])
 async def test_a_count_has_the_destinations_that_sort_after_z(pool, connection, monkeypatch, step):
     """In Estonian, `users` does, and in Danish `aarhus`. The embedded server has neither collation."""
-    monkeypatch.setattr(full_count, "STEP", step)
+    monkeypatch.setattr(full_count, "BATCH_SIZE", step)
     names = ("a", "~")
     await add(
         connection, [(name, None, status, 0, 1, 1, False) for name in names for status in ["pending", "dead"] * 2]
     )
-    count = await count_within(pool, None, most=1_000, timeout_s=60.0)
-    assert [(count.of(name).due, count.of(name).dead) for name in names] == [(2, 2), (2, 2)]
+    count = await count_with_timeout(pool, None, max_jobs=1_000, timeout_s=60.0)
+    assert [(count.for_destination(name).due, count.for_destination(name).dead) for name in names] == [(2, 2), (2, 2)]
 
 
 async def test_another_replica_shows_the_progress_of_a_count_and_begins_none(pool, connection, monkeypatch):
-    monkeypatch.setattr(full_count, "STEP", 10)
+    monkeypatch.setattr(full_count, "BATCH_SIZE", 10)
     await add(connection, [("a", None, "pending", 0, 1, 1, False)] * 100)
     first = await refreshed(pool, for_s=0.0)
     second = await refreshed(pool)
-    assert (second.is_counting, second.count.complete, second.count.of("a").due >= 10) == (False, False, True)
+    assert (second.is_counting, second.count.complete, second.count.for_destination("a").due >= 10) == (
+        False,
+        False,
+        True,
+    )
     await first.refresh(every_s=0.0, for_s=60.0)
-    assert (first.count.complete, first.count.of("a").due) == (True, 100)
+    assert (first.count.complete, first.count.for_destination("a").due) == (True, 100)
 
 
 @pytest.mark.parametrize(("before", "stays"), [(15, True), (5, False)])
 async def test_the_last_count_stays_during_the_next_unless_it_is_far_too_low(
     pool, connection, monkeypatch, before, stays
 ):
-    monkeypatch.setattr(full_count, "STEP", 10)
+    monkeypatch.setattr(full_count, "BATCH_SIZE", 10)
     await add(connection, [("a", "e", "blocked", 0, 1, 1, False)] * before)
     await refreshed(pool)
     await add(connection, [("a", "e", "blocked", 0, 1, 1, False)] * 100)
     shared = await refreshed(pool, for_s=0.0)
     await shared.refresh(every_s=0.0, for_s=0.0)
     assert (shared.is_counting, shared.count.complete) == (True, stays)
-    assert shared.count.of("a").blocked == (before if stays else 20)
+    assert shared.count.for_destination("a").blocked == (before if stays else 20)
 
 
 async def test_a_step_that_times_out_keeps_what_the_earlier_ones_found(database, connection, monkeypatch):
-    monkeypatch.setattr(full_count, "STEP", 10)
+    monkeypatch.setattr(full_count, "BATCH_SIZE", 10)
     await add(connection, [("a", None, "pending", 0, 1, 1, False)] * 100)
     async with Database(database, name="relay first") as pool:
         shared = await refreshed(pool, for_s=0.0)
         monkeypatch.setitem(SQL, "backlog_count", b"SELECT pg_cancel_backend(pg_backend_pid()), pg_sleep(60)")
         await shared.refresh(every_s=0.0, for_s=60.0)
-    assert (shared.is_counting, shared.count.complete, shared.count.of("a").due >= 10) == (False, False, True)
+    assert (shared.is_counting, shared.count.complete, shared.count.for_destination("a").due >= 10) == (
+        False,
+        False,
+        True,
+    )
 
 
 @pytest.fixture
 async def at_rest(pool, connection, monkeypatch):
     """A count of jobs that all wait, which a replica has found unchanged."""
-    monkeypatch.setattr(counting, "STAMPED_FROM", 0)
+    monkeypatch.setattr(counting, "MIN_JOBS_TO_REUSE", 0)
     monkeypatch.setattr("relay.rules.diagnosis.backlog._PERIOD_FACTOR", 0)
     inserted = "SELECT pg_stat_get_tuples_inserted('outbox.job'::regclass)"
     before = await rows(connection, inserted)
@@ -158,9 +166,9 @@ async def at_rest(pool, connection, monkeypatch):
 
 @pytest.mark.usefixtures("at_rest")
 async def test_a_count_that_is_renewed_has_the_ages_of_a_new_one(pool, connection):
-    before = (await refreshed(pool)).count.of("a")
+    before = (await refreshed(pool)).count.for_destination("a")
     await connection.execute("UPDATE outbox.backlog SET counted_at = counted_at - interval '30 min'")
-    after = (await refreshed(pool)).count.of("a")
+    after = (await refreshed(pool)).count.for_destination("a")
     assert after.late_s - before.late_s == pytest.approx(1_800, abs=300)
     assert after.retry_in_s - before.retry_in_s == pytest.approx(-1_800, abs=300)
     assert after.unfinished == before.unfinished
@@ -180,7 +188,7 @@ async def test_a_change_ends_the_rest(pool, connection, change):
 
     async def is_counted():
         await connection.execute("SELECT")  # a session reports its statistics between two statements
-        return (await refreshed(pool)).count.of("a").due
+        return (await refreshed(pool)).count.for_destination("a").due
 
     await eventually(is_counted)
 

@@ -7,13 +7,13 @@ import random
 import pytest
 from psycopg import sql
 
-from relay.database.clock import Clock
-from relay.database.connection.exchange import Exchange
+from relay.database.clock import DatabaseClock
+from relay.database.connection.pipeline import PipelineExecutor
 from relay.database.connection.pool import Database
 from relay.database.statements import SQL
 from relay.maintenance.gauges import Sampler
-from relay.maintenance.incidents.observations import OPENING
-from relay.telemetry.tally import Tally
+from relay.maintenance.incidents.observations import INCIDENT_CODES
+from relay.telemetry.counters import Counters
 from tests.support.engine.jobs import Jobs
 from tests.support.incidents import check_twice, tracker
 from tests.support.table import rows
@@ -63,9 +63,9 @@ async def events(connection):
 def sampler(pool, *, every_s=0.0):
     return Sampler(
         pool,
-        Tally([]),
+        Counters([]),
         locked_by="a",
-        clock=Clock(),
+        clock=DatabaseClock(),
         every_s=lambda: every_s,
         rng=random.Random(1),
         incidents=tracker(pool),
@@ -78,7 +78,7 @@ async def sample(pool, times=3):
         await one.step()
 
 
-@pytest.mark.parametrize("code", sorted(OPENING - {"capture_broken"}))
+@pytest.mark.parametrize("code", sorted(INCIDENT_CODES - {"capture_broken"}))
 async def test_the_sampler_reports_a_lasting_finding_once(connection, pool, code):
     subject, *statements = CAUSES[code]
     await prepare(connection, healthy=True)
@@ -200,13 +200,13 @@ async def test_a_failed_check_is_logged_and_does_not_fail_the_sample(connection,
 @pytest.fixture
 def executed(monkeypatch):
     """Records the names of the statements that the relay runs."""
-    names, found, run = {text: name for name, text in SQL.items()}, [], Exchange.run
+    names, found, run = {text: name for name, text in SQL.items()}, [], PipelineExecutor.run
 
     async def recording(self, statements):
         found.extend(names.get(text) for text, _ in statements)
         return await run(self, statements)
 
-    monkeypatch.setattr(Exchange, "run", recording)
+    monkeypatch.setattr(PipelineExecutor, "run", recording)
     return found
 
 
@@ -214,7 +214,7 @@ async def test_a_healthy_database_costs_no_additional_statement(connection, pool
     await prepare(connection, healthy=True)
     await Jobs(connection).add_many(5, None, "search")
     await sample(pool)
-    await sampler(pool).renew()
+    await sampler(pool).force_sample()
     assert "sample_scope" in executed
     assert not {"incident_read", "finding_outbox"} & set(executed)
 
@@ -222,11 +222,11 @@ async def test_a_healthy_database_costs_no_additional_statement(connection, pool
 async def test_the_topic_gauge_and_the_incidents_share_one_read(connection, pool, executed):
     await prepare(connection)
     one = sampler(pool, every_s=3_600)
-    await one.renew()
+    await one.force_sample()
     await connection.execute(
         "UPDATE outbox.incident_state SET incidents = jsonb_set(incidents, '{billing,after_s}', '600')"
     )
     executed.clear()
-    await one.renew()
+    await one.force_sample()
     assert (executed.count("finding_outbox"), executed.count("incident_write")) == (1, 1)
     assert any(each.name == "relay.topic.failing" for each in one.gauges)

@@ -9,7 +9,7 @@ from relay.config.sections import RetentionSection
 from relay.database import orphaned_responses
 from relay.database.statements import SQL
 from relay.maintenance import retention
-from relay.maintenance.deletion import retain_jobs
+from relay.maintenance.deletion import prune_jobs
 from relay.model.served import ServedDestinations
 from tests.support.engine.jobs import LEASE_S, claim, dead, done, retry
 from tests.support.engine.store import Store
@@ -32,7 +32,7 @@ async def fail_once(store, jobs, outcome=lambda job: retry(job, 0.0)):
 
 def retainer(store, **options):
     settings = RetentionSection(sweep_s=100)
-    return retention.Retainer(
+    return retention.Pruner(
         store.database, ServedDestinations(), lambda: settings, wake=lambda _: None, rng=random.Random(1), **options
     )
 
@@ -52,7 +52,7 @@ async def test_deleting_a_finished_job_clears_its_responses(store, jobs, destina
     else:
         await jobs.change(job_id, "status = 'discarded', holds_lane = false, finished_at = now()")
     await fail_once(store, jobs)
-    await retain_jobs(store.database, 0.0, limit=10, destinations=destinations)
+    await prune_jobs(store.database, 0.0, limit=10, destinations=destinations)
     assert await jobs.value(RESPONSES) == [b"", b"echo"]
 
 
@@ -74,7 +74,7 @@ async def test_a_job_that_never_failed_needs_no_additional_work(store, deleting,
     for each in (store, deleting):
         await jobs.connection.execute(ATTEMPTS, [await jobs.add(), 1])
         await each.settle([done(job) for job in await claim(each)])
-    await retain_jobs(store.database, 0.0, limit=10)
+    await prune_jobs(store.database, 0.0, limit=10)
     assert (await jobs.statuses(), await jobs.value(RESPONSES)) == ([], [b"echo"] * 2)
 
 
@@ -112,7 +112,7 @@ async def test_the_queue_is_cleared_in_bounded_steps(store, jobs):
 
 
 async def test_responses_that_are_already_orphaned_are_cleared_in_batches(store, jobs, monkeypatch):
-    monkeypatch.setattr(orphaned_responses, "SCANNED", 2)
+    monkeypatch.setattr(orphaned_responses, "SCAN_BATCH_SIZE", 2)
     for job_id, attempts in ((await jobs.add(), 3), (100, 1), (101, 1)):
         await jobs.connection.execute(ATTEMPTS, [job_id, attempts])
     retaining = retainer(store)
@@ -142,7 +142,7 @@ async def test_the_scan_queues_a_locked_response(store, jobs, database):
 
 
 async def test_the_scan_does_not_keep_a_sleeping_database_awake(store, jobs, monkeypatch):
-    monkeypatch.setattr(orphaned_responses, "SCANNED", 2)
+    monkeypatch.setattr(orphaned_responses, "SCAN_BATCH_SIZE", 2)
     for job_id in range(100, 105):
         await jobs.connection.execute(ATTEMPTS, [job_id, 1])
     assert await retainer(store, sleeps=True).step() > 100

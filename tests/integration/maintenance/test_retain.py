@@ -8,10 +8,10 @@ from functools import partial
 import psycopg
 import pytest
 
-from relay.database.connection.faults import CONFLICTS
+from relay.database.connection.errors import CONFLICT_ERRORS
 from relay.database.connection.pool import Database
 from relay.database.statements import SQL
-from relay.maintenance.deletion import retain_attempts, retain_jobs
+from relay.maintenance.deletion import prune_attempts, prune_jobs
 from relay.operator.bulk.dead_letters import DeadLetters
 from relay.operator.jobs.selection import Selection
 from tests.support.engine.jobs import LEASE_S, TRACE, Jobs, claim, claim_ids, dead, done, retry, settled_ids
@@ -41,13 +41,13 @@ async def test_finished_jobs_are_deleted_after_their_retention(store: Store, job
     for status in ("done", "discarded"):
         await finished(jobs, status, HOUR_S + 60)
         await finished(jobs, status, HOUR_S - 60)
-    assert (await retain_jobs(store.database, HOUR_S, limit=10)).rows == 2
+    assert (await prune_jobs(store.database, HOUR_S, limit=10)).rows == 2
     assert await jobs.statuses() == ["done", "discarded"]
 
 
 async def test_retention_of_finished_jobs_keeps_dead_ones(store: Store, jobs: Jobs) -> None:
     await finished(jobs, "dead", 1_000_000)
-    assert (await retain_jobs(store.database, HOUR_S, limit=10)).rows == 0
+    assert (await prune_jobs(store.database, HOUR_S, limit=10)).rows == 0
     assert await jobs.statuses() == ["dead"]
 
 
@@ -57,7 +57,7 @@ async def test_unfinished_jobs_are_never_deleted(store: Store, jobs: Jobs) -> No
     pending, unrouted = await jobs.add(), await jobs.add(destination=None, topic="nobody")
     for id_ in (head, second, pending, unrouted):
         await jobs.change(id_, "created_at = '2000-01-01', run_at = '2000-01-01'")
-    assert (await retain_jobs(store.database, HOUR_S, limit=10)).rows == 0
+    assert (await prune_jobs(store.database, HOUR_S, limit=10)).rows == 0
     assert not await retain_dead(store.database, HOUR_S, limit=10)
     assert await jobs.statuses() == ["running", "blocked", "pending", "unrouted"]
 
@@ -65,12 +65,12 @@ async def test_unfinished_jobs_are_never_deleted(store: Store, jobs: Jobs) -> No
 async def test_retention_deletes_the_oldest_jobs_first_in_batches(store: Store, jobs: Jobs) -> None:
     young = await finished(jobs, "done", HOUR_S + 60, 2)
     await finished(jobs, "done", HOUR_S + 120, 3)
-    first = await retain_jobs(store.database, HOUR_S, limit=3)
+    first = await prune_jobs(store.database, HOUR_S, limit=3)
     assert first.rows == 3
     assert await jobs.value("SELECT array_agg(id ORDER BY id) FROM outbox.job") == young
     assert await jobs.value("SELECT min(finished_at) > %s FROM outbox.job", first.up_to)
-    assert (await retain_jobs(store.database, HOUR_S, limit=3, after=first.up_to)).rows == 2
-    assert await retain_jobs(store.database, HOUR_S, limit=3, after=first.up_to) == (0, None)
+    assert (await prune_jobs(store.database, HOUR_S, limit=3, after=first.up_to)).rows == 2
+    assert await prune_jobs(store.database, HOUR_S, limit=3, after=first.up_to) == (0, None)
 
 
 async def test_a_batch_skips_the_dead_rows_of_earlier_batches(store: Store, jobs: Jobs, database: str) -> None:
@@ -81,7 +81,7 @@ async def test_a_batch_skips_the_dead_rows_of_earlier_batches(store: Store, jobs
         " SELECT 'a', 't', '{}', 'done', false, now() - n * interval '1 s' - interval '3 h'"
         " FROM generate_series(1, 5000) n"
     )
-    explain = b"EXPLAIN (ANALYZE, BUFFERS, FORMAT JSON) " + SQL["retain_jobs"]
+    explain = b"EXPLAIN (ANALYZE, BUFFERS, FORMAT JSON) " + SQL["prune_jobs"]
 
     async def pages(after: object) -> int:
         async with jobs.connection.transaction(force_rollback=True):
@@ -92,7 +92,7 @@ async def test_a_batch_skips_the_dead_rows_of_earlier_batches(store: Store, jobs
     async with await psycopg.AsyncConnection.connect(database) as looking:
         await looking.set_isolation_level(psycopg.IsolationLevel.REPEATABLE_READ)
         await looking.execute("SELECT FROM outbox.job")
-        deleted = await retain_jobs(store.database, 2 * HOUR_S, limit=10_000)
+        deleted = await prune_jobs(store.database, 2 * HOUR_S, limit=10_000)
         assert deleted.rows == 5_000
         assert await pages(deleted.up_to) < 50
         assert await pages(None) > 200
@@ -102,7 +102,7 @@ async def test_old_attempts_are_deleted_in_batches(store: Store, jobs: Jobs) -> 
     await jobs.add_many(6)
     await store.settle([retry(job) for job in await claim(store)])
     await jobs.connection.execute("UPDATE outbox.attempt SET failed_at = now() - interval '2 h' WHERE job_id > 1")
-    counts = [(await retain_attempts(store.database, HOUR_S, limit=3)).rows for _ in range(3)]
+    counts = [(await prune_attempts(store.database, HOUR_S, limit=3)).rows for _ in range(3)]
     assert counts == [3, 2, 0]
     assert await jobs.value("SELECT array_agg(job_id) FROM outbox.attempt") == [1]
 
@@ -111,7 +111,7 @@ async def test_retention_skips_locked_jobs(store: Store, jobs: Jobs, database: s
     locked, _ = await finished(jobs, "done", HOUR_S + 60, 2)
     async with await psycopg.AsyncConnection.connect(database) as blocker:
         await blocker.execute("SELECT FROM outbox.job WHERE id = %s FOR UPDATE", [locked])
-        assert (await retain_jobs(store.database, HOUR_S, limit=10)).rows == 1
+        assert (await prune_jobs(store.database, HOUR_S, limit=10)).rows == 1
 
 
 async def test_dead_jobs_are_deleted_after_their_retention(store: Store, jobs: Jobs) -> None:
@@ -152,7 +152,7 @@ async def test_a_dead_job_whose_lane_is_not_locked_is_kept(
 ) -> None:
     dead = await buried(jobs, HOUR_S + 60, "e")
     async with (await open_database()).transaction() as transaction:
-        await transaction.fetch("retain_dead", {"ids": [dead], "holding_ids": [], "age_s": HOUR_S})
+        await transaction.fetch("prune_dead", {"ids": [dead], "holding_ids": [], "age_s": HOUR_S})
     assert await jobs.statuses() == ["dead"]
 
 
@@ -161,8 +161,8 @@ async def test_retention_skips_locked_attempts(store: Store, jobs: Jobs, databas
     await store.settle([retry(job) for job in await claim(store)])
     async with await psycopg.AsyncConnection.connect(database) as blocker:
         await blocker.execute("SELECT FROM outbox.attempt WHERE job_id = %s FOR UPDATE", [locked])
-        assert (await retain_attempts(store.database, 0.0, limit=10)).rows == 1
-    assert (await retain_attempts(store.database, 0.0, limit=10)).rows == 1
+        assert (await prune_attempts(store.database, 0.0, limit=10)).rows == 1
+    assert (await prune_attempts(store.database, 0.0, limit=10)).rows == 1
 
 
 @pytest.fixture
@@ -206,13 +206,13 @@ async def test_retention_does_not_deadlock_with_a_redrive(
 ) -> None:
     """The redrive locks the newer job first and then the older one. Without SKIP LOCKED this must deadlock."""
     if locked == "is waited for":
-        monkeypatch.setitem(SQL, "retain_jobs", SQL["retain_jobs"].replace(b"FOR UPDATE SKIP LOCKED", b"FOR UPDATE"))
+        monkeypatch.setitem(SQL, "prune_jobs", SQL["prune_jobs"].replace(b"FOR UPDATE SKIP LOCKED", b"FOR UPDATE"))
     [younger] = await finished(jobs, "done", HOUR_S + 60)
     [older] = await finished(jobs, "done", HOUR_S + 120)
     lock = b"SELECT FROM outbox.job WHERE id = %s FOR UPDATE"
     async with await psycopg.AsyncConnection.connect(database) as redriving:
         await redriving.execute(lock, [younger])
-        retaining = asyncio.create_task(retain_jobs(store.database, HOUR_S, limit=10))
+        retaining = asyncio.create_task(prune_jobs(store.database, HOUR_S, limit=10))
         pid = redriving.info.backend_pid
         waits = "SELECT count(*) FROM pg_stat_activity WHERE %s = ANY (pg_blocking_pids(pid))"
 
@@ -221,7 +221,7 @@ async def test_retention_does_not_deadlock_with_a_redrive(
 
         await eventually(waits_or_is_done, every_s=0)
         outcome = (await asyncio.gather(redriving.execute(lock, [older]), retaining, return_exceptions=True))[0:2]
-    deadlocked = [each for each in outcome if isinstance(each, CONFLICTS)]
+    deadlocked = [each for each in outcome if isinstance(each, CONFLICT_ERRORS)]
     if locked == "is waited for":
         assert deadlocked
     else:
@@ -242,7 +242,7 @@ async def test_deliveries_redrives_and_retention_do_not_deadlock(
         while not over.is_set():
             try:
                 await step()
-            except CONFLICTS as conflict:
+            except CONFLICT_ERRORS as conflict:
                 deadlocks.extend([conflict] if isinstance(conflict, psycopg.errors.DeadlockDetected) else [])
 
     async def deliver(replica: Store) -> None:
@@ -255,7 +255,7 @@ async def test_deliveries_redrives_and_retention_do_not_deadlock(
             claimed = (await replica.settle(batch)).started
 
     async def clean() -> None:
-        deleted["finished"] += (await retain_jobs(store.database, 0.0, limit=7)).rows
+        deleted["finished"] += (await prune_jobs(store.database, 0.0, limit=7)).rows
         deleted["dead"] += (await retain_dead(store.database, 0.0, limit=5)).total()
         if deleted["finished"] > 500 and deleted["dead"] > 50:
             over.set()

@@ -10,8 +10,8 @@ from relay.config.sections import RetentionSection
 from relay.database.connection.pool import Database
 from relay.maintenance import deletion
 from relay.maintenance import retention as retention_module
-from relay.maintenance.retention import Retainer
-from relay.model.destination import Destination, Keep
+from relay.maintenance.retention import Pruner
+from relay.model.destination import Destination, DestinationRetention
 from relay.model.served import ServedDestinations
 from tests.support.table import Connection
 
@@ -26,10 +26,10 @@ SWEEP_S = 100.0
 
 def retainer(
     connections: Database, *, dead_s: float | None = None, wake: Callable[[str], None] = lambda _: None
-) -> Retainer:
+) -> Pruner:
     """Deletes finished jobs of any age, three at a time."""
     retention = RetentionSection(done_s=0.0, dead_s=dead_s, batch=3, sweep_s=SWEEP_S)
-    return Retainer(connections, ServedDestinations(), lambda: retention, wake=wake, rng=random.Random(1))
+    return Pruner(connections, ServedDestinations(), lambda: retention, wake=wake, rng=random.Random(1))
 
 
 async def left(connection: Connection) -> list[int]:
@@ -51,9 +51,9 @@ async def test_a_destination_can_keep_its_jobs_for_a_shorter_time(
 ) -> None:
     await connection.execute(OLD, {"status": "done", "count": 5})
     await connection.execute("UPDATE outbox.job SET destination = 'b' WHERE id IN (2, 4)")
-    short = Destination("b", "https://b.example", retention=Keep(done_s=2.5 * 3600))
+    short = Destination("b", "https://b.example", retention=DestinationRetention(done_s=2.5 * 3600))
     ages = RetentionSection(done_s=4.5 * 3600, batch=2, sweep_s=SWEEP_S)
-    retaining = Retainer(
+    retaining = Pruner(
         connections, ServedDestinations([short]), lambda: ages, wake=lambda _: None, rng=random.Random(1)
     )
     assert await retaining.step() < 0.5 * SWEEP_S
@@ -64,12 +64,12 @@ async def test_a_destination_can_keep_its_jobs_for_a_shorter_time(
 async def test_the_next_step_uses_changed_ages(connections: Database, connection: Connection) -> None:
     await connection.execute(OLD, {"status": "done", "count": 5})
     served, ages = ServedDestinations(), RetentionSection(done_s=4.5 * 3600)
-    retaining = Retainer(connections, served, lambda: ages, wake=lambda _: None, rng=random.Random(1))
+    retaining = Pruner(connections, served, lambda: ages, wake=lambda _: None, rng=random.Random(1))
     await retaining.step()
     ages = RetentionSection(done_s=3.5 * 3600)
     await retaining.step()
     assert await left(connection) == [1, 2, 3]
-    served.replace([Destination("a", "https://a.example", retention=Keep(done_s=1.5 * 3600))])
+    served.replace([Destination("a", "https://a.example", retention=DestinationRetention(done_s=1.5 * 3600))])
     await retaining.step()
     assert await left(connection) == [1]
 
@@ -136,7 +136,7 @@ async def test_dead_letters_of_another_deployment_are_spared(
         "INSERT INTO outbox.destination (name, retired_at) VALUES ('foreign', NULL), ('own', NULL), ('retired', now())"
     )
     served, ages = ServedDestinations([Destination("own", "https://own.example")]), RetentionSection(dead_s=1)
-    await Retainer(
+    await Pruner(
         connections, served, lambda: ages, wake=lambda _: None, rng=random.Random(1), serves_endpoints=serves_endpoints
     ).step()
     assert await left(connection) == spared
@@ -145,7 +145,7 @@ async def test_dead_letters_of_another_deployment_are_spared(
 async def test_a_backlog_of_spared_dead_letters_is_passed_in_batches(
     connections: Database, connection: Connection, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(deletion, "DEAD_PASSED_OVER", 1)
+    monkeypatch.setattr(deletion, "MAX_SKIPPED_DEAD", 1)
     monkeypatch.setattr(retention_module, "_RESTART_S", 0.0)
     await connection.execute(OLD, {"status": "dead", "count": 10})
     await connection.execute(

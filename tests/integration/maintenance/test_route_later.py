@@ -1,14 +1,14 @@
 """The first sync of a database hands its unrouted jobs to the replicas, in steps."""
 
 from relay.database.connection.pool import Database
-from relay.operator.databases import missed_sync
+from relay.operator.multidb import missed_sync
 from tests.support.engine.jobs import webhook
 from tests.support.schema.rows import insert
 from tests.support.table import column
 
 
 async def test_every_unrouted_job_is_handed_over_although_they_need_several_steps(database, connection, monkeypatch):
-    monkeypatch.setattr(missed_sync, "NOTED_AT_ONCE", 2)
+    monkeypatch.setattr(missed_sync, "ROUTE_BATCH_SIZE", 2)
     for _ in range(7):
         await insert(connection, destination=None)
     async with Database(database, name="relay first") as pool:

@@ -9,20 +9,20 @@ import pytest
 from psycopg.conninfo import make_conninfo
 
 from relay.cli.status_output import status_text
-from relay.database.clock import Clock
+from relay.database.clock import DatabaseClock
 from relay.database.connection.pool import Database
 from relay.maintenance.gauges import Sampler
-from relay.operator.findings import of_table
-from relay.operator.findings.facts import Expected
-from relay.operator.findings.reading import examine
+from relay.operator.findings import table_rules
+from relay.operator.findings.diagnosis import diagnose
+from relay.operator.findings.facts import ExpectedConfig
 from relay.operator.status import vacuum
 from relay.operator.status.snapshot import Status
-from relay.telemetry.tally import Tally
+from relay.telemetry.counters import Counters
 from tests.support.engine.jobs import Jobs
 from tests.support.table import Connection
 from tests.support.waiting import PATIENCE_S
 
-USUAL_DEAD_ROWS = of_table.DEAD_ROWS
+USUAL_DEAD_ROWS = table_rules.MIN_DEAD_ROWS
 SNAPSHOT = b"SET TRANSACTION ISOLATION LEVEL REPEATABLE READ; SELECT 1"
 WRITE = b"SELECT pg_current_xact_id()"
 Named = Callable[[str], Awaitable[Status]]
@@ -45,13 +45,13 @@ async def holder(database: str) -> AsyncIterator[Connection]:
 def named(pool: Database, jobs: Jobs, monkeypatch: pytest.MonkeyPatch) -> Named:
     """Returns the status once it names this holder. Autovacuum may have an older snapshot for a moment."""
     monkeypatch.setattr(vacuum, "_HELD_TRANSACTIONS", 1)
-    monkeypatch.setattr(of_table, "DEAD_ROWS", 0)
+    monkeypatch.setattr(table_rules, "MIN_DEAD_ROWS", 0)
 
     async def named_(label: str) -> Status:
         await jobs.add()
         async with asyncio.timeout(PATIENCE_S):
             while True:
-                found = await examine(pool, Expected({}, 0))
+                found = await diagnose(pool, ExpectedConfig({}, 0))
                 if found.vacuum_holder and found.vacuum_holder.label == label:
                     return found
 
@@ -61,7 +61,7 @@ def named(pool: Database, jobs: Jobs, monkeypatch: pytest.MonkeyPatch) -> Named:
 async def test_a_young_transaction_is_not_named(pool: Database, holder: Connection, jobs: Jobs) -> None:
     await holder.execute(SNAPSHOT)
     await jobs.add()
-    assert (await examine(pool, Expected({}, 0))).vacuum_holder is None
+    assert (await diagnose(pool, ExpectedConfig({}, 0))).vacuum_holder is None
 
 
 @pytest.mark.parametrize("statement", [SNAPSHOT, WRITE])
@@ -79,7 +79,7 @@ async def test_a_session_is_named_with_the_statement_that_ends_it(
 async def test_a_long_backup_beside_few_dead_rows_is_no_finding(
     named: Named, holder: Connection, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(of_table, "DEAD_ROWS", USUAL_DEAD_ROWS)
+    monkeypatch.setattr(table_rules, "MIN_DEAD_ROWS", USUAL_DEAD_ROWS)
     await holder.execute("SET application_name = pg_dump")
     await holder.commit()
     await holder.execute(SNAPSHOT)
@@ -112,7 +112,9 @@ async def test_the_remedy_for_a_prepared_transaction_can_be_run(named: Named, co
 async def test_the_sample_has_the_holder_as_a_label(named: Named, pool: Database, holder: Connection) -> None:
     await holder.execute(SNAPSHOT)
     await named(label := f"session {holder.info.backend_pid}")
-    one = Sampler(pool, Tally([]), locked_by="first", clock=Clock(), every_s=lambda: 0.0, rng=random.Random(1))
+    one = Sampler(
+        pool, Counters([]), locked_by="first", clock=DatabaseClock(), every_s=lambda: 0.0, rng=random.Random(1)
+    )
     async with asyncio.timeout(PATIENCE_S):
         while [each.holder for each in one.gauges if each.name == "relay.vacuum.holder"] != [label]:
             await one.step()

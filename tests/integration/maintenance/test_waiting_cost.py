@@ -9,15 +9,15 @@ import psycopg
 import pytest
 
 from relay.config.sections import RetentionSection
-from relay.database.clock import Clock
+from relay.database.clock import DatabaseClock
 from relay.database.connection.pool import Database
 from relay.discards.expiry import Discarder
-from relay.discards.store import Discards
+from relay.discards.store import DiscardStore
 from relay.engine.leases.sweep import Sweeper
-from relay.engine.vacuum import full_pass
+from relay.engine.vacuum import full_scan
 from relay.maintenance import gauges
 from relay.maintenance.gauges import Sampler
-from relay.telemetry.tally import Tally
+from relay.telemetry.counters import Counters
 from tests.support.engine.jobs import webhook
 from tests.support.engine.standalone import StandaloneHost, SweepRecorder
 from tests.support.engine.store import Store
@@ -34,7 +34,7 @@ class Maintenance:
     def __init__(self, pool, connection):
         self.pool, self.connection, rng = pool, connection, random.Random(1)
         served = {"large": replace(webhook("large"), max_age_s=3_600), "healthy": webhook("healthy")}
-        self.sampler = Sampler(pool, Tally([]), locked_by="r", clock=Clock(), every_s=lambda: 0.0, rng=rng)
+        self.sampler = Sampler(pool, Counters([]), locked_by="r", clock=DatabaseClock(), every_s=lambda: 0.0, rng=rng)
         self.sweeper = Sweeper(
             Store(pool, locked_by="r", lease_s=60),
             served,
@@ -44,8 +44,8 @@ class Maintenance:
             rng=rng,
         )
         discards, only_scheduled = (
-            Discards(pool, on_discarded=lambda _jobs: None),
-            self.sampler.shared.has_only_scheduled,
+            DiscardStore(pool, on_discarded=lambda _jobs: None),
+            self.sampler.shared_count.has_only_scheduled,
         )
         self.discarder = Discarder(discards, served, RetentionSection, rng=rng, has_only_scheduled=only_scheduled)
 
@@ -93,7 +93,7 @@ async def maintained(several, connection, monkeypatch):
 async def test_maintenance_reads_as_little_beside_ten_times_the_scheduled_jobs(maintained):
     async def of_a_round(jobs):
         it = await maintained(jobs, "7 d")
-        await it.sample_until(lambda: it.sampler.shared.is_unchanged)
+        await it.sample_until(lambda: it.sampler.shared_count.is_unchanged)
         read = await it.read_by(it.sampler.step, it.sweeper.reclaim, it.sweeper.repair_stranded, it.discarder.scan)
         assert ("relay.backlog.scheduled", "large", "", jobs) in it.sampler.gauges
         return read
@@ -104,7 +104,7 @@ async def test_maintenance_reads_as_little_beside_ten_times_the_scheduled_jobs(m
 
 async def test_scheduled_jobs_stay_exempt_from_scans_while_the_count_is_reread(maintained):
     it = await maintained(1_000, "7 d")
-    shared = it.sampler.shared
+    shared = it.sampler.shared_count
     await it.sample_until(lambda: shared.has_only_scheduled("large"))
     refresh = asyncio.create_task(shared.refresh(every_s=0, for_s=1))
     await asyncio.sleep(0)  # the refresh is now waiting for the database
@@ -116,9 +116,9 @@ async def test_scheduled_jobs_stay_exempt_from_scans_while_the_count_is_reread(m
 async def test_a_sample_reads_little_of_a_large_backlog_that_is_already_counted(maintained, monkeypatch):
     monkeypatch.setattr("relay.rules.diagnosis.backlog._PERIOD_FACTOR", 10**9)
     it = await maintained(12_000)
-    await it.sample_until(lambda: it.sampler.shared.count and it.sampler.shared.count.period_s)
+    await it.sample_until(lambda: it.sampler.shared_count.count and it.sampler.shared_count.count.period_s)
     usual = await it.read_by(it.sampler.step)
-    monkeypatch.setattr("relay.operator.status.snapshot._LARGE", 10_000)
+    monkeypatch.setattr("relay.operator.status.snapshot._LARGE_BACKLOG", 10_000)
     assert 0 < await it.read_by(it.sampler.step) < usual / 4
     assert ("relay.backlog.due", "large", "", 12_000) in it.sampler.gauges
 
@@ -126,9 +126,9 @@ async def test_a_sample_reads_little_of_a_large_backlog_that_is_already_counted(
 async def test_no_replica_walks_the_lanes_until_the_count_finds_one_stranded(maintained, monkeypatch):
     monkeypatch.setattr("relay.rules.diagnosis.backlog._PERIOD_FACTOR", 0)
     first = await maintained(2_000, "7 d")
-    await first.sample_until(lambda: first.sampler.shared.is_unchanged)
+    await first.sample_until(lambda: first.sampler.shared_count.is_unchanged)
     further = Maintenance(first.pool, first.connection)
-    await further.sample_until(lambda: further.sampler.shared.count)
+    await further.sample_until(lambda: further.sampler.shared_count.count)
     assert await further.read_by(further.sweeper.repair_stranded) < 100
     await first.connection.execute("UPDATE outbox.job SET status = 'blocked' WHERE id = 1")
 
@@ -141,9 +141,9 @@ async def test_no_replica_walks_the_lanes_until_the_count_finds_one_stranded(mai
 
 
 async def test_under_a_snapshot_a_backlog_makes_maintenance_read_no_dead_entry_of_others(maintained, monkeypatch):
-    monkeypatch.setattr(full_pass, "MOST_OF_EACH", 100)
-    monkeypatch.setattr(gauges, "CAP", 100)
-    monkeypatch.setattr(gauges, "DEAD_ROWS", 1)
+    monkeypatch.setattr(full_scan, "MAX_PER_DESTINATION", 100)
+    monkeypatch.setattr(gauges, "COUNT_CAP", 100)
+    monkeypatch.setattr(gauges, "MIN_DEAD_TUPLES", 1)
     # The full count passes the dead entries too. It takes 2 % of the time, with a backlog or without one.
     monkeypatch.setattr("relay.rules.diagnosis.backlog._PERIOD_FACTOR", 10**9)
 
@@ -155,9 +155,11 @@ async def test_under_a_snapshot_a_backlog_makes_maintenance_read_no_dead_entry_o
             await deliver(it.connection, "healthy", delivered)
             await it.connection.execute("SELECT pg_stat_force_next_flush()")
             await it.sample_until(
-                lambda: it.sampler.mark and it.sampler.shared.count and it.sampler.shared.count.period_s
+                lambda: (
+                    it.sampler.watermark and it.sampler.shared_count.count and it.sampler.shared_count.count.period_s
+                )
             )
-            assert it.sampler.mark.left_out == ["large"]
+            assert it.sampler.watermark.left_out == ["large"]
             await it.sampler.step()
             return await it.read_by(it.sampler.step, it.sweeper.reclaim, it.sweeper.repair_stranded)
 

@@ -4,8 +4,8 @@ from relay.database.statements import Parameters
 
 LANES = [f"order-{n}" for n in range(100)]
 CASES: dict[str, Parameters] = {
-    "by_id": {"ids": [*range(1, 101)], "max_ages_s": "{}"},
-    "behind": {"ids": [*range(1, 101)], "cap": 1000},
+    "job_summaries": {"ids": [*range(1, 101)], "max_ages_s": "{}"},
+    "count_behind": {"ids": [*range(1, 101)], "cap": 1000},
     "lock_lanes": {"destinations": ["billing"] * 100, "entity_keys": LANES},
     "discard": {
         "ids": [*range(1, 101)],
@@ -16,7 +16,7 @@ CASES: dict[str, Parameters] = {
         "why": None,
     },
     "redrive": {"ids": [*range(1, 101)], "actor": "test", "why": None, "force": True, "delivered": True},
-    "routable": {"after": 0, "width": 100, "topic": None},
+    "routable": {"after": 0, "batch_size": 100, "topic": None},
     "retry_ranges": {"after_destination": "", "after_priority": -1, "after_retry": False, "only": None, "cap": 100},
     "count_selected": {"ids": [*range(1, 101)], "max_ages_s": "{}"},
     "dead_groups": {"ids": [*range(1, 101)]},
@@ -25,8 +25,8 @@ CASES: dict[str, Parameters] = {
         "priority": 1,
         "after_run_at": "-infinity",
         "after_id": 0,
-        "width": 100,
-        "began": "infinity",
+        "batch_size": 100,
+        "started_at": "infinity",
     },
     "retry": {"ids": [*range(10_201, 10_301)], "actor": "test", "why": None, "reset_attempts": True},
     "erase": {

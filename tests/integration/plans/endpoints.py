@@ -1,30 +1,30 @@
 """A replica's statements for endpoints, with the parameters for which their plans are tested."""
 
 from relay.engine.claim.store import claim_parameters
-from relay.model.claim import Range
-from relay.operator.status.snapshot import what_to_count
+from relay.model.claim import ClaimRange
+from relay.operator.status.snapshot import status_parameters
 
 BROKEN, HEALTHY = "ep.00000000000000000005", "ep.00000000000000000006"
 KEYS = {"key_ids": ["key"]}
 LEASE = {"locked_by": "first", "lease_s": 60.0}
 OUTCOME = {
-    "names": [HEALTHY], "versions": [1], "delivered": [False], "answered": [False], "gone": [False], "failures": [1],
+    "names": [HEALTHY], "versions": [1], "delivered": [False], "responded": [False], "gone": [False], "failures": [1],
     "errors": ["500"], "waits_s": [None], "retries_s": [5.0], "failures_to_probe": 10, "probe_cap_s": 60.0,
     "failing_after_s": 60.0, "disable_after_s": 600.0, "actor": "test",
-    "erred": [True], "at_once": [None], "per_s": [None],
+    "job_failed": [True], "at_once": [None], "per_s": [None],
 }  # fmt: skip
 CASES = {
-    "endpoint_newest": {**KEYS, "lookback_s": 2.0, "limit": 100},
-    "endpoint_walk": {"after": "ep", "limit": 10, "wanted": 10, "sifts": True},
+    "endpoint_poll": {**KEYS, "lookback_s": 2.0, "limit": 100},
+    "endpoint_scan": {"after": "ep", "limit": 10, "wanted": 10, "sifts": True},
     "endpoint_changed": {**KEYS, "limit": 10},
     "endpoint_load": {**KEYS, "names": [BROKEN, HEALTHY], "probes": 10, "lease_s": 60.0},
     "endpoint_outcomes": OUTCOME,
     "endpoint_chore_done": {"name": BROKEN, "added": []},
     "endpoint_waiting": {"name": BROKEN, "limit": 10},
     "endpoint_old_jobs": {"after": 0, "age_s": 60.0, "limit": 10},
-    "endpoint_lapse": {"disable_after_s": 600.0, "limit": 10, "actor": "test"},
+    "endpoint_expire": {"disable_after_s": 600.0, "limit": 10, "actor": "test"},
     "first_due": {"known": []},
-    "status": what_to_count(None, cap=100, running=True),
+    "status": status_parameters(None, cap=100, running=True),
     "stranded": {"after_destination": "", "after_entity_key": "", "limit": 1_000, "endpoints": False},
-    "claim": {**claim_parameters([Range(BROKEN, 1, 1, 1)], narrow=False), **LEASE, "payload_bytes": 1 << 28},
+    "claim": {**claim_parameters([ClaimRange(BROKEN, 1, 1, 1)], single_row=False), **LEASE, "payload_bytes": 1 << 28},
 }

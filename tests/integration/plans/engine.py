@@ -8,29 +8,40 @@ from datetime import UTC, datetime
 from relay.database.statements import Parameters
 from relay.engine.claim.store import claim_parameters
 from relay.engine.dispatch.failure_detector import FailedAttempt
-from relay.engine.fleet.reports import read_health
+from relay.engine.fleet.health_reports import read_health_statement
 from relay.engine.lanes.locking import lane_parameters
+from relay.engine.lease_owner import token_parameters
 from relay.engine.leases.store import policy_parameters
-from relay.engine.owner import token_parameters
-from relay.engine.retries.loop import page_parameters
-from relay.engine.retries.recovery import Position
-from relay.engine.settle.store import discard_parameters, discarded_parameters, failure_parameters, outcome_parameters
-from relay.model.claim import Range
+from relay.engine.retries.recovery import RetryCursor
+from relay.engine.retries.scheduler import expedite_parameters
+from relay.engine.settle.store import (
+    discard_parameters,
+    failure_parameters,
+    outcome_parameters,
+    settle_discarded_parameters,
+)
+from relay.model.claim import ClaimRange
 from relay.model.delivery import Job, Settlement
 from relay.model.discard import Discard
-from relay.operator.findings.facts import Expected
-from relay.operator.findings.reading import may_have_findings
+from relay.operator.findings.diagnosis import precheck_statement
+from relay.operator.findings.facts import ExpectedConfig
 from tests.support.engine.jobs import FAILURE, LEASE_S, dead, done, ranges, retry, webhook
 from tests.support.engine.plan import Planner
 
 DESTINATIONS = ("plain", "lanes", "backoff", "hot", "flight", "expired", "dead")
 SCAN: Parameters = {
     "replay_id": None, "destination": "plain", "topic": None, "entity_key": None, "refused": [], "left": None,
-    "after": datetime(2000, 1, 1, tzinfo=UTC), "until": datetime(2100, 1, 1, tzinfo=UTC), "width": 64,
+    "after": datetime(2000, 1, 1, tzinfo=UTC), "until": datetime(2100, 1, 1, tzinfo=UTC), "batch_size": 64,
     "max_age_s": None,
 }  # fmt: skip
-MERGE: Parameters = {"destination": "plain", "actor": "test", "after": 0, "up_to": 2**62, "width": 64}
-LANES: Parameters = {"destinations": list(DESTINATIONS), "walk": 16, "first_ids": None, "left_out": [], "late_ids": [1]}
+MERGE: Parameters = {"destination": "plain", "actor": "test", "after": 0, "up_to": 2**62, "batch_size": 64}
+LANES: Parameters = {
+    "destinations": list(DESTINATIONS),
+    "max_lanes": 16,
+    "first_ids": None,
+    "left_out": [],
+    "late_ids": [1],
+}
 NAMED: Parameters = {"destinations": list(DESTINATIONS), "failing_ids": [1], "death_ids": [1], "lease_ids": [1]}
 EARLIER: Parameters = {
     "destinations": ["plain"], "priorities": [1], "retries": [False], "after_run_at": [None], "after_id": [0],
@@ -40,7 +51,7 @@ COUNT_STEP: Parameters = {
     "retries": False, "run_at": "-infinity", "id": 0, "until": None, "open_lane": None, "limit": 64, "others": [],
     "busy_from": 100, "at": "2026-01-01",
 }  # fmt: skip
-RULES: Parameters = {"destination": "plain", "max_age_s": 60.0, "width": 64}
+RULES: Parameters = {"destination": "plain", "max_age_s": 60.0, "batch_size": 64}
 LEASE: Parameters = {"locked_by": "first", "lease_s": LEASE_S}
 VISIT: Parameters = {
     "name": "r",
@@ -50,7 +61,7 @@ VISIT: Parameters = {
     "endpoints": True,
     "sifts": True,
     "until_idle": False,
-    "tidy_s": 3_600.0,
+    "maintenance_every_s": 3_600.0,
     "findings": None,
 }
 NONE_HELD: Parameters = {**VISIT, "held": [], "held_retries": []}
@@ -72,9 +83,9 @@ class Case:
 WRITES = 640
 
 
-def claim(*asked: Range) -> Case:
+def claim(*asked: ClaimRange) -> Case:
     """Returns a claim of 64 jobs."""
-    parameters = {**claim_parameters(asked, narrow=False), **LEASE, "payload_bytes": 1 << 28}
+    parameters = {**claim_parameters(asked, single_row=False), **LEASE, "payload_bytes": 1 << 28}
     return Case("claim", lambda _: parameters, WRITES)
 
 
@@ -135,8 +146,11 @@ def dead_letters(planner: Planner) -> Parameters:
 
 def one_of_each_failed(planner: Planner) -> Parameters:
     """Returns the parameters for a failed attempt of one job of each destination and status."""
-    failed = [FailedAttempt(id_, 0.0, FAILURE, may_be_bad=True, is_first=False) for id_ in one_of_each(planner)["ids"]]
-    return read_health(["dead"], [("dead", each) for each in failed])[1]
+    failed = [
+        FailedAttempt(id_, 0.0, FAILURE, may_be_poison=True, is_first_failure=False)
+        for id_ in one_of_each(planner)["ids"]
+    ]
+    return read_health_statement(["dead"], [("dead", each) for each in failed])[1]
 
 
 def one_of_each(planner: Planner) -> Parameters:
@@ -182,7 +196,7 @@ def behind_superseded(planner: Planner) -> Parameters:
 def look_ahead(planner: Planner) -> Parameters:
     """Returns the parameters for a look at the last jobs of one hot lane."""
     last = one_blocked(planner)["id"]
-    return {"destination": "hot", "ids": [last], "entity_keys": ["hot"], "from_ids": [last - 100], "width": 64}
+    return {"destination": "hot", "ids": [last], "entity_keys": ["hot"], "from_ids": [last - 100], "batch_size": 64}
 
 
 def given(name: str, parameters: Parameters, *, extra: int = 60) -> Case:
@@ -199,20 +213,23 @@ CASES = {
     "claim, one slot": claim(*ranges("plain", free=1, width=1)),
     "claim, nothing due": claim(*ranges("flight")),
     "claim, every destination": claim(*(r for name in DESTINATIONS for r in ranges(name, free=10, width=10))),
-    "claim_few": given("claim_few", {"destination": "plain", "width": 4, **LEASE}, extra=160),
-    "claim_few, lanes": given("claim_few", {"destination": "lanes", "width": 4, **LEASE}, extra=160),
-    "claim_few, one hot lane": given("claim_few", {"destination": "hot", "width": 4, **LEASE}, extra=160),
-    "bring_along": given(
-        "bring_along",
-        {**page_parameters("backoff", webhook("backoff"), {}, Position(), most=32, only_now=False), "width": 64},
+    "claim_fast": given("claim_fast", {"destination": "plain", "batch_size": 4, **LEASE}, extra=160),
+    "claim_fast, lanes": given("claim_fast", {"destination": "lanes", "batch_size": 4, **LEASE}, extra=160),
+    "claim_fast, one hot lane": given("claim_fast", {"destination": "hot", "batch_size": 4, **LEASE}, extra=160),
+    "expedite_retries": given(
+        "expedite_retries",
+        {
+            **expedite_parameters("backoff", webhook("backoff"), {}, RetryCursor(), max_due=32, immediate_only=False),
+            "batch_size": 64,
+        },
         extra=WRITES,
     ),
-    "resume_try": given("resume_try", {"name": "backoff"}),
+    "resume_early_try": given("resume_early_try", {"name": "backoff"}),
     "total_left": given("total_left", {"names": list(DESTINATIONS), "totals": [10] * len(DESTINATIONS)}),
     "first_due": given("first_due", {"known": ["dead"]}),
-    "newest_due": given("newest_due", {"limit": 64}, extra=WRITES),
-    "last_due": given("last_due", {"destinations": ["plain"], "retries": [True], "within_s": [1e9]}),
-    "producers": given("producers", {"after_id": 0}),
+    "poll_recent": given("poll_recent", {"limit": 64}, extra=WRITES),
+    "newest_due_jobs": given("newest_due_jobs", {"destinations": ["plain"], "retries": [True], "within_s": [1e9]}),
+    "producer_activity": given("producer_activity", {"after_id": 0}),
     "settle, no entity": settle("plain", (done, retry)),
     "settle, lanes": settle("flight", (done, lambda job: dead(job, blocks=True))),
     "settle_lanes, chained": settle_lanes(chain=True),
@@ -222,36 +239,36 @@ CASES = {
     # In a small table the 64 rows are on few pages of the primary key.
     "lost_leases": Case("lost_leases", leases, extra=256),
     "expired_leases": given("expired_leases", {"destinations": list(DESTINATIONS), "limit": 200}),
-    "unread": given("unread", {"locked_by": ["one 1"]}),
+    "unacked_jobs": given("unacked_jobs", {"locked_by": ["one 1"]}),
     "reclaim": Case("reclaim", expired, WRITES),
     "stranded": given(
         "stranded", {"after_destination": "flight", "after_entity_key": "", "limit": 64, "endpoints": False}
     ),
     "blocking_dead": given("blocking_dead", {"destinations": ["dead"], "limit": 10}),
     "blocking_dead, none": given("blocking_dead", {"destinations": ["skipped"], "limit": 10}),
-    "unblock_lanes": Case("unblock_lanes", dead_letters, WRITES),
+    "skip_dead_holders": Case("skip_dead_holders", dead_letters, WRITES),
     "settle, delivered ones deleted": settle("plain", (done, retry), keep_done=False),
     "blocked_events": given(
         "blocked_events",
         {"destinations": ["dead"], "blocked_after_s": [0.0], "after_destination": "", "after_id": 0, "limit": 10},
     ),
     "dead_events": Case("dead_events", lambda planner: {**dead_letters(planner), "required": True}),
-    "retain_jobs": given("retain_jobs", {"age_s": 86_400.0, "limit": 10, "after": None}),
+    "prune_jobs": given("prune_jobs", {"age_s": 86_400.0, "limit": 10, "after": None}),
     "replay_scan": given("replay_scan", {**SCAN, "ids": None}),
     "replay_scan, added": given("replay_scan", {**SCAN, "ids": None, "replay_id": 1}),
     "oldest_done": given("oldest_done", {}),
     "replay_next": given("replay_next", {"after": 0, "cap": 64}),
-    "replay_due": given("replay_due", {"id": 1, "width": 64, "ahead_s": 0.0, "hold_s": 60.0, "rate_per_s": 100.0}),
+    "replay_due": given("replay_due", {"id": 1, "batch_size": 64, "ahead_s": 0.0, "hold_s": 60.0, "rate_per_s": 100.0}),
     "replay_release": Case("replay_release", dead_letters),
     "replay_close": given(
         "replay_close",
-        {"id": 1, "after_due": True, "after_entity_key": "", "after_id": 0, "width": 64, "stopping": False},
+        {"id": 1, "after_due": True, "after_entity_key": "", "after_id": 0, "batch_size": 64, "stopping": False},
     ),
     "replay_restore": given("replay_restore", {"replay_id": 1, "entity_keys": ["e1"], "ids": [1]}),
-    "retain_own": given(
-        "retain_own", {"destinations": ["plain"], "age_s": 86_400.0, "limit": 10, "after": None}, extra=40
+    "prune_destination_jobs": given(
+        "prune_destination_jobs", {"destinations": ["plain"], "age_s": 86_400.0, "limit": 10, "after": None}, extra=40
     ),
-    "retain_attempts": given("retain_attempts", {"scanned": 20_000, "age_s": 86_400.0, "limit": 10, "after": None}),
+    "prune_attempts": given("prune_attempts", {"scanned": 20_000, "age_s": 86_400.0, "limit": 10, "after": None}),
     "old_dead": given(
         "old_dead",
         {"age_s": 0.0, "limit": 10, "scanned": 2_000, "after": None, "configured": ["dead"], "endpoints": True},
@@ -259,28 +276,28 @@ CASES = {
     "orphaned_responses": given("orphaned_responses", {"job_id": 0, "claim": 0, "limit": 10}),
     "orphaned_responses_by_id": Case("orphaned_responses_by_id", dead_letters),
     "clear_responses": Case("clear_responses", dead_letters, WRITES),
-    "retain_dead": Case("retain_dead", dead_letters, WRITES),
+    "prune_dead": Case("prune_dead", dead_letters, WRITES),
     # For a person, and planned by the random sample of ANALYZE: 300 to 1,100 pages were measured.
     "status": given("status", {"cap": 10, "running": True, "left_out": None, "large": []}, extra=2_000),
     "lanes": given("lanes", {**LANES, "show": 10, "cap": 10, "retired": True}, extra=100),
     "unrouted": given("unrouted", {"cap": 10}),
     "finding_jobs": given("finding_jobs", {**NAMED, "running": True}, extra=400),
-    "finding_topics": given("finding_topics", {"destinations": ["backoff"], "least": 3}, extra=400),
+    "finding_topics": given("finding_topics", {"destinations": ["backoff"], "min_retries": 3}, extra=400),
     "last_deliveries": given("last_deliveries", {"destinations": list(DESTINATIONS)}, extra=200),
     "late_endpoint": given("late_endpoint", {"late_s": 300.0}),
     "finding_catalog": given("finding_catalog", {"topics": ["order.paid"], "limit": 64}),
     "finding_outbox": given("finding_outbox", {}),
-    "may_have_findings": given(*may_have_findings(Expected({}, 0)), extra=100),
-    "table_use": given("table_use", {"vacuumed_at": SCAN["after"]}),
+    "may_have_findings": given(*precheck_statement(ExpectedConfig({}, 0)), extra=100),
+    "table_activity": given("table_activity", {"vacuumed_at": SCAN["after"]}),
     "sampled_jobs": given("sampled_jobs", {}, extra=200),
     "route_later": given("route_later", {"after": 0, "limit": 10}),
-    "route_skipped": given("route_skipped", {"width": 64}),
+    "route_skipped": given("route_skipped", {"batch_size": 64}),
     "capture_omitted": given("capture_omitted", {"jobs": 64, "topics": ["orders.created"]}),
-    "newest_keys": given("newest_keys", {"most": 64, "destinations": ["shop"]}),
+    "newest_keys": given("newest_keys", {"limit": 64, "destinations": ["shop"]}),
     # The sequence of the large table is behind, so the 1,000 highest jobs are read.
     "overtaking_jobs": given("overtaking_jobs", {}, extra=200),
     "newest_jobs": given("newest_jobs", {"jobs": 64}),
-    "impossible_jobs": given("impossible_jobs", {"first": 1, "last": 64}),
+    "validate_jobs": given("validate_jobs", {"first": 1, "last": 64}),
     "heartbeat": given(
         "heartbeat", {"name": "r", "state": "{}", "fingerprint": None, "fingerprints": None, "idle": False}
     ),
@@ -289,8 +306,8 @@ CASES = {
     "visit_work, all held": given("visit_work", {**ALL_HELD, "destinations": list(DESTINATIONS)}),
     "visit_work, nothing due": given("visit_work", {**NONE_HELD, "destinations": ["elsewhere"]}),
     "visit_breakers": Case("visit_breakers", open_breakers),
-    "route_failed": given("route_failed", {"width": 64, "actor": "test"}),
-    "merge_note": given("merge_note", {**MERGE, "routed_since": SCAN["after"]}),
+    "route_failed": given("route_failed", {"batch_size": 64, "actor": "test"}),
+    "merge_record_jobs": given("merge_record_jobs", {**MERGE, "routed_since": SCAN["after"]}),
     # Without statistics, it may look up the subscribers for each of the 64 jobs.
     "merge_missing": given("merge_missing", MERGE, extra=256),
     "merge_history": given("merge_history", {"destination": "new", "source": "plain"}),
@@ -301,7 +318,7 @@ CASES = {
         {"destinations": ["backoff", "plain"], "cap": 5, "late_s": 60.0, "running": True},
         extra=100,
     ),
-    "capture_faults": given("capture_faults", {"destination": "plain", "cap": 64}),
+    "capture_faulty_jobs": given("capture_faulty_jobs", {"destination": "plain", "cap": 64}),
     "sequences": given("sequences", {}),
     "show": Case("show", one_of_each),
     "body": Case("body", one_of_each),
@@ -314,12 +331,12 @@ CASES = {
     "job_results": Case("job_results", one_of_each),
     "payload_matches": Case("payload_matches", lambda planner: {**one_of_each(planner), "path": "$.a == 1"}),
     "erase_attempts": Case("erase_attempts", one_of_each),
-    "lane_of": Case("lane_of", one_blocked),
+    "job_lane_status": Case("job_lane_status", one_blocked),
     "discard": Case("discard", discard_one),
     "operations": given("operations", {"destination": None, "job_id": None, "limit": 10}),
     "operations, of a job": given("operations", {"destination": None, "job_id": 7, "limit": 10}),
     "operations, of a destination": given("operations", {"destination": "dead", "job_id": None, "limit": 10}),
-    "settle_discarded": Case("settle_discarded", lambda p: discarded_parameters(superseded(p)), WRITES),
+    "settle_discarded": Case("settle_discarded", lambda p: settle_discarded_parameters(superseded(p)), WRITES),
     "discard_waiting": Case("discard_waiting", behind_superseded, WRITES),
     "look_ahead": Case("look_ahead", look_ahead),
     "scan_lanes": given(
@@ -329,11 +346,11 @@ CASES = {
         "scan_unordered",
         {**RULES, "after_priority": 1, "after_retry": False, "after_run_at": "-infinity", "after_id": 0},
     ),
-    "check_expiry": given("check_expiry", {"width": 64}, extra=WRITES),
+    "check_expiry": given("check_expiry", {"batch_size": 64}, extra=WRITES),
     "payloads": Case("payloads", lambda planner: {**one_of_each(planner), "max_bytes": 1 << 20}),
     "sample": given("sample", {}),
     "sampled lanes": given("lanes", {**LANES, "show": None, "cap": 2, "retired": False}, extra=100),
-    "era": given("era", {}),
+    "watermark_epoch": given("watermark_epoch", {}),
     "first_pending": given("first_pending", {"served": list(DESTINATIONS), "since_s": 0.0, **EARLIER}, extra=120),
     "unfinished": Case(
         "unfinished", lambda planner: {**one_of_each(planner), "after": 2**40, "left_out": [], "limit": 64}

@@ -40,6 +40,6 @@ INDEX = {name: index for name, (index, _) in _SCANS.items()}
 PLANS: Mapping[str, tuple[str, Parameters]] = {name: statement for name, (_, statement) in _SCANS.items()} | {
     "count": ("copy_facts", {"cap": 100}),
     "time": ("id_at", {"at": "2026-01-01"}),
-    "tail": ("tail", {"since": "2026-01-01", "destination": None, "entity_key": None, "width": 100}),
-    "tail overflow": ("tail_overflow", {"since": "2026-01-01", "width": 100}),
+    "tail": ("tail", {"since": "2026-01-01", "destination": None, "entity_key": None, "batch_size": 100}),
+    "tail overflow": ("tail_overflow", {"since": "2026-01-01", "batch_size": 100}),
 }

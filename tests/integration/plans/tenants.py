@@ -10,26 +10,26 @@ from relay.operator.jobs.selection import Selection
 NAME = "ep." + "0" * 20
 _QUERY = JobQuery(Selection(tenant="acme"), tenant_view=True)
 SEARCH = scan_parameters(IndexScan(_QUERY, Order.NEWEST, "", (NAME,)), Position(2**62), batch_size=20, limit=10)
-SCAN = {"tenant": "acme", "width": 20, "most": 10}
+SCAN = {"tenant": "acme", "batch_size": 20, "limit": 10}
 IDS = {"tenant": "acme", "ids": [1, 2, 3]}
 CASES: dict[str, Parameters] = {
     "tenant_endpoints": {"tenant": "acme", "name": None, "cap": 10},
     "endpoint_backlogs": {"names": [NAME], "cap": 10},
-    "endpoint_census": {"most": 10, "cap": 10},
+    "endpoint_counts": {"limit": 10, "cap": 10},
     "scan_tenant": SEARCH,
     "scan_endpoints_dead": SEARCH,
     "scan_endpoints_unfinished": {**SEARCH, "status": "pending"},
-    "endpoint_died": {**SCAN, "name": NAME},
+    "endpoint_earliest_dead": {**SCAN, "name": NAME},
     "tenant_jobs_by_id": {**IDS, "max_attempts": 12},
     "tenant_outcomes": SCAN,
-    "endpoint_waits": {"tenant": "acme", "name": NAME, "width": 10},
-    "probes_awaited": {"name": NAME},
-    "probe_waiters": {"ids": [1, 2, 3]},
+    "endpoint_waits": {"tenant": "acme", "name": NAME, "batch_size": 10},
+    "endpoints_awaiting_probe": {"name": NAME},
+    "jobs_awaiting_probe": {"ids": [1, 2, 3]},
     "tenant_jobs_delete": IDS,
-    "tenant_jobs_forget": IDS,
+    "tenant_jobs_anonymize": IDS,
     "missed_by": IDS,
     "tenant_scan": {**SCAN, "after": 5_000, "erased_at": None},
     "endpoint_holders": {**SCAN, "name": NAME},
-    "lane_front": {"name": NAME, "entity_key": "order-7", "most": 10},
-    "endpoint_dead": {**SCAN, "name": NAME, "after": 0, "since": "-infinity"},
+    "lane_first_jobs": {"name": NAME, "entity_key": "order-7", "limit": 10},
+    "endpoint_dead_scan": {**SCAN, "name": NAME, "after": 0, "since": "-infinity"},
 }

@@ -6,7 +6,7 @@ import psycopg
 import pytest
 
 from relay.database.connection.pool import Database
-from relay.endpoints.scope import Scope
+from relay.endpoints.scope import TenantScope
 from tests.support.endpoints.fixtures import database, globex  # noqa: F401 - fixtures
 from tests.support.endpoints.policy import POLICY
 from tests.support.names import names  # noqa: F401 - a fixture
@@ -14,27 +14,27 @@ from tests.support.web.portal import Customer, ServedPortal, site
 
 
 @pytest.fixture(scope="module")
-async def _scope(with_indexes: str) -> AsyncIterator[Scope]:
+async def _scope(with_indexes: str) -> AsyncIterator[TenantScope]:
     dsn = psycopg.conninfo.make_conninfo(with_indexes, options="-c role=outbox_relay")
     async with Database(dsn, name="test") as connections:
-        yield Scope(connections, POLICY, "acme", "Ada")
+        yield TenantScope(connections, POLICY, "acme", "Ada")
 
 
 @pytest.fixture(scope="module")
-async def _site(_scope: Scope) -> AsyncIterator[ServedPortal]:
+async def _site(_scope: TenantScope) -> AsyncIterator[ServedPortal]:
     """One server for a file, since compiling the templates takes longer than a test."""
     async with site(_scope) as found:
         yield found
 
 
 @pytest.fixture
-def acme(database: str, _scope: Scope) -> Scope:  # noqa: ARG001, F811 - it empties the tables
+def acme(database: str, _scope: TenantScope) -> TenantScope:  # noqa: ARG001, F811 - it empties the tables
     """A tenant, with the privileges of the relay's role."""
     return _scope
 
 
 @pytest.fixture
-def portal(acme: Scope, _site: ServedPortal) -> ServedPortal:  # noqa: ARG001 - it empties the tables
+def portal(acme: TenantScope, _site: ServedPortal) -> ServedPortal:  # noqa: ARG001 - it empties the tables
     """The portal at https://app.example/webhooks."""
     return _site
 

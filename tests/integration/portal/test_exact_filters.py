@@ -7,7 +7,7 @@ from collections.abc import AsyncIterator
 import httpx
 import pytest
 
-from relay.endpoints.input import checked_filter
+from relay.endpoints.validation import validate_filter
 from relay.errors import InvalidFieldError
 from relay.rules.matching.filters import evaluate
 from tests.support.endpoints.fixtures import installation  # noqa: F401 - a fixture
@@ -54,7 +54,7 @@ async def save_again(customer: Customer, name: str) -> httpx.Response:
     ("number", "passes"), [("1.000000000000000001", True), ("1.0", False), ("1e-400", True), ("0", False)]
 )
 def test_a_number_is_compared_with_all_its_digits(number: str, *, passes: bool) -> None:
-    assert evaluate(checked_filter(EXACT), b'{"a": %s}' % number.encode()) is passes
+    assert evaluate(validate_filter(EXACT), b'{"a": %s}' % number.encode()) is passes
 
 
 async def test_the_api_stores_and_returns_every_digit(api: httpx.AsyncClient, connection: Connection) -> None:
@@ -98,7 +98,7 @@ async def test_the_api_refuses_a_key_that_is_repeated(api: httpx.AsyncClient) ->
 
 
 def test_a_filter_in_force_that_repeats_a_key_keeps_working() -> None:
-    assert evaluate(checked_filter(TWICE, in_force=True), b'{"a": 2}') is True
+    assert evaluate(validate_filter(TWICE, stored=True), b'{"a": 2}') is True
 
 
 @pytest.mark.parametrize(
@@ -114,4 +114,4 @@ def test_a_filter_in_force_that_repeats_a_key_keeps_working() -> None:
 )
 def test_what_cannot_be_read_is_refused_in_plain_words(written: str, sentence: str) -> None:
     with pytest.raises(InvalidFieldError, match=sentence):
-        checked_filter(written)
+        validate_filter(written)

@@ -8,7 +8,7 @@ import string
 import pytest
 from aiohttp import web
 
-from relay.operator.endpoints import rotation, viewing
+from relay.operator.endpoints import secret_rotation, viewing
 from tests.support.endpoints.rows import BLOCKING, URL, added, job
 from tests.support.web.portal import event, text
 
@@ -63,7 +63,7 @@ async def test_a_form_rotates_only_the_secret_that_its_page_has_shown(acme, cust
     path = f"/endpoints/{name}/secret"
     form = hidden(await customer.get(path))
     first, second = [await customer.submit(path, form) for _ in range(2)]
-    current = await rotation.show_secret(acme, name)
+    current = await secret_rotation.show_secret(acme, name)
     assert len(current.previous_until) == 1
     assert "The secret was rotated" in text(first)
     assert "Nothing was changed" in text(second)

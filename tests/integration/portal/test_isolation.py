@@ -6,8 +6,8 @@ from urllib.parse import urlencode
 import pytest
 
 from relay.operator.endpoints.resending import resend
-from relay.operator.endpoints.rotation import show_secret
-from relay.web.portal.guard import Page
+from relay.operator.endpoints.secret_rotation import show_secret
+from relay.web.portal.guard import PageRoute
 from tests.support.endpoints.rows import BLOCKING, added, failed, job
 from tests.support.table import rows
 from tests.support.web.portal import KEYS, Customer, text
@@ -24,9 +24,9 @@ class Owned:
     job_id: int
     url: str
 
-    async def ask(self, customer: Customer, page: Page, *, hidden_for="acme", **headers):
+    async def ask(self, customer: Customer, page: PageRoute, *, hidden_for="acme", **headers):
         """Sends a request to a route that would succeed for the owner."""
-        path = page.path.format(endpoint=self.endpoint, event=KEYS.hide(hidden_for, str(self.job_id)))
+        path = page.path.format(endpoint=self.endpoint, event=KEYS.encrypt_text(hidden_for, str(self.job_id)))
         if page.method == "GET":
             return await customer.get(path, **headers)
         return await customer.post(path, {"url": self.url, "topics": "*", "since": "1h"}, **headers)
@@ -83,7 +83,7 @@ async def test_no_route_finds_an_id_of_another_tenant(portal, customer, own, for
 
 
 async def test_no_parameter_shows_anything_of_another_tenant(portal, customer, own, foreign):
-    queries = [{"tenant": "globex"}, {"endpoint": foreign.endpoint}, {"after": KEYS.hide("acme", str(10**9))}]
+    queries = [{"tenant": "globex"}, {"endpoint": foreign.endpoint}, {"after": KEYS.encrypt_text("acme", str(10**9))}]
     for page in portal.portal.pages:
         for query in queries if page.method == "GET" else ():
             answer = await own.ask(customer, page._replace(path=f"{page.path}?{urlencode(query)}"))

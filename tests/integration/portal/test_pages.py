@@ -7,8 +7,8 @@ import re
 from aiohttp import web
 
 from relay.operator.endpoints import changes, history, viewing
-from relay.operator.endpoints.rotation import show_secret
-from relay.web.portal.wording import indented
+from relay.operator.endpoints.secret_rotation import show_secret
+from relay.web.portal.messages import indent_json
 from tests.support.endpoints.rows import BLOCKING, DEAD, DONE, URL, added, failed, job, with_policy
 from tests.support.table import rows
 from tests.support.web.portal import event, site, text
@@ -63,7 +63,7 @@ async def test_saving_keeps_the_patterns_and_headers_that_the_application_has_se
 
 
 async def test_the_snippet_verifies_a_request_with_the_previous_and_the_new_secret(acme, customer, receiver):
-    name = (await changes.add(acme, changes.Fields(receiver.url()), secret="an-imported-secret")).endpoint.name
+    name = (await changes.add(acme, changes.EndpointFields(receiver.url()), secret="an-imported-secret")).endpoint.name
     await customer.post(f"/endpoints/{name}/secret")
     await customer.post(f"/endpoints/{name}/test")
     page = html.unescape((await customer.get(f"/endpoints/{name}/secret")).text)
@@ -256,8 +256,8 @@ async def test_a_resend_that_the_allowance_cuts_short_offers_to_continue(acme, c
 def test_a_payload_is_indented_without_changing_a_value():
     written = '{"a":[1.10,12345678901234567890.5e1,{ }],"b":"{,\\" :]","a":null}'
     lines = ["{", '  "a": [', "    1.10,", "    12345678901234567890.5e1,", "    { }", "  ],", '  "b": "{,\\" :]",']
-    assert indented(written).split("\n") == [*lines, '  "a": null', "}"]
-    assert indented("not {json}") == "not {json}"
+    assert indent_json(written).split("\n") == [*lines, '  "a": null', "}"]
+    assert indent_json("not {json}") == "not {json}"
 
 
 async def test_the_secret_page_leads_to_the_libraries(acme, customer):

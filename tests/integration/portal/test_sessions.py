@@ -7,7 +7,7 @@ import pytest
 
 from relay.endpoints.erasure import erase_tenant
 from relay.errors import InvalidFieldError
-from relay.operator.endpoints.portal_links import forget_sessions
+from relay.operator.endpoints.portal_links import prune_sessions
 from tests.support.endpoints.policy import FIRST, OTHER
 from tests.support.endpoints.rows import added, with_policy
 from tests.support.table import rows
@@ -28,7 +28,7 @@ async def test_a_link_works_once_even_if_it_is_used_several_times_at_once(portal
 
 
 async def test_a_preview_that_fetches_the_link_does_not_use_it(portal):
-    link = await portal.sessions.link("acme")
+    link = await portal.sessions.create_link("acme")
     address, _, token = link.url.partition("#")
     assert address == "https://app.example/webhooks/open"
     page = await portal.client.get(f"{BASE}/open")
@@ -122,7 +122,7 @@ async def test_rows_are_deleted_a_day_after_they_have_expired(acme, portal, conn
         "   FROM generate_series(1, 1500) n"
     )
     await portal.link()
-    await forget_sessions(acme.database)
+    await prune_sessions(acme.database)
     assert await rows(connection, "SELECT count(*) FROM outbox.portal_session") == [(2,)]
 
 

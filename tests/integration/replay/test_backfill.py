@@ -11,7 +11,7 @@ from psycopg import IsolationLevel
 
 from relay.database.connection.pool import Database
 from relay.errors import RelayError
-from relay.maintenance.deletion import retain_jobs
+from relay.maintenance.deletion import prune_jobs
 from relay.model.destination import Destination
 from relay.operator.bulk.cancellation import WaitingJobs
 from relay.operator.bulk.route import Routed, route
@@ -39,7 +39,7 @@ class Backfilling:
 
     async def run(self, **selection: Any) -> int:
         """Runs it to its end. Returns the number of copies."""
-        backfiller = Backfiller(self.database, actor="ada", tell=self._said.put_nowait)
+        backfiller = Backfiller(self.database, actor="ada", report=self._said.put_nowait)
         selected = Selection(**{"destination": "m", **selection})
         return (
             await backfiller.run(Destination(self.name, "", topics=("t",)), selected, generation=1, why=None)
@@ -60,7 +60,7 @@ async def backfilling(
     monkeypatch: pytest.MonkeyPatch,
 ) -> Backfilling:
     """A registered destination `m`, and a new one that comes before or after it by name."""
-    monkeypatch.setattr("relay.operator.replay.backfill_steps._PATIENCE_S", -1)
+    monkeypatch.setattr("relay.operator.replay.backfill_steps._REPORT_WAIT_AFTER_S", -1)
     await connection.execute("INSERT INTO outbox.destination (name, topics) VALUES ('m', '{t}')")
     return Backfilling(await open_database("backfilling"), request.param)
 
@@ -109,7 +109,7 @@ async def test_every_event_arrives_once_and_in_order_whenever_its_transaction_en
 async def test_events_with_equal_keys_are_all_copied_wherever_a_step_or_the_range_ends(
     jobs: Jobs, backfilling: Backfilling, begin: Begin, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr("relay.operator.replay.backfill._WIDTH", 1)
+    monkeypatch.setattr("relay.operator.replay.backfill._BATCH_SIZE", 1)
     insert = "INSERT INTO outbox.job (topic, entity_key, idempotency_key, payload) VALUES ('t', 'e', 'k', to_json(%s))"
     before = await begin()
     task = asyncio.create_task(backfilling.run(topic="other"))
@@ -165,7 +165,7 @@ async def test_a_timer_that_fires_meanwhile_is_not_doubled(jobs: Jobs, backfilli
 async def test_a_backfill_that_dies_after_every_step_ends_the_same(
     jobs: Jobs, backfilling: Backfilling, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr("relay.operator.replay.backfill._WIDTH", 3)
+    monkeypatch.setattr("relay.operator.replay.backfill._BATCH_SIZE", 3)
     transact, steps = backfilling.database.transact, list[str]()
 
     async def die(*statements: Any, **options: Any) -> Any:
@@ -183,7 +183,7 @@ async def test_a_backfill_that_dies_after_every_step_ends_the_same(
         with suppress(DeadError):
             await backfilling.run()
             ended = True
-    assert steps[:3] == ["backfill_start", "backfill_register", "backfill_cut"]
+    assert steps[:3] == ["backfill_start", "backfill_register", "backfill_cutoff"]
     assert steps[3:] == ["backfill_copy"] * 3
     assert await jobs.value(CONTENT, backfilling.name) == await jobs.value(CONTENT, "m")
     assert await jobs.value("SELECT paused_at IS NULL FROM outbox.destination WHERE name = %s", backfilling.name)
@@ -212,24 +212,24 @@ async def test_jobs_delivered_meanwhile_are_kept_even_without_retention(
     task = asyncio.create_task(backfilling.run())
     await backfilling.waits_for(producer)
     await store.settle([done(job) for job in await claim(store, "m")])
-    assert (await retain_jobs(store.database, 0, limit=10)).rows == 0
+    assert (await prune_jobs(store.database, 0, limit=10)).rows == 0
     await producer.commit()
     assert await task == 1
     assert await jobs.value(CONTENT, backfilling.name) == {"e": ['"past"']}
-    assert (await retain_jobs(store.database, 0, limit=10)).rows == 1
+    assert (await prune_jobs(store.database, 0, limit=10)).rows == 1
 
 
 async def test_an_aborted_backfill_leaves_nothing_and_can_begin_again(
     jobs: Jobs, backfilling: Backfilling, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr("relay.operator.replay.backfill._WIDTH", 2)
-    monkeypatch.setattr("relay.operator.replay.backfill._REMOVED_AT_ONCE", 2)
+    monkeypatch.setattr("relay.operator.replay.backfill._BATCH_SIZE", 2)
+    monkeypatch.setattr("relay.operator.replay.backfill._UNDO_BATCH_SIZE", 2)
     name, database = backfilling.name, backfilling.database
     [older] = await jobs.add_many(1, destination=name)
     for number in range(2):
         await jobs.connection.execute(ENQUEUE, ["e", f"past {number}"])
     progress = LastProgress()
-    aborting = Backfiller(database, actor="ada", tell=lambda _: None, progress=progress)
+    aborting = Backfiller(database, actor="ada", report=lambda _: None, progress=progress)
     transact = database.transact
 
     async def die(*statements: Any, **options: Any) -> Any:
@@ -264,7 +264,7 @@ async def test_an_abort_ends_a_backfill_that_runs(jobs: Jobs, backfilling: Backf
     task = asyncio.create_task(backfilling.run())
     await backfilling.waits_for(producer)
     waits = asyncio.Event()
-    aborting = Backfiller(backfilling.database, actor="ada", tell=lambda _: waits.set())
+    aborting = Backfiller(backfilling.database, actor="ada", report=lambda _: waits.set())
     abort = asyncio.create_task(aborting.abort(backfilling.name, why=None))
     await waits.wait()
     await producer.commit()

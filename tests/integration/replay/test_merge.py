@@ -18,7 +18,7 @@ from relay.operator.destinations.registry import Destinations
 from relay.operator.jobs.selection import Selection
 from relay.operator.replay.backfill import Backfiller
 from relay.operator.replay.replays import Replays
-from relay.replay.backfills import Backfill, all_backfills
+from relay.replay.backfills import Backfill, list_backfills
 from tests.integration.replay.producers import CONTENT, ENQUEUE, Begin, DeadError
 from tests.support.engine.jobs import Jobs, claim, dead, done, retry
 from tests.support.engine.store import Store
@@ -35,7 +35,7 @@ class Merging:
         self.new = Destination(name, "", topics=("t", "own"))
         self.registry = Destinations(database, actor="ada")
         self.said: asyncio.Queue[str] = asyncio.Queue()
-        self.backfiller = Backfiller(database, actor="ada", tell=self.said.put_nowait)
+        self.backfiller = Backfiller(database, actor="ada", report=self.said.put_nowait)
 
     async def insert(self, *events: str) -> None:
         """Inserts events such as `e1`, whose first letter is their entity."""
@@ -87,8 +87,8 @@ async def merging(
     monkeypatch: pytest.MonkeyPatch,
 ) -> Merging:
     """The new destination comes before or after `m` by name, which decides the order of an event's ids."""
-    monkeypatch.setattr("relay.operator.replay.backfill_steps._PATIENCE_S", -1)
-    monkeypatch.setattr("relay.operator.replay.backfill_merge._WIDTH", 3)
+    monkeypatch.setattr("relay.operator.replay.backfill_steps._REPORT_WAIT_AFTER_S", -1)
+    monkeypatch.setattr("relay.operator.replay.backfill_merge._BATCH_SIZE", 3)
     await jobs.connection.execute("INSERT INTO outbox.destination (name, topics) VALUES ('m', '{t}')")
     return Merging(await open_database("merging"), jobs, store, request.param)
 
@@ -146,7 +146,7 @@ async def test_late_jobs_are_refused_without_a_change_and_marked_with_force(merg
         await merging.run()
     assert await merging.jobs.value(ROWS) == before
     assert await merging.jobs.value(PAUSE, merging.name) is None
-    assert await all_backfills(merging.database) == []
+    assert await list_backfills(merging.database) == []
 
     ended = await merging.run(force=True)
     assert (ended.copied, ended.late) == (3, 2)
@@ -275,7 +275,7 @@ async def test_an_abort_removes_only_the_copies(merging: Merging, monkeypatch: p
             with suppress(DeadError):
                 await merging.run()
     # The steps of an older release, which would copy jobs twice or remove the destination.
-    for statement in ("backfill_cut", "backfill_abort"):
+    for statement in ("backfill_cutoff", "backfill_abort"):
         with pytest.raises(psycopg.errors.CheckViolation):
             await merging.database.transact((statement, {"destination": merging.name, "actor": "ada", "why": None}))
     with pytest.raises(RelayError, match="while a backfill"):
@@ -305,8 +305,8 @@ async def test_a_merge_is_refused_where_retention_may_have_deleted_what_was_deli
     await merging.sync()
     await merging.jobs.connection.execute("UPDATE outbox.operation SET at = at - interval '2 d'")
     with pytest.raises(RelayError, match="could send duplicates; pass --since 23h"):
-        await merging.run(kept_s=86_400)
-    assert (await merging.run(timedelta(hours=23), kept_s=86_400)).ended
+        await merging.run(retention_s=86_400)
+    assert (await merging.run(timedelta(hours=23), retention_s=86_400)).ended
 
 
 async def test_a_source_that_was_backfilled_later_is_refused(merging: Merging) -> None:

@@ -10,13 +10,13 @@ import pytest
 
 from relay.database.connection.pool import Database
 from relay.errors import RelayError
-from relay.maintenance.deletion import retain_jobs
+from relay.maintenance.deletion import prune_jobs
 from relay.model.delivery import Job
 from relay.operator.bulk.dead_letters import DeadLetters
 from relay.operator.jobs.selection import Selection
 from relay.operator.replay.replays import Replay, Replays
 from relay.replay.replayer import Replayer
-from relay.text.times import instant
+from relay.text.times import format_time
 from tests.integration.cli.jobs import ENTITY_INDEX
 from tests.support.engine.gate import Gate
 from tests.support.engine.jobs import Jobs, claim, claim_ids, done, reclaim, retry, webhook
@@ -69,8 +69,8 @@ async def deliver(store: Store) -> list[Job]:
 async def test_the_optional_index_finds_the_same_jobs_of_an_entity(
     store: Store, jobs: Jobs, replaying: Replaying, connection: Connection, monkeypatch: pytest.MonkeyPatch, width: int
 ) -> None:
-    monkeypatch.setattr("relay.operator.replay.replays._WIDTH", width)
-    monkeypatch.setattr("relay.replay.replayer._SCANNED_AT_ONCE", width)
+    monkeypatch.setattr("relay.operator.replay.replays._BATCH_SIZE", width)
+    monkeypatch.setattr("relay.replay.replayer._SCAN_BATCH_SIZE", width)
     await connection.execute(ENTITY_INDEX.encode())
     await jobs.add_many(3, "other")
     await jobs.add_many(5, "e")
@@ -87,7 +87,7 @@ async def test_the_optional_index_finds_the_same_jobs_of_an_entity(
 async def test_a_plan_tells_its_progress(
     store: Store, jobs: Jobs, replaying: Replaying, connection: Connection, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr("relay.operator.replay.replays._WIDTH", 2)
+    monkeypatch.setattr("relay.operator.replay.replays._BATCH_SIZE", 2)
     await jobs.add_many(5, "e")
     await deliver(store)
     await connection.execute("ANALYZE outbox.job")
@@ -202,7 +202,7 @@ async def test_a_step_takes_whole_entities(store: Store, jobs: Jobs, replaying: 
 async def test_an_entity_with_too_many_jobs_is_refused_by_name(
     store: Store, jobs: Jobs, replaying: Replaying, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr("relay.operator.replay.replays.MOST_OF_ONE_ENTITY", 2)
+    monkeypatch.setattr("relay.operator.replay.replays.MAX_JOBS_PER_ENTITY", 2)
     await jobs.add_many(3, "large")
     small = await jobs.add_many(2, "small")
     await deliver(store)
@@ -218,11 +218,11 @@ async def test_retention_keeps_what_a_replay_may_still_send(store: Store, jobs: 
         await jobs.add(key)
         await deliver(store)
     replay = await replaying.start(entity_key="f")
-    assert (await retain_jobs(store.database, 0.0, limit=10)).rows == 1
+    assert (await prune_jobs(store.database, 0.0, limit=10)).rows == 1
     await replaying.replays.stop(replay.id, why=None)
     for _ in range(2):
         await replaying.replayer.step()
-    assert (await retain_jobs(store.database, 0.0, limit=10)).rows == 1
+    assert (await prune_jobs(store.database, 0.0, limit=10)).rows == 1
 
 
 async def test_a_replayed_job_that_dies_with_its_replica_blocks_nothing(
@@ -254,7 +254,7 @@ async def test_what_cannot_be_replayed_is_refused_in_a_sentence(store: Store, jo
     await deliver(store)
     assert "no delivered job of a matches" in await refusal(replays.plan(Selection(destination="a", topic="x.*")))
     plan = await replays.plan(Selection(destination="a", since=timedelta(days=9)))
-    assert plan.remarks == [f"no jobs delivered before {instant(plan.kept_since)} are retained"]
+    assert plan.remarks == [f"no jobs delivered before {format_time(plan.kept_since)} are retained"]
     replay = await replaying.start()
     overlap = "another replay or a backfill of a is in progress; wait for it, or see relay replay list"
     assert await refusal(replays.start(plan, Selection(destination="a"), rate_per_s=1, why=None)) == overlap
@@ -281,7 +281,7 @@ async def test_a_locked_job_of_one_replay_delays_no_other_replay(
 async def test_a_replay_counts_the_delivered_jobs_behind_a_full_batch_of_open_ones(
     store: Store, jobs: Jobs, replaying: Replaying, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr("relay.replay.replayer._CLOSED_AT_ONCE", 2)
+    monkeypatch.setattr("relay.replay.replayer._CLOSE_BATCH_SIZE", 2)
     await jobs.add_many(3)
     await deliver(store)
     replay = await replaying.start()

@@ -9,7 +9,7 @@ import pytest
 import relay.database.schema.apply
 import relay.database.schema.migrate
 from relay.database.schema.migrate import migrate
-from relay.database.schema.upgrade import script
+from relay.database.schema.upgrade import build_script
 from relay.local.postgres import find_binaries
 from tests.support.command import completed
 from tests.support.table import value
@@ -27,7 +27,9 @@ async def with_the_command(dsn):
 
 async def with_another_tool(dsn):
     async with await psycopg.AsyncConnection.connect(dsn) as connection:
-        await connection.execute(script(await value(connection, "SELECT max(version) FROM outbox.migration")).encode())
+        await connection.execute(
+            build_script(await value(connection, "SELECT max(version) FROM outbox.migration")).encode()
+        )
 
 
 both_ways = pytest.mark.parametrize("upgrade", [with_the_command, with_another_tool])

@@ -1,8 +1,8 @@
 """Migrations after those of this version."""
 
-from relay.database.schema.migration import Migration, migrations
+from relay.database.schema.migration import Migration, load_migrations
 
-NAMES = [migration.name for migration in migrations()]
+NAMES = [migration.name for migration in load_migrations()]
 
 
 def following(sql: str, *, transactional: bool = True, name: str = "next") -> tuple[Migration, ...]:
@@ -11,4 +11,4 @@ def following(sql: str, *, transactional: bool = True, name: str = "next") -> tu
     one = Migration(
         version, f"{version:04}_{name}", sql.encode(), old_replicas_may_run=True, transactional=transactional
     )
-    return (*migrations(), one)
+    return (*load_migrations(), one)

@@ -6,7 +6,7 @@ from psycopg import sql
 
 from relay.config import load
 from relay.database.connection.pool import Database
-from relay.operator.endpoints.catalogue import sync_catalogue
+from relay.operator.endpoints.catalog import sync_catalog
 from tests.support.endpoints.installation import KEY
 from tests.support.schema.rows import insert
 from tests.support.table import Connection, rows, until, value
@@ -26,7 +26,7 @@ async def write_catalogue(dsn: str, folder: Path) -> None:
     policy = load(folder / "relay.yaml", {"RELAY_DATABASE_DSN": dsn, "KEY": KEY}).resolved_endpoints()
     assert policy is not None
     async with Database(dsn, name="catalogue") as database:
-        await sync_catalogue(database, policy, generation=0, actor="ada")
+        await sync_catalog(database, policy, generation=0, actor="ada")
 
 
 async def call(connection: Connection, function: str, **arguments: object) -> object:

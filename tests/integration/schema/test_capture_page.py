@@ -14,7 +14,7 @@ from psycopg.conninfo import conninfo_to_dict, make_conninfo
 from sqlalchemy import create_engine
 
 from relay.database.schema.migrate import migrate
-from relay.database.schema.migration import migrations
+from relay.database.schema.migration import load_migrations
 from tests.support.pages import ROOT, snippet, table
 from tests.support.schema.captured import Shop, one
 from tests.support.schema.rows import connected
@@ -164,10 +164,10 @@ def test_the_pytest_plugin_delivers_the_events(new_shop: Shop, tmp_path: Path) -
 
 
 async def test_the_migration_adds_only_functions(new_database: str) -> None:
-    place = [each.name for each in migrations()].index("0049_capture")
+    place = [each.name for each in load_migrations()].index("0049_capture")
     found = []
     for count in (place, place + 1):
-        await migrate(new_database, migrations()[:count])
+        await migrate(new_database, load_migrations()[:count])
         async with connected(new_database) as connection:
             found.append(set(await (await connection.execute(OBJECTS)).fetchall()))
     before, after = found

@@ -23,7 +23,7 @@ DEFINITIONS = "SELECT jsonb_agg(c) FROM outbox.captures() c"
 
 async def sentences(dsn: str) -> list[str]:
     async with Database(dsn, name="drift") as database:
-        return [each.sentence for each in await diff_schema(database)]
+        return [each.message for each in await diff_schema(database)]
 
 
 @pytest.mark.parametrize(
@@ -39,7 +39,7 @@ async def test_a_restore_makes_no_events_and_the_capture_goes_on(
     program(postgres, "pg_dump", "--format=custom", f"--file={tmp_path / 'dump'}", *options, shop.dsn)
     restore(postgres, tmp_path / "dump", new_database)
     told: list[str] = []
-    await migrate(new_database, tell=told.append)
+    await migrate(new_database, report=told.append)
     assert told == ["restored the grants of schema outbox" if "--no-privileges" in options else "nothing to do"]
     assert await sentences(new_database) == []
 

@@ -10,9 +10,9 @@ from psycopg.conninfo import conninfo_to_dict
 
 from relay.database.connection.pool import Database
 from relay.database.schema.migrate import migrate
-from relay.database.schema.migration import migrations
-from relay.operator.findings.facts import Expected
-from relay.operator.findings.reading import may_have_findings
+from relay.database.schema.migration import load_migrations
+from relay.operator.findings.diagnosis import precheck_statement
+from relay.operator.findings.facts import ExpectedConfig
 from tests.integration.schema.captures import SWAP, problems, warnings
 from tests.support.majors import binaries
 from tests.support.postgres import Postgres
@@ -67,7 +67,7 @@ async def test_a_copy_from_an_edited_dump_is_reported_until_it_has_its_own_topic
         shop.owner.execute(renamed)
     assert list(await problems(shop.dsn)) == ["topic_shared"]
     async with Database(shop.dsn, name="test") as database:
-        assert await database.fetch(*may_have_findings(Expected({}, 0))) == [(True,)]
+        assert await database.fetch(*precheck_statement(ExpectedConfig({}, 0))) == [(True,)]
     shop.owner.execute("SELECT outbox.capture('twin')")
     assert await problems(shop.dsn) == {}
 
@@ -263,7 +263,7 @@ async def test_a_table_that_a_subscription_writes_is_reported_until_its_triggers
 
 
 async def test_a_capture_of_an_earlier_schema_gets_the_new_functions(new_database: str) -> None:
-    await migrate(new_database, migrations()[:51])
+    await migrate(new_database, load_migrations()[:51])
     with psycopg.connect(new_database, autocommit=True) as session:
         session.execute(f"CREATE TABLE orders (id int PRIMARY KEY); {CAPTURE} INSERT INTO orders VALUES (1)")
         await migrate(new_database)

@@ -6,7 +6,7 @@ import pytest
 from psycopg import errors
 
 from relay.database.schema.migrate import migrate
-from relay.database.schema.migration import migrations
+from relay.database.schema.migration import load_migrations
 from tests.integration.schema.captures import SWAP, problems, warnings
 from tests.support.postgres import Postgres
 from tests.support.schema.captured import PARTITIONED, Shop, one
@@ -139,7 +139,7 @@ async def test_a_gap_is_reported_until_the_table_is_captured_again(shop: Shop, c
 
 @pytest.mark.rest
 async def test_a_capture_of_an_earlier_release_asks_to_be_defined_again(new_database: str) -> None:
-    await migrate(new_database, migrations()[:64])
+    await migrate(new_database, load_migrations()[:64])
     with psycopg.connect(new_database, autocommit=True) as admin:
         admin.execute(f"CREATE TABLE orders (id int PRIMARY KEY); {CAPTURE}")
         await migrate(new_database)

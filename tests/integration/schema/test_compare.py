@@ -4,8 +4,8 @@ from pathlib import Path
 
 import pytest
 
-from relay.database.schema.migrate import compare, migrate
-from relay.database.schema.migration import migrations
+from relay.database.schema.migrate import compare_schema_version, migrate
+from relay.database.schema.migration import load_migrations
 from relay.errors import SchemaError
 from tests.integration.schema.steps import NAMES, following
 from tests.support.schema.rows import connected
@@ -13,29 +13,29 @@ from tests.support.table import value
 
 
 async def test_compare_reports_a_missing_schema(new_database: str) -> None:
-    found = await compare(new_database)
-    assert (found.verdict, found.usable) == ("missing", False)
-    assert "relay migrate" in found.sentence
+    found = await compare_schema_version(new_database)
+    assert (found.status, found.usable) == ("missing", False)
+    assert "relay migrate" in found.message
 
 
 async def test_compare_changes_nothing(new_database: str) -> None:
-    await compare(new_database)
+    await compare_schema_version(new_database)
     async with connected(new_database) as connection:
         assert await value(connection, "SELECT to_regnamespace('outbox') IS NULL")
 
 
 async def test_compare_names_the_missing_migrations(new_database: str) -> None:
-    await migrate(new_database, migrations()[:2])
-    found = await compare(new_database)
-    assert (found.verdict, found.usable) == ("behind", False)
-    assert all(name in found.sentence for name in NAMES[2:])
+    await migrate(new_database, load_migrations()[:2])
+    found = await compare_schema_version(new_database)
+    assert (found.status, found.usable) == ("behind", False)
+    assert all(name in found.message for name in NAMES[2:])
 
 
 async def test_a_changed_migration_is_refused_by_name(copy: str) -> None:
     async with connected(copy) as connection:
         await connection.execute("UPDATE outbox.migration SET checksum = 'other' WHERE version = 2")
-    found = await compare(copy)
-    assert (found.verdict, found.usable) == ("changed", False)
+    found = await compare_schema_version(copy)
+    assert (found.status, found.usable) == ("changed", False)
     with pytest.raises(SchemaError, match=NAMES[1]):
         await migrate(copy, following("CREATE TABLE outbox.extra ();"))
     async with connected(copy) as connection:
@@ -52,10 +52,10 @@ async def test_a_newer_schema_decides_whether_older_replicas_may_run(
             " VALUES (98, '0098_harmless', 'x', true), (99, '0099_newer', 'x', %s)",
             [may_run],
         )
-    found = await compare(copy)
-    assert (found.verdict, found.usable) == ("ahead", may_run)
-    assert "0099_newer" in found.sentence
-    assert NAMES[-1] in found.sentence
+    found = await compare_schema_version(copy)
+    assert (found.status, found.usable) == ("ahead", may_run)
+    assert "0099_newer" in found.message
+    assert NAMES[-1] in found.message
 
 
 @pytest.mark.parametrize(
@@ -70,12 +70,12 @@ async def test_a_newer_schema_decides_whether_older_replicas_may_run(
 def test_a_file_with_a_wrong_name_or_header_is_refused(tmp_path: Path, name: str, text: str, message: str) -> None:
     (tmp_path / name).write_text(text)
     with pytest.raises(SchemaError, match=message):
-        migrations(tmp_path)
+        load_migrations(tmp_path)
 
 
 def test_the_header_decides_how_a_migration_is_applied(tmp_path: Path) -> None:
     (tmp_path / "0001_a.sql").write_text("-- old replicas: must stop\n-- transaction: none\n")
     (tmp_path / "0002_b.sql").write_text("-- old replicas: may run\n-- transaction:  one\n")
     (tmp_path / "README.md").write_text("")
-    found = [(m.version, m.name, m.old_replicas_may_run, m.transactional) for m in migrations(tmp_path)]
+    found = [(m.version, m.name, m.old_replicas_may_run, m.transactional) for m in load_migrations(tmp_path)]
     assert found == [(1, "0001_a", False, False), (2, "0002_b", True, True)]

@@ -9,7 +9,7 @@ from relay.database.connection.pool import Database
 from relay.database.schema import upgrade as steps
 from relay.database.schema.diff import diff_schema
 from relay.database.schema.migrate import migrate
-from relay.database.schema.migration import migrations
+from relay.database.schema.migration import load_migrations
 from relay.errors import SchemaError
 from tests.integration.schema.migrating import both_ways, with_another_tool, with_the_command
 from tests.integration.schema.steps import following
@@ -41,7 +41,7 @@ async def differences(dsn):
 @pytest.fixture
 async def announcing(new_database):
     """A database whose function `announce` is older than both migrations that replace what it calls."""
-    await migrate(new_database, migrations()[:41])
+    await migrate(new_database, load_migrations()[:41])
     async with connected(new_database) as connection:
         await connection.execute(ANNOUNCE)
     return new_database
@@ -53,7 +53,7 @@ async def announcing(new_database):
     [(9, with_another_tool), (41, with_the_command), (42, with_the_command), (42, with_another_tool)],
 )
 async def test_dependent_objects_keep_working_and_the_schema_has_no_difference(new_database, schema, upgrade):
-    await migrate(new_database, migrations()[:schema])
+    await migrate(new_database, load_migrations()[:schema])
     async with connected(new_database) as connection:
         uses = await create_dependents(connection)
         await upgrade(new_database)
@@ -67,10 +67,10 @@ async def test_objects_on_todays_schema_work(copy):
 
 
 async def test_no_migration_drops_a_documented_object_unless_a_step_keeps_it(new_database):
-    await migrate(new_database, migrations()[:1])
+    await migrate(new_database, load_migrations()[:1])
     dropped = []
     async with connected(new_database) as connection:
-        for migration in migrations()[1:]:
+        for migration in load_migrations()[1:]:
             before = set(await rows(connection, DOCUMENTED, list(CALLS), list(TABLES)))
             for statement in [migration.sql] if migration.transactional else migration.sql.split(b";\n"):
                 await connection.execute(statement)
@@ -104,7 +104,7 @@ async def test_an_owner_without_superuser_migrates_under_the_objects_of_another_
     async with connected(new_database) as connection:
         await connection.execute(f"CREATE ROLE owner_of_{name} LOGIN".encode())
         await connection.execute(f"ALTER DATABASE {name} OWNER TO owner_of_{name}".encode())
-        await migrate(owner, migrations()[:41])
+        await migrate(owner, load_migrations()[:41])
         uses = await create_dependents(connection)
         await migrate(owner)
         await assert_dependents_work(connection, uses)

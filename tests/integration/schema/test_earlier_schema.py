@@ -7,9 +7,9 @@ import pytest
 
 from relay.database.connection.pool import Database
 from relay.database.schema.diff import diff_schema
-from relay.database.schema.migrate import compare, migrate
-from relay.database.schema.migration import migrations
-from relay.database.schema.upgrade import script
+from relay.database.schema.migrate import compare_schema_version, migrate
+from relay.database.schema.migration import load_migrations
+from relay.database.schema.upgrade import build_script
 from relay.errors import SchemaError
 from tests.support.postgres import Postgres
 from tests.support.schema.restored import dump, restore
@@ -26,7 +26,7 @@ SELECT outbox.change_endpoint('acme', name, headers => '{"X-A": "b"}', filter =>
 
 @pytest.fixture
 async def at_50(new_database: str) -> str:
-    await migrate(new_database, migrations()[:50])
+    await migrate(new_database, load_migrations()[:50])
     return new_database
 
 
@@ -34,7 +34,7 @@ async def at_50(new_database: str) -> str:
 async def test_a_filter_that_no_replica_has_checked_yet_is_checked_after_the_upgrade(at_50: str, by: str) -> None:
     with psycopg.connect(at_50, autocommit=True) as connection:
         connection.execute(ENDPOINT)
-        await migrate(at_50) if by == "command" else connection.execute(script(50).encode())
+        await migrate(at_50) if by == "command" else connection.execute(build_script(50).encode())
         [(unsealed,)] = connection.execute("SELECT unsealed FROM outbox.endpoint")
     assert unsealed.keys() == {"headers", "filter"}
 
@@ -48,7 +48,7 @@ async def test_each_table_whose_changes_are_held_from_now_on_is_named(at_50: str
             ALTER TABLE parted RENAME TO early; CREATE TABLE parted (id int PRIMARY KEY) PARTITION BY RANGE (id);
             ALTER TABLE parted ATTACH PARTITION early DEFAULT""")
         told: list[str] = []
-        await migrate(at_50, tell=told.append)
+        await migrate(at_50, report=told.append)
         connection.execute("INSERT INTO retired VALUES (1); INSERT INTO sound VALUES (1); INSERT INTO early VALUES (1)")
         held = connection.execute("SELECT topic FROM outbox.job WHERE destination = 'capture-fault'").fetchall()
     [said] = [each for each in told if "capture-fault" in each]
@@ -62,14 +62,14 @@ async def test_each_table_whose_changes_are_held_from_now_on_is_named(at_50: str
 async def test_a_dump_of_an_earlier_schema_without_rows_is_upgraded(
     postgres: Postgres, new_database: str, tmp_path: Path, version: int
 ) -> None:
-    await migrate(new_database, migrations()[:version])
+    await migrate(new_database, load_migrations()[:version])
     with psycopg.connect(new_database, autocommit=True) as connection:
         dump(postgres, new_database, tmp_path / "dump", "--schema-only", "--no-owner", "--no-privileges")
         connection.execute("DROP SCHEMA outbox CASCADE")
     restore(postgres, tmp_path / "dump", new_database)
     await migrate(new_database)
     async with Database(new_database, name="test") as database:
-        assert ((await compare(new_database)).verdict, await diff_schema(database)) == ("same", [])
+        assert ((await compare_schema_version(new_database)).status, await diff_schema(database)) == ("same", [])
 
 
 async def test_an_earlier_schema_without_rows_is_refused_if_it_differs(at_50: str) -> None:

@@ -8,9 +8,9 @@ import pytest
 from psycopg import errors, sql
 
 from relay.database.schema.migrate import migrate
-from relay.database.schema.migration import migrations
+from relay.database.schema.migration import load_migrations
 from relay.local.sandbox import Sandbox
-from relay.model.fleet import ALIVE_S
+from relay.model.fleet import HEARTBEAT_TTL_S
 from tests.integration.schema.privileges import accepted, refused
 from tests.integration.schema.tenants import add, call, publish, until_blocked, write_catalogue
 from tests.support.beats import beating
@@ -63,7 +63,7 @@ async def test_the_check_accepts_the_indexes_that_only_endpoints_get(
 async def test_migrate_check_fails_until_the_indexes_are_built(installation: Installation, owner: Connection) -> None:
     before = await installation.command("migrate", "--check")
     assert (before.code, await rows(owner, INDEXES)) == (1, [])
-    assert migrations()[-1].name in before.output
+    assert load_migrations()[-1].name in before.output
     assert "(job_tenant, job_endpoint_due); run `relay migrate` with this configuration" in before.output
     await installation.command("migrate")
     assert (await installation.command("migrate", "--check")).code == 0
@@ -72,7 +72,7 @@ async def test_migrate_check_fails_until_the_indexes_are_built(installation: Ins
 async def test_migrate_check_asks_for_no_index_without_the_section(installation: Installation) -> None:
     installation.configure({"billing": {"url": "https://billing.example/"}})
     done = await installation.command("migrate", "--check")
-    assert (done.code, done.output) == (0, f"the schema is at {migrations()[-1].name}\n")
+    assert (done.code, done.output) == (0, f"the schema is at {load_migrations()[-1].name}\n")
 
 
 async def test_an_interrupted_build_is_repaired(copy: str, installation: Installation, owner: Connection) -> None:
@@ -95,7 +95,7 @@ async def test_sync_is_refused_without_the_indexes(installation: Installation, o
     assert await column(owner, TOPICS) == []
 
 
-@pytest.mark.parametrize("dead", [f"-{ALIVE_S + 1} s", "1 h"], ids=["silent", "before the clock was set back"])
+@pytest.mark.parametrize("dead", [f"-{HEARTBEAT_TTL_S + 1} s", "1 h"], ids=["silent", "before the clock was set back"])
 async def test_sync_is_refused_while_a_replica_of_an_earlier_release_lives(
     copy: str, installation: Installation, owner: Connection, dead: str
 ) -> None:
@@ -172,7 +172,7 @@ async def test_enqueue_ordered_keeps_its_grants_when_it_gains_the_tenant(new_dat
         SELECT a.grantee::regrole::text, a.is_grantable FROM pg_proc p, aclexplode(p.proacl) a
          WHERE p.oid = 'outbox.enqueue_ordered'::regproc ORDER BY 1
     """
-    await migrate(new_database, migrations()[:42])
+    await migrate(new_database, load_migrations()[:42])
     async with connected(new_database) as connection:
         await connection.execute("GRANT EXECUTE ON FUNCTION outbox.enqueue_ordered TO schema_reader WITH GRANT OPTION")
         before = await rows(connection, grants)

@@ -6,17 +6,17 @@ import psycopg
 
 import outbox_producer
 from relay.database.schema.migrate import migrate
-from relay.database.schema.migration import migrations
-from relay.database.schema.upgrade import script
+from relay.database.schema.migration import load_migrations
+from relay.database.schema.upgrade import build_script
 from tests.support.schema.rows import connected
 from tests.support.table import until, value
 
-[BEFORE] = [each.version - 1 for each in migrations() if each.name.endswith("_discard_rules")]
+[BEFORE] = [each.version - 1 for each in load_migrations() if each.name.endswith("_discard_rules")]
 ENQUEUE = "SELECT outbox.enqueue_ordered('t', 'e', '{}', 'shop')"
 
 
 async def test_callers_keep_their_grants_and_their_calls(new_database: str) -> None:
-    await migrate(new_database, migrations()[:BEFORE])
+    await migrate(new_database, load_migrations()[:BEFORE])
     async with connected(new_database) as producer, connected(new_database) as watcher:
         # The package of today works before the migration too.
         await producer.execute(*outbox_producer.psycopg(outbox_producer.Job("t", "{}")))
@@ -24,7 +24,7 @@ async def test_callers_keep_their_grants_and_their_calls(new_database: str) -> N
         await producer.execute("SET ROLE outbox_producer")
         await producer.execute(ENQUEUE, prepare=True)
         async with await psycopg.AsyncConnection.connect(new_database) as migration:
-            await migration.execute(script(BEFORE).encode())
+            await migration.execute(build_script(BEFORE).encode())
             call = asyncio.create_task(producer.execute(ENQUEUE, prepare=True))
             await until(watcher, "SELECT cardinality(pg_blocking_pids(%s)) > 0", producer.info.backend_pid)
         await call

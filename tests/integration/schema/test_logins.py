@@ -7,10 +7,10 @@ import pytest
 from psycopg import errors
 from psycopg.conninfo import conninfo_to_dict, make_conninfo
 
-from relay.database.schema.collisions import refuse_collisions
+from relay.database.schema.collisions import check_name_collisions
 from relay.database.schema.migrate import migrate
-from relay.database.schema.migration import migrations
-from relay.database.schema.upgrade import CREATE_SCHEMA, CREATE_TABLE, script
+from relay.database.schema.migration import load_migrations
+from relay.database.schema.upgrade import CREATE_MIGRATION_TABLE, CREATE_SCHEMA, build_script
 from relay.errors import SchemaError
 from tests.integration.schema.migrating import relay
 from tests.support.postgres import Postgres
@@ -42,7 +42,7 @@ async def _earlier(postgres: Postgres, template: str) -> str:  # noqa: ARG001 - 
     dsn = postgres.create_database("logins")
     async with connected(dsn) as admin:
         await admin.execute(f"{USERS}; GRANT CREATE ON DATABASE logins TO logins_owner".encode())
-    await migrate(as_user(dsn, "logins_owner"), migrations()[:EARLIER])
+    await migrate(as_user(dsn, "logins_owner"), load_migrations()[:EARLIER])
     return "logins"
 
 
@@ -66,7 +66,7 @@ def as_user(dsn: str, user: str) -> str:
 async def migrate_as_released(dsn: str, user: str) -> None:
     """Leaves the new objects to `user`, as `relay migrate` did up to schema 51."""
     async with connected(as_user(dsn, user)) as connection:
-        await connection.execute(re.sub(r".*set_config\('role'.*", "", script(EARLIER)).encode())
+        await connection.execute(re.sub(r".*set_config\('role'.*", "", build_script(EARLIER)).encode())
         await connection.execute("SELECT outbox.prepare_capture()")
 
 
@@ -79,7 +79,7 @@ async def test_new_objects_get_the_owner_of_the_schema_and_its_default_privilege
         await migrate(as_user(dsn, user), endpoints=True)
     else:
         async with connected(as_user(dsn, user)) as connection, connection.transaction():
-            await connection.execute(script(EARLIER).encode())
+            await connection.execute(build_script(EARLIER).encode())
             assert await value(connection, "SELECT current_user") == user
     assert await column(admin, OWNERS) == ["logins_owner"]
     may_read = "SELECT has_table_privilege(unnest('{logins_other,logins_viewer}'::name[]), 'outbox.visit', 'SELECT')"
@@ -92,7 +92,7 @@ async def test_a_login_creates_the_roles_that_the_owner_may_not(elsewhere, tool)
     dsn = elsewhere.create_database("app")
     async with connected(dsn) as admin:
         await admin.execute("CREATE ROLE owner; CREATE SCHEMA outbox AUTHORIZATION owner")
-        await (migrate(dsn) if tool == "command" else admin.execute(script().encode()))
+        await (migrate(dsn) if tool == "command" else admin.execute(build_script().encode()))
         assert await column(admin, OWNERS) == ["owner"]
         assert await value(admin, "SELECT has_table_privilege('outbox_relay', 'outbox.job', 'UPDATE')")
 
@@ -119,7 +119,7 @@ async def test_objects_of_an_earlier_run_are_reported_and_repaired(dsn, admin, u
 @pytest.mark.parametrize("user", ["logins_member", SUPERUSER])
 async def test_an_installation_that_another_login_made_in_the_owners_schema_is_upgraded(dsn, admin, user) -> None:
     await admin.execute("DROP SCHEMA outbox CASCADE")
-    await migrate(as_user(dsn, user), migrations()[:EARLIER])
+    await migrate(as_user(dsn, user), load_migrations()[:EARLIER])
     await admin.execute("ALTER SCHEMA outbox OWNER TO logins_owner")
     await migrate(as_user(dsn, user))
     assert await column(admin, OWNERS) == ["logins_owner"]
@@ -234,10 +234,10 @@ async def test_a_collision_stops_a_first_installation_too(new_database) -> None:
 
 async def test_the_relays_own_objects_collide_at_no_version(new_database) -> None:
     async with connected(new_database) as admin:
-        await admin.execute(CREATE_SCHEMA + CREATE_TABLE + b"SET search_path = pg_catalog")
-        for version, migration in enumerate(migrations()):
-            await refuse_collisions(admin, migrations()[version:])
+        await admin.execute(CREATE_SCHEMA + CREATE_MIGRATION_TABLE + b"SET search_path = pg_catalog")
+        for version, migration in enumerate(load_migrations()):
+            await check_name_collisions(admin, load_migrations()[version:])
             for statement in [migration.sql] if migration.transactional else migration.sql.split(b";\n"):
                 await admin.execute(statement)
         with pytest.raises(SchemaError):
-            await refuse_collisions(admin, migrations())
+            await check_name_collisions(admin, load_migrations())

@@ -9,8 +9,8 @@ import pytest
 import relay.database.schema.apply
 import relay.database.schema.migrate
 from relay.database.connection.login import Connection
-from relay.database.schema.migrate import compare, migrate
-from relay.database.schema.migration import migrations
+from relay.database.schema.migrate import compare_schema_version, migrate
+from relay.database.schema.migration import load_migrations
 from relay.database.statements import SQL
 from relay.errors import DatabaseUnavailableError, SchemaError
 from tests.integration.schema.catalog import catalog
@@ -69,7 +69,7 @@ async def test_a_second_run_has_nothing_to_do(copy: str) -> None:
 
 async def test_stepwise_migrations_give_the_schema_of_a_new_install(new_database: str, copy: str) -> None:
     for version in range(1, len(NAMES) + 1):
-        assert await migrate(new_database, migrations()[:version]) == [NAMES[version - 1]]
+        assert await migrate(new_database, load_migrations()[:version]) == [NAMES[version - 1]]
     async with connected(new_database) as stepwise, connected(copy) as fresh:
         assert await catalog(stepwise) == await catalog(fresh)
 
@@ -168,7 +168,7 @@ async def test_a_broken_migration_is_named_and_rolled_back(new_database: str) ->
     async with connected(new_database) as connection:
         assert await value(connection, "SELECT to_regclass('outbox.half') IS NULL")
         assert await value(connection, "SELECT max(version) FROM outbox.migration") == len(NAMES)
-    assert (await compare(new_database)).verdict == "same"
+    assert (await compare_schema_version(new_database)).status == "same"
 
 
 async def test_a_lost_connection_is_not_reported_as_a_broken_migration(copy: str) -> None:
@@ -195,7 +195,7 @@ async def test_the_error_of_an_unreachable_database_has_no_password(unused_port:
     ],
 )
 async def test_the_error_of_a_malformed_dsn_does_not_quote_it(dsn: str) -> None:
-    for verb in (migrate, compare):
+    for verb in (migrate, compare_schema_version):
         with pytest.raises(DatabaseUnavailableError) as refused:
             await verb(dsn)
         assert "ter2" not in str(refused.value)

@@ -5,9 +5,9 @@ import asyncio
 import psycopg
 import pytest
 
-from relay.database.schema.migrate import compare, migrate
-from relay.database.schema.migration import migrations
-from relay.database.schema.upgrade import script, tables_to_lock
+from relay.database.schema.migrate import compare_schema_version, migrate
+from relay.database.schema.migration import load_migrations
+from relay.database.schema.upgrade import build_script, tables_to_lock
 from tests.integration.schema.migrating import both_ways
 from tests.integration.schema.steps import NAMES, following
 from tests.support.schema.rows import connected, insert, subscribe
@@ -29,9 +29,9 @@ patient_and_timed = pytest.mark.parametrize("lock_timeout", ["30s", pytest.param
 
 
 async def test_every_table_that_a_migration_closes_to_writers_is_locked_in_advance(new_database):
-    await migrate(new_database, migrations()[:1])
+    await migrate(new_database, load_migrations()[:1])
     async with connected(new_database) as connection:
-        for migration in migrations()[1:]:
+        for migration in load_migrations()[1:]:
             existing = set(await column(connection, TABLES))
             async with connection.transaction():
                 await connection.execute(migration.sql)
@@ -43,7 +43,7 @@ async def test_every_table_that_a_migration_closes_to_writers_is_locked_in_advan
 @patient_and_timed
 async def test_an_open_producer_inserts_again_while_the_migration_waits(new_database, upgrade, lock_timeout):
     # The next migration alters the sequence that every INSERT reads, and then the table.
-    await migrate(new_database, migrations()[: NAMES.index("0012_idle")])
+    await migrate(new_database, load_migrations()[: NAMES.index("0012_idle")])
     async with connected(new_database) as producer, connected(new_database) as other:
         await subscribe(other, "shop", "*")
         async with producer.transaction():
@@ -74,17 +74,17 @@ async def test_a_migration_that_waits_for_the_destinations_leaves_no_job_unroute
 
 
 async def test_the_script_gives_up_after_the_lock_timeout_of_its_session(new_database):
-    await migrate(new_database, migrations()[:9])
+    await migrate(new_database, load_migrations()[:9])
     async with connected(new_database) as report, connected(new_database) as tool, report.transaction():
         await report.execute("TABLE outbox.job")
         await tool.execute("SET lock_timeout = '500ms'")
         with pytest.raises(psycopg.errors.LockNotAvailable, match=r"outbox\.job stayed in use for 500ms"):
-            await tool.execute(script(9).encode())
+            await tool.execute(build_script(9).encode())
 
 
 @both_ways
 async def test_a_job_that_was_parked_for_ever_stays_parked(new_database, upgrade):
-    await migrate(new_database, migrations()[:9])
+    await migrate(new_database, load_migrations()[:9])
     async with connected(new_database) as connection:
         parked, odd, plain = [await insert(connection) for _ in range(3)]
         await connection.execute("UPDATE outbox.job SET claims = 1, run_at = 'infinity' WHERE id = %s", [parked])
@@ -98,21 +98,21 @@ async def test_a_job_that_was_parked_for_ever_stays_parked(new_database, upgrade
             (odd, today, "1970-01-01", None),
             (plain, today, today, None),
         ]
-    assert (await compare(new_database)).verdict == "same"
+    assert (await compare_schema_version(new_database)).status == "same"
 
 
 async def test_the_command_names_the_jobs_whose_times_it_replaces(new_database):
-    await migrate(new_database, migrations()[:9])
+    await migrate(new_database, load_migrations()[:9])
     async with connected(new_database) as connection:
         await insert(connection)
         await connection.execute("UPDATE outbox.job SET claims = 1, run_at = 'infinity'")
     told = []
-    await migrate(new_database, tell=told.append)
+    await migrate(new_database, report=told.append)
     assert told[0] == "replaced infinity by 9999-01-01 and -infinity by 1970-01-01 in 1 job: 1"
 
 
 async def test_a_topic_of_schema_9_is_accepted_between_any_two_migrations(new_database):
-    await migrate(new_database, migrations()[:9])
+    await migrate(new_database, load_migrations()[:9])
     async with connected(new_database) as connection:
         await subscribe(connection, "shop", "*")
         # The run ends at the migration after the one that reserved all of `relay.`.

@@ -4,8 +4,8 @@ import asyncio
 
 import pytest
 
-from relay.database.schema.migrate import compare, migrate
-from relay.database.schema.migration import migrations
+from relay.database.schema.migrate import compare_schema_version, migrate
+from relay.database.schema.migration import load_migrations
 from relay.errors import DatabaseUnavailableError
 from relay.local.sandbox import Sandbox
 from tests.integration.schema.catalog import catalog
@@ -39,7 +39,7 @@ async def test_one_session_is_enough_if_there_is_nothing_to_do(sandbox: Sandbox,
     await migrate(copy, endpoints=True)
     said: list[str] = []
     with pgbouncer(sandbox, copy, further=ONE_SESSION) as pooled:
-        await asyncio.gather(*(migrate(pooled, endpoints=True, tell=said.append) for _ in range(3)))
+        await asyncio.gather(*(migrate(pooled, endpoints=True, report=said.append) for _ in range(3)))
     assert said.count("nothing to do") == 3
 
 
@@ -51,14 +51,14 @@ async def test_a_migration_that_gets_no_second_session_is_refused_before_any_cha
         pytest.raises(DatabaseUnavailableError, match=r"nothing was changed.*two sessions.*direct address"),
     ):
         await migrate(pooled, following("SELECT;"), connect_timeout_s=0.2)
-    assert (await compare(copy)).verdict == "same"
+    assert (await compare_schema_version(copy)).status == "same"
 
 
 async def test_each_step_of_an_upgrade_has_the_settings_and_the_owner(sandbox: Sandbox, new_database: str) -> None:
     async with connected(new_database) as admin:
         owner = f"own_{admin.info.dbname}"
         await admin.execute(f"CREATE ROLE {owner}; CREATE SCHEMA outbox AUTHORIZATION {owner}")
-        await migrate(new_database, migrations()[:9])
+        await migrate(new_database, load_migrations()[:9])
         await set_default(new_database, "statement_timeout = '1h'")
         await set_default(new_database, "default_transaction_read_only = on")
         seen = "CREATE TABLE outbox.seen AS SELECT current_user || ' ' || current_setting('statement_timeout') AS it"
@@ -74,7 +74,7 @@ async def test_the_indexes_for_endpoints_are_built_where_no_timeout_is_set(sandb
     with pgbouncer(sandbox, copy, further=TWO_SESSIONS) as pooled:
         await migrate(pooled, endpoints=True)
         assert await left_behind(pooled) == [[], []]
-    assert (await compare(copy, endpoints=True)).verdict == "same"
+    assert (await compare_schema_version(copy, endpoints=True)).status == "same"
 
 
 async def test_a_first_installation_builds_them_despite_a_timeout(sandbox: Sandbox, new_database: str) -> None:
@@ -82,7 +82,7 @@ async def test_a_first_installation_builds_them_despite_a_timeout(sandbox: Sandb
     said: list[str] = []
     with pgbouncer(sandbox, new_database, further=TWO_SESSIONS) as pooled:
         assert await migrate(pooled, endpoints=True) == NAMES
-        await migrate(pooled, endpoints=True, tell=said.append)
+        await migrate(pooled, endpoints=True, report=said.append)
     assert said == ["nothing to do"]
 
 
@@ -99,7 +99,7 @@ async def test_a_build_that_a_timeout_ends_asks_for_the_direct_address(sandbox: 
 
 
 async def test_a_build_under_a_timeout_is_refused_before_any_change(sandbox: Sandbox, new_database: str) -> None:
-    await migrate(new_database, migrations()[:9])
+    await migrate(new_database, load_migrations()[:9])
     await set_default(new_database, "statement_timeout = '1h'")
     with pgbouncer(sandbox, new_database, further=TWO_SESSIONS) as pooled:
         with pytest.raises(DatabaseUnavailableError, match=r"nothing was changed.*statement_timeout.*direct address"):
@@ -128,7 +128,7 @@ async def test_a_pooler_in_session_mode_is_refused_nothing(sandbox: Sandbox, cop
     with pgbouncer(sandbox, copy, mode="session") as proxied:
         await migrate(proxied, endpoints=True)
         assert await migrate(proxied, wanted) == [wanted[-1].name]
-    assert (await compare(copy, endpoints=True)).verdict == "ahead"
+    assert (await compare_schema_version(copy, endpoints=True)).status == "ahead"
 
 
 async def test_a_long_migration_succeeds_without_a_connection_to_name_blockers(sandbox: Sandbox, copy: str) -> None:

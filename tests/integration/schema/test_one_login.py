@@ -7,8 +7,8 @@ import pytest
 from psycopg.conninfo import make_conninfo
 
 from relay.database.schema.migrate import migrate
-from relay.database.schema.migration import migrations
-from relay.database.schema.upgrade import script
+from relay.database.schema.migration import load_migrations
+from relay.database.schema.upgrade import build_script
 from tests.integration.schema.catalog import catalog
 from tests.integration.schema.migrating import psql, relay
 from tests.support.endpoints.installation import enable
@@ -80,7 +80,7 @@ async def test_public_gets_no_more_than_with_roles(mine, copy) -> None:
 
 
 async def test_roles_that_a_stranger_creates_get_nothing(mine, elsewhere) -> None:
-    await migrate(mine, migrations()[:42])
+    await migrate(mine, load_migrations()[:42])
     await run(elsewhere.dsn(), f"{ROLES}; CREATE ROLE outbox_endpoints")
     await migrate(mine, endpoints=True)
     await run(mine, CAPTURE)
@@ -136,11 +136,11 @@ async def test_the_script_has_a_flag_for_it(mine) -> None:
 
 async def test_a_script_for_the_other_kind_of_installation_is_refused(mine, elsewhere, new_database) -> None:
     for dsn in (mine, new_database):
-        await migrate(dsn, migrations()[:47])
+        await migrate(dsn, load_migrations()[:47])
     await run(elsewhere.dsn(), ROLES)
-    assert "write the script with --no-roles" in psql(mine, script(47)).stderr
-    assert "write the script without --no-roles" in psql(new_database, script(47, one_login=True)).stderr
-    assert psql(mine, script(47, one_login=True)).returncode == 0
+    assert "write the script with --no-roles" in psql(mine, build_script(47)).stderr
+    assert "write the script without --no-roles" in psql(new_database, build_script(47, one_login=True)).stderr
+    assert psql(mine, build_script(47, one_login=True)).returncode == 0
     assert await read(mine, GRANTEES) == []
 
 

@@ -6,21 +6,21 @@ import sys
 import zipfile
 from pathlib import Path
 
-from relay.database.schema.migration import migrations
+from relay.database.schema.migration import load_migrations
 from tests.integration.schema.migrating import relay
 from tests.support.repository import ROOT
 from tools.generators.catalog import CATALOG
 
 LOOK = """
 import json, relay
-from relay.database.schema.diff import differences
-from relay.database.schema.migration import migrations
-print(json.dumps([relay.__file__, [each.checksum for each in migrations()], len(differences([]))]))
+from relay.database.schema.diff import diff_catalog
+from relay.database.schema.migration import load_migrations
+print(json.dumps([relay.__file__, [each.checksum for each in load_migrations()], len(diff_catalog([]))]))
 """
 
 
 def test_a_checkout_finds_the_files_beside_the_package() -> None:
-    assert len(migrations()) == len(list((ROOT / "schema/migrations").glob("*.sql")))
+    assert len(load_migrations()) == len(list((ROOT / "schema/migrations").glob("*.sql")))
 
 
 def test_a_wheel_finds_the_files_inside_the_package(tmp_path: Path) -> None:
@@ -36,7 +36,7 @@ def test_a_wheel_finds_the_files_inside_the_package(tmp_path: Path) -> None:
     )  # fmt: skip
     package, checksums, objects = json.loads(done.stdout)
     assert Path(package).is_relative_to(installed)
-    assert checksums == [migration.checksum for migration in migrations()]
+    assert checksums == [migration.checksum for migration in load_migrations()]
     assert objects == sum("outbox_capture" not in line for line in CATALOG.read_text().splitlines())
 
 
@@ -45,7 +45,7 @@ def test_the_command_migrates_and_checks(new_database: str) -> None:
     assert (before.returncode, applied.returncode, after.returncode) == (1, 0, 0)
     assert "run `relay migrate`" in before.stdout
     assert applied.stdout.startswith("applied 0001_job to ")
-    assert migrations()[-1].name in after.stdout
+    assert load_migrations()[-1].name in after.stdout
 
 
 def test_an_unreachable_database_is_reported_in_one_sentence(unused_port: int) -> None:

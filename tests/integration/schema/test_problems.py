@@ -6,13 +6,13 @@ import pytest
 from psycopg import AsyncConnection, sql
 from psycopg.conninfo import make_conninfo
 
-from relay.database.connection.exchange import Exchange
+from relay.database.connection.pipeline import PipelineExecutor
 from relay.database.connection.pool import Database, Transaction
-from relay.database.schema.migration import Comparison
+from relay.database.schema.migration import SchemaComparison
 from relay.database.schema.problems import Problem, add_problems, catalog_problems, sequence_problems
 from relay.database.statements import SQL
-from relay.operator.findings.facts import Expected
-from relay.operator.findings.reading import may_have_findings
+from relay.operator.findings.diagnosis import precheck_statement
+from relay.operator.findings.facts import ExpectedConfig
 from relay.operator.restore.advance_ids import advance_ids
 from tests.integration.schema.migrating import relay
 from tests.support.postgres import Postgres
@@ -91,7 +91,7 @@ HARMLESS = [
     "CREATE TABLE public.other (LIKE outbox.job)",
     "ALTER ROLE schema_relay SET default_transaction_read_only = on",
 ]
-AHEAD = Comparison("same", "the schema is right", usable=True)
+AHEAD = SchemaComparison("same", "the schema is right", usable=True)
 
 
 @pytest.fixture(scope="module")
@@ -105,9 +105,9 @@ async def one(postgres: Postgres, template: str) -> AsyncIterator[Connection]:
 async def found(connection: Connection, change: str) -> list[Problem]:
     """Returns the problems that a replica's user finds after a change. The change is rolled back."""
     await connection.execute(change.encode())
-    await connection.execute(SQL["print_settings"])
+    await connection.execute(SQL["catalog_settings"])
     await connection.execute("SET LOCAL ROLE schema_relay")
-    obstacles = await catalog_problems(Transaction(Exchange(connection)))
+    obstacles = await catalog_problems(Transaction(PipelineExecutor(connection)))
     await connection.rollback()
     return obstacles
 
@@ -115,15 +115,15 @@ async def found(connection: Connection, change: str) -> list[Problem]:
 @pytest.mark.parametrize(("change", "expected"), STOPS, ids=[change[:60] for change, _ in STOPS])
 async def test_a_problem_that_stops_a_replica_comes_first(one: Connection, change: str, expected: str) -> None:
     first, *_ = await found(one, change)
-    assert expected in first.sentence
-    assert first.stops
+    assert expected in first.message
+    assert first.is_fatal
 
 
 @pytest.mark.parametrize(("change", "expected"), HINDERS, ids=[change[:60] for change, _ in HINDERS])
 async def test_a_problem_of_producers_does_not_stop_a_replica(one: Connection, change: str, expected: str) -> None:
     obstacles = await found(one, change)
-    assert any(expected in each.sentence for each in obstacles)
-    assert not any(each.stops for each in obstacles)
+    assert any(expected in each.message for each in obstacles)
+    assert not any(each.is_fatal for each in obstacles)
 
 
 @pytest.mark.parametrize("change", DROPS_JOBS)
@@ -131,8 +131,8 @@ async def test_what_can_drop_a_job_is_a_fault_that_the_suggested_statement_remov
     one: Connection, change: str
 ) -> None:
     [problem] = await found(one, change)
-    assert (problem.fault, problem.stops) == (True, False)
-    remedy = problem.sentence.partition(": ")[2].partition(";")[0]
+    assert (problem.is_error, problem.is_fatal) == (True, False)
+    remedy = problem.message.partition(": ")[2].partition(";")[0]
     assert "DROP INDEX outbox" not in remedy, "it would lock out the producers"
     # The test runs in a transaction, in which nothing can be dropped concurrently.
     assert await found(one, f"{change}; {remedy.replace(' CONCURRENTLY', '')}") == []
@@ -145,9 +145,9 @@ async def test_a_harmless_change_is_no_problem(one: Connection, change: str) -> 
 
 async def test_row_level_security_does_not_apply_to_the_owner(one: Connection) -> None:
     await one.execute(RLS.encode())
-    policies, timers = await catalog_problems(Transaction(Exchange(one)))
+    policies, timers = await catalog_problems(Transaction(PipelineExecutor(one)))
     await one.rollback()
-    assert {(each.stops, each.fault) for each in (policies, timers)} == {(False, False)}
+    assert {(each.is_fatal, each.is_error) for each in (policies, timers)} == {(False, False)}
 
 
 async def behind(dsn: str) -> list[str]:
@@ -156,7 +156,7 @@ async def behind(dsn: str) -> list[str]:
         Database(dsn.replace("postgres@", "schema_relay@"), name="obstacles") as connections,
         connections.transaction() as transaction,
     ):
-        return [each.sentence for each in await sequence_problems(transaction)]
+        return [each.message for each in await sequence_problems(transaction)]
 
 
 async def test_the_suggested_command_repairs_a_reset_sequence(copy: str) -> None:
@@ -213,7 +213,7 @@ async def test_a_schema_with_a_problem_is_not_usable(copy: str, change: str) -> 
     ):
         found = await add_problems(AHEAD, transaction)
     assert not found.usable
-    assert "outbox.job" in found.sentence
+    assert "outbox.job" in found.message
 
 
 @pytest.mark.parametrize("change", [RLS, "ALTER TABLE outbox.job ALTER id RESTART"])
@@ -239,13 +239,13 @@ async def test_check_names_a_missing_table_and_the_next_step(copy: str) -> None:
 async def test_the_name_of_a_rule_is_quoted_in_the_suggested_statement(one: Connection) -> None:
     name = sql.Identifier("x; DROP TABLE outbox.job")
     await one.execute(sql.SQL("CREATE RULE {} AS ON DELETE TO outbox.job DO INSTEAD NOTHING").format(name))
-    [rule, *_] = await catalog_problems(Transaction(Exchange(one)))
+    [rule, *_] = await catalog_problems(Transaction(PipelineExecutor(one)))
     await one.rollback()
-    assert 'DROP RULE "x; DROP TABLE outbox.job" ON outbox.job' in rule.sentence
+    assert 'DROP RULE "x; DROP TABLE outbox.job" ON outbox.job' in rule.message
 
 
 async def test_a_visit_notices_that_policies_hide_every_job(copy: str) -> None:
     async with connected(copy) as owner, Database(make_conninfo(copy, user="schema_relay"), name="visit") as visitor:
-        assert await visitor.fetch(*may_have_findings(Expected({}, 0))) == [(False,)]
+        assert await visitor.fetch(*precheck_statement(ExpectedConfig({}, 0))) == [(False,)]
         await owner.execute("ALTER TABLE outbox.job ENABLE ROW LEVEL SECURITY")
-        assert await visitor.fetch(*may_have_findings(Expected({}, 0))) == [(True,)]
+        assert await visitor.fetch(*precheck_statement(ExpectedConfig({}, 0))) == [(True,)]

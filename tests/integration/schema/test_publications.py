@@ -6,9 +6,9 @@ import psycopg
 import pytest
 
 from relay.database.schema.migrate import migrate
-from relay.database.schema.migration import migrations
+from relay.database.schema.migration import load_migrations
 from relay.database.schema.publications import changed_tables
-from relay.database.schema.upgrade import CREATE_SCHEMA, CREATE_TABLE
+from relay.database.schema.upgrade import CREATE_MIGRATION_TABLE, CREATE_SCHEMA
 from relay.database.statements import SQL
 from relay.local.sandbox import Sandbox
 from tests.integration.schema.migrating import relay
@@ -38,7 +38,7 @@ async def test_migrate_and_check_warn_and_succeed(installation, new_database, re
 
 
 async def test_migrate_warns_before_it_changes_a_published_table(new_database):
-    await migrate(new_database, migrations()[:62])
+    await migrate(new_database, load_migrations()[:62])
     publications = {"everything": "ALL TABLES", "jobs": "TABLE outbox.job", "unchanged": "TABLE outbox.operation"}
     warned = {}
     with psycopg.connect(new_database, autocommit=True) as connection:
@@ -53,14 +53,14 @@ async def test_migrate_warns_before_it_changes_a_published_table(new_database):
                 name = text.partition("publication ")[2].split()[0]
                 [(warned[name],)] = connection.execute("SELECT max(version) FROM outbox.migration")
 
-        await migrate(new_database, migrations()[:63], warn=warn)
+        await migrate(new_database, load_migrations()[:63], warn=warn)
     assert warned == dict.fromkeys({"everything", "jobs", "whole"} & publications.keys(), 62)
 
 
 @pytest.mark.parametrize("version", [0, 3])
 async def test_migrate_check_shows_the_warning_in_advance(new_database, version):
     if version:
-        await migrate(new_database, migrations()[:version])
+        await migrate(new_database, load_migrations()[:version])
     with psycopg.connect(new_database) as connection:
         connection.execute("CREATE PUBLICATION reports FOR ALL TABLES")
     checked = relay(new_database, "migrate", "--check")
@@ -74,8 +74,8 @@ def test_the_changed_tables_of_every_migration_are_known(new_database):
         SELECT relname, attname, atttypid FROM pg_class c JOIN pg_attribute ON attrelid = c.oid
          WHERE relnamespace = 'outbox'::regnamespace AND relkind = 'r' AND NOT attisdropped"""
     with psycopg.connect(new_database) as connection:
-        connection.execute(CREATE_SCHEMA + CREATE_TABLE + SQL["create_roles"])
-        for migration in migrations():
+        connection.execute(CREATE_SCHEMA + CREATE_MIGRATION_TABLE + SQL["create_roles"])
+        for migration in load_migrations():
             before = set(connection.execute(columns))
             connection.execute(migration.sql)
             created, extended = changed_tables([migration])
@@ -117,7 +117,7 @@ async def test_the_remedies_restart_a_subscriber_and_keep_new_tables_from_it(ver
 
                 if version:
                     for dsn in (shop, reports):
-                        await migrate(dsn, migrations()[:version])
+                        await migrate(dsn, load_migrations()[:version])
                     copy.execute("TRUNCATE outbox.migration")
                 source.execute(ORDERS)
                 source.execute("INSERT INTO orders VALUES (1); CREATE PUBLICATION reports FOR ALL TABLES")

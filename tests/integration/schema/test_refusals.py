@@ -7,8 +7,8 @@ import psycopg
 import pytest
 from psycopg.conninfo import make_conninfo
 
-from relay.database.schema.migrate import compare, migrate
-from relay.database.schema.migration import migrations
+from relay.database.schema.migrate import compare_schema_version, migrate
+from relay.database.schema.migration import load_migrations
 from relay.errors import DatabaseUnavailableError
 from relay.local.sandbox import Sandbox
 from tests.integration.schema.migrating import relay
@@ -58,7 +58,7 @@ async def test_the_suggested_grant_quotes_the_names(postgres: Postgres) -> None:
 async def test_the_owner_of_the_schema_needs_no_right_to_create_one(new_database: str) -> None:
     async with connected(new_database) as connection:
         mine = await user(connection, new_database, "CREATE SCHEMA outbox AUTHORIZATION {user}")
-    await migrate(mine, migrations()[:-1])
+    await migrate(mine, load_migrations()[:-1])
     assert relay(mine, "migrate").stdout == f"applied {NAMES[-1]}\n"
 
 
@@ -134,7 +134,7 @@ async def test_a_schema_of_another_application_is_left_unchanged(new_database: s
 async def test_a_waiting_migration_reports_the_blocking_session(new_database: str, tmp_path: Path) -> None:
     # The next one takes a lock on the table of jobs.
     before = NAMES.index("0010_new_rows")
-    await migrate(new_database, migrations()[:before])
+    await migrate(new_database, load_migrations()[:before])
     waits = "SELECT count(*) > 0 FROM pg_locks WHERE relation = 'outbox.job'::regclass AND NOT granted"
     async with (
         connected(new_database) as observer,
@@ -167,7 +167,7 @@ async def test_behind_a_proxy_that_makes_up_process_ids_only_the_blocker_is_name
     with pgbouncer(sandbox, copy, mode=mode, further="server_round_robin = 1\n") as proxied:
         async with await psycopg.AsyncConnection.connect(copy, application_name="report") as report:
             await report.execute("TABLE outbox.job")
-            migrating = asyncio.create_task(migrate(proxied, alter, tell=said.put_nowait))
+            migrating = asyncio.create_task(migrate(proxied, alter, report=said.put_nowait))
             first = await said.get()
             await report.rollback()
             await migrating
@@ -181,7 +181,7 @@ async def test_a_waiting_migration_reports_a_prepared_transaction(copy: str) -> 
     alter = following("ALTER TABLE outbox.job ADD COLUMN note text;")
     async with await psycopg.AsyncConnection.connect(copy, autocommit=True) as other:
         await other.execute("BEGIN; TABLE outbox.job; PREPARE TRANSACTION 'forgotten'")
-        migrating = asyncio.create_task(migrate(copy, alter, tell=said.put_nowait))
+        migrating = asyncio.create_task(migrate(copy, alter, report=said.put_nowait))
         first = await said.get()
         await other.execute("ROLLBACK PREPARED 'forgotten'")
         await migrating
@@ -203,7 +203,7 @@ async def test_a_comparison_waits_3_s_for_a_lock(copy: str) -> None:
         await other.execute("LOCK TABLE outbox.migration")
         async with asyncio.timeout(20):
             with pytest.raises(DatabaseUnavailableError, match=r"outbox\.migration stayed locked for 3 s"):
-                await compare(copy)
+                await compare_schema_version(copy)
 
 
 async def test_a_comparison_has_a_timeout_for_the_reply(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -212,7 +212,9 @@ async def test_a_comparison_has_a_timeout_for_the_reply(monkeypatch: pytest.Monk
         port = server.sockets[0].getsockname()[1]
         async with asyncio.timeout(30):
             with pytest.raises(DatabaseUnavailableError, match=r"did not respond within 0\.5 s"):
-                await compare(f"postgresql://postgres@127.0.0.1:{port}/app?sslmode=disable&gssencmode=disable")
+                await compare_schema_version(
+                    f"postgresql://postgres@127.0.0.1:{port}/app?sslmode=disable&gssencmode=disable"
+                )
 
 
 async def _silent(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:

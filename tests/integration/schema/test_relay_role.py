@@ -7,12 +7,12 @@ from psycopg.conninfo import make_conninfo
 
 from relay.database.connection.pool import Database
 from relay.database.statements import SQL
-from relay.engine.fleet.store import Fleet
-from relay.engine.lanes.repair import repair_stranded, unblock_lanes
+from relay.engine.fleet.store import FleetStore
+from relay.engine.lanes.repair import repair_stranded, skip_dead_holders
 from relay.errors import RelayError
-from relay.maintenance.deletion import retain_attempts, retain_jobs
-from relay.model.claim import Range
-from relay.model.delivery import ErrorClass, Failure, Settlement
+from relay.maintenance.deletion import prune_attempts, prune_jobs
+from relay.model.claim import ClaimRange
+from relay.model.delivery import AttemptError, ErrorClass, Settlement
 from relay.model.destination import Destination, RetryPolicy
 from relay.model.served import ServedDestinations
 from relay.operator.check.database import missing_privileges
@@ -25,14 +25,21 @@ from tests.support.table import Connection
 
 # EXPLAIN cannot take these: LOCK, and the DO blocks and index builds that only an owner runs.
 UNEXPLAINED = {"registry_lock", "grants", "lock_tables", "endpoint_role", "index_job_tenant", "index_job_endpoint_due"}
-UNEXPLAINED |= {"keep_function", "forwarder_grants", "one_login", "create_roles", "replica_trigger", "script_fits"}
-UNEXPLAINED |= {"script_follows", "timer_grants", "withhold_timers", "erasure_trigger"}
+UNEXPLAINED |= {
+    "create_forwarder",
+    "forwarder_grants",
+    "one_login",
+    "create_roles",
+    "replica_trigger",
+    "script_check_roles",
+}
+UNEXPLAINED |= {"script_check_version", "timer_grants", "revoke_timers", "erasure_trigger"}
 # LISTEN, UNLISTEN and COMMIT need no privilege.
 UNEXPLAINED |= {"listen_probe", "unlisten_probe", "commit_and_chain"}
 # Only `relay migrate` runs it, without parameters, and so it does not escape its percent signs.
 UNEXPLAINED.add("objects")
 # The role of replicas must not be able to run it.
-UNEXPLAINED.add("copy_empty")
+UNEXPLAINED.add("copy_truncate")
 # The owner of a captured table runs these, with the role outbox_producer.
 UNEXPLAINED |= {"capture_add", "capture_remove", "capture_example", "capture_dismiss"}
 UNEXPLAINED |= {"snapshot_start", "snapshot_abort", "snapshot_backlog", "snapshot_step"}
@@ -53,7 +60,7 @@ async def test_a_relay_can_do_all_of_its_work(database: str, producer: Connectio
         await operate(Destinations(connections))
         await insert(producer, entity_key="order-1")
         await insert(producer, entity_key="order-1")
-        fleet = Fleet(connections, ServedDestinations(), name="one")
+        fleet = FleetStore(connections, ServedDestinations(), name="one")
         assert [each.name for each in await fleet.heartbeat({}, idle=True)] == ["one"]
         await fleet.leave(idle=True)
         await work(Store(connections, locked_by="here", lease_s=60), Store(connections, locked_by="lost", lease_s=0))
@@ -72,7 +79,7 @@ async def operate(registry: Destinations) -> None:
 
 async def work(store: Store, late: Store) -> None:
     """Runs every statement of the pipeline, with one lease that expires at once."""
-    ranges = [Range("shop", 1, free=1, width=10, retries=retries) for retries in (False, True)]
+    ranges = [ClaimRange("shop", 1, free=1, batch_size=10, retries=retries) for retries in (False, True)]
     [lapsing] = (await late.claim(ranges, payload_bytes=1_000)).jobs
     shop = [Destination("shop", "", retry=RetryPolicy(max_attempts=9))]
     expired, _ = await store.expired_leases(shop, limit=10)
@@ -80,12 +87,12 @@ async def work(store: Store, late: Store) -> None:
     [job] = (await store.claim(ranges, payload_bytes=1_000)).jobs
     assert job.id == lapsing.id
     assert await late.renew([lapsing.token]) == (set(), {lapsing.id})
-    failure = Failure(ErrorClass.STATUS, "410", 0.1, 410)
-    dead = Settlement(job, "dead", holds_lane=True, pauses=True, failure=failure)
+    failure = AttemptError(ErrorClass.STATUS, "410", 0.1, 410)
+    dead = Settlement(job, "dead", holds_lane=True, pauses_destination=True, failure=failure)
     assert settled_ids(await store.settle([dead])) == {job.id}
-    assert await unblock_lanes(store.database, ["shop"], limit=10) == 1
+    assert await skip_dead_holders(store.database, ["shop"], limit=10) == 1
     await repair_stranded(store.database, ("", ""), limit=10)
-    await retain_jobs(store.database, 0, limit=10)
-    await retain_attempts(store.database, 0, limit=10)
+    await prune_jobs(store.database, 0, limit=10)
+    await prune_attempts(store.database, 0, limit=10)
     await retain_dead(store.database, 0, limit=10)
-    await store.set_idle(idle=True)
+    await store.set_idle_flag(idle=True)

@@ -6,8 +6,8 @@ from pathlib import Path
 import pytest
 from psycopg import sql
 
-from relay.database.schema.migrate import compare, migrate
-from relay.database.schema.migration import migrations
+from relay.database.schema.migrate import compare_schema_version, migrate
+from relay.database.schema.migration import load_migrations
 from tests.integration.schema.catalog import catalog
 from tests.integration.schema.migrating import relay
 from tests.integration.schema.steps import NAMES
@@ -155,7 +155,7 @@ async def test_the_usual_options_keep_captures_and_endpoints(
 async def test_an_earlier_schema_is_upgraded_on_a_server_without_the_roles(
     postgres: Postgres, elsewhere: Postgres, target: str, tmp_path: Path
 ) -> None:
-    await migrate(target, migrations()[:44])
+    await migrate(target, load_migrations()[:44])
     dump(postgres, target, tmp_path / "dump", "--no-privileges")
     moved = elsewhere.create_database("moved")
     restore(elsewhere, tmp_path / "dump", moved)
@@ -168,7 +168,7 @@ async def test_a_schema_only_restore_is_recorded_as_migrated(
 ) -> None:
     dump(postgres, source, tmp_path / "dump", "--schema-only")
     restore(postgres, tmp_path / "dump", target)
-    assert (await compare(target)).verdict == "behind"
+    assert (await compare_schema_version(target)).status == "behind"
     done = relay(target, "migrate")
     assert (done.returncode, done.stdout) == (0, f"recorded {', '.join(NAMES)}: schema outbox matches them\n")
     async with connected(source) as before, connected(target) as after:

@@ -4,7 +4,7 @@ from psycopg import sql
 from psycopg.conninfo import make_conninfo
 
 from relay.database.connection.pool import Database
-from relay.engine.fleet.store import Fleet
+from relay.engine.fleet.store import FleetStore
 from relay.model.served import ServedDestinations
 from relay.operator.destinations.registry import Destinations
 from tests.integration.schema.privileges import accepted, refused
@@ -145,7 +145,7 @@ async def test_a_reader_sees_the_status_and_all_replicas(database: str) -> None:
         Database(make_conninfo(database, user="schema_relay"), name="relay") as replica,
         Database(make_conninfo(database, user="schema_reader"), name="relay admin") as viewer,
     ):
-        await Fleet(replica, ServedDestinations(), name="pod-1-01234567").heartbeat({}, idle=False)
+        await FleetStore(replica, ServedDestinations(), name="pod-1-01234567").heartbeat({}, idle=False)
         status = await Destinations(viewer).status()
     assert status.destinations == []
     assert [each.name for each in status.replicas] == ["pod-1-01234567"]

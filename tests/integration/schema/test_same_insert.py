@@ -7,7 +7,7 @@ import psycopg
 import pytest
 
 from relay.database.schema.migrate import migrate
-from relay.database.schema.migration import migrations
+from relay.database.schema.migration import load_migrations
 from relay.errors import SchemaError
 from relay.rules.matching.topics import is_event_topic
 from tests.integration.schema.inserts import (
@@ -53,9 +53,9 @@ def changed_on_purpose(case):
 async def schemas(postgres, template):
     """A connection for each schema. The cases that changed on purpose are compared with schema 39."""
     dsns = {32: postgres.create_database("same_32")}
-    await migrate(dsns[32], migrations()[:32])
+    await migrate(dsns[32], load_migrations()[:32])
     dsns[39] = postgres.create_database("same_39", template="same_32")
-    await migrate(dsns[39], migrations()[:39])
+    await migrate(dsns[39], load_migrations()[:39])
     dsns["newest"] = postgres.create_database("same_newest", template=template)
     connections = {name: psycopg.connect(dsn, autocommit=True) for name, dsn in dsns.items()}
     for connection in connections.values():

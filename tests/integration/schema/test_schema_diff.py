@@ -6,7 +6,7 @@ import pytest
 from psycopg import AsyncConnection
 
 from relay.database.connection.pool import Database
-from relay.database.schema.diff import diff_schema, differences
+from relay.database.schema.diff import diff_catalog, diff_schema
 from relay.database.statements import SQL
 from tests.integration.schema.migrating import relay
 from tests.support.postgres import Postgres
@@ -79,11 +79,11 @@ async def one(postgres: Postgres, template: str) -> AsyncIterator[Connection]:
 async def sentences(connection: Connection, change: str) -> list[str]:
     """Returns the differences after a change. The change is rolled back."""
     await connection.execute(change.encode())
-    await connection.execute(SQL["print_settings"])
+    await connection.execute(SQL["catalog_settings"])
     cursor = await connection.execute(SQL["catalog"])
-    found = differences(await cursor.fetchall())
+    found = diff_catalog(await cursor.fetchall())
     await connection.rollback()
-    return [each.sentence for each in found]
+    return [each.message for each in found]
 
 
 async def test_the_catalog_file_is_what_the_migrations_build(copy: str) -> None:

@@ -13,8 +13,8 @@ from alembic.operations import Operations
 from psycopg.conninfo import conninfo_to_dict
 from sqlalchemy import MetaData, create_engine, text
 
-from relay.database.schema.migrate import compare, migrate
-from relay.database.schema.migration import migrations
+from relay.database.schema.migrate import compare_schema_version, migrate
+from relay.database.schema.migration import load_migrations
 from tests.integration.schema.catalog import catalog
 from tests.integration.schema.migrating import psql
 from tests.integration.schema.steps import NAMES
@@ -38,7 +38,7 @@ def everything() -> str:
 
 async def assert_as_migrated(dsn: str, copy: str) -> None:
     """Asserts that nothing is left to migrate, and that the schema equals a migrated one."""
-    assert (await compare(dsn)).verdict == "same"
+    assert (await compare_schema_version(dsn)).status == "same"
     assert await migrate(dsn) == []
     async with connected(dsn) as scripted, connected(copy) as fresh:
         assert await catalog(scripted) == await catalog(fresh)
@@ -97,12 +97,12 @@ async def test_a_second_run_is_refused_and_changes_nothing(new_database: str, co
 
 @pytest.mark.parametrize("after", ["0", "2", "4", str(len(NAMES) - 1)])
 async def test_a_script_for_another_schema_names_the_one_that_fits(new_database: str, after: str) -> None:
-    await migrate(new_database, migrations()[:3])
+    await migrate(new_database, load_migrations()[:3])
     assert "write the script with --after 3" in psql(new_database, script("--after", after).stdout).stderr
 
 
 async def test_it_continues_a_restored_schema_that_has_no_rows(new_database: str) -> None:
-    await migrate(new_database, migrations()[:3])
+    await migrate(new_database, load_migrations()[:3])
     assert psql(new_database, "TRUNCATE outbox.migration").returncode == 0
     assert psql(new_database, script("--after", "3").stdout).returncode == 0
 
@@ -112,7 +112,7 @@ def test_all_migrations_come_after_a_negative_number(everything: str) -> None:
 
 
 async def test_it_continues_after_the_migrations_of_a_database(new_database: str, copy: str) -> None:
-    await migrate(new_database, migrations()[:3])
+    await migrate(new_database, load_migrations()[:3])
     assert psql(new_database, script("--after", "3").stdout).returncode == 0
     await assert_as_migrated(new_database, copy)
 

@@ -3,8 +3,8 @@
 import pytest
 
 from relay.database.schema.migrate import migrate
-from relay.database.schema.migration import migrations
-from relay.database.schema.upgrade import script
+from relay.database.schema.migration import load_migrations
+from relay.database.schema.upgrade import build_script
 from tests.integration.schema.migrating import relay
 from tests.support.pages import snippet
 from tests.support.schema.rows import connected
@@ -29,7 +29,7 @@ async def test_the_manuals_revoke_stays_and_is_no_fault(copy, lost):
     async with connected(copy) as owner:
         await owner.execute(snippet("docs/deploy/database.md", "sql policies") + lost)
         said = []
-        await migrate(copy, tell=said.append)
+        await migrate(copy, report=said.append)
         assert said == ["restored the grants of schema outbox" if lost else "nothing to do"]
         assert await one(owner, MAY_CALL) == (False, False)
     assert "schedule" not in relay(copy, "check", "--schema").stdout
@@ -50,12 +50,12 @@ async def test_timers_that_work_beside_policies_stay_until_the_statement_of_chec
     "way", ["command", pytest.param("script", marks=pytest.mark.long), pytest.param("roles", marks=pytest.mark.long)]
 )
 async def test_producers_under_policies_do_not_get_timers_by_an_upgrade(new_database, way):
-    await migrate(new_database, migrations()[:BEFORE_TIMERS], roles=way != "roles")
+    await migrate(new_database, load_migrations()[:BEFORE_TIMERS], roles=way != "roles")
     async with connected(new_database) as owner:
         await owner.execute(POLICIES)
         if way == "script":
             async with owner.transaction():
-                await owner.execute(script(BEFORE_TIMERS))
+                await owner.execute(build_script(BEFORE_TIMERS))
         await migrate(new_database, roles=True)
         assert await one(owner, MAY_CALL) == (False, False)
 

@@ -9,7 +9,7 @@ import pytest
 from psycopg import errors, sql
 
 from relay.database.connection.pool import Database
-from relay.timers.firing import Firer
+from relay.timers.firing import TimerLoop
 from tests.integration.schema.tenants import until_blocked
 from tests.support.databases import copy_of
 from tests.support.schema.rows import connected, insert, subscribe
@@ -49,8 +49,8 @@ async def fire(connection: Connection) -> tuple[int, int]:
     return counts
 
 
-def firer(database: Database, *, has_timers: bool = True) -> Firer:
-    return Firer(database, has_timers=lambda: has_timers, on_fired=lambda: None)
+def firer(database: Database, *, has_timers: bool = True) -> TimerLoop:
+    return TimerLoop(database, has_timers=lambda: has_timers, on_fired=lambda: None)
 
 
 @pytest.fixture

@@ -4,15 +4,15 @@ from collections.abc import AsyncIterator
 
 import pytest
 
-from relay.database.connection.sharing import is_shared
+from relay.database.connection.pooler_detection import is_shared
 from relay.database.schema.endpoints import set_up_endpoints
-from relay.database.schema.migrator import Migrator
+from relay.database.schema.migrator import MigrationConnection
 from relay.errors import DatabaseUnavailableError, SchemaError
 from tests.support.table import Connection
 
 
-def migrator(connection: Connection) -> Migrator:
-    return Migrator(connection, 3, lambda: is_shared(connection, connection.info.dsn, 5))
+def migrator(connection: Connection) -> MigrationConnection:
+    return MigrationConnection(connection, 3, lambda: is_shared(connection, connection.info.dsn, 5))
 
 
 @pytest.fixture

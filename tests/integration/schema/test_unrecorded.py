@@ -3,9 +3,9 @@
 import psycopg
 import pytest
 
-from relay.database.schema.migrate import compare, migrate
-from relay.database.schema.migration import migrations
-from relay.database.schema.upgrade import script
+from relay.database.schema.migrate import compare_schema_version, migrate
+from relay.database.schema.migration import load_migrations
+from relay.database.schema.upgrade import build_script
 from relay.errors import SchemaError
 
 
@@ -15,26 +15,26 @@ def execute(dsn: str, statements: str) -> None:
 
 
 async def test_a_schema_that_a_script_upgraded_is_adopted(new_database: str) -> None:
-    await migrate(new_database, migrations()[:62])
-    execute(new_database, "TRUNCATE outbox.migration;" + script(62))
-    assert await migrate(new_database) == [each.name for each in migrations()[:62]]
-    assert (await compare(new_database)).verdict == "same"
+    await migrate(new_database, load_migrations()[:62])
+    execute(new_database, "TRUNCATE outbox.migration;" + build_script(62))
+    assert await migrate(new_database) == [each.name for each in load_migrations()[:62]]
+    assert (await compare_schema_version(new_database)).status == "same"
 
 
 async def test_a_schema_that_an_earlier_release_upgraded_is_adopted_and_upgraded(new_database: str) -> None:
-    await migrate(new_database, migrations()[:62])
+    await migrate(new_database, load_migrations()[:62])
     execute(new_database, "DELETE FROM outbox.migration WHERE version <= 60")
-    assert await migrate(new_database) == [each.name for each in (*migrations()[:60], *migrations()[62:])]
-    assert (await compare(new_database)).verdict == "same"
+    assert await migrate(new_database) == [each.name for each in (*load_migrations()[:60], *load_migrations()[62:])]
+    assert (await compare_schema_version(new_database)).status == "same"
 
 
 async def test_a_script_that_skipped_a_migration_is_not_adopted(new_database: str) -> None:
-    await migrate(new_database, migrations()[:61])
-    execute(new_database, "TRUNCATE outbox.migration;" + script(62))
+    await migrate(new_database, load_migrations()[:61])
+    execute(new_database, "TRUNCATE outbox.migration;" + build_script(62))
     with pytest.raises(SchemaError, match=r"differs from .* is missing.*--after"):
         await migrate(new_database)
 
 
 async def test_missing_records_are_not_reported_as_missing_migrations(copy: str) -> None:
     execute(copy, "DELETE FROM outbox.migration WHERE version <= 62")
-    assert "no record of 0001_job to 0062_last_delivery" in (await compare(copy)).sentence
+    assert "no record of 0001_job to 0062_last_delivery" in (await compare_schema_version(copy)).message

@@ -7,12 +7,12 @@ import pytest
 
 from relay.database.connection.pool import Database
 from relay.database.schema.migrate import migrate
-from relay.model.delivery import LARGEST_ID
+from relay.model.delivery import MAX_ID
 from relay.operator.bulk.cancellation import WaitingJobs
 from relay.operator.bulk.retries import Retries
 from relay.operator.jobs.search import executor
 from relay.operator.jobs.search.cursor import CursorMismatchError, parse_cursor
-from relay.operator.jobs.search.keys import look_up
+from relay.operator.jobs.search.keys import list_by_key
 from relay.operator.jobs.search.listing import list_jobs
 from relay.operator.jobs.search.query import JobQuery
 from relay.operator.jobs.selection import Selection
@@ -75,7 +75,7 @@ async def test_job_show_prints_json_in_id_order_across_batches(installation, con
         (JobQuery(), (4,), [3, 2, 1]),
         (JobQuery(), (2, "a", "e", 4), [6, 5, 1]),
         (JobQuery(), (0, "b", None, 5), [6]),
-        (JobQuery(sort="oldest"), (LARGEST_ID, "b", "e", 3), [1, 2]),
+        (JobQuery(sort="oldest"), (MAX_ID, "b", "e", 3), [1, 2]),
         (JobQuery(status="pending"), (2,), [6, 1, 3, 5]),
         (JobQuery(status="waiting"), (1, "b"), [3, 6, 5]),
         (JobQuery(status="waiting"), (6, "a", None), [5]),
@@ -91,8 +91,8 @@ async def test_a_cursor_from_1_13_continues_through_the_history_of_a_key(pool, c
     await connection.execute(
         "UPDATE outbox.job SET status = 'done', holds_lane = false, finished_at = now() WHERE id <> 2"
     )
-    cursor = cursor_of_1_13(4, "a", "e", LARGEST_ID)
-    page = await look_up(pool, JobQuery(Selection(idempotency_key="k")), limit=9, cursor=cursor, to_end=True)
+    cursor = cursor_of_1_13(4, "a", "e", MAX_ID)
+    page = await list_by_key(pool, JobQuery(Selection(idempotency_key="k")), limit=9, cursor=cursor, to_end=True)
     assert [job.id for job in page.jobs] == [3, 1]
 
 

@@ -9,8 +9,8 @@ import pytest
 
 from relay.database.connection.pool import Database
 from relay.database.schema.migrate import migrate
-from relay.endpoints.scope import Scope
-from relay.operator.endpoints.catalogue import sync_catalogue
+from relay.endpoints.scope import TenantScope
+from relay.operator.endpoints.catalog import sync_catalog
 from relay.web.admin.guard import COOKIE
 from tests.integration.text.world import POLICY, World
 from tests.support.beats import beating
@@ -31,11 +31,11 @@ async def world(postgres: Postgres) -> AsyncIterator[World]:
         Database(dsn, name="test") as database,
         dashboard.site(dsn, endpoints=POLICY) as site,
         site.program(dashboard.TOKENS["admin"]) as admin,
-        portal.site(scope := Scope(database, POLICY, "acme", "Ada")) as customers,
+        portal.site(scope := TenantScope(database, POLICY, "acme", "Ada")) as customers,
         beating(dsn),
     ):
         await seed(connection)
-        await sync_catalogue(database, POLICY, generation=0, actor="test")
+        await sync_catalog(database, POLICY, generation=0, actor="test")
         admin.headers["Origin"] = site.origin
         await dashboard.log_in(admin, dashboard.TOKENS["admin"])
         form_token = dashboard.form_token(await admin.get("/admin/operations"))

@@ -10,11 +10,11 @@ from urllib.parse import quote, urlencode
 import httpx
 import pytest
 
-from relay.web.admin.access import SignOn
+from relay.web.admin.access import ProxyAuth
 from relay.web.admin.app import mount
 from relay.web.admin.guard import FORM_TOKEN
 from relay.web.admin.openapi import document
-from relay.web.admin.params import FILTERS, JOB_FILTERS
+from relay.web.admin.params import DEAD_FILTERS, JOB_FILTERS
 from relay.web.admin.service import AdminService
 from relay.web.portal.app import Portal
 from relay.web.portal.guard import COOKIE
@@ -44,21 +44,21 @@ class _Unused:
     has_endpoints = True
 
 
-ADMIN = sorted(all_routes([mount(cast("AdminService", _Unused()), TOKENS, SignOn())]))
+ADMIN = sorted(all_routes([mount(cast("AdminService", _Unused()), TOKENS, ProxyAuth())]))
 PORTAL = [(each.method, each.path) for each in Portal(cast("Any", None), portal.policy(), POLICY).pages]
 # The fields of the pages, by the end of their path. The API's are in its OpenAPI document.
 CHANGE = {"GET": ("id", "destination"), "POST": ("ids", "destination", "why")}
 ADMIN_FIELDS: Mapping[str, Mapping[str, tuple[str, ...]]] = {
     "/login": {"GET": ("next",), "POST": ("next", "name")},
-    "/admin/dead": {"GET": (*FILTERS, "after")},
+    "/admin/dead": {"GET": (*DEAD_FILTERS, "after")},
     "/admin/jobs": {"GET": (*JOB_FILTERS, "q", "cursor")},
     "/attempts": {"GET": ("destination", "entity")},
     "/destinations/{name}": {"GET": ("period",)},
     "/pause": {"POST": ("why", "for")},
     "/endpoints": {"GET": ("search", "state", "cursor")},
     "/route": {"GET": ("topic",), "POST": ("topic", "why")},
-    "/replays/new": {"GET": (*FILTERS[:-1], "limit", "rate")},
-    "/replays": {"POST": (*FILTERS[:-1], "limit", "rate", "why")},
+    "/replays/new": {"GET": (*DEAD_FILTERS[:-1], "limit", "rate")},
+    "/replays": {"POST": (*DEAD_FILTERS[:-1], "limit", "rate", "why")},
     **dict.fromkeys(("/redrive", "/discard", "/retry", "/jobs/cancel", "/erase"), CHANGE),
 }
 SETTINGS = {"POST": ("url", "description", "topics", "filter", "on_dead", "headers", "key")}
@@ -185,7 +185,7 @@ async def test_no_text_fails_the_portal(world: World, method: str, path: str) ->
     asked = Asked(
         method,
         customer.home + path,
-        {"endpoint": name, "event": portal.KEYS.hide(tenant, str(job_id))},
+        {"endpoint": name, "event": portal.KEYS.encrypt_text(tenant, str(job_id))},
         {FORM_TOKEN: customer.form_token, "url": world.url, "topics": "*", "since": "1d"},
         headers={"Cookie": f"{COOKIE}={customer.token}", "Origin": portal.ORIGIN},
     )

@@ -4,7 +4,7 @@ from dataclasses import dataclass
 
 import httpx
 
-from relay.endpoints.scope import Scope
+from relay.endpoints.scope import TenantScope
 from tests.support.endpoints.policy import policy
 from tests.support.table import Connection
 from tests.support.web import dashboard, portal
@@ -18,7 +18,7 @@ class World:
 
     dsn: str
     connection: Connection
-    scope: Scope
+    scope: TenantScope
     url: str
     dashboard: dashboard.ServedDashboard
     admin: httpx.AsyncClient

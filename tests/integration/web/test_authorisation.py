@@ -6,7 +6,7 @@ from typing import cast
 import httpx
 import pytest
 
-from relay.web.admin.access import SignOn
+from relay.web.admin.access import ProxyAuth
 from relay.web.admin.app import mount
 from relay.web.admin.service import AdminService
 from tests.integration.web.audit import operations
@@ -47,7 +47,7 @@ def test_these_tables_list_exactly_the_existing_routes() -> None:
         replica = "here"
         has_endpoints = True
 
-    found = list(all_routes([mount(cast("AdminService", Somewhere()), TOKENS, SignOn())]))
+    found = list(all_routes([mount(cast("AdminService", Somewhere()), TOKENS, ProxyAuth())]))
     found = [(method, path) for method, path in found if not is_for_endpoints(path)]
     assert sorted(found) == sorted((each.method, each.path) for each in (*LOOK, *FORMS, *OPEN, *API))
 

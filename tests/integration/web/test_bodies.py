@@ -5,11 +5,11 @@ from dataclasses import replace
 import pytest
 
 from relay.model.body import BodySecret
-from relay.model.destination import RequestForm
+from relay.model.destination import RequestTemplate
 from relay.rules.requests.body_syntax import parse_body
 from tests.support.web.dashboard import TOKENS, log_in, site
 
-FORM = RequestForm("*", body=parse_body({"text": "<i>{$.a}", "key": BodySecret("hunter2")}), content_type="a/b")
+FORM = RequestTemplate("*", body=parse_body({"text": "<i>{$.a}", "key": BodySecret("hunter2")}), content_type="a/b")
 
 
 @pytest.mark.parametrize(("role", "sees"), [("admin", True), ("viewer", False)])

@@ -12,7 +12,7 @@ from relay.cli import dead, job, route
 from relay.operator.replay import replays
 from relay.web.admin import service
 from relay.web.admin.bulk_links import bulk_command
-from relay.web.admin.params import FILTERS, JOB_FILTERS
+from relay.web.admin.params import DEAD_FILTERS, JOB_FILTERS
 from tests.integration.web.pages import listed
 from tests.support.table import Connection, column
 from tests.support.web.dashboard import TOKENS, ServedDashboard
@@ -104,7 +104,7 @@ async def test_no_link_from_a_filtered_list_offers_a_job_that_the_list_hides(
             await connection.execute(TWO_JOBS, {"status": status, "first_age": ages[0], "second_age": ages[1]})
             query = urlencode({name: SAMPLES[name], **({"since": "30d"} if name == "payload" else {})})
             paths = [f"/admin/jobs?status={status}&{query}"]
-            if status == "dead" and name in FILTERS and name not in {"since", "until"}:
+            if status == "dead" and name in DEAD_FILTERS and name not in {"since", "until"}:
                 paths += [f"/admin/dead?{query}", f"/admin/dead/groups?{query}"]
             offered |= {path: await offered_jobs(admin, path) for path in paths}
     assert {path: ids for path, ids in offered.items() if ids != {1}} == {}
@@ -169,8 +169,8 @@ async def test_the_preview_of_a_cancellation_reports_running_jobs(
 async def test_a_replay_skips_jobs_that_are_delivered_after_the_preview(
     admin: httpx.AsyncClient, connection: Connection, monkeypatch: pytest.MonkeyPatch, scanned: int
 ) -> None:
-    monkeypatch.setattr(replays, "_WIDTH", scanned)
-    monkeypatch.setattr(replays, "PART_STEPS", 1)
+    monkeypatch.setattr(replays, "_BATCH_SIZE", scanned)
+    monkeypatch.setattr(replays, "MAX_COUNT_BATCHES", 1)
     await add(connection, "done")
     preview = await admin.get("/admin/replays/new?destination=billing&since=1h")
     await add(connection, "done")
@@ -182,7 +182,7 @@ async def test_a_replay_skips_jobs_that_are_delivered_after_the_preview(
 async def test_a_partial_preview_suggests_a_command_with_its_filters(
     admin: httpx.AsyncClient, connection: Connection, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(service, "MOST_AT_ONCE", 1)
+    monkeypatch.setattr(service, "MAX_BULK_JOBS", 1)
     for _ in range(2):
         await add(connection, "dead", "it's")
     page = await admin.get("/admin/dead/discard", params={"all": "1", "destination": "billing", "topic": "it's"})
@@ -209,7 +209,7 @@ def test_a_suggested_command_has_an_option_for_every_filter_or_is_omitted() -> N
 async def test_a_filter_that_would_be_ignored_is_rejected(admin: httpx.AsyncClient) -> None:
     bearer = {"Authorization": f"Bearer {TOKENS['admin']}"}
     lists = ("dead", "dead/groups", "api/v1/dead", "api/v1/dead/groups")
-    paths = [f"{path}?{name}=x" for path in lists for name in set(JOB_FILTERS) - {*FILTERS, "sort"}]
+    paths = [f"{path}?{name}=x" for path in lists for name in set(JOB_FILTERS) - {*DEAD_FILTERS, "sort"}]
     for path in (*paths, "dead/discard?all=1&id=1", "api/v1/operations?destination=ep.*"):
         assert (await admin.get(f"/admin/{path}", headers=bearer)).status_code == 400, path
     assert (await admin.post("/admin/api/v1/route?tenant=a", json={"ids": []}, headers=bearer)).status_code == 400

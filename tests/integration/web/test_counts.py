@@ -5,10 +5,10 @@ import re
 
 import httpx
 
-from relay.operator.jobs.search.listing import COUNTED
+from relay.operator.jobs.search.listing import COUNT_CAP
 from relay.rules.diagnosis.expired_leases import LEASE_ADVICE
-from relay.text.counts import counted
-from relay.web.admin.service import OFFERED
+from relay.text.counts import pluralize
+from relay.web.admin.service import MAX_DESTINATION_CHOICES
 from tests.integration.web.pages import _ROW, _TAB, listed, tabs
 from tests.support.table import Connection, rows
 from tests.support.web.seed import Seeded
@@ -50,7 +50,7 @@ async def test_each_group_of_dead_letters_leads_to_its_jobs(admin: httpx.AsyncCl
     previews = re.findall(r'href="([^"]+)">Discard<', page)
     for (link, count), preview in zip(links, previews, strict=True):
         assert len(await listed(admin, link)) == int(count)
-        assert f"{counted(int(count), 'job')} would be discarded" in (await admin.get(html.unescape(preview))).text
+        assert f"{pluralize(int(count), 'job')} would be discarded" in (await admin.get(html.unescape(preview))).text
 
 
 async def test_a_group_of_expired_leases_points_to_the_replica(
@@ -119,7 +119,7 @@ async def test_the_tab_retrying_has_the_failed_jobs_whether_or_not_they_are_due(
 async def test_a_tab_that_stopped_counting_shows_no_number(viewer: httpx.AsyncClient, connection: Connection) -> None:
     await connection.execute(
         "INSERT INTO outbox.job (destination, topic, payload) SELECT 'billing', 'a', '{}' FROM generate_series(0, %s)",
-        (COUNTED,),
+        (COUNT_CAP,),
     )
     exact = dict.fromkeys(("Running", "Blocked", "Dead", "Unrouted"), "0")
     assert await tabs(viewer, "") == exact
@@ -144,7 +144,7 @@ async def test_the_list_of_destinations_is_bounded_and_takes_any_other_name(
     await connection.execute("INSERT INTO outbox.job (destination, topic, payload) VALUES ('d2999', 'a', '{}')")
     page = (await viewer.get("/admin/jobs?destination=d2999")).text
     offered = re.findall(r'<option value="(\w+)">', page)
-    assert (len(offered), offered[:2], "d2999" in offered) == (OFFERED, ["billing", "d1000"], False)
+    assert (len(offered), offered[:2], "d2999" in offered) == (MAX_DESTINATION_CHOICES, ["billing", "d1000"], False)
     assert _ROW.findall(page) == ["1"]
 
 

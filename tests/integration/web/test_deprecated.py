@@ -6,7 +6,7 @@ import pytest
 import yaml
 from jsonschema import Draft202012Validator
 
-from relay.telemetry.tally import Tally
+from relay.telemetry.counters import Counters
 from relay.web.admin.local import MINUTES, LocalState, Minute
 from tests.integration.web.documents import DOCUMENT
 from tests.support.table import one
@@ -22,7 +22,7 @@ async def program(dashboard):
 
 
 def count(tally, destination, *, delivered=0, failed=0, duration_s=0.02):
-    counts = tally.of[destination]
+    counts = tally.by_destination[destination]
     counts.delivered += delivered
     counts.failed["status"] += failed
     for _ in range(delivered + failed):
@@ -73,11 +73,11 @@ async def test_minutes_and_success_ratio_count_only_the_answering_replica(progra
 
 
 def test_a_minute_ages_and_is_forgotten_after_an_hour():
-    tally = Tally(["a"])
+    tally = Counters(["a"])
     local = LocalState(tally, list)
     count(tally, "a", failed=2)
     local.end_minute()
-    tally.add(["b"])
+    tally.add_destinations(["b"])
     count(tally, "a", delivered=2)
     count(tally, "b", delivered=2, duration_s=0.7)
     assert local.minutes("a")[-2:] == [

@@ -7,7 +7,7 @@ from jsonschema import Draft202012Validator  # type: ignore[import-untyped]
 
 from relay.web.admin.openapi import document
 
-DOCUMENT = document(several=True)
+DOCUMENT = document(multidb=True)
 
 
 def test_no_response_forbids_further_keys() -> None:

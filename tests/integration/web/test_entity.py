@@ -6,7 +6,7 @@ import re
 import pytest
 
 from relay.database.statements import SQL
-from relay.operator.story import entity, reading
+from relay.operator.timeline import entity, loader
 from relay.web.admin import entity as entity_page
 from relay.web.admin.guard import FORM_TOKEN
 from tests.integration.web.pages import buttons, remedies
@@ -109,7 +109,7 @@ async def test_a_search_for_timers_goes_on_likewise(viewer, connection, monkeypa
 
 
 async def test_a_full_page_leads_to_the_earlier_jobs(viewer, connection, monkeypatch):
-    monkeypatch.setattr(entity_page, "MOST_JOBS", 3)
+    monkeypatch.setattr(entity_page, "MAX_JOBS", 3)
     await connection.execute(_OTHERS, ("order-42", 5))
     first = await read(viewer, PAGE)
     assert (rows(first), rows(await read(viewer, link(first, "prev")))) == ([3, 4, 5], [1, 2])
@@ -118,7 +118,7 @@ async def test_a_full_page_leads_to_the_earlier_jobs(viewer, connection, monkeyp
 async def test_a_full_page_keeps_its_older_waiting_jobs_while_the_search_for_timers_goes_on(
     viewer, connection, monkeypatch
 ):
-    monkeypatch.setattr(entity_page, "MOST_JOBS", 2)
+    monkeypatch.setattr(entity_page, "MAX_JOBS", 2)
     monkeypatch.setattr(entity, "TIMERS_CAP", 1)
     await connection.execute(_SCHEDULED)
     await connection.execute(_OTHERS, ("order-42", 3))
@@ -135,7 +135,7 @@ async def test_an_invalid_address_is_refused(viewer, query):
 async def test_the_job_that_was_waited_for_is_found_by_its_end_however_many_were_inserted_between(
     viewer, connection, monkeypatch
 ):
-    monkeypatch.setattr(reading, "EARLIER_CAP", 2)
+    monkeypatch.setattr(loader, "EARLIER_CAP", 2)
     ids = await record_incident(connection, repaired=True)
     shown = await viewer.get(
         f"/admin/api/v1/jobs/{ids['ticket.issued']}", headers={"Authorization": f"Bearer {TOKENS['viewer']}"}
@@ -146,7 +146,7 @@ async def test_the_job_that_was_waited_for_is_found_by_its_end_however_many_were
 
 
 async def test_the_optional_index_finds_the_job_that_was_waited_for(viewer, connection, monkeypatch):
-    monkeypatch.setattr(reading, "EARLIER_CAP", 6)
+    monkeypatch.setattr(loader, "EARLIER_CAP", 6)
     ids = await record_incident(connection, repaired=True)
     # These hide the payment from both ranges that stand in for the index.
     await connection.execute(_OTHERS, (None, 6))

@@ -96,7 +96,7 @@ async def embedded(database: str, tmp_path: Path) -> AsyncIterator[Embedded]:
     async with AsyncExitStack() as stack:
         process = Process(settings, [Destination("shop", "http://127.0.0.1:1/")], Senders(Sender()))
         replica = Replica(process)
-        await stack.enter_async_context(process.senders.opened())
+        await stack.enter_async_context(process.senders.open())
         reload_on_change(replica, Configuration(settings, ()))
         stack.callback(asyncio.get_running_loop().remove_signal_handler, signal.SIGHUP)
         routes = health.routes(health.Health(replica, stall_s=STALL_S))
@@ -155,15 +155,15 @@ async def test_a_replica_is_alive_if_all_loops_wait_for_the_database(
             running.stall(name)
     await running.web.answers("/readyz", 503, text="loop sample has made no progress")
     stuck = running.loop("claim")
-    await eventually(lambda: stuck.stuck_s >= 2.5 * STALL_S, within_s=30)
+    await eventually(lambda: stuck.step_overdue_s >= 2.5 * STALL_S, within_s=30)
     assert await running.web.get("/livez") == (200, "ok\n")
 
 
 async def test_a_loop_that_sleeps_as_planned_is_not_stalled(running: Embedded) -> None:
     await running.web.answers("/readyz", 200)
     renew = running.loop("renew")  # sleeps for a third of a lease, 20 s
-    await eventually(lambda: renew.succeeded_s <= time.monotonic() - 1.5 * STALL_S, within_s=30)
-    assert renew.behind_s == 0
+    await eventually(lambda: renew.last_success_s <= time.monotonic() - 1.5 * STALL_S, within_s=30)
+    assert renew.success_overdue_s == 0
     # On a busy machine another loop may be late for a moment. The wait ends before the next renewal.
     assert await running.web.answers("/readyz", 200, timeout_s=15) == "ok\n"
 

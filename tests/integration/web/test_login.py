@@ -3,7 +3,7 @@
 import httpx
 import pytest
 
-from relay.web.admin.access import GUESSES
+from relay.web.admin.access import MAX_AUTH_FAILURES
 from tests.support.web.dashboard import TOKENS, ServedDashboard, form_token, log_in
 
 
@@ -52,8 +52,8 @@ async def test_ten_wrong_tokens_block_every_token_from_that_address(
     dashboard: ServedDashboard, viewer: httpx.AsyncClient
 ) -> None:
     async with dashboard.program("wrong") as stranger, dashboard.program(TOKENS["admin"]) as friend:
-        answers = [(await stranger.get("/admin/api/v1/status")).status_code for _ in range(GUESSES + 1)]
-        assert answers == [401] * GUESSES + [429]
+        answers = [(await stranger.get("/admin/api/v1/status")).status_code for _ in range(MAX_AUTH_FAILURES + 1)]
+        assert answers == [401] * MAX_AUTH_FAILURES + [429]
         refused = await friend.get("/admin/api/v1/status")
         assert refused.status_code == 429
         assert 0 < int(refused.headers["retry-after"]) <= 61
@@ -67,9 +67,9 @@ async def test_x_forwarded_for_does_not_change_the_address(dashboard: ServedDash
     async with dashboard.program("wrong") as stranger:
         answers = [
             (await stranger.get("/admin/api/v1/status", headers={"X-Forwarded-For": f"192.0.2.{number}"})).status_code
-            for number in range(GUESSES + 1)
+            for number in range(MAX_AUTH_FAILURES + 1)
         ]
-    assert answers == [401] * GUESSES + [429]
+    assert answers == [401] * MAX_AUTH_FAILURES + [429]
 
 
 async def test_a_form_with_too_many_fields_is_refused(anybody: httpx.AsyncClient) -> None:

@@ -3,10 +3,10 @@
 import httpx
 import pytest
 
-from relay.model.finding import finding
-from relay.text.commands import shell_word
-from relay.text.sentences import Code
-from relay.web.admin.remedies import Action, actions, advice_parts
+from relay.model.finding import make_finding
+from relay.text.commands import shell_quote
+from relay.text.messages import InlineCode
+from relay.web.admin.remedies import Action, advice_parts, remedy_actions
 from tests.integration.web.pages import buttons, remedies
 from tests.support.table import Connection, one
 from tests.support.web.seed import Seeded
@@ -39,12 +39,12 @@ async def test_a_viewer_gets_the_commands_instead(viewer: httpx.AsyncClient, see
 
 
 def test_a_viewer_gets_the_link_to_a_job() -> None:
-    link = Action("View job 7", "/jobs/7#response", changes=False)
-    assert actions("`relay job show 7`, or `relay route`", may_change=False) == [link]
+    link = Action("View job 7", "/jobs/7#response", is_write=False)
+    assert remedy_actions("`relay job show 7`, or `relay route`", may_change=False) == [link]
 
 
 def test_a_name_is_one_value_in_the_address() -> None:
-    [action] = actions(f"`relay job cancel --destination {shell_word('a b&all=1')}`", may_change=True)
+    [action] = remedy_actions(f"`relay job cancel --destination {shell_quote('a b&all=1')}`", may_change=True)
     assert action == Action("Cancel jobs", "/jobs/cancel?destination=a+b%26all%3D1")
 
 
@@ -56,11 +56,11 @@ def test_a_name_is_one_value_in_the_address() -> None:
         "relay ping unconfigured",
         "relay job cancel --destination billing --topic a",
         "relay job cancel --destination billing --database other",
-        f"relay job cancel --destination {shell_word('a`b')}",
+        f"relay job cancel --destination {shell_quote('a`b')}",
         "relay resume 'a",
     ],
 )
 def test_code_that_no_page_does_exactly_stays_as_it_is(code: str) -> None:
-    found = finding("jobs_failing", "billing", "jobs fail", f"run `{code}`", advice="press the button")
-    assert actions(found.remedy, may_change=True) == []
-    assert advice_parts(found, []) == ("run ", Code(code))
+    found = make_finding("jobs_failing", "billing", "jobs fail", f"run `{code}`", advice="press the button")
+    assert remedy_actions(found.remedy, may_change=True) == []
+    assert advice_parts(found, []) == ("run ", InlineCode(code))

@@ -18,8 +18,8 @@ SELECT 'billing', 'order-' || n / 5, 'a', '{}', 'done', false, now() - n * inter
 
 @pytest.fixture
 async def browser(database, connection, monkeypatch):
-    monkeypatch.setattr(replays, "_WIDTH", 2)
-    monkeypatch.setattr(replays, "PART_STEPS", 1)
+    monkeypatch.setattr(replays, "_BATCH_SIZE", 2)
+    monkeypatch.setattr(replays, "MAX_COUNT_BATCHES", 1)
     await connection.execute("SET session_replication_role = replica")
     await connection.execute(JOBS)
     async with site(database) as served, served.browser() as found:
@@ -45,7 +45,7 @@ async def test_the_parts_add_up(browser, query, titles):
 async def test_a_start_covers_the_range_but_first_shows_a_refused_entity(
     browser, connection, monkeypatch, most_of_one, status, replayed
 ):
-    monkeypatch.setattr(replays, "MOST_OF_ONE_ENTITY", most_of_one)
+    monkeypatch.setattr(replays, "MAX_JOBS_PER_ENTITY", most_of_one)
     page = await browser.get("/admin/replays/new?destination=billing")
 
     fields = {FORM_TOKEN: form_token(page), "destination": "billing", "in_parts": "1"}

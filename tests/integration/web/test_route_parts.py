@@ -23,8 +23,8 @@ SUBSCRIBE = "UPDATE outbox.destination SET topics = '{first,last}'"
 
 @pytest.fixture(autouse=True)
 async def jobs(connection, monkeypatch):
-    monkeypatch.setattr(route, "_WIDTH", 2)
-    monkeypatch.setattr(service, "SMALL_STEPS", 1)
+    monkeypatch.setattr(route, "_BATCH_SIZE", 2)
+    monkeypatch.setattr(service, "MAX_SMALL_BATCHES", 1)
     await connection.execute(JOBS)
 
 

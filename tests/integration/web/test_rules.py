@@ -5,7 +5,7 @@ from dataclasses import replace
 import httpx
 import pytest
 
-from relay.model.destination import RequestForm
+from relay.model.destination import RequestTemplate
 from relay.rules.matching.filter_syntax import parse_filter
 from relay.web.admin.guard import FORM_TOKEN
 from tests.support.table import Connection, value
@@ -57,8 +57,8 @@ async def test_an_expired_job_is_sent_after_all_from_its_page(admin: httpx.Async
 async def test_the_pages_show_the_method_and_the_path(
     dashboard: ServedDashboard, viewer: httpx.AsyncClient, connection: Connection
 ) -> None:
-    when, otherwise = parse_filter({"path": "$.a", "eq": 1}), RequestForm("*", "DELETE", "/all", (404,))
-    forms = (RequestForm("*", "PUT", "/one", (), when=when, otherwise=otherwise),)
+    when, otherwise = parse_filter({"path": "$.a", "eq": 1}), RequestTemplate("*", "DELETE", "/all", (404,))
+    forms = (RequestTemplate("*", "PUT", "/one", (), when=when, otherwise=otherwise),)
     dashboard.destinations["billing"] = replace(dashboard.destinations["billing"], requests=forms)
     await connection.execute("""UPDATE outbox.job SET payload = '{"a": 2}'""")
     assert "<code>DELETE /all</code>" in (await viewer.get("/admin/jobs/2")).text

@@ -24,8 +24,8 @@ SELECT 'billing', 'a', CASE WHEN n <= 4 OR n = 55 THEN 'order-42' ELSE 'order-' 
 @pytest.fixture(autouse=True)
 async def history(connection: Connection, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(listing, "BATCH_SIZE", 10)
-    monkeypatch.setattr(listing, "COUNTED", 10)
-    monkeypatch.setattr(keys, "RECENT", 10)
+    monkeypatch.setattr(listing, "COUNT_CAP", 10)
+    monkeypatch.setattr(keys, "RECENT_JOBS", 10)
     async with connection.transaction():
         await connection.execute("SET LOCAL session_replication_role = replica")
         await connection.execute(HISTORY.encode())

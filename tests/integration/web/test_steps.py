@@ -25,8 +25,8 @@ SELECT 'billing', CASE WHEN n % 20 = 0 THEN 'rare' ELSE 'usual' END, '{}',
 async def jobs(connection: Connection, monkeypatch: pytest.MonkeyPatch) -> None:
     for module, cap in ((executor, "BATCH_SIZE"), (batches, "SCAN_SIZE"), (listing, "BATCH_SIZE")):
         monkeypatch.setattr(module, cap, 4)
-    monkeypatch.setattr(service, "STEPS", 2)
-    monkeypatch.setattr(service, "SMALL_STEPS", 2)
+    monkeypatch.setattr(service, "MAX_BATCHES", 2)
+    monkeypatch.setattr(service, "MAX_SMALL_BATCHES", 2)
     async with connection.transaction():
         await connection.execute("SET LOCAL session_replication_role = replica")
         await connection.execute(JOBS.encode())

@@ -7,7 +7,7 @@ from typing import get_args
 import pytest
 
 from relay.database.connection.pool import Database
-from relay.operator.status.traffic import PERIODS, History, Step, history
+from relay.operator.status.traffic import PERIODS, Step, TrafficHistory, load_traffic_history
 from relay.web.admin import chart
 from tests.support.engine.plan import Mode, Planner, buffers
 from tests.support.table import Connection
@@ -31,10 +31,10 @@ async def test_waiting_jobs_are_split_by_the_destinations_with_the_highest_peaks
         "              ('e', 1, 3), ('earlier', 90, 900)) AS v (name, ago, jobs)"
     )
     async with Database(database, name="test") as pool:
-        of_all, of_one = await history(pool, "1h"), await history(pool, "1h", "c")
-    shares = [(each.name, sum(each.values)) for each in chart.shares(of_all)]
+        of_all, of_one = await load_traffic_history(pool, "1h"), await load_traffic_history(pool, "1h", "c")
+    shares = [(each.name, sum(each.values)) for each in chart.backlog_series(of_all)]
     assert shares == [("all endpoints", 50), ("d", 40), ("c", 60), ("e", 3), ("others", 3)]
-    assert [(each.name, sum(each.values)) for each in chart.shares(of_one)] == [("waiting", 60)]
+    assert [(each.name, sum(each.values)) for each in chart.backlog_series(of_one)] == [("waiting", 60)]
 
 
 async def test_the_totals_have_a_destination_that_sorts_after_z(database: str, connection: Connection) -> None:
@@ -44,7 +44,7 @@ async def test_the_totals_have_a_destination_that_sorts_after_z(database: str, c
         " VALUES ('minute', date_trunc('minute', now()), '~', 7)"
     )
     async with Database(database, name="test") as pool:
-        found = await history(pool, "1h")
+        found = await load_traffic_history(pool, "1h")
     assert sum(each.backlog for each in found.steps) == 7
 
 
@@ -55,7 +55,7 @@ async def test_the_split_reads_no_more_pages_than_the_totals(database: str, conn
         " FROM (VALUES ('minute', 120), ('hour', 192)) AS s (step, steps), generate_series(0, s.steps) ago,"
         "      generate_series(1, 100) n ORDER BY 1, 2; ANALYZE outbox.traffic"
     )
-    parameters = {"step": "minute", "steps": 60, "destination": None, "most": 4}
+    parameters = {"step": "minute", "steps": 60, "destination": None, "limit": 4}
     with closing(Planner(database)) as planner:
         for mode in get_args(Mode):
             planner.explain("traffic_largest", parameters, mode, analyze=True)  # a first execution reads the catalog
@@ -77,7 +77,7 @@ async def test_the_split_reads_no_more_pages_than_the_totals(database: str, conn
 def test_the_axis_has_round_times_in_utc(period: str, ticks: list[tuple[float, str]]) -> None:
     unit, steps = PERIODS[period]
     times = [AT.astimezone(timezone(timedelta(hours=5))) + timedelta(**{f"{unit}s": n - 10}) for n in range(steps)]
-    assert chart.ticks(History(period, [Step(at, 0, 0, 0, 0, None, None, None) for at in times], {})) == ticks
+    assert chart.ticks(TrafficHistory(period, [Step(at, 0, 0, 0, 0, None, None, None) for at in times], {})) == ticks
 
 
 def test_a_line_has_a_gap_for_steps_without_attempts() -> None:

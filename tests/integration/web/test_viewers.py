@@ -3,12 +3,12 @@
 import httpx
 import pytest
 
-from relay.web.admin.access import SignOn
+from relay.web.admin.access import ProxyAuth
 from tests.support.table import Connection, one
 from tests.support.web.dashboard import TOKENS, log_in, site
 from tests.support.web.seed import Seeded
 
-LOCAL = SignOn("X-Forwarded-User", ("127.0.0.0/8", "::1/128"))
+LOCAL = ProxyAuth("X-Forwarded-User", ("127.0.0.0/8", "::1/128"))
 ACTOR = "SELECT actor FROM outbox.operation ORDER BY id DESC LIMIT 1"
 
 
@@ -53,9 +53,9 @@ async def test_a_trusted_proxy_names_the_user(database: str, seeded: Seeded, con
             assert "<script>x" not in page
 
 
-@pytest.mark.parametrize("sign_on", [SignOn(), SignOn("X-Forwarded-User", ("10.0.0.0/8",))])
+@pytest.mark.parametrize("sign_on", [ProxyAuth(), ProxyAuth("X-Forwarded-User", ("10.0.0.0/8",))])
 async def test_nobody_else_can_name_the_user(
-    database: str, seeded: Seeded, connection: Connection, sign_on: SignOn
+    database: str, seeded: Seeded, connection: Connection, sign_on: ProxyAuth
 ) -> None:
     assert seeded
     forged = [("X-Forwarded-User", "ada"), ("X-Forwarded-For", "10.0.0.1"), ("Forwarded", "for=10.0.0.1")]
@@ -65,7 +65,7 @@ async def test_nobody_else_can_name_the_user(
 
 
 def test_an_address_mapped_to_ipv6_is_that_of_the_proxy() -> None:
-    sign_on = SignOn("X-User", ("10.0.0.0/8",))
+    sign_on = ProxyAuth("X-User", ("10.0.0.0/8",))
     assert [sign_on.user(address, ["ada"]) for address in ("::ffff:10.1.2.3", "10.1.2.3", "::10.1.2.3", "")] == [
         "ada", "ada", None, None,
     ]  # fmt: skip

@@ -6,7 +6,7 @@ from dataclasses import replace
 import pytest
 from playwright.async_api import expect
 
-from relay.endpoints.scope import Scope
+from relay.endpoints.scope import TenantScope
 from tests.release.browser.axe import violations
 from tests.release.browser.search import OVERHANG, find
 from tests.support.endpoints.fixtures import acme, database, globex
@@ -58,7 +58,7 @@ async def dashboard(database: str) -> AsyncIterator[ServedDashboard]:
 
 
 @pytest.fixture
-async def lost(acme: Scope, globex: Scope, connection: Connection) -> int:
+async def lost(acme: TenantScope, globex: TenantScope, connection: Connection) -> int:
     """The dead job of acme's order 42. Globex has one for its own order 42, and two of its jobs wait."""
     await added(acme, "https://hooks.warehouse.acme.example/orders", description="Warehouse in Rotterdam")
     await added(globex, "https://integrations.globex.example/hook")
@@ -115,7 +115,9 @@ async def test_the_lists_fit_their_window_and_break_no_word(
                 assert (path, await violations(page, rules)) == (path, [])
 
 
-async def test_a_uuid_and_a_long_entity_key_take_few_lines(window: Open, acme: Scope, connection: Connection) -> None:
+async def test_a_uuid_and_a_long_entity_key_take_few_lines(
+    window: Open, acme: TenantScope, connection: Connection
+) -> None:
     tenant = "0b9f6c1e-7a52-4c0e-9d57-3f1b2a6c8e44"
     entity_key = f"{tenant}/subscription-{tenant}"
     await added(replace(acme, tenant=tenant), "https://hooks.acme.example/", description="Warehouse in Rotterdam")

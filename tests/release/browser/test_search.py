@@ -26,8 +26,8 @@ Step = Callable[[], Awaitable[Route]]
 async def seeded(connection: Connection, monkeypatch: pytest.MonkeyPatch) -> bool:
     """Replaces the jobs that other stories have."""
     monkeypatch.setattr(listing, "BATCH_SIZE", 10)
-    monkeypatch.setattr(listing, "COUNTED", 10)
-    monkeypatch.setattr(keys, "RECENT", 10)
+    monkeypatch.setattr(listing, "COUNT_CAP", 10)
+    monkeypatch.setattr(keys, "RECENT_JOBS", 10)
     async with connection.transaction():
         await connection.execute("SET LOCAL session_replication_role = replica")
         await connection.execute(HISTORY.encode())

@@ -8,7 +8,7 @@ import pytest
 from relay.config import load
 from relay.errors import ConfigError
 from relay.model.body import NO_BODY
-from relay.model.destination import RequestForm
+from relay.model.destination import RequestTemplate
 from tests.release.chart.configuration import CONTENT, MOUNT, settings_of
 from tests.release.chart.pod import specs
 from tests.support.chart.helm import Engine, Helm4, RefusedError
@@ -50,7 +50,7 @@ def test_the_requests_of_a_destination_arrive(tmp_path: Path) -> None:
     requests = {"a.deleted": {"method": "DELETE", "path": "/{entity_id}", "also_delivered": [404]}, "*": {}}
     rendered = Helm4().render(DATABASE | {"destinations": {"billing": BILLING | {"requests": requests}}})
     [billing] = settings_of(rendered, "Deployment relay", tmp_path, CONTENT).resolved_destinations()
-    assert billing.requests == (RequestForm("a.deleted", "DELETE", "/{entity_id}", (404,)), RequestForm("*"))
+    assert billing.requests == (RequestTemplate("a.deleted", "DELETE", "/{entity_id}", (404,)), RequestTemplate("*"))
 
 
 def test_a_body_arrives_with_its_fields_numbers_and_secrets(tmp_path: Path) -> None:

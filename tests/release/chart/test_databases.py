@@ -9,7 +9,7 @@ from pathlib import Path
 import psycopg
 import pytest
 
-from relay.config.databases import section as databases
+from relay.config.multidb import section as databases
 from tests.release.chart.configuration import CONTENT, settings_of
 from tests.release.chart.pod import specs
 from tests.release.chart.values import RELEASED
@@ -30,7 +30,7 @@ def test_each_pod_connects_to_each_database_as_its_own_user(tmp_path: Path) -> N
     assert len(specs(rendered)) == 7
     for number, pod in enumerate(specs(rendered)):
         settings = settings_of(rendered, pod, tmp_path / str(number), CONTENT)
-        named, listed = databases.named(settings.database, settings.databases), settings.databases.listed
+        named, listed = databases.named_sections(settings.database, settings.databases), settings.databases.listed
         north, base = (
             ("owner-north", "host=owner-tenants") if pod in AS_OWNER else ("db-north", "host=tenants user=relay")
         )

@@ -48,7 +48,7 @@ def with_buildah(tree: Path, tag: str) -> Path:
         log, variables = sandbox.path / "log", {"TMPDIR": str(sandbox.path), "PYTHONPATH": str(ROOT)}
         build = sandbox.start(argv, log=log, env=os.environ | variables)
         code = build.wait()
-        sandbox.forget(build)
+        sandbox.untrack(build)
         assert code == 0, f"the image of {tree} was not built:\n{log.read_text()}"
     return file
 

@@ -14,7 +14,7 @@ from contextlib import contextmanager
 from pathlib import Path
 from typing import IO
 
-from relay.local.sandbox import Sandbox, is_root, last_lines
+from relay.local.sandbox import Sandbox, is_root, log_tail
 from tests.release.cluster import images, programs
 from tests.release.cluster.cluster import UNAVAILABLE, Cluster, UnavailableError
 from tests.support.conda import from_conda_forge
@@ -33,11 +33,13 @@ def require_machine() -> None:
     programs.require()
     with Sandbox() as sandbox:
         log = sandbox.path / "log"
-        child = sandbox.start([*_isolation(sandbox, sandbox.path), "ls", str(NODE)], log=log, end=signal.SIGTERM)
+        child = sandbox.start(
+            [*_isolation(sandbox, sandbox.path), "ls", str(NODE)], log=log, stop_signal=signal.SIGTERM
+        )
         code = child.wait()
-        sandbox.forget(child)
+        sandbox.untrack(child)
         if code:
-            raise UnavailableError(f"a throw-away cluster cannot be isolated here: {last_lines(log)}")
+            raise UnavailableError(f"a throw-away cluster cannot be isolated here: {log_tail(log)}")
 
 
 @contextmanager
@@ -62,7 +64,7 @@ def _start(sandbox: Sandbox) -> Cluster:
     folder.mkdir(mode=0o700)
     argv = [*_isolation(sandbox, folder), str(NODE / "kubernetes.sh")]
     environment = {"PATH": f"{kubernetes}{os.pathsep}{os.environ['PATH']}"}
-    node = sandbox.start(argv, log=folder / "node.log", env=environment, end=signal.SIGTERM)
+    node = sandbox.start(argv, log=folder / "node.log", env=environment, stop_signal=signal.SIGTERM)
 
     ctr = ["ctr", "--address", str(folder / "containerd.sock"), "--namespace", "k8s.io", "images", "import"]
     cluster = Cluster(folder / "admin.conf", kubernetes / "kubectl", helms, ADDRESS, ctr)
@@ -93,7 +95,7 @@ def _wait(node: subprocess.Popen[bytes], folder: Path, condition: Callable[[], b
     try:
         eventually_sync(holds, within_s=START_TIMEOUT_S, every_s=0.5)
     except (AssertionError, TimeoutError) as error:
-        logs = "\n".join(f"{log.name}: {last_lines(log)}" for log in sorted(folder.glob("*.log")))
+        logs = "\n".join(f"{log.name}: {log_tail(log)}" for log in sorted(folder.glob("*.log")))
         raise AssertionError(f"the cluster did not start:\n{logs}") from error
 
 

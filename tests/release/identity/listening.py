@@ -21,4 +21,4 @@ def listening(sandbox: Sandbox, command: list[str], port: int, log: Path) -> Ite
     finally:
         process.kill()
         process.wait()
-        sandbox.forget(process)
+        sandbox.untrack(process)

@@ -9,7 +9,7 @@ from urllib.parse import parse_qs, urlsplit
 import pytest
 from botocore.session import Session
 
-from relay.identity.aws import LONGEST_S, Aws
+from relay.identity.aws import MAX_LIFETIME_S, Aws
 from relay.identity.errors import IdentityError
 from tests.support.proxies.connect import ConnectProxy
 from tests.support.stand_ins import POD_TOKEN, REGION, ROLE
@@ -104,7 +104,7 @@ def test_signing_asks_nobody_although_the_credentials_expire_soon(aws):
 def test_keys_in_the_environment_sign_without_a_session_token(monkeypatch):
     monkeypatch.setenv("AWS_ACCESS_KEY_ID", "AKIAEXAMPLE")
     monkeypatch.setenv("AWS_SECRET_ACCESS_KEY", "key")
-    assert Aws(REGION).signer("s3").lifetime_s == LONGEST_S
+    assert Aws(REGION).signer("s3").lifetime_s == MAX_LIFETIME_S
     assert signed(Aws(REGION)).keys() == {"Authorization", "X-Amz-Date", "X-Amz-Content-SHA256"}
 
 

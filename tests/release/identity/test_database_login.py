@@ -10,10 +10,10 @@ from pathlib import Path
 import psycopg
 import pytest
 
-from relay.database.connection.identity import _Supplies
+from relay.database.connection.identity import _TokenCaches
 from relay.database.schema.migrate import migrate
 from relay.local.sandbox import Sandbox
-from relay.model.login import DatabaseIdentity
+from relay.model.database_identity import DatabaseIdentity
 from relay.rules.access import token_renewal
 from tests.release.identity.cloud_database import REMOTE, CloudDatabase, cloud_database, signed_for
 from tests.support.endpoints.installation import KEY, SECTION
@@ -357,9 +357,9 @@ async def test_a_call_that_never_ends_is_left_behind_for_a_new_one(
     hangs = tmp_path / "hangs"
     script = f"mkdir {hangs} && while test -e {hangs}; do sleep 0.05; done"
     (tmp_path / "profile").write_text(f"[default]\ncredential_process = sh -c '{script}'\n")
-    tokens = _Supplies().of(DatabaseIdentity("aws", PATIENCE_S, None, None), REGION)
+    tokens = _TokenCaches().get(DatabaseIdentity("aws", PATIENCE_S, None, None), REGION)
     key = RDS, 5432, "relay"
-    monkeypatch.setattr(token_renewal, "ABANDONED_S", 3.0)
+    monkeypatch.setattr(token_renewal, "ABANDON_AFTER_S", 3.0)
     try:
         with monkeypatch.context() as patch:
             patch.setenv("AWS_CONFIG_FILE", str(tmp_path / "profile"))

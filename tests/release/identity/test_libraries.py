@@ -13,7 +13,7 @@ import pytest
 from relay.identity.aws import Aws
 from relay.identity.azure import Azure
 from relay.identity.errors import IdentityError
-from relay.identity.extras import missing_extra
+from relay.identity.extras import missing_extra_error
 from relay.identity.google import Google
 from tests.support.stand_ins import POD_TOKEN
 
@@ -106,12 +106,12 @@ def test_an_expired_token_names_the_clock(request, cloud):
 
 @pytest.mark.parametrize("cloud", FETCHERS)
 def test_a_missing_library_names_its_extra(monkeypatch, cloud):
-    assert missing_extra(cloud) is None
+    assert missing_extra_error(cloud) is None
     for name in {MODULES[cloud], *(name for name in sys.modules if name.startswith(MODULES[cloud]))}:
         monkeypatch.setitem(sys.modules, name, None)
     with pytest.raises(IdentityError, match=rf"pip install '\.\[{cloud}\]'") as raised:
         FETCHERS[cloud]()()
-    assert (raised.value.missing_extra, missing_extra(cloud)) == (True, str(raised.value))
+    assert (raised.value.missing_extra, missing_extra_error(cloud)) == (True, str(raised.value))
 
 
 def test_no_library_is_imported_before_its_first_use():

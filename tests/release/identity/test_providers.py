@@ -8,7 +8,7 @@ from aiohttp import web
 
 from relay.http.auth import cloud_identities
 from relay.http.sender import Sender
-from relay.model.delivery import Answer
+from relay.model.delivery import Response
 from relay.model.destination import AwsIdentity, AzureIdentity, Destination, GoogleIdentity
 from relay.rules.access import token_renewal
 from tests.support.receiver import accept
@@ -24,7 +24,7 @@ async def send(receiver):
 
         async def send(auth, **settings):
             result = await sender.send(Destination("shop", receiver.url(), auth=auth, **settings), [], b"{}")
-            return result.status if isinstance(result, Answer) else result.detail
+            return result.status if isinstance(result, Response) else result.detail
 
         yield send
 
@@ -34,7 +34,7 @@ def threads():
 
 
 async def test_a_token_is_renewed_ahead_of_time_while_requests_use_the_old_one(send, google, receiver, monkeypatch):
-    monkeypatch.setattr(token_renewal, "RENEWED_AT", 0.0)
+    monkeypatch.setattr(token_renewal, "RENEWAL_FRACTION", 0.0)
     assert await send(GOOGLE) == 204
     with google.slow():
         assert await asyncio.gather(*(send(GOOGLE) for _ in range(20))) == [204] * 20
@@ -46,14 +46,14 @@ async def test_a_token_is_renewed_ahead_of_time_while_requests_use_the_old_one(s
 
 
 async def test_signatures_move_to_new_credentials(send, aws, receiver, monkeypatch):
-    monkeypatch.setattr(token_renewal, "RENEWED_AT", 0.0)
+    monkeypatch.setattr(token_renewal, "RENEWAL_FRACTION", 0.0)
     aws.lifetime_s = 50  # so short that botocore renews them whenever it is asked
     while len({each.headers["X-Amz-Security-Token"] for each in receiver.arrivals}) < 2:
         assert await send(AwsIdentity("lambda")) == 204
 
 
 async def test_an_outage_shorter_than_the_token_delays_nothing(send, google, monkeypatch):
-    monkeypatch.setattr(token_renewal, "RENEWED_AT", 0.0)
+    monkeypatch.setattr(token_renewal, "RENEWAL_FRACTION", 0.0)
     assert await send(GOOGLE) == 204
     google.answer = 404, ""
     while len(google.calls) < 2:
@@ -88,8 +88,8 @@ async def test_a_cloud_that_hangs_has_few_threads_and_delays_no_other(send, goog
     with google.slow():
         found = await asyncio.gather(*(send(GoogleIdentity(f"audience-{n}"), deadline_s=0.3) for n in range(24)))
         assert set(found) == {TOO_LATE}
-        await asyncio.to_thread(google.wait_for, cloud_identities.MOST_THREADS)
-        assert len(threads() - before) == cloud_identities.MOST_THREADS
+        await asyncio.to_thread(google.wait_for, cloud_identities.MAX_THREADS)
+        assert len(threads() - before) == cloud_identities.MAX_THREADS
         assert await send(AzureIdentity("api://orders/.default")) == 204
     assert len(azure.calls) == 1
     assert [await send(GoogleIdentity(f"audience-{n}")) for n in range(24)] == [204] * 24
@@ -102,19 +102,19 @@ async def test_a_call_that_never_ends_is_left_behind_a_few_times(send, aws, tmp_
     (tmp_path / "profile").write_text(f"[default]\ncredential_process = sh -c '{script}'\n")
     identity = AwsIdentity("lambda")
     with monkeypatch.context() as patch:
-        patch.setattr(token_renewal, "ABANDONED_S", 0.2)
+        patch.setattr(token_renewal, "ABANDON_AFTER_S", 0.2)
         patch.setenv("AWS_CONFIG_FILE", str(tmp_path / "profile"))
         patch.delenv("AWS_WEB_IDENTITY_TOKEN_FILE")
         try:
-            found = [await send(identity) for _ in range(token_renewal.MOST_ABANDONED + 2)]
-            await eventually(lambda: started.exists() and len(started.read_text()) >= token_renewal.MOST_ABANDONED)
+            found = [await send(identity) for _ in range(token_renewal.MAX_ABANDONED + 2)]
+            await eventually(lambda: started.exists() and len(started.read_text()) >= token_renewal.MAX_ABANDONED)
         finally:
             hangs.unlink()
-    assert ["are hanging" in each for each in found] == [False] * token_renewal.MOST_ABANDONED + [True] * 2
+    assert ["are hanging" in each for each in found] == [False] * token_renewal.MAX_ABANDONED + [True] * 2
 
     async def is_accepted():
         return await send(identity) == 204
 
     await eventually(is_accepted)
-    assert len(started.read_text()) == token_renewal.MOST_ABANDONED
+    assert len(started.read_text()) == token_renewal.MAX_ABANDONED
     assert aws.issued

@@ -14,7 +14,7 @@ import trustme
 
 from relay.errors import ProxyDownError
 from relay.http.endpoints.proxied_sender import ProxiedSender
-from relay.model.delivery import ErrorClass, Fault
+from relay.model.delivery import ErrorClass, RequestError
 from relay.model.destination import Destination, Tls
 from relay.model.endpoints import EndpointProxy
 from tests.support import names as resolving
@@ -90,11 +90,13 @@ class RealProxy:
         file = str(self._folder / self.kind)
         squid = [outside.program("squid"), "-N", "-n", self._folder.name, "-f", file]
         command = squid if self.kind == "squid" else [outside.program("tinyproxy"), "-d", "-c", file]
-        self.process = self._sandbox.start(command, log=self._folder / "log", nobody=True, end=signal.SIGTERM)
+        self.process = self._sandbox.start(
+            command, log=self._folder / "log", as_nobody=True, stop_signal=signal.SIGTERM
+        )
         await listens(self.port)
 
     async def stop(self):
-        await asyncio.to_thread(self._sandbox.stop, self.process, signal.SIGTERM, then=signal.SIGKILL)
+        await asyncio.to_thread(self._sandbox.stop, self.process, signal.SIGTERM, fallback=signal.SIGKILL)
 
 
 @pytest.fixture(scope="module", params=["squid", "tinyproxy"])
@@ -154,22 +156,22 @@ async def test_a_proxy_that_enforces_the_policy_resolves_and_refuses(proxy):
         Receiver(host=FORBIDDEN, port=proxy.host_port) as inside,
     ):
         assert (await send(f"http://hooks.test:{host.port}/")).status == 204
-        assert isinstance(await send(f"http://inside.test:{host.port}/"), Fault)
-    assert (inside.arrivals, sender.proxy_fault) == ([], None)
+        assert isinstance(await send(f"http://inside.test:{host.port}/"), RequestError)
+    assert (inside.arrivals, sender.proxy_error) == ([], None)
 
 
 async def test_a_dead_host_and_a_port_that_is_not_allowed_are_the_customers_failures(proxy):
     async with sending(proxy) as (send, sender), Receiver() as elsewhere:
         results = [await send(f"http://127.0.0.1:{port}/") for port in (proxy.host_port, elsewhere.port)]
     assert [each.error_class for each in results] == [ErrorClass.CONNECT] * 2
-    assert (elsewhere.arrivals, sender.proxy_fault) == ([], None)
+    assert (elsewhere.arrivals, sender.proxy_error) == ([], None)
 
 
 async def test_a_wrong_password_is_our_outage(proxy):
     async with sending(proxy, "wrong") as (send, sender), Receiver(port=proxy.host_port) as host:
         with pytest.raises(ProxyDownError):
             await send(host.url())
-    assert (sender.proxy_fault.cause, host.arrivals) == ("credentials", [])
+    assert (sender.proxy_error.cause, host.arrivals) == ("credentials", [])
 
 
 @pytest.mark.parametrize("outage", ["stopped", "frozen"])

@@ -79,7 +79,7 @@ def compose(store: Store, sandbox: Sandbox) -> Iterator[Compose]:
         yield run
     finally:
         run("down", "--timeout=5")
-        sandbox.stop(service, signal.SIGTERM, then=signal.SIGKILL)
+        sandbox.stop(service, signal.SIGTERM, fallback=signal.SIGKILL)
 
 
 def check_health(store: Store) -> None:

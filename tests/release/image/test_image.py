@@ -176,9 +176,10 @@ def test_nothing_in_the_image_builds_or_installs_python_packages(store: Store) -
 
 def test_the_image_has_the_clouds_libraries_and_only_botocores_services_for_credentials(store: Store) -> None:
     probe = (
-        "import importlib.util as u, pathlib; from relay.identity.extras import missing_extra; "
+        "import importlib.util as u, pathlib; from relay.identity.extras import missing_extra_error; "
         "data = pathlib.Path(u.find_spec('botocore').origin).with_name('data'); "
-        "print(*map(missing_extra, ['aws', 'google', 'azure']), *sorted(x.name for x in data.iterdir() if x.is_dir()))"
+        "print(*map(missing_extra_error, ['aws', 'google', 'azure']), "
+        "*sorted(x.name for x in data.iterdir() if x.is_dir()))"
     )
     done = Containers(store).run("-c", probe, options=("--entrypoint", "python"))
     assert done == Done(0, "None None None signin sso sso-oidc sts\n")

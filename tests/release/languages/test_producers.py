@@ -14,8 +14,8 @@ import psycopg
 import pytest
 from psycopg.conninfo import conninfo_to_dict
 
-from relay.database.schema.migrate import compare, migrate
-from relay.database.schema.upgrade import script
+from relay.database.schema.migrate import compare_schema_version, migrate
+from relay.database.schema.upgrade import build_script
 from tests.release.languages.go import GO_CACHE
 from tests.support.manual.producers import TRACEPARENT, assert_created
 from tests.support.npm import modules
@@ -95,11 +95,11 @@ def test_php(shop: str, shop_owner: str, tmp_path: Path) -> None:
 
 async def test_rails_migrates(new_database: str, tmp_path: Path) -> None:
     [migration] = blocks("schema/README.md", "ruby")
-    (tmp_path / "outbox.sql").write_text(script())
+    (tmp_path / "outbox.sql").write_text(build_script())
     (tmp_path / "outbox.rb").write_text(migration)
     shutil.copy(DRIVERS / "migrate.rb", tmp_path)
     run_program(new_database, tmp_path, "ruby", "migrate.rb")
-    assert (await compare(new_database)).verdict == "same"
+    assert (await compare_schema_version(new_database)).status == "same"
     assert await migrate(new_database) == []
 
 

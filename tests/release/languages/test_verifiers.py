@@ -10,8 +10,8 @@ from pathlib import Path
 import pytest
 
 from relay.http.sender import Sender
-from relay.model.delivery import Answer
-from relay.rules.requests.headers import headers
+from relay.model.delivery import Response
+from relay.rules.requests.headers import build_headers
 from tests.support.loading import Load
 from tests.support.npm import modules
 from tests.support.signatures import JOB, SECRET, configured
@@ -52,6 +52,6 @@ async def test_the_services_own_middleware_handles_a_genuine_request(
     shop = replace(configured(loaded, f"{{preset: {preset}, secret: {{env: K}}}}"), url=f"{middleware}/{preset}")
     job = replace(JOB, topic=topic, idempotency_key="key-7")
     async with Sender() as sender:
-        answer = await sender.send(shop, headers(job, shop, 0), job.body + added)
-    assert isinstance(answer, Answer)
+        answer = await sender.send(shop, build_headers(job, shop, 0), job.body + added)
+    assert isinstance(answer, Response)
     assert (answer.status, answer.headers.get("x-handled")) == (status, handled), answer.body

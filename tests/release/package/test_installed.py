@@ -91,7 +91,7 @@ def test_the_module_runs_as_the_command(installed: Installed) -> None:
 
 def test_a_plain_installation_can_export_traces(installed: Installed) -> None:
     endpoint = "import os; os.environ['OTEL_EXPORTER_OTLP_ENDPOINT'] = 'http://127.0.0.1:9'"
-    code = f"{endpoint}; from relay.telemetry import otlp; print(type(otlp.traces('one')).__name__)"
+    code = f"{endpoint}; from relay.telemetry import otlp; print(type(otlp.start_traces('one')).__name__)"
     assert installed.run("python", "-c", code) == "Traces\n"
 
 
@@ -126,12 +126,12 @@ async def test_an_owner_who_may_not_create_roles_gets_a_captured_row_delivered(
 
 
 def test_the_stand_runs_without_make(installed: Installed) -> None:
-    start = [f"{installed.environment}/bin/python", "-m", "relay.local.stand"]
+    start = [f"{installed.environment}/bin/python", "-m", "relay.local.devenv"]
     with subprocess.Popen(start, cwd=installed.folder, stdout=subprocess.PIPE, text=True) as stand:
         assert stand.stdout is not None
         while stand.stdout.readline() != "press Ctrl-C to stop both\n":
             assert stand.poll() is None
-        assert installed.run("python", "-m", "relay.local.stand", "psql", "-Atc", "SELECT 42") == "42\n"
+        assert installed.run("python", "-m", "relay.local.devenv", "psql", "-Atc", "SELECT 42") == "42\n"
         stand.send_signal(signal.SIGINT)
     assert stand.returncode == 0
 

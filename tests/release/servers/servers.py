@@ -5,7 +5,7 @@ import socket
 from collections.abc import AsyncIterator, Callable, Sequence
 from pathlib import Path
 
-from relay.local.sandbox import Sandbox, last_lines
+from relay.local.sandbox import Sandbox, log_tail
 from tests.support import outside
 from tests.support.ports import free_port
 from tests.support.waiting import eventually
@@ -47,7 +47,7 @@ async def _running(folder: Path, argv: Callable[[int], Sequence[str]]) -> AsyncI
     with Sandbox() as sandbox:
         process = sandbox.start(argv(port), log=log, env={"HOME": str(folder)})
         await eventually(lambda: _listens(port) or process.poll() is not None, "the server")
-        assert process.poll() is None, last_lines(log)
+        assert process.poll() is None, log_tail(log)
         yield port
 
 

@@ -15,8 +15,8 @@ from psycopg import sql
 
 from relay.database.connection.pool import Database
 from relay.database.schema.diff import diff_schema
-from relay.database.schema.migrate import compare, migrate
-from relay.database.schema.upgrade import script
+from relay.database.schema.migrate import compare_schema_version, migrate
+from relay.database.schema.upgrade import build_script
 from tests.support import oracle
 from tests.support.receiver import Receiver
 from tests.support.releases import OLDER, installation_of
@@ -76,7 +76,7 @@ async def with_the_command(dsn, _schema):
 
 async def with_another_tool(dsn, schema):
     async with await psycopg.AsyncConnection.connect(dsn) as connection:
-        await connection.execute(script(schema).encode())
+        await connection.execute(build_script(schema).encode())
 
 
 # The script from the oldest schema has all migrations, so those of the schemas in between are left to the long tests.
@@ -122,7 +122,7 @@ async def test_a_release_is_migrated_under_load(
             await more_are_delivered()
             producers.stopping = True
 
-        assert (await compare(new_database)).verdict == "same"
+        assert (await compare_schema_version(new_database)).status == "same"
         assert producers.warnings == []
         unrouted = "SELECT count(*) FROM outbox.job WHERE status = 'unrouted' AND topic <> 'stored.unrouted'"
         assert await value(connection, unrouted) == 0

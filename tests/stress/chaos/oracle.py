@@ -10,7 +10,7 @@ from typing import Any, NamedTuple
 
 from psycopg import AsyncConnection
 
-from relay.model.discard import DISCARD_REASONS
+from relay.model.discard import RULE_REASONS
 from tests.stress.chaos.answers import LATE, Received
 from tests.support import oracle
 from tests.support.history import OVERTAKEN, rules
@@ -153,7 +153,7 @@ class Verdict:
             happened["no endpoint got a job: the run does not test tenants"] = self.endpoint_deliveries
         if "timers" in features:
             happened["no timer fired: the run does not test them"] = self.timers_fired
-        for each in DISCARD_REASONS if "rules" in features else ():
+        for each in RULE_REASONS if "rules" in features else ():
             happened[f"no job was {each}: the run does not test that rule"] = getattr(self, each)
         return [sentence for sentence, times in happened.items() if not times]
 
@@ -230,7 +230,7 @@ def _fates(rows: list[Row], arrivals: list[Received], verdict: Verdict, freezes:
             verdict.delivered += 1
         elif status == "dead":
             verdict.dead += 1
-        elif status == "discarded" and discard_reason in DISCARD_REASONS:
+        elif status == "discarded" and discard_reason in RULE_REASONS:
             setattr(verdict, discard_reason, getattr(verdict, discard_reason) + 1)
         elif status in {"pending", "blocked"} and (destination, entity_key) in standing:
             verdict.behind_dead += 1

@@ -93,7 +93,7 @@ def patroni() -> Iterator[Cluster]:
         sandbox.start(
             ["etcd", "--data-dir", str(folder / "etcd"), "--listen-client-urls", client, "--advertise-client-urls",
              client, "--listen-peer-urls", f"http://127.0.0.1:{peers}", "--unsafe-no-fsync"],
-            log=sandbox.path / "etcd.log", nobody=True,
+            log=sandbox.path / "etcd.log", as_nobody=True,
         )  # fmt: skip
         nodes = [_start(sandbox, folder, name, etcd) for name in ("one", "two")]
         cluster = Cluster(nodes, folder / "one.json")
@@ -131,7 +131,7 @@ def _start(sandbox: Sandbox, folder: Path, name: str, etcd: int) -> Node:
     file = folder / f"{name}.json"
     file.write_text(json.dumps(settings))  # JSON is YAML too
     process = sandbox.start(
-        ["patroni", str(file)], log=sandbox.path / f"{name}.log", nobody=True, end=signal.SIGTERM,
+        ["patroni", str(file)], log=sandbox.path / f"{name}.log", as_nobody=True, stop_signal=signal.SIGTERM,
         env={"PATH": os.environ["PATH"], "HOME": str(folder), "LC_ALL": "C.UTF-8"},
     )  # fmt: skip
     return Node(name, port, api_port, process, data)

@@ -57,7 +57,7 @@ async def test_nothing_is_lost_when_the_disk_of_the_log_is_full(disk: Path, traf
     await traffic.flows()
     server = traffic.server
     await asyncio.to_thread(server.stop)
-    log = server.home / "pg_wal"
+    log = server.data_dir / "pg_wal"
     run("cp", "-a", str(log), str(disk / "log"))
     shutil.rmtree(log)
     log.symlink_to(disk / "log")

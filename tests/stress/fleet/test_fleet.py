@@ -13,7 +13,7 @@ from dataclasses import dataclass
 import pytest
 from aiohttp import web
 
-from relay.model.fleet import ALIVE_S, HEARTBEAT_S
+from relay.model.fleet import HEARTBEAT_S, HEARTBEAT_TTL_S
 from tests.stress.fleet.figures import in_flight, ratio, worst_window
 from tests.support import oracle
 from tests.support.databases import connected, copy_of
@@ -106,7 +106,7 @@ async def scale(installation: Installation, length: Length) -> tuple[Replica, Ph
     await settle_down(beats=2)
     killed.signal(signal.SIGKILL)
     frozen.signal(signal.SIGSTOP)
-    await asyncio.sleep(length(LEASE_S + 2, 2 * ALIVE_S))
+    await asyncio.sleep(length(LEASE_S + 2, 2 * HEARTBEAT_TTL_S))
     frozen.signal(signal.SIGCONT)
     continued_s = time.monotonic()
     await asyncio.sleep(length(2, 2 * HEARTBEAT_S))

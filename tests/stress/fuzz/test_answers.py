@@ -5,9 +5,14 @@ import re
 from hypothesis import given
 from hypothesis import strategies as st
 
-from relay.engine.deliver.outcome import decide
-from relay.http.connections.response_parser import BODY_BYTES, HEAD_BYTES, MalformedError, Reader
-from relay.model.delivery import Answer, ErrorClass, Fault, Job, Result
+from relay.engine.deliver.outcome import decide_outcome
+from relay.http.connections.response_parser import (
+    MAX_BODY_BYTES,
+    MAX_HEAD_BYTES,
+    MalformedResponseError,
+    ResponseReader,
+)
+from relay.model.delivery import ErrorClass, Job, RequestError, RequestResult, Response
 from relay.model.destination import Destination
 from tests.stress.fuzz.case import Fuzz, came_to
 from tests.stress.fuzz.noise import noise, pieces
@@ -18,22 +23,22 @@ _DESTINATION = Destination("shop", "http://127.0.0.1/")
 _JOB = Job(1, "shop", "t", None, "k", "text/plain", b"", {}, attempts=1, claims=1)
 
 
-def _read(reader: Reader, segments: list[bytes]) -> Result | None:
+def _read(reader: ResponseReader, segments: list[bytes]) -> RequestResult | None:
     for segment in segments:
         try:
             if reader.feed(segment):
-                return reader.answer()
-        except MalformedError as fault:
-            assert (reader.status, reader.keep) == (0, False), "a head that was complete decides"
-            return Fault(ErrorClass.PROTOCOL, str(fault))
-    return reader.answer() if reader.status else None
+                return reader.response()
+        except MalformedResponseError as fault:
+            assert (reader.status, reader.keep_alive) == (0, False), "a head that was complete decides"
+            return RequestError(ErrorClass.PROTOCOL, str(fault))
+    return reader.response() if reader.status else None
 
 
-def _bounded(answer: Answer, text: bytes) -> None:
+def _bounded(answer: Response, text: bytes) -> None:
     assert re.search(rb"(?:^|\n)HTTP/1\.[01] %d[ \r\n]" % answer.status, text)
     assert answer.status == 101 or 200 <= answer.status <= 599
-    assert len(answer.body) <= BODY_BYTES
-    assert sum(len(name) + len(value) for name, value in answer.headers.items()) <= HEAD_BYTES
+    assert len(answer.body) <= MAX_BODY_BYTES
+    assert sum(len(name) + len(value) for name, value in answer.headers.items()) <= MAX_HEAD_BYTES
 
 
 def test_the_same_bytes_are_the_same_answer_in_any_pieces(fuzz: Fuzz) -> None:
@@ -45,15 +50,15 @@ def test_the_same_bytes_are_the_same_answer_in_any_pieces(fuzz: Fuzz) -> None:
 
 
 def _judge(text: bytes, cuts: int) -> int | None:
-    result = _read(Reader(), pieces(text, cuts))
-    came_to("unfinished" if result is None else "answers" if isinstance(result, Answer) else "faults")
+    result = _read(ResponseReader(), pieces(text, cuts))
+    came_to("unfinished" if result is None else "answers" if isinstance(result, Response) else "faults")
     if result is None:
         return None
-    if isinstance(result, Answer):
+    if isinstance(result, Response):
         _bounded(result, text)
-    settlement = decide(_JOB, result, _DESTINATION, duration_s=0.0, rng=0.5, now_epoch_s=1.8e9).settlement
+    settlement = decide_outcome(_JOB, result, _DESTINATION, duration_s=0.0, jitter=0.5, now_epoch_s=1.8e9).settlement
     assert 0 <= settlement.delay_s <= 2 * 86_400
     if settlement.failure is not None:
         assert settlement.failure.detail.isprintable()
         assert len(settlement.failure.detail) <= 500
-    return result.status if isinstance(result, Answer) else None
+    return result.status if isinstance(result, Response) else None

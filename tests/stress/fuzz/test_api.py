@@ -12,8 +12,8 @@ from hypothesis import strategies as st
 
 from relay.database.connection.pool import Database
 from relay.database.schema.migrate import migrate
-from relay.endpoints.scope import Scope
-from relay.operator.endpoints.catalogue import sync_catalogue
+from relay.endpoints.scope import TenantScope
+from relay.operator.endpoints.catalog import sync_catalog
 from relay.web.admin.openapi import document
 from tests.stress.fuzz.case import Fuzz, came_to, own_loop, texts
 from tests.support.databases import connected
@@ -118,8 +118,8 @@ def test_no_request_gets_a_server_error(fuzz: Fuzz, new_database: str) -> None:
 
 async def _endpoint_of_acme(dsn: str) -> str:
     async with Database(dsn, name="fuzz") as database:
-        await sync_catalogue(database, _POLICY, generation=0, actor="fuzz")
-        return await added(Scope(database, _POLICY, "acme", "fuzz"))
+        await sync_catalog(database, _POLICY, generation=0, actor="fuzz")
+        return await added(TenantScope(database, _POLICY, "acme", "fuzz"))
 
 
 async def _clients(stack: AsyncExitStack, dsn: str) -> tuple[httpx.AsyncClient, httpx.AsyncClient, str]:

@@ -13,12 +13,12 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from relay.config import Settings, load, warnings
-from relay.config.environment import variables
+from relay.config.environment import setting_variables
 from relay.errors import ConfigError
 from relay.http.connections import dial
 from relay.model.delivery import Job
 from relay.rules.access import egress
-from relay.rules.requests.headers import headers
+from relay.rules.requests.headers import build_headers
 from tests.stress.fuzz.case import NASTY, SECRET, Fuzz, came_to, texts
 from tests.support.repository import ROOT
 
@@ -129,7 +129,7 @@ _file = st.one_of(
     st.binary(max_size=60),
 )
 _variables = st.dictionaries(
-    st.sampled_from(sorted(variables(Settings))) | st.from_regex(r"RELAY_[A-Z_]{1,12}", fullmatch=True),
+    st.sampled_from(sorted(setting_variables(Settings))) | st.from_regex(r"RELAY_[A-Z_]{1,12}", fullmatch=True),
     st.one_of(texts, _any.map(json.dumps)).filter(lambda text: "\0" not in text),
     max_size=3,
 )
@@ -159,8 +159,8 @@ def _use(settings: Settings) -> None:
     said = [repr(settings), str(settings), *warnings(settings)]
     for destination in settings.resolved_destinations():
         said.append(repr(destination))
-        assert egress.host_fault(dial.host(httpx.URL(destination.url))) is None
-        headers(_JOB, destination, 1)
+        assert egress.host_error(dial.host(httpx.URL(destination.url))) is None
+        build_headers(_JOB, destination, 1)
     with suppress(ConfigError):
         settings.resolved_tokens()
     said += settings.broken_destinations().values()

@@ -9,7 +9,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from relay.http.sender import Sender
-from relay.model.delivery import Answer, ErrorClass, Fault
+from relay.model.delivery import ErrorClass, RequestError, Response
 from relay.model.destination import Destination
 from tests.stress.fuzz.case import Fuzz, came_to, own_loop
 from tests.stress.fuzz.noise import noise, pieces
@@ -68,16 +68,16 @@ def test_no_response_leaves_anything_in_the_next_one(fuzz: Fuzz) -> None:
             player.played.clear()
             noisy = Destination("shop", f"{origin}/noise", deadline_s=0.05 if end == "stay" else 5.0)
             result = await sender.send(noisy, [], _BODY)
-            assert isinstance(result, Answer | Fault)
-            assert isinstance(result, Answer) or result.error_class is not ErrorClass.INTERNAL
-            came_to("answers" if isinstance(result, Answer) else f"{result.error_class} faults")
+            assert isinstance(result, Response | RequestError)
+            assert isinstance(result, Response) or result.error_class is not ErrorClass.INTERNAL
+            came_to("answers" if isinstance(result, Response) else f"{result.error_class} faults")
             await player.played.wait()
             # What is under way arrives: the loop looks at its sockets once a turn.
             for _ in range(3):
                 await asyncio.sleep(0)
             path = f"/{next(names)}"
             result = await sender.send(Destination("shop", origin + path, deadline_s=30.0), [], _BODY)
-            assert isinstance(result, Answer), result
+            assert isinstance(result, Response), result
             assert (result.status, result.body) == (200, path.encode())
             assert player.open <= 2
             # A long run must not keep every connection.

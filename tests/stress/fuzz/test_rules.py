@@ -8,10 +8,10 @@ from datetime import datetime, timedelta
 from hypothesis import given
 from hypothesis import strategies as st
 
-from relay.model.delivery import Answer, ErrorClass, Fault
+from relay.model.delivery import ErrorClass, RequestError, Response
 from relay.rules.access import egress
-from relay.rules.outcomes.classify import classify, requested_wait_s, retry_after_s
-from relay.rules.requests.headers import header_fault, valid_traceparent, valid_tracestate
+from relay.rules.outcomes.classify import classify, parse_retry_after, requested_wait_s
+from relay.rules.requests.headers import header_error, valid_traceparent, valid_tracestate
 from relay.rules.requests.signing import secret_bytes
 from relay.text.times import parse_time
 from tests.stress.fuzz.case import Fuzz, came_to, texts
@@ -29,17 +29,19 @@ _now = st.floats(0, 4e9)
 
 
 def _retry_after(text: str, now_epoch_s: float) -> None:
-    wait_s = retry_after_s(text, now_epoch_s)
+    wait_s = parse_retry_after(text, now_epoch_s)
     assert wait_s is None or (wait_s >= 0 and math.isfinite(wait_s))
 
 
 def _answer(text: str, now_epoch_s: float) -> None:
     for status in (101, 302, 410, 429, 503, 599, 999):
-        result = Answer(status, {"location": text, "retry-after": text, "date": text}, text.encode("utf-8", "replace"))
+        result = Response(
+            status, {"location": text, "retry-after": text, "date": text}, text.encode("utf-8", "replace")
+        )
         _one_line(getattr(classify(result, frozenset({599}), now_epoch_s), "detail", ""))
         wait_s = requested_wait_s(result, now_epoch_s)
         assert wait_s is None or (wait_s >= 0 and math.isfinite(wait_s))
-    _one_line(getattr(classify(Fault(ErrorClass.READ, text), frozenset(), now_epoch_s), "detail", ""))
+    _one_line(getattr(classify(RequestError(ErrorClass.READ, text), frozenset(), now_epoch_s), "detail", ""))
 
 
 def _one_line(detail: str) -> None:
@@ -54,9 +56,9 @@ def _moment(text: str, _: float) -> None:
 
 
 def _header(text: str, _: float) -> None:
-    if header_fault("X-A", text) is None:
+    if header_error("X-A", text) is None:
         assert re.fullmatch(r"[\t -~]*", text)
-    if header_fault(text, "x") is None:
+    if header_error(text, "x") is None:
         assert re.fullmatch(r"[!-~]+", text)
         assert ":" not in text
 
@@ -76,11 +78,11 @@ def _secret(text: str, _: float) -> None:
 
 
 def _host(text: str, _: float) -> None:
-    assert isinstance(egress.host_fault(text), str | None)
+    assert isinstance(egress.host_error(text), str | None)
     host = egress.canonical_host(text)
     if egress.is_address(host):
         for policy in ("any", "public", ("10.0.0.0/8", "::1/128")):
-            assert isinstance(egress.refusal(host, policy), str | None)
+            assert isinstance(egress.address_error(host, policy), str | None)
 
 
 RULES = {

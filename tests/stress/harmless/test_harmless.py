@@ -78,7 +78,7 @@ def broken_by(slow, url, installation, length, report):
         ):
             outbox = Outbox(installation, connection, rows)
             await _prepare(outbox, activity, url, products)
-            watch, producers = Watch(sampling, slow.home), Producers(installation.dsn, products)
+            watch, producers = Watch(sampling, slow.data_dir), Producers(installation.dsn, products)
             took_s = await _run(outbox, activity, watch, producers)
         assert producers.took_ms.keys() == PRODUCERS.keys()
         took_ms = [ms for each in producers.took_ms.values() for ms in each]

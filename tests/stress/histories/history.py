@@ -134,12 +134,12 @@ class History:
             await replica.claim(free, width)
 
         what = f"{replica.number} claims {free} of {width}"
-        await self._begin(self._actors.claimers[replica.number], work, what, "claim", "claim_few", stops=0.8)
+        await self._begin(self._actors.claimers[replica.number], work, what, "claim", "claim_fast", stops=0.8)
 
     async def _bring_along(self, replica: Replica) -> None:
         most = self.rng.randint(1, 6)
         work, what = partial(replica.bring_along, most), f"{replica.number} brings {most} along"
-        await self._begin(self._actors.claimers[replica.number], work, what, "bring_along", stops=0.8)
+        await self._begin(self._actors.claimers[replica.number], work, what, "expedite_retries", stops=0.8)
 
     async def _settle(self, replica: Replica) -> None:
         outcomes = replica.outcomes()

@@ -6,7 +6,7 @@ from collections.abc import Awaitable, Callable
 from psycopg import AsyncConnection
 
 from relay.database.connection.pool import Database
-from relay.engine.lanes.repair import unblock_lanes
+from relay.engine.lanes.repair import skip_dead_holders
 from relay.errors import RelayError
 from relay.operator.bulk.dead_letters import DeadLetters
 from relay.operator.jobs.selection import Selection
@@ -101,13 +101,15 @@ class Operator:
             deleted = await retain_dead(self._database, 0.0, limit=100)
             self._record.tally["dead deleted"] += deleted.total()
 
-        return "deletes dead jobs", work, ("lock_lanes", "retain_dead", "settle_lanes")
+        return "deletes dead jobs", work, ("lock_lanes", "prune_dead", "settle_lanes")
 
     def _unblock(self) -> Action:
         async def work() -> None:
             try:
-                self._record.tally["unblocked"] += await unblock_lanes(self._database, [self._destination], limit=10)
+                self._record.tally["unblocked"] += await skip_dead_holders(
+                    self._database, [self._destination], limit=10
+                )
             except RelayError as refusal:
                 self._record.moves.append(str(refusal))
 
-        return "unblocks the lanes behind dead jobs", work, ("lock_lanes", "unblock_lanes", "settle_lanes")
+        return "unblocks the lanes behind dead jobs", work, ("lock_lanes", "skip_dead_holders", "settle_lanes")

@@ -6,18 +6,18 @@ from dataclasses import dataclass, field
 
 from psycopg import errors
 
-from relay.database.connection.faults import CONFLICTS
-from relay.engine.retries.loop import page_parameters
-from relay.engine.retries.recovery import Position
-from relay.model.claim import Range
-from relay.model.delivery import Job, Retry, Settlement
+from relay.database.connection.errors import CONFLICT_ERRORS
+from relay.engine.retries.recovery import RetryCursor
+from relay.engine.retries.scheduler import expedite_parameters
+from relay.model.claim import ClaimRange
+from relay.model.delivery import Job, RetryPlan, Settlement
 from relay.model.destination import Destination
 from tests.stress.histories.rules import Rules
 from tests.support.engine.jobs import settled_ids
 from tests.support.engine.store import Store
 
 # With one snapshot for both statements of a settle, a lock on a changed row fails with this error too.
-LOST_RACES = (*CONFLICTS, errors.SerializationFailure)
+LOST_RACES = (*CONFLICT_ERRORS, errors.SerializationFailure)
 
 
 @dataclass
@@ -54,12 +54,12 @@ class Replica:
     async def claim(self, free: int, width: int, *, certain: bool = False) -> bool:
         """Claims jobs. Returns whether there were any. The reply may be lost unless `certain`."""
         ranges = [
-            Range(self._policy.name, priority, free, width, retries=retries)
+            ClaimRange(self._policy.name, priority, free, width, retries=retries)
             for priority in (0, 1, 2, 3)
             for retries in (False, True)
         ]
         if not certain and self._rng.random() < 0.3:
-            jobs, _ = await self._claims.claim_few(self._policy.name, width=width)
+            jobs, _ = await self._claims.claim_fast(self._policy.name, batch_size=width)
         else:
             jobs = (await self._claims.claim(ranges, payload_bytes=1 << 30)).jobs
         self._record.tally["claims"] += 1
@@ -77,8 +77,8 @@ class Replica:
         """Makes waiting retries due, also those that are not the holders of their lanes, or have no attempt left."""
         self._record.has_new_retry = False
         name, reach_s = self._policy.name, {"*": 3_600.0}
-        page = page_parameters(name, self._policy, reach_s, Position(), most=most, only_now=True)
-        [[row]] = await self._claims.database.transact(("bring_along", page))
+        page = expedite_parameters(name, self._policy, reach_s, RetryCursor(), max_due=most, immediate_only=True)
+        [[row]] = await self._claims.database.transact(("expedite_retries", page))
         self._record.moves.append(f"{self.number} has brought {row.jobs} jobs along")
 
     def outcomes(self) -> list[Settlement]:
@@ -90,12 +90,12 @@ class Replica:
     def _outcome(self, job: Job) -> Settlement:
         chance, chain = self._rng.random(), self._rng.random() < 0.5
         if chance < 0.06:
-            return Settlement(job, "pending", charged=not job.early)
+            return Settlement(job, "pending", counts_as_attempt=not job.early)
         if chance < 0.16:
-            retry = Retry("server_error", begins=job.failing is None, not_before_s=0.0)
-            return Settlement(job, "pending", delay_s=3_600.0, charged=not job.early, retry=retry)
+            retry = RetryPlan("server_error", is_first_failure=job.retry_state is None, not_before_s=0.0)
+            return Settlement(job, "pending", delay_s=3_600.0, counts_as_attempt=not job.early, retry=retry)
         if chance < 0.24:
-            return Settlement(job, "pending", charged=False)
+            return Settlement(job, "pending", counts_as_attempt=False)
         if chance < 0.36:
             blocks = self._policy.on_dead == "block"
             return Settlement(job, "dead", holds_lane=blocks, chain=chain and not blocks)

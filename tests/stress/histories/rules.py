@@ -10,11 +10,11 @@ from dataclasses import replace
 from psycopg import AsyncConnection
 
 from relay.database.connection.pool import Database
-from relay.discards.store import Discards, LaneRead
+from relay.discards.store import DiscardStore, LaneRead
 from relay.model.delivery import Settlement
 from relay.model.destination import Destination
-from relay.model.discard import Discarded
-from relay.rules.matching.discard import expiry, may_be_superseded, rejection
+from relay.model.discard import DiscardedJob
+from relay.rules.matching.discard import check_expiry, check_filter, may_be_superseded
 from relay.rules.matching.filter_syntax import parse_filter
 from tests.support.history.rules import SETTINGS
 
@@ -44,23 +44,27 @@ class Rules:
     """Applies the rules of a destination on one connection, and counts the discarded jobs by reason."""
 
     def __init__(self, database: Database, destination: Destination, tally: Counter[str]) -> None:
-        self._discards = Discards(database, on_discarded=self._count)
+        self._discards = DiscardStore(database, on_discarded=self._count)
         self._destination = destination
         self._tally = tally
 
-    def _count(self, jobs: Sequence[Discarded]) -> None:
+    def _count(self, jobs: Sequence[DiscardedJob]) -> None:
         self._tally.update(job.discard_reason for job in jobs)
 
     async def applied(self, outcome: Settlement) -> Settlement:
         """Returns the discard of a claimed job in place of its outcome, if a rule applies."""
         job, destination = outcome.job, self._destination
-        discard = expiry(job, destination, time.monotonic()) or rejection(job, destination)
+        discard = check_expiry(job, destination, time.monotonic()) or check_filter(job, destination)
         if discard is None and may_be_superseded(job, destination):
-            [(discard, _)] = await self._discards.look_ahead(destination, [LaneRead(job, job.id + 1)], width=100)
-        return Settlement(job, "discarded", charged=False, chain=outcome.chain, discard=discard) if discard else outcome
+            [(discard, _)] = await self._discards.look_ahead(destination, [LaneRead(job, job.id + 1)], batch_size=100)
+        return (
+            Settlement(job, "discarded", counts_as_attempt=False, chain=outcome.chain, discard=discard)
+            if discard
+            else outcome
+        )
 
     async def sweep(self, width: int) -> None:
         """Applies the rules to the waiting jobs, `width` of them at a time."""
-        await self._discards.check_expiry(width=100)
-        async for _ in self._discards.scan(self._destination, width=width):
+        await self._discards.check_expiry(batch_size=100)
+        async for _ in self._discards.scan(self._destination, batch_size=width):
             pass

@@ -13,7 +13,7 @@ from collections.abc import Callable, Iterable
 import pytest
 
 from relay.database.connection import pool
-from relay.model.discard import DISCARD_REASONS
+from relay.model.discard import RULE_REASONS
 from tests.stress.histories import verdict
 from tests.stress.histories.actors import Actors
 from tests.stress.histories.history import History
@@ -99,7 +99,7 @@ async def test_no_interleaving_loses_strands_or_reorders_a_job(
     assert histories.faults == {}, histories.first_moves(histories.faults)
     assert histories.errors == {}, histories.first_moves(histories.errors)
     assert [point.name for point in STOP_POINTS if not histories.stops[point.name]] == [], "gates that do not work"
-    assert [reason for reason in DISCARD_REASONS if not histories.tally[reason]] == [], "rules that never applied"
+    assert [reason for reason in RULE_REASONS if not histories.tally[reason]] == [], "rules that never applied"
     assert histories.tally["early tries"]
 
 

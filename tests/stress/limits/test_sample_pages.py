@@ -8,7 +8,7 @@ import psycopg
 import pytest
 
 from relay.maintenance import gauges
-from relay.operator.status.snapshot import share
+from relay.operator.status.snapshot import per_destination
 from tests.support.engine.backlog import fill, freeze
 from tests.support.engine.plan import Mode, Planner, Statistics, buffers, scanned
 from tests.support.postgres import Postgres
@@ -29,8 +29,8 @@ INSERT INTO outbox.destination (name, topics) SELECT 'd' || d, '{t}' FROM genera
 
 def statements(destinations: Sequence[str]) -> dict[str, dict[str, object]]:
     """Returns the statements of a sample, with their parameters for these registered destinations."""
-    cap = gauges.cap_of_each(len(destinations))
-    walk = share(gauges.LANES, len(destinations))
+    cap = gauges.cap_per_destination(len(destinations))
+    max_lanes = per_destination(gauges.MAX_LANES, len(destinations))
     return {
         "sample_lock": {},
         "sample": {},
@@ -38,15 +38,15 @@ def statements(destinations: Sequence[str]) -> dict[str, dict[str, object]]:
         "status": {"cap": cap, "running": False, "left_out": None, "large": []},
         "lanes": {
             "destinations": list(destinations),
-            "walk": walk,
+            "max_lanes": max_lanes,
             "first_ids": None,
             "left_out": [],
             "late_ids": [],
             "show": None,
-            "cap": gauges.BEHIND,
+            "cap": gauges.BLOCKED_JOBS_CAP,
             "retired": False,
         },
-        "unrouted": {"cap": gauges.CAP},
+        "unrouted": {"cap": gauges.COUNT_CAP},
         "vacuum": {},
         "migrations": {},
     }

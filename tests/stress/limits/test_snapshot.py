@@ -4,7 +4,7 @@ import pytest
 
 from benchmarks.catalog import Figures
 from benchmarks.produce import snapshot
-from relay.operator.captures.snapshot import BACKLOG
+from relay.operator.captures.snapshot import DEFAULT_MAX_BACKLOG
 from tests.support.scenario import Length
 
 GROWTH = 1.2
@@ -30,4 +30,4 @@ def test_the_memory_of_its_session_is_bounded(figures: Figures) -> None:
 
 def test_the_backlog_is_bounded(figures: Figures) -> None:
     # A replica returns claimed jobs that it cannot start, so those can come on top.
-    assert figures["highest_backlog"] <= GROWTH * BACKLOG
+    assert figures["highest_backlog"] <= GROWTH * DEFAULT_MAX_BACKLOG

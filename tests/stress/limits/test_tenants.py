@@ -7,7 +7,7 @@ import pytest
 from benchmarks.catalog import Figures
 from benchmarks.tenants.plan import LONG, SHORT
 from benchmarks.tenants.run import measure
-from relay.rules.connection_budget import MOST
+from relay.rules.connection_budget import MAX_CONNECTIONS
 from tests.support.scenario import Length
 
 MOST_MIB = 250
@@ -40,7 +40,7 @@ def test_the_memory_of_a_replica_that_delivers_to_every_endpoint_is_bounded(coun
 
 def test_a_host_with_tls_takes_no_more_memory_than_the_manual_plans(counts: Figures, length: Length) -> None:
     # docs/deploy/sizing.md allows 100 MiB for the process, and 80 KiB for a connection and a session with each host.
-    assert counts["hosts_memory_mib"] <= 100 + min(length(SHORT, LONG).hosts, MOST // 2) * 80 / 1024
+    assert counts["hosts_memory_mib"] <= 100 + min(length(SHORT, LONG).hosts, MAX_CONNECTIONS // 2) * 80 / 1024
 
 
 @pytest.mark.timed

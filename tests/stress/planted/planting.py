@@ -44,7 +44,7 @@ def run_check(fault: Fault) -> tuple[int, str]:
         path = os.pathsep.join(str(copy / folder) for folder in ("", "producers/python", "receivers/python"))
         check = sandbox.start([sys.executable, *fault.check], log=log, env={**os.environ, "PYTHONPATH": path})
         code = check.wait()
-        sandbox.forget(check)
+        sandbox.untrack(check)
         return code, log.read_text(errors="replace")
 
 

@@ -5,11 +5,11 @@ import shutil
 from pathlib import Path
 
 import relay
-from relay.database.schema.migration import migrations
+from relay.database.schema.migration import load_migrations
 
 ROOT = Path(relay.__file__).parents[1]
 VERSION = "0.2.0.next"
-NAME = f"{len(migrations()) + 1:04}_next"
+NAME = f"{len(load_migrations()) + 1:04}_next"
 
 MIGRATION = """\
 -- A column that the next version has, and this one does not know.

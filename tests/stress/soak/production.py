@@ -72,7 +72,7 @@ async def running(logs: Path, seed: int, *, alerts: bool) -> AsyncIterator[Produ
         servers = stack.enter_context(pair(synchronous=True, round_trip_ms=_STANDBY_MS))
         collector = await stack.enter_async_context(Collector())
         sandbox = stack.enter_context(Sandbox())
-        homes = [servers.primary.home.parent, servers.standby.home.parent, sandbox.path]
+        homes = [servers.primary.data_dir.parent, servers.standby.data_dir.parent, sandbox.path]
         stack.callback(_copy_logs, homes, logs)
         http = await stack.enter_async_context(aiohttp.ClientSession(timeout=aiohttp.ClientTimeout(20)))
         receivers = Receivers(logs / "receivers")

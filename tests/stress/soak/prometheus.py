@@ -8,7 +8,7 @@ from typing import Any
 import aiohttp
 import yaml
 
-from relay.local.sandbox import Sandbox, last_lines
+from relay.local.sandbox import Sandbox, log_tail
 from tests.stress.soak.day import TARGET_DOWN
 from tests.support import outside
 from tests.support.configuration import write
@@ -49,7 +49,7 @@ class Prometheus:
         await eventually(self._are_up, within_s=_PATIENCE_S, every_s=1)
 
     async def _are_up(self) -> bool:
-        assert self._process.poll() is None, f"Prometheus has ended: {last_lines(self._log)}"
+        assert self._process.poll() is None, f"Prometheus has ended: {log_tail(self._log)}"
         try:
             return not await self._down()
         except aiohttp.ClientError:

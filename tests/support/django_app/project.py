@@ -14,14 +14,14 @@ import pytest
 from psycopg import sql
 from psycopg.conninfo import make_conninfo
 
-from relay.database.schema.migration import migrations
+from relay.database.schema.migration import load_migrations
 from tests.support.majors import binaries
 from tests.support.pages import snippet
 from tests.support.postgres import Postgres
 from tests.support.surroundings import MAJOR, OPTIONS, new_sandbox
 
 PAGE = "docs/produce/django.md"
-LATEST = len(migrations())
+LATEST = len(load_migrations())
 _DATABASES = """
 DATABASES = {{"default": {{
     "ENGINE": "django.db.backends.postgresql", "HOST": "127.0.0.1", "PORT": {port}, "NAME": "shop", "USER": "owner",

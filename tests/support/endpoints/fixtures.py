@@ -9,9 +9,9 @@ import psycopg
 import pytest
 
 from relay.database.connection.pool import Database
-from relay.endpoints.scope import Scope
+from relay.endpoints.scope import TenantScope
 from relay.local.sandbox import Sandbox
-from relay.operator.endpoints.catalogue import sync_catalogue
+from relay.operator.endpoints.catalog import sync_catalog
 from tests.support.endpoints.installation import KEY, OTHER_KEY, SECTION
 from tests.support.endpoints.policy import POLICY
 from tests.support.installation import Installation
@@ -24,20 +24,20 @@ async def database(with_indexes: str) -> str:
     async with await psycopg.AsyncConnection.connect(with_indexes, autocommit=True) as connection:
         await connection.execute(re.sub(rb"DROP INDEX.*", b"", EMPTY))
     async with Database(with_indexes, name="test", pool_size=1) as connections:
-        await sync_catalogue(connections, POLICY, generation=0, actor="test")
+        await sync_catalog(connections, POLICY, generation=0, actor="test")
     return with_indexes
 
 
 @pytest.fixture
-async def acme(database: str) -> AsyncIterator[Scope]:
+async def acme(database: str) -> AsyncIterator[TenantScope]:
     """A tenant for which Ada acts, with the privileges of the relay's role."""
     dsn = psycopg.conninfo.make_conninfo(database, options="-c role=outbox_relay")
     async with Database(dsn, name="test", pool_size=4) as connections:
-        yield Scope(connections, POLICY, "acme", "Ada")
+        yield TenantScope(connections, POLICY, "acme", "Ada")
 
 
 @pytest.fixture
-def globex(acme: Scope) -> Scope:
+def globex(acme: TenantScope) -> TenantScope:
     """Another tenant."""
     return dataclasses.replace(acme, tenant="globex")
 

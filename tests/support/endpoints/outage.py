@@ -2,7 +2,7 @@
 
 from dataclasses import replace
 
-from relay.endpoints.scope import Scope
+from relay.endpoints.scope import TenantScope
 from tests.support.endpoints.rows import DONE, added, failed, job
 from tests.support.table import Connection
 
@@ -11,7 +11,7 @@ LINE = f"{STATES}, 5 jobs waiting"
 FAIL = "UPDATE outbox.endpoint SET failing_since = now() - interval '2 h', failing_why = %s WHERE tenant = %s"
 
 
-async def outage(acme: Scope, connection: Connection) -> dict[str, str]:
+async def outage(acme: TenantScope, connection: Connection) -> dict[str, str]:
     """Returns the name of each tenant's endpoint."""
     names = {each: await added(replace(acme, tenant=each)) for each in ("acme", "globex", "initech")}
     await failed(connection, await job(connection, "acme", {"attempts": "1", "claims": "1"}, entity_key="order-42"))

@@ -6,7 +6,7 @@ from typing import Any
 
 from psycopg import sql
 
-from relay.endpoints.scope import Scope
+from relay.endpoints.scope import TenantScope
 from relay.operator.endpoints import changes
 from tests.support.table import Connection, rows
 
@@ -19,14 +19,14 @@ BACKING_OFF = {"claims": "3", "attempts": "3", "run_at": "now() + interval '6 h'
 EARLY_TRY_DUE = {**BACKING_OFF, "run_at": "now() - interval '1 min'", "planned_at": "now() + interval '6 h'"}
 
 
-def with_policy(scope: Scope, **settings: Any) -> Scope:
+def with_policy(scope: TenantScope, **settings: Any) -> TenantScope:
     """Returns the same tenant under other settings."""
     return dataclasses.replace(scope, policy=dataclasses.replace(scope.policy, **settings))
 
 
-async def added(scope: Scope, url: str = URL, **fields: Any) -> str:
+async def added(scope: TenantScope, url: str = URL, **fields: Any) -> str:
     """Adds an endpoint, and returns its name."""
-    return (await changes.add(scope, changes.Fields(url, **fields))).endpoint.name
+    return (await changes.add(scope, changes.EndpointFields(url, **fields))).endpoint.name
 
 
 async def job(

@@ -8,9 +8,9 @@ from typing import get_args
 import psycopg
 
 from relay.database.connection.pool import Database
-from relay.engine.claim.search import WIDEST
+from relay.engine.claim.search import MAX_BATCH_SIZE
 from relay.engine.claim.store import claim_parameters
-from relay.model.claim import Range
+from relay.model.claim import ClaimRange
 from tests.support.engine.backlog import freeze
 from tests.support.engine.claimer import SlotClaimer
 from tests.support.engine.jobs import LEASE_S, ranges
@@ -71,10 +71,10 @@ UPDATE outbox.job SET status = 'done', holds_lane = false, finished_at = now(), 
 Costs = dict[tuple[str, Mode, Statistics], int]
 
 
-def measure(planner: Planner, situation: str, scanned: Sequence[Range]) -> Costs:
+def measure(planner: Planner, situation: str, scanned: Sequence[ClaimRange]) -> Costs:
     """Returns the pages that the second of two equal claims touches, for each kind of plan and statistics."""
     parameters = {
-        **claim_parameters(scanned, narrow=False),
+        **claim_parameters(scanned, single_row=False),
         "locked_by": "first",
         "lease_s": LEASE_S,
         "payload_bytes": 1 << 28,
@@ -105,8 +105,8 @@ async def costs(dsn: str, sizes: Mapping[str, int]) -> Costs:
             with psycopg.connect(dsn) as holder:
                 holder.isolation_level = psycopg.IsolationLevel.REPEATABLE_READ
                 holder.execute("SELECT FROM outbox.destination")
-                for left in range(sizes["churned"], 0, -WIDEST):
-                    await churned.fill(min(left, WIDEST))
+                for left in range(sizes["churned"], 0, -MAX_BATCH_SIZE):
+                    await churned.fill(min(left, MAX_BATCH_SIZE))
                     connection.execute(_CHURN)
                 await churned.fill(FREE)
                 found |= measure(planner, "churned, vacuum held back", churned.next_ranges(FREE))

@@ -8,7 +8,7 @@ from relay.config.sections import ReplicaSection
 from relay.engine.claim.idle_flag import IdleFlag, NotifyLocks
 from relay.engine.claim.loops import Claimer
 from relay.engine.claim.policy import ClaimPolicy
-from relay.model.claim import Capacity, Limit, Range
+from relay.model.claim import Capacity, ClaimRange, LimitKind
 from relay.model.delivery import Job
 from relay.model.destination import Destination
 from relay.model.served import ServedDestinations
@@ -26,7 +26,7 @@ class SlotClaimer:
             ServedDestinations([Destination(name, "http://127.0.0.1/")]),
             ReplicaSection(poll_s=600.0, notify=False),
             dispatcher=self,
-            flag=IdleFlag(notify=False, hears=lambda: False, locks=NotifyLocks(), wake=lambda: None),
+            flag=IdleFlag(notify=False, is_listening=lambda: False, locks=NotifyLocks(), wake=lambda: None),
             wake_claim=lambda: None,
             clock=time.monotonic,
             rng=random.Random(1),
@@ -47,10 +47,10 @@ class SlotClaimer:
     def bytes_in_use(self, _name: str) -> int:
         return 0
 
-    def bytes_left(self) -> int:
+    def bytes_available(self) -> int:
         return 1 << 30
 
-    def report_backlog(self, name: str, *, more: bool, retries: bool, limit: Limit | None) -> None:
+    def report_backlog(self, name: str, *, has_more: bool, has_retries: bool, limit: LimitKind | None) -> None:
         pass
 
     async def fill(self, free: int) -> None:
@@ -60,8 +60,8 @@ class SlotClaimer:
         while self.free:
             await self.claimer.step()
 
-    def next_ranges(self, free: int) -> list[Range]:
+    def next_ranges(self, free: int) -> list[ClaimRange]:
         """How it would ask between two restarts, while vacuum is held back."""
         search = self._policy._schedules[self.name].search
         search._first_due.clear()
-        return search.ranges(self.name, Capacity(free, free), 1 << 40, skips_dead=True)
+        return search.next_ranges(self.name, Capacity(free, free), 1 << 40, skip_dead_tuples=True)

@@ -112,5 +112,5 @@ def jobs(connection: Connection) -> Jobs:
 async def connections(database: str) -> AsyncIterator[Database]:
     """A replica's connections to the emptied database."""
     async with Database(database, name="relay stages") as connections:
-        await connections.wait(30)
+        await connections.wait_until_connected(30)
         yield connections

@@ -17,7 +17,7 @@ async def compare(*fleets, ago_s=ROLLOUT_S + 60):
     for _ in range(5):
         for each in fleets:
             await each.heartbeat({}, idle=False)
-            await each.fingerprint(time.time() - ago_s)
+            await each.update_fingerprints(time.time() - ago_s)
 
 
 async def disagree(connection, destination):

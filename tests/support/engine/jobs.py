@@ -8,8 +8,8 @@ from psycopg import sql
 from psycopg.rows import dict_row
 
 from relay.database.statements import SQL
-from relay.model.claim import START, Cursor, Range, Reclaimed, Settled
-from relay.model.delivery import ErrorClass, Failure, Job, Settlement
+from relay.model.claim import START, ClaimRange, Cursor, ReclaimedJob, SettleResult
+from relay.model.delivery import AttemptError, ErrorClass, Job, Settlement
 from relay.model.destination import Destination, RetryPolicy
 from tests.support.engine.store import Store
 from tests.support.table import Connection
@@ -17,7 +17,7 @@ from tests.support.table import Connection
 LEASE_S = 60.0
 BUDGET = 1 << 30
 TRACE = "4bf92f3577b34da6a3ce929d0e0e4736"
-FAILURE = Failure(ErrorClass.STATUS, "answered 503", 0.25, status=503, response=b"\x00busy", trace_id=TRACE)
+FAILURE = AttemptError(ErrorClass.STATUS, "answered 503", 0.25, status=503, response=b"\x00busy", trace_id=TRACE)
 
 
 @dataclass(frozen=True)
@@ -112,10 +112,10 @@ def ranges(
     width: int = 64,
     priorities: Sequence[int] = (0, 1, 2, 3),
     after: Cursor = START,
-) -> list[Range]:
+) -> list[ClaimRange]:
     """Returns the ranges of one destination, for first attempts and retries."""
     return [
-        Range(destination, priority, free, width, after, retries=retries)
+        ClaimRange(destination, priority, free, width, after, retries=retries)
         for priority in priorities
         for retries in (False, True)
     ]
@@ -132,14 +132,14 @@ async def claim_ids(store: Store, destination: str = "a", **where: Any) -> list[
     return [job.id for job in await claim(store, destination, **where)]
 
 
-async def reclaim(store: Store, *destinations: Destination, limit: int = 10) -> list[Reclaimed]:
+async def reclaim(store: Store, *destinations: Destination, limit: int = 10) -> list[ReclaimedJob]:
     """Reclaims expired leases of these destinations, or of `a`, without the sweep's second look."""
     policies = destinations or (webhook(),)
     expired, _ = await store.expired_leases(policies, limit=limit)
     return await store.reclaim(policies, expired)
 
 
-def settled_ids(settled: Settled) -> set[int]:
+def settled_ids(settled: SettleResult) -> set[int]:
     """Returns the ids of the jobs that a settle has written."""
     return {id_ for id_, _, _ in settled.tokens}
 
@@ -161,7 +161,7 @@ def dead(job: Job, *, blocks: bool, chain: bool = False) -> Settlement:
 
 def release(job: Job) -> Settlement:
     """Returns the release of a job that was not sent."""
-    return Settlement(job, "pending", charged=False)
+    return Settlement(job, "pending", counts_as_attempt=False)
 
 
 def webhook(name: str = "a", *, on_dead: Literal["block", "skip"] = "block", max_attempts: int = 12) -> Destination:

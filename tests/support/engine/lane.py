@@ -3,8 +3,8 @@
 from relay.database.connection.pool import Database
 from relay.model.delivery import Job
 from relay.operator.bulk.dead_letters import DeadLetters
+from relay.operator.bulk.report import Report
 from relay.operator.jobs.selection import Selection
-from relay.operator.operations.report import Report
 from tests.support.engine.jobs import claim, done
 from tests.support.engine.store import Store
 

@@ -10,7 +10,7 @@ import psycopg
 from psycopg import sql
 from psycopg.types.json import set_json_loads
 
-from relay.database.statements import CONSTANTS
+from relay.database.statements import CONSTANT_PARAMETERS
 from tests.support.engine.jobs import statement
 
 Mode = Literal["custom", "generic"]
@@ -73,7 +73,7 @@ class Planner:
             text, self._names[name] = numbered(name)
             self._connection.execute(f"PREPARE {name} AS {text}".encode())
         self._connection.execute(f"SET plan_cache_mode = force_{mode}_plan".encode())
-        given = {**CONSTANTS, **parameters}
+        given = {**CONSTANT_PARAMETERS, **parameters}
         values = [given[key] for key in self._names[name]]
         query = sql.SQL("EXPLAIN ({}FORMAT JSON) EXECUTE {}").format(
             sql.SQL("ANALYZE, BUFFERS, TIMING OFF, " if analyze else ""), sql.Identifier(name)

@@ -1,6 +1,6 @@
 """Jobs and rows for the tests of several stages."""
 
-from relay.model.claim import Range
+from relay.model.claim import ClaimRange
 from relay.model.delivery import Job
 from tests.support.engine.store import Store
 from tests.support.table import Connection
@@ -51,7 +51,7 @@ async def insert_retries(connection: Connection, number: int) -> None:
 
 async def claim(store: Store, number: int) -> list[Job]:
     """Claims up to `number` jobs of `shop`."""
-    ranges = [Range("shop", 1, number, number, retries=retries) for retries in (False, True)]
+    ranges = [ClaimRange("shop", 1, number, number, retries=retries) for retries in (False, True)]
     claimed = await store.claim(ranges, payload_bytes=64 * MIB)
     return claimed.jobs
 

@@ -6,8 +6,8 @@ import time
 from types import SimpleNamespace
 
 from relay.engine.deliver.attempt import Deliverer
-from relay.engine.vacuum.marks import unfinished_since
-from relay.model.delivery import NOTHING_OBSERVED
+from relay.engine.vacuum.watermarks import list_unfinished_since
+from relay.model.delivery import NO_RECENT_RESULTS
 
 
 class StandaloneHost:
@@ -20,7 +20,7 @@ class StandaloneHost:
     async def list_unfinished(self, older_than_s):
         if self._sampler is None:
             return None
-        return await unfinished_since(self._database, self._sampler.mark, older_than_s=older_than_s)
+        return await list_unfinished_since(self._database, self._sampler.mark, older_than_s=older_than_s)
 
     def rules_out_stranded(self):
         return self._sampler is not None and self._sampler.shared.rules_out_stranded()
@@ -57,6 +57,6 @@ def new_deliverer(send, traces=None, *, remaining_s=lambda _job: math.inf, tally
         traces,
         clock=SimpleNamespace(epoch_s=time.time, has_jumped=lambda: False),
         leases=SimpleNamespace(remaining_s=remaining_s),
-        retries=SimpleNamespace(observed=lambda _job: NOTHING_OBSERVED, scheduled=lambda settlement, _: settlement),
-        tally=tally,
+        retries=SimpleNamespace(observed=lambda _job: NO_RECENT_RESULTS, scheduled=lambda settlement, _: settlement),
+        counters=tally,
     )

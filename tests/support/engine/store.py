@@ -2,8 +2,8 @@
 
 from relay.database.connection.pool import Database
 from relay.engine.claim.store import ClaimStore
+from relay.engine.lease_owner import LeaseOwner
 from relay.engine.leases.store import LeaseStore
-from relay.engine.owner import LeaseOwner
 from relay.engine.settle.store import SettleStore
 
 

@@ -12,10 +12,10 @@ from pathlib import Path
 from psycopg.conninfo import conninfo_to_dict
 
 from relay.http.sender import Sender
-from relay.local.sandbox import Sandbox, last_lines
-from relay.model.delivery import Answer, Job
+from relay.local.sandbox import Sandbox, log_tail
+from relay.model.delivery import Job, Response
 from relay.model.destination import Destination
-from relay.rules.requests.headers import headers
+from relay.rules.requests.headers import build_headers
 from relay.rules.requests.signing import secret_bytes
 from tests.support.databases import connected
 from tests.support.installation import SECRET, Installation
@@ -92,8 +92,8 @@ async def _running(programs: Mapping[str, Program], sandbox: Sandbox, dsn: str) 
         for process in processes.values():
             process.kill()
             process.wait()
-            sandbox.forget(process)
-        assert not ended, [last_lines(programs[name].folder / "log") for name in ended]
+            sandbox.untrack(process)
+        assert not ended, [log_tail(programs[name].folder / "log") for name in ended]
 
 
 async def check(
@@ -145,9 +145,9 @@ async def bad_day(program: Program, installation: Installation, connection: Conn
 
 async def _answers(sender: Sender, destination: Destination, order: int, connection: Connection) -> None:
     async def answer(job: Job, *, age_s: int = 0, of: Destination = destination) -> int:
-        sent = headers(job, of, int(time.time()) - age_s)
+        sent = build_headers(job, of, int(time.time()) - age_s)
         result = await sender.send(of, sent, job.body)
-        assert isinstance(result, Answer), result
+        assert isinstance(result, Response), result
         return result.status
 
     job = Job(

@@ -8,7 +8,7 @@ from dataclasses import dataclass, field
 
 from psycopg.conninfo import make_conninfo
 
-from relay.database.connection.adapters import numbered
+from relay.database.connection.adapters import number_parameters
 from relay.database.statements import SQL
 from tests.support.postgres import Postgres
 from tests.support.proxies.tcp import TcpProxy
@@ -28,7 +28,7 @@ class Link:
 
     def count(self, statement: str) -> int:
         """How often it has carried the text of a statement, which a prepared one needs only once."""
-        return self.sent.count(numbered(SQL[statement])[0])
+        return self.sent.count(number_parameters(SQL[statement])[0])
 
     @property
     def is_visit(self) -> bool:

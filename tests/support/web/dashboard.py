@@ -12,17 +12,17 @@ import httpx
 from relay.config import load
 from relay.config.portal import PortalSection, resolve_portal
 from relay.database.connection.pool import Database
-from relay.databases.directory import Directory
-from relay.databases.sleep_view import SleepView
 from relay.model.destination import Destination, RetryPolicy, Role
 from relay.model.endpoints import EndpointPolicy
-from relay.runtime.startup import open_pool
-from relay.telemetry.tally import Tally
-from relay.web.admin.access import SignOn
+from relay.multidb.directory import Directory
+from relay.multidb.sleep_view import SleepView
+from relay.runtime.startup import create_pool
+from relay.telemetry.counters import Counters
+from relay.web.admin.access import ProxyAuth
 from relay.web.admin.app import routes
-from relay.web.admin.databases.services import Services
 from relay.web.admin.guard import FORM_TOKEN
 from relay.web.admin.local import LocalState
+from relay.web.admin.multidb.services import DatabaseServices
 from relay.web.admin.service import AdminService
 from relay.web.server import serve
 from tests.support.configuration import SINGLE, referred, serving, write
@@ -43,7 +43,7 @@ class ServedDashboard:
     origin: str = ""
     #: The pool of a site with one database.
     connections: Database | None = None
-    tally: Tally = field(default_factory=lambda: Tally(["billing", "search"]))
+    tally: Counters = field(default_factory=lambda: Counters(["billing", "search"]))
     destinations: dict[str, Destination] = field(
         default_factory=lambda: {
             name: Destination(name, "http://127.0.0.1:9/", retry=RetryPolicy(max_attempts=3))
@@ -76,7 +76,7 @@ async def site(
     dsn: str,
     *,
     viewer_payloads: bool = True,
-    sign_on: SignOn | None = None,
+    sign_on: ProxyAuth | None = None,
     base: str = "/admin",
     endpoints: EndpointPolicy | None = None,
     portal_url: str = _PORTAL_URL,
@@ -87,7 +87,7 @@ async def site(
     async with Database(dsn, name="relay web", pool_size=2) as connections:
         found.connections = connections
         service = found.service(portal_url, viewer_payloads=viewer_payloads, endpoints=endpoints)(connections)
-        async with served(serve, routes(service, ALL_TOKENS, sign_on or SignOn(), base, trace_url)) as found.origin:
+        async with served(serve, routes(service, ALL_TOKENS, sign_on or ProxyAuth(), base, trace_url)) as found.origin:
             yield found
 
 
@@ -103,18 +103,18 @@ async def site_of(
 ) -> AsyncIterator[ServedDashboard]:
     """Serves these named databases, and the `listed` ones, while the context is open."""
     found = ServedDashboard()
-    services = Services(
+    services = DatabaseServices(
         await directory_of(dsns, listed, timeout_s, sleeps=sleeper is not None),
-        partial(open_pool, name="relay web", on_warning=print, pool_size=2, stays_connected=False),
+        partial(create_pool, name="relay web", on_warning=print, pool_size=2, stay_connected=False),
         found.service(endpoints=POLICY),
         replica=_REPLICA,
         has_endpoints=True,
-        wait_s=wait_s,
-        change_s=60,
-        several=SINGLE not in dsns,
-        sleeper=sleeper,
+        list_timeout_s=wait_s,
+        change_timeout_s=60,
+        multidb=SINGLE not in dsns,
+        sleep_view=sleeper,
     )
-    async with services.opened(), served(serve, routes(services, ALL_TOKENS, SignOn(), base)) as found.origin:
+    async with services.lifespan(), served(serve, routes(services, ALL_TOKENS, ProxyAuth(), base)) as found.origin:
         yield found
 
 

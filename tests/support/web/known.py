@@ -2,17 +2,17 @@
 
 from dataclasses import dataclass, field
 
-from relay.databases.sleep_view import SleepView
-from relay.maintenance.gauges import cap_of_each
-from relay.model.databases import CachedFindings, Rest
-from relay.telemetry.tally import Gauge
+from relay.maintenance.gauges import cap_per_destination
+from relay.model.multidb import CachedFindings, SleepState
+from relay.multidb.sleep_view import SleepView
+from relay.telemetry.counters import Gauge
 
 
 @dataclass
 class Known:
     """What a replica knows about its sleeping databases, and the names that it was asked to wake."""
 
-    rests: dict[str, Rest]
+    rests: dict[str, SleepState]
     samples: dict[str, list[Gauge]] = field(default_factory=dict)
     sightings: dict[str, CachedFindings] = field(default_factory=dict)
     woken: list[str] = field(default_factory=list)
@@ -25,5 +25,5 @@ class Known:
             lambda name: self.sightings.get(name, CachedFindings()),
             self.woken.append,
             ["billing", "search"],
-            cap_of_each,
+            cap_per_destination,
         )

@@ -12,12 +12,12 @@ import httpx
 from relay.config.portal import PortalSection, resolve_portal
 from relay.config.portal_keys import PortalKeys
 from relay.database.connection.pool import Database
-from relay.endpoints.scope import Scope
+from relay.endpoints.scope import TenantScope
 from relay.model.portal import PortalPolicy
 from relay.operator.endpoints.portal_links import PortalSessions
 from relay.web.portal.app import Portal
-from relay.web.portal.guard import COOKIE, form_token_of
-from relay.web.portal.visit import FORM_TOKEN
+from relay.web.portal.guard import COOKIE, derive_form_token
+from relay.web.portal.request import FORM_TOKEN
 from relay.web.server import serve_portal
 from tests.support.endpoints.policy import POLICY
 from tests.support.web.server import client, served
@@ -79,7 +79,7 @@ class ServedPortal:
 
     async def link(self, tenant: str = "acme", **options: Any) -> str:
         """Returns the token of a new link."""
-        return (await self.sessions.link(tenant, **options)).url.partition("#")[2]
+        return (await self.sessions.create_link(tenant, **options)).url.partition("#")[2]
 
     async def use(self, token: str, cookie: str = _PROBE) -> httpx.Response:
         """Sends a link's token, as the script of its page does."""
@@ -98,7 +98,7 @@ async def customer_of(proxy: httpx.AsyncClient, link: str) -> Customer:
     """Returns the customer who has used a link, or only its token, at the portal behind `proxy`."""
     answer = await _use(proxy, link.rpartition("#")[2], _PROBE)
     token = answer.headers["set-cookie"].split(";")[0].partition("=")[2]
-    return Customer(proxy, answer.json()["home"].removesuffix("/"), token, form_token_of(token))
+    return Customer(proxy, answer.json()["home"].removesuffix("/"), token, derive_form_token(token))
 
 
 async def _use(proxy: httpx.AsyncClient, token: str, cookie: str) -> httpx.Response:
@@ -107,7 +107,7 @@ async def _use(proxy: httpx.AsyncClient, token: str, cookie: str) -> httpx.Respo
 
 @contextlib.asynccontextmanager
 async def site(
-    scope: Scope, *, port: int = 0, connections: int = 100, request_s: float = 1_000.0, **settings: object
+    scope: TenantScope, *, port: int = 0, connections: int = 100, request_s: float = 1_000.0, **settings: object
 ) -> AsyncIterator[ServedPortal]:
     """Serves a portal with the connections and the policy of `scope`, and these keys of the section."""
 
@@ -126,7 +126,7 @@ async def site(
 
 def event(job_id: int, tenant: str = "acme") -> str:
     """Returns the path of a job's page."""
-    return f"/events/{KEYS.hide(tenant, str(job_id))}"
+    return f"/events/{KEYS.encrypt_text(tenant, str(job_id))}"
 
 
 def text(answer: httpx.Response) -> str:

@@ -7,8 +7,8 @@ import psycopg
 
 from relay.database.connection.pool import Database
 from relay.database.schema.migrate import migrate
-from relay.endpoints.scope import Scope
-from relay.operator.endpoints.catalogue import sync_catalogue
+from relay.endpoints.scope import TenantScope
+from relay.operator.endpoints.catalog import sync_catalog
 from tests.support.endpoints.policy import POLICY
 from tests.support.endpoints.rows import added
 from tests.support.web.portal import ServedPortal, event, site
@@ -47,7 +47,7 @@ SELECT sum(heap_blks_read + heap_blks_hit + coalesce(idx_blks_read + idx_blks_hi
 class Meter:
     """A portal with one connection, in a database that nobody else uses. It needs PostgreSQL 15."""
 
-    def __init__(self, dsn: str, scope: Scope, portal: ServedPortal, endpoint: str) -> None:
+    def __init__(self, dsn: str, scope: TenantScope, portal: ServedPortal, endpoint: str) -> None:
         self._dsn, self._scope, self._portal, self._endpoint = dsn, scope, portal, endpoint
         self._jobs = 0
         self._newest = 0
@@ -95,8 +95,8 @@ async def meter(dsn: str) -> AsyncIterator[Meter]:
         for table in ("job", "endpoint"):  # its reads would be counted too
             await connection.execute(f"ALTER TABLE outbox.{table} SET (autovacuum_enabled = off)".encode())
     async with Database(dsn, name="test", pool_size=1) as database:
-        await sync_catalogue(database, POLICY, generation=0, actor="test")
-        scope = Scope(database, POLICY, "acme", "Ada")
+        await sync_catalog(database, POLICY, generation=0, actor="test")
+        scope = TenantScope(database, POLICY, "acme", "Ada")
         names = [await added(scope) for _ in range(POLICY.max_per_tenant)]
         async with site(scope) as portal:
             yield Meter(dsn, scope, portal, names[0])

@@ -5,9 +5,9 @@ import dataclasses
 from collections.abc import AsyncIterator
 from pathlib import Path
 
-from relay.endpoints.scope import Scope
-from relay.model.endpoints import CatalogueTopic
-from relay.operator.endpoints.catalogue import sync_catalogue
+from relay.endpoints.scope import TenantScope
+from relay.model.endpoints import CatalogTopic
+from relay.operator.endpoints.catalog import sync_catalog
 from tests.support.endpoints.rows import (
     BLOCKING,
     DONE,
@@ -20,9 +20,9 @@ from tests.support.web.portal import ServedPortal, site
 
 BRAND = {"name": "Parcelry", "logo_file": str(Path(__file__).with_name("logo.svg")), "accent": "#0f766e"}
 TOPICS = (
-    CatalogueTopic("invoice.sent", "An invoice was sent.", '{"invoice": "2026-0815", "total": "19.99"}'),
-    CatalogueTopic("order.paid", "An order was paid.", '{"order_id": 42, "items": [{"sku": "A-7", "count": 2}]}'),
-    CatalogueTopic("order.shipped", "An order has left the warehouse.", None),
+    CatalogTopic("invoice.sent", "An invoice was sent.", '{"invoice": "2026-0815", "total": "19.99"}'),
+    CatalogTopic("order.paid", "An order was paid.", '{"order_id": 42, "items": [{"sku": "A-7", "count": 2}]}'),
+    CatalogTopic("order.shipped", "An order has left the warehouse.", None),
 )
 _FAILURES = """
 INSERT INTO outbox.attempt (job_id, claim, attempt, failed_at, replica, error_class, detail, status, duration_s,
@@ -44,13 +44,13 @@ class History:
 
     async def link(self, tenant: str = "acme") -> str:
         """Returns a new link."""
-        return (await self.site.sessions.link(tenant, label="Acme Ltd")).url
+        return (await self.site.sessions.create_link(tenant, label="Acme Ltd")).url
 
 
 @contextlib.asynccontextmanager
-async def portal_with_history(acme: Scope, connection: Connection) -> AsyncIterator[History]:
+async def portal_with_history(acme: TenantScope, connection: Connection) -> AsyncIterator[History]:
     """No replica runs, so nothing is sent to the endpoints."""
-    await sync_catalogue(acme.database, dataclasses.replace(acme.policy, topics=TOPICS), generation=0, actor="test")
+    await sync_catalog(acme.database, dataclasses.replace(acme.policy, topics=TOPICS), generation=0, actor="test")
     url = "https://erp.acme.example/webhooks/parcelry"
     endpoint = await added(acme, url, description="Warehouse system", topics=["order.*"], on_dead="block")
     await added(acme, "https://books.acme.example/in", description="Accounting", topics=["invoice.sent"])

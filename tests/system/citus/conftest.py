@@ -40,7 +40,7 @@ async def servers(_originals: list[Postgres], sandbox: Sandbox, tmp_path: Path) 
         servers = []
         for own, original in zip((one, two, three), _originals, strict=True):
             server = Postgres(own, binaries=original.binaries, options=OPTIONS, tcp=True)
-            await asyncio.to_thread(subprocess.run, ["cp", "-a", original.home, server.home], check=True)
+            await asyncio.to_thread(subprocess.run, ["cp", "-a", original.data_dir, server.data_dir], check=True)
             await asyncio.to_thread(server.start)
             servers.append(server)
         installation = Installation(sandbox, tmp_path, servers[0].dsn())

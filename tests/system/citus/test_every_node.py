@@ -3,7 +3,7 @@
 import psycopg
 import pytest
 
-from relay.database.schema.upgrade import script
+from relay.database.schema.upgrade import build_script
 from tests.support.endpoints.installation import KEY, SECTION
 from tests.support.pages import snippet
 from tests.system.citus.cluster import PAGE, Cluster
@@ -111,7 +111,7 @@ async def test_an_added_worker_is_named_until_it_is_migrated(servers: Cluster) -
 
 async def test_functions_that_citus_copied_to_a_worker_are_moved_out_of_the_way(cluster: Cluster) -> None:
     # The script leaves propagation on.
-    await cluster.run(script(), user="owner")
+    await cluster.run(build_script(), user="owner")
     cluster.configure()
     done = await cluster.relay("migrate", code=None)
     remedy = (done.output + done.error).partition("on this node, run ")[2].partition(" then ")[0]

@@ -3,7 +3,7 @@
 from dataclasses import dataclass, field
 
 from relay.http.sender import Sender
-from relay.model.delivery import Answer, ErrorClass, Result
+from relay.model.delivery import ErrorClass, RequestResult, Response
 from relay.model.destination import Destination, OAuth2
 from tests.support.provider import ID, SECRET, Provider
 from tests.support.receiver import Receiver
@@ -29,7 +29,7 @@ class Setting:
         settings = {"deadline_s": 60, "connect_timeout_s": 60, **settings}
         return Destination("shop", url, headers=headers, auth=client, **settings)  # type: ignore[arg-type]
 
-    async def send(self, **settings: object) -> Result:
+    async def send(self, **settings: object) -> RequestResult:
         """Deliver once."""
         return await self.sender.send(self.destination(**settings), HEADERS, b"{}")
 
@@ -37,9 +37,9 @@ class Setting:
 DELIVERED = 204
 
 
-def outcome(result: Result) -> int | str:
+def outcome(result: RequestResult) -> int | str:
     """The status, or why there is no response, without the provider's address."""
-    if isinstance(result, Answer):
+    if isinstance(result, Response):
         return result.status
     assert result.error_class is ErrorClass.TOKEN
     assert result.detail.startswith("no access token from 127.0.0.1:")

@@ -10,9 +10,9 @@ import pytest
 import yaml
 from pydantic_core import to_json
 
-from relay.config import renewed, warnings
-from relay.config.changes import Configuration, difference
-from relay.model.destination import FixedAuth, OAuth2
+from relay.config import refresh_secrets, warnings
+from relay.config.changes import Configuration, changed_keys
+from relay.model.destination import OAuth2, StaticAuth
 from tests.support.loading import Load, Refused
 from tests.support.pages import snippet
 
@@ -119,7 +119,7 @@ def test_tokens_and_passwords_become_a_header(loaded: Load, tmp_path: Path, auth
     (tmp_path / "token").write_text("abc.def\n")
     text = SHOP % f"signed: false, auth: {auth.replace('TOKEN', str(tmp_path / 'token'))}"
     [shop] = loaded(text, PASSWORD="open sesame", USERNAME="Müller").resolved_destinations()
-    assert shop.auth == FixedAuth(*header.split())
+    assert shop.auth == StaticAuth(*header.split())
 
 
 def test_oauth2_takes_every_key(loaded: Load) -> None:
@@ -147,8 +147,8 @@ def test_a_changed_credential_is_reported_by_its_key(loaded: Load) -> None:
         )
         return Configuration(settings, settings.resolved_destinations())
 
-    assert difference(configuration("one"), configuration("one")) == []
-    assert difference(configuration("one"), configuration("two")) == [
+    assert changed_keys(configuration("one"), configuration("one")) == []
+    assert changed_keys(configuration("one"), configuration("two")) == [
         "destinations.a.auth.bearer", "destinations.a.signatures", "destinations.a.url",
         "destinations.b.auth.oauth2.client_secret",
     ]  # fmt: skip
@@ -169,7 +169,7 @@ def test_secrets_can_be_renewed_whatever_the_file_now_contains(loaded: Load, tmp
     files["b"].unlink()
     with pytest.MonkeyPatch.context() as patch:
         patch.delenv("RELAY_CONFIG", raising=False)
-        found = renewed(before, destinations)
+        found = refresh_secrets(before, destinations)
     # The missing file of one destination does not keep the others from theirs.
     assert [each.auth.credential for each in found] == ["two", "one", "one"]
 

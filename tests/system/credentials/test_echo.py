@@ -6,12 +6,12 @@ import json
 import pytest
 from aiohttp import web
 
-from relay.engine.deliver.outcome import decide
+from relay.engine.deliver.outcome import decide_outcome
 from relay.http.sender import Sender
-from relay.model.delivery import Answer, Failure, Result
+from relay.model.delivery import AttemptError, RequestResult, Response
 from relay.model.destination import Destination
 from relay.operator.trials.ping import ping
-from relay.rules.requests.headers import headers
+from relay.rules.requests.headers import build_headers
 from tests.support.loading import SECRET as SIGNING_SECRET
 from tests.support.loading import Load
 from tests.support.receiver import Arrival, Connection, receiving
@@ -29,9 +29,9 @@ def configured(loaded: Load, keys: str, secret: str) -> Destination:
     return destination
 
 
-def stored(result: Result, destination: Destination) -> Failure:
+def stored(result: RequestResult, destination: Destination) -> AttemptError:
     """What `outbox.attempt` gets."""
-    failure = decide(JOB, result, destination, duration_s=0, rng=0, now_epoch_s=0).settlement.failure
+    failure = decide_outcome(JOB, result, destination, duration_s=0, jitter=0, now_epoch_s=0).settlement.failure
     assert failure is not None
     return failure
 
@@ -45,7 +45,7 @@ async def test_the_credentials_that_a_proxy_repeats_are_withheld(loaded: Load, s
 
     async with receiving(proxy) as server:
         shop = configured(loaded, "proxy: {env: K}", f"http://relay:p%40ss%3Aword@127.0.0.1:{server.port}")
-        result = await sender.send(shop, headers(JOB, shop, 0), JOB.body)
+        result = await sender.send(shop, build_headers(JOB, shop, 0), JOB.body)
     assert stored(result, shop).response == b"Proxy-Authorization: Basic [withheld] (relay:[withheld])"
 
 
@@ -69,17 +69,17 @@ async def test_the_credentials_that_a_proxy_repeats_are_withheld(loaded: Load, s
     ],
 )
 def test_each_kind_of_credential_is_withheld(loaded: Load, keys: str, secret: str, repeated: str) -> None:
-    answer = Answer(401, {}, f"no: {repeated}!".encode())
+    answer = Response(401, {}, f"no: {repeated}!".encode())
     assert stored(answer, configured(loaded, keys, secret)).response == b"no: [withheld]!"
 
 
 def test_a_short_header_value_is_no_credential(loaded: Load) -> None:
     shop = configured(loaded, "headers: {X-Mode: {env: K}}", "live")
-    assert stored(Answer(400, {}, b"not delivered"), shop).response == b"not delivered"
+    assert stored(Response(400, {}, b"not delivered"), shop).response == b"not delivered"
 
 
 def test_a_redacted_response_fits_into_its_column(loaded: Load) -> None:
-    response = stored(Answer(401, {}, b"s3cr3t, " * 512), configured(loaded, BEARER, "s3cr3t")).response
+    response = stored(Response(401, {}, b"s3cr3t, " * 512), configured(loaded, BEARER, "s3cr3t")).response
     assert response == (b"[withheld], " * 512)[:4096]
 
 
@@ -94,11 +94,11 @@ def test_a_redacted_response_fits_into_its_column(loaded: Load) -> None:
 def test_a_credential_in_a_quoted_header_is_withheld(
     loaded: Load, status: int, name: str, value: str, end: str
 ) -> None:
-    assert stored(Answer(status, {name: value}, b""), configured(loaded, BEARER, "S3cr3t")).detail.endswith(end)
+    assert stored(Response(status, {name: value}, b""), configured(loaded, BEARER, "S3cr3t")).detail.endswith(end)
 
 
 def test_a_response_in_another_charset_is_stored_in_utf_8(loaded: Load) -> None:
-    answer = Answer(401, {"content-type": "text/plain; charset=ISO-8859-1"}, "ungültig: S3cr3t".encode("latin-1"))
+    answer = Response(401, {"content-type": "text/plain; charset=ISO-8859-1"}, "ungültig: S3cr3t".encode("latin-1"))
     assert stored(answer, configured(loaded, BEARER, "S3cr3t")).response.decode() == "ungültig: [withheld]"
 
 

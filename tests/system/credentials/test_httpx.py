@@ -11,12 +11,12 @@ import pytest
 import yaml
 from aiohttp import web
 
-from relay.config.changes import Configuration, difference
-from relay.local.sandbox import last_lines
-from relay.model.delivery import Answer
-from relay.model.destination import Httpx
-from relay.operator.ping_advice import challenge, remedy_for
-from relay.rules.diagnosis.fingerprints import target
+from relay.config.changes import Configuration, changed_keys
+from relay.local.sandbox import log_tail
+from relay.model.delivery import Response
+from relay.model.destination import HttpxAuth
+from relay.operator.ping_advice import describe_auth_challenge, suggest_remedy
+from relay.rules.diagnosis.fingerprints import fingerprint_input
 from tests.support import outside
 from tests.support.pages import snippet
 from tests.support.ports import free_port, listens
@@ -86,7 +86,7 @@ def test_arguments_keep_their_types_and_a_reference_is_a_secret_at_any_depth(loa
     settings = loaded(SHOP % "httpx: {auth: 'a:b', arguments: {n: 1, of: {headers: {env: K}}}}", K=HIDDEN)
     [shop] = settings.resolved_destinations()
     assert json.loads(shop.auth.arguments) == {"n": 1, "of": {"headers": HIDDEN}}
-    assert HIDDEN in shop.withheld
+    assert HIDDEN in shop.redactions
     assert HIDDEN not in f"{settings!r} {shop!r} {settings.model_dump()}"
 
 
@@ -98,16 +98,18 @@ def test_an_only_argument_may_be_named_file(loaded):
 @pytest.mark.parametrize("keys", ["httpx: {}", "httpx: {auth: 'httpx:Auth'}"])
 def test_a_reload_notices_the_setting(loaded, keys):
     old, new = (Configuration(each, each.resolved_destinations()) for each in (loaded(SHOP % ""), loaded(SHOP % keys)))
-    assert difference(old, new) == ["destinations.shop.httpx"]
+    assert changed_keys(old, new) == ["destinations.shop.httpx"]
 
 
 @pytest.mark.parametrize("before", ["", "the receiver answered 200; then "])
 def test_the_remedy_for_a_failed_flow_names_the_code_and_not_the_receiver(before):
-    assert "`httpx.auth`" in remedy_for(f"{before}httpx.auth raised LookupError")
+    assert "`httpx.auth`" in suggest_remedy(f"{before}httpx.auth raised LookupError")
 
 
 def test_replicas_disagree_if_only_one_has_the_code():
-    assert target(Receiver().destination()) != target(Receiver().destination(auth=Httpx("a:b")))
+    assert fingerprint_input(Receiver().destination()) != fingerprint_input(
+        Receiver().destination(auth=HttpxAuth("a:b"))
+    )
 
 
 @pytest.mark.parametrize(
@@ -124,7 +126,7 @@ def test_replicas_disagree_if_only_one_has_the_code():
     ],
 )
 async def test_code_that_cannot_be_used_is_named_with_the_cause(sender, name, why):
-    said = sender.authenticators.load(Receiver().destination(auth=Httpx(name, json.dumps({"key": HIDDEN}))))
+    said = sender.authenticators.load(Receiver().destination(auth=HttpxAuth(name, json.dumps({"key": HIDDEN}))))
     assert said.startswith(f"{name} {why}")
     assert HIDDEN not in said
 
@@ -213,7 +215,7 @@ async def test_the_manuals_login_is_shared_by_all_attempts_and_renewed_once(send
         return web.Response(status=204 if arrival.headers["Authorization"] == f"Bearer {tokens[-1]}" else 401)
 
     receiver.answer = answer
-    login = Httpx("partner_auth:Login", json.dumps({"url": receiver.url("/login"), "password": HIDDEN}))
+    login = HttpxAuth("partner_auth:Login", json.dumps({"url": receiver.url("/login"), "password": HIDDEN}))
     destination = receiver.destination(auth=login)
     for _ in range(2):
         results = await asyncio.gather(*(sender.send(destination, [], b"{}") for _ in range(5)))
@@ -233,7 +235,7 @@ async def test_the_manuals_login_is_shared_by_all_attempts_and_renewed_once(send
     ],
 )
 def test_ping_shows_only_the_schemes_of_a_challenge(header, schemes):
-    said = challenge(Answer(401, {"www-authenticate": header}, b""), [HIDDEN])
+    said = describe_auth_challenge(Response(401, {"www-authenticate": header}, b""), [HIDDEN])
     assert said == (f"The receiver asks for the authentication scheme {schemes}." if schemes else "")
 
 
@@ -246,7 +248,7 @@ async def test_the_manuals_digest_delivers_through_lighttpd(installation, sandbo
     server = sandbox.start(argv, log=tmp_path / "lighttpd.log")
     try:
         await listens(port)
-        assert server.poll() is None, last_lines(tmp_path / "lighttpd.log")
+        assert server.poll() is None, log_tail(tmp_path / "lighttpd.log")
         installation.environment["ARCHIVE_PASSWORD"] = HIDDEN
         url = f"http://127.0.0.1:{port}/hooks?a=b"
         requests = {"t": {"method": "PUT", "path": "/{entity_key}"}, "relay.ping": {}}
@@ -259,7 +261,7 @@ async def test_the_manuals_digest_delivers_through_lighttpd(installation, sandbo
     finally:
         server.kill()
         server.wait()
-        sandbox.forget(server)
+        sandbox.untrack(server)
     assert await rows(connection, "SELECT status, attempts, count(*) FROM outbox.job GROUP BY 1, 2") == [
         ("done", 1, 20)
     ]

@@ -9,8 +9,8 @@ import threading
 import pytest
 from aiohttp import web
 
-from relay.model.delivery import ErrorClass, Fault
-from relay.model.destination import Httpx
+from relay.model.delivery import ErrorClass, RequestError
+from relay.model.destination import HttpxAuth
 from tests.support.answers import never
 from tests.support.clock import skip_time
 from tests.support.receiver import OK, Receiver, receiving
@@ -20,8 +20,8 @@ from tests.system.credentials import flows
 
 __all__ = ["skip_time"]  # a fixture
 
-PLAIN = Httpx(f"{flows.__name__}:Plain")
-LATE = Fault(ErrorClass.TOKEN, "httpx.auth had not finished at the deadline")
+PLAIN = HttpxAuth(f"{flows.__name__}:Plain")
+LATE = RequestError(ErrorClass.TOKEN, "httpx.auth had not finished at the deadline")
 INSERT = "INSERT INTO outbox.job (topic, destination, payload) SELECT 't', %s, '{}' FROM generate_series(1, 3)"
 
 
@@ -169,6 +169,6 @@ async def test_the_thread_of_a_removed_destination_ends_after_its_last_attempt(s
 
 async def test_a_class_of_httpx_gets_no_thread(sender, receiver):
     before = set(threading.enumerate())
-    basic = Httpx("httpx:BasicAuth", '{"username": "shop", "password": "hidden"}')
+    basic = HttpxAuth("httpx:BasicAuth", '{"username": "shop", "password": "hidden"}')
     assert (await sender.send(receiver.destination(auth=basic), [], b"{}")).status == 204
     assert set(threading.enumerate()) <= before

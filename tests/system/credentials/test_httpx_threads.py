@@ -6,7 +6,7 @@ import threading
 
 import pytest
 
-from relay.model.destination import Httpx
+from relay.model.destination import HttpxAuth
 from tests.support.modes import modes
 from tests.support.waiting import eventually
 from tests.system.credentials import bound_flows
@@ -26,7 +26,7 @@ def history(monkeypatch):
 
 
 def setting(name):
-    return Httpx(f"{FLOWS}:{name}", json.dumps({"key": "k"}))
+    return HttpxAuth(f"{FLOWS}:{name}", json.dumps({"key": "k"}))
 
 
 def configure(installation, receiver, key, names=NAMES):

@@ -5,10 +5,10 @@ from dataclasses import replace
 import pytest
 
 from relay.model.destination import AwsIdentity, Destination, GoogleIdentity
-from relay.operator.direct_delivery import unstored_job
-from relay.rules.diagnosis.fingerprints import target
+from relay.operator.direct_delivery import synthetic_job
+from relay.rules.diagnosis.fingerprints import fingerprint_input
 from relay.rules.requests.aws_signing import signed_headers
-from relay.rules.requests.headers import headers
+from relay.rules.requests.headers import build_headers
 
 SHOP = "destinations: {shop: {url: 'https://shop.example', signed: false, %s}}"
 PLAIN = Destination("shop", "https://shop.example/")
@@ -47,15 +47,15 @@ def test_only_a_destination_can_have_an_identity(refused, section):
 
 def test_a_producer_cannot_set_the_headers_that_aws_obeys():
     own = {"X-Amz-Target": "AmazonSQS.PurgeQueue", "x-amz-copy-source": "/a/b", "authorization": "a", "X-Shop": "1"}
-    job = replace(unstored_job("shop", "t", "{}"), headers=own)
+    job = replace(synthetic_job("shop", "t", "{}"), headers=own)
     operators = (("X-Amz-Storage-Class", "GLACIER"), ("Authorization", ""))
-    sent = headers(job, replace(PLAIN, headers=operators, auth=AwsIdentity("s3")), 0)
+    sent = build_headers(job, replace(PLAIN, headers=operators, auth=AwsIdentity("s3")), 0)
     assert sent[-3:] == [*operators, ("X-Shop", "1")]
     assert list(signed_headers(sent)) == ["Content-Type", "Idempotency-Key", "X-Amz-Storage-Class"]
-    assert own.items() <= set(headers(job, PLAIN, 0))
+    assert own.items() <= set(build_headers(job, PLAIN, 0))
 
 
 def test_replicas_disagree_if_only_some_have_an_identity():
     one, other = (replace(PLAIN, auth=AwsIdentity("lambda", region)) for region in ("eu-west-1", None))
-    assert target(one) == target(other)
-    assert len({target(each) for each in (PLAIN, one, replace(PLAIN, auth=GoogleIdentity("a")))}) == 3
+    assert fingerprint_input(one) == fingerprint_input(other)
+    assert len({fingerprint_input(each) for each in (PLAIN, one, replace(PLAIN, auth=GoogleIdentity("a")))}) == 3

@@ -13,7 +13,7 @@ import trustme
 from aiohttp import web
 
 from relay.errors import ExpiredError, UnsentError
-from relay.model.delivery import ErrorClass, Fault
+from relay.model.delivery import ErrorClass, RequestError
 from relay.model.destination import Tls
 from relay.rules.access import token_renewal
 from tests.support.provider import ID, SECRET
@@ -71,7 +71,7 @@ async def test_a_token_is_renewed_before_it_expires(oauth: Setting) -> None:
 async def test_a_slow_renewal_of_a_valid_token_delays_no_request(
     oauth: Setting, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(token_renewal, "RENEWED_AT", 0.0)
+    monkeypatch.setattr(token_renewal, "RENEWAL_FRACTION", 0.0)
     assert outcome(await oauth.send()) == DELIVERED
     never = asyncio.Event()
 
@@ -88,8 +88,8 @@ async def test_a_slow_renewal_of_a_valid_token_delays_no_request(
 
 
 async def test_a_failed_renewal_is_not_repeated_at_once(oauth: Setting, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(token_renewal, "RENEWED_AT", 0.0)
-    monkeypatch.setattr(token_renewal, "FIRST_PAUSE_S", token_renewal.LONGEST_PAUSE_S)
+    monkeypatch.setattr(token_renewal, "RENEWAL_FRACTION", 0.0)
+    monkeypatch.setattr(token_renewal, "MIN_BACKOFF_S", token_renewal.MAX_BACKOFF_S)
     assert outcome(await oauth.send()) == DELIVERED
     oauth.identity.answer = status(503)
     await oauth.send()
@@ -117,7 +117,7 @@ async def test_a_refused_token_leads_to_one_more_request(oauth: Setting) -> None
 
 
 async def test_new_tokens_that_are_refused_too_become_rarer(oauth: Setting, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(token_renewal, "REFUSED_S", 1e-6)
+    monkeypatch.setattr(token_renewal, "REJECTION_COOLDOWN_S", 1e-6)
     oauth.receiver.answer = status(401)
     assert {outcome(await oauth.send()) for _ in range(50)} == {401}
     # After 32 doublings, the pause is an hour.
@@ -191,7 +191,7 @@ async def test_a_fetch_and_a_request_that_each_fit_the_deadline_exceed_it_togeth
 
     oauth.identity.answer, oauth.receiver.answer = late_token, late_response
     result = await oauth.send(deadline_s=1)
-    assert isinstance(result, Fault)
+    assert isinstance(result, RequestError)
     assert HUNG.search(result.detail)
     assert result.error_class is ErrorClass.DEADLINE or not oauth.receiver.arrivals
 
@@ -212,7 +212,7 @@ async def test_fetching_and_sending_share_one_deadline(oauth: Setting) -> None:
     result = await oauth.send(deadline_s=0.8)
     ended_s = time.monotonic()
     never.set()
-    assert result == Fault(ErrorClass.DEADLINE, "timed out after 0.8 s while waiting for the response")
+    assert result == RequestError(ErrorClass.DEADLINE, "timed out after 0.8 s while waiting for the response")
     # The receiver gets what the provider left.
     assert ended_s - oauth.receiver.arrivals[0].started < 0.75
 
@@ -229,7 +229,7 @@ async def test_renewing_after_a_401_keeps_to_the_deadline(oauth: Setting) -> Non
     oauth.identity.answer = hang
     result = await oauth.send(deadline_s=0.3)
     never.set()
-    assert isinstance(result, Fault)
+    assert isinstance(result, RequestError)
     assert HUNG.search(result.detail)
     # On a busy machine, the deadline may come before the 401.
     assert result.error_class is ErrorClass.TOKEN or len(oauth.identity.arrivals) == 1
@@ -284,7 +284,7 @@ async def test_a_receiver_that_hangs_up_costs_no_new_token(oauth: Setting) -> No
 
     async with receiving(hang_up) as rude:
         result = await oauth.sender.send(replace(oauth.destination(), url=rude.url()), HEADERS, b"{}")
-    assert isinstance(result, Fault)
+    assert isinstance(result, RequestError)
     assert result.error_class is ErrorClass.READ
     assert outcome(await oauth.send()) == DELIVERED
     assert len(oauth.identity.arrivals) == 1

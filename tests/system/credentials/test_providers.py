@@ -108,7 +108,7 @@ async def test_a_receiver_that_always_answers_403_costs_one_more_token(oauth: Se
 async def test_a_token_without_a_lifetime_is_renewed_whatever_the_receiver_answers(
     oauth: Setting, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(token_renewal, "UNKNOWN_RENEWED_S", 0.0)
+    monkeypatch.setattr(token_renewal, "DEFAULT_RENEWAL_S", 0.0)
     expire_with(oauth, 400)
     assert outcome(await oauth.send()) == 400
     assert DELIVERED in [outcome(await oauth.send()) for _ in range(20)]

@@ -14,7 +14,7 @@ from standardwebhooks import Webhook, WebhookAsymmetric, WebhookVerificationErro
 
 from relay.model.delivery import Job
 from relay.model.destination import Destination, PrivateKey, Signature
-from relay.rules.requests.headers import headers
+from relay.rules.requests.headers import build_headers
 from relay.rules.requests.signing import public_key, signing_key
 from tests.support.loading import Load, Refused
 from tests.support.signatures import JOB, SECRET, configured
@@ -34,7 +34,7 @@ V2A = "v2a,kG9XaxZjAEpKB8KeQQb5G1Xp73YH5Rf5gxoWe7cg1kYMiyspdtZXe9w+dAwKeOurAwxfq
 
 def sent(destination: Destination, job: Job = JOB, timestamp_s: int | None = None) -> dict[str, str]:
     """The headers of a request."""
-    return dict(headers(job, destination, int(time.time()) if timestamp_s is None else timestamp_s))
+    return dict(build_headers(job, destination, int(time.time()) if timestamp_s is None else timestamp_s))
 
 
 def stripe(body: bytes, headers: dict[str, str]) -> bool:
@@ -113,7 +113,7 @@ def test_the_destination_and_the_row_replace_the_headers_that_a_preset_adds(load
     destination = configured(loaded, *presets, more=", headers: {x-github-event: push}")
 
     def added(job: Job) -> list[str]:
-        return [value for name, value in headers(job, destination, 9) if name.lower().startswith("x-github-")]
+        return [value for name, value in build_headers(job, destination, 9) if name.lower().startswith("x-github-")]
 
     assert added(JOB) == ["push", JOB.idempotency_key]
     assert added(replace(JOB, headers={"X-GITHUB-DELIVERY": "own"})) == ["push", "own"]
@@ -122,7 +122,7 @@ def test_the_destination_and_the_row_replace_the_headers_that_a_preset_adds(load
 def test_a_row_cannot_replace_a_signature() -> None:
     signed = Destination("shop", "", signatures=(Signature("X-Signature", b"k", timestamp_header="X-Time"),))
     forged = replace(JOB, headers={"x-signature": "forged", "X-TIME": "0", "X-Own": "1"})
-    assert [name for name, _ in headers(forged, signed, 9)][-3:] == ["X-Time", "X-Signature", "X-Own"]
+    assert [name for name, _ in build_headers(forged, signed, 9)][-3:] == ["X-Time", "X-Signature", "X-Own"]
 
 
 def test_a_signature_reproduces_the_published_example() -> None:

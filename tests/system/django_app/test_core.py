@@ -5,8 +5,8 @@ from pathlib import Path
 
 from outbox_producer.django.bundle import Bundle
 from relay.database.schema.migrate import migrate
-from relay.database.schema.migration import migrations
-from relay.database.schema.upgrade import script
+from relay.database.schema.migration import load_migrations
+from relay.database.schema.upgrade import build_script
 from tests.support.django_app.project import LATEST, Project
 
 
@@ -16,7 +16,7 @@ def test_a_project_passes_its_tests_without_permission_to_create_roles(project: 
 
 
 async def test_an_older_schema_is_upgraded(project: Project) -> None:
-    await migrate(project.dsn(), migrations()[:9])
+    await migrate(project.dsn(), load_migrations()[:9])
     assert f"from version 9 to {LATEST}" in project.manage("migrate")
     assert await migrate(project.dsn()) == []
 
@@ -27,10 +27,10 @@ def test_the_wheel_contains_the_documented_script_for_every_version(unpacked_whe
         (after, one_login)
         for after in range(LATEST)
         for one_login in (False, True)
-        if bundle.script(after, one_login=one_login, schema_exists=False) != script(after, one_login=one_login)
+        if bundle.script(after, one_login=one_login, schema_exists=False) != build_script(after, one_login=one_login)
     ]
     assert different == []
 
 
 def test_every_migration_can_run_in_the_transaction_of_the_app() -> None:
-    assert [each.name for each in migrations() if not each.transactional] == []
+    assert [each.name for each in load_migrations() if not each.transactional] == []

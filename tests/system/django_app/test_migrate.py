@@ -4,8 +4,8 @@ import psycopg
 import pytest
 
 from relay.database.schema.migrate import migrate
-from relay.database.schema.migration import migrations
-from relay.database.schema.upgrade import script, script_parts
+from relay.database.schema.migration import load_migrations
+from relay.database.schema.upgrade import build_script, script_parts
 from relay.database.statements import SQL
 from tests.support.django_app.project import LATEST, Project
 from tests.support.waiting import eventually_sync
@@ -34,7 +34,7 @@ async def test_installing_leaves_nothing_for_relay_migrate(project: Project, set
     assert f"installed schema version {LATEST}" in project.manage("migrate")
     assert project.query("SELECT to_regclass('outbox.one_login') IS NULL") == [has_roles]
     lines: list[str] = []
-    await migrate(project.dsn(), tell=lines.append)
+    await migrate(project.dsn(), report=lines.append)
     assert lines == ["nothing to do"]
 
 
@@ -53,7 +53,7 @@ async def test_a_migrated_schema_is_not_changed_or_locked(project: Project, vers
 @pytest.mark.parametrize("roles", [True, False])
 async def test_an_upgrade_keeps_jobs_and_the_choice_of_roles(project: Project, *, roles: bool) -> None:
     project.query(ROLES)
-    await migrate(project.dsn(), migrations()[:OLDER], roles=roles)
+    await migrate(project.dsn(), load_migrations()[:OLDER], roles=roles)
     project.query(INSERT)
     project.manage("migrate")
     assert project.version() == LATEST
@@ -69,7 +69,7 @@ async def test_an_upgrade_keeps_jobs_and_the_choice_of_roles(project: Project, *
     ],
 )
 async def test_an_older_schema_of_another_owner_causes_a_warning(project: Project, setup: str, reason: str) -> None:
-    await migrate(project.dsn("postgres"), migrations()[:OLDER])
+    await migrate(project.dsn("postgres"), load_migrations()[:OLDER])
     project.query(setup)
     output = project.manage("migrate", "--verbosity=0")
     assert output.startswith("Warning:")
@@ -130,7 +130,7 @@ def test_concurrent_commands_install_the_schema_once(project: Project) -> None:
 
 
 async def test_producers_continue_while_an_upgrade_waits_for_its_lock(project: Project) -> None:
-    await migrate(project.dsn(), migrations()[:OLDER])
+    await migrate(project.dsn(), load_migrations()[:OLDER])
     with psycopg.connect(project.dsn()) as slow:
         slow.execute(INSERT)
         with project.start("migrate") as process:
@@ -141,7 +141,7 @@ async def test_producers_continue_while_an_upgrade_waits_for_its_lock(project: P
 
 
 async def test_a_lock_timeout_changes_nothing(project: Project) -> None:
-    await migrate(project.dsn(), migrations()[:OLDER])
+    await migrate(project.dsn(), load_migrations()[:OLDER])
     project.query("ALTER ROLE owner SET lock_timeout = '100ms'")
     with psycopg.connect(project.dsn()) as slow:
         slow.execute(INSERT)
@@ -152,7 +152,7 @@ async def test_a_lock_timeout_changes_nothing(project: Project) -> None:
 
 
 async def test_project_migrations_inherit_no_lock_or_timeout(project: Project) -> None:
-    await migrate(project.dsn(), migrations()[:OLDER])
+    await migrate(project.dsn(), load_migrations()[:OLDER])
     statement = """CREATE TABLE seen AS SELECT current_setting('lock_timeout'), count(*) FROM pg_locks
                     WHERE pid = pg_backend_pid() AND (relation = 'outbox.job'::regclass OR locktype = 'advisory')"""
     project.add_migration(f"migrations.RunSQL({statement!r})")
@@ -171,7 +171,7 @@ def test_project_migrations_can_capture_and_enqueue_without_a_dependency(project
 
 
 def test_a_migration_with_an_exported_script_still_applies(project: Project) -> None:
-    project.add_migration(f"migrations.RunSQL({script(one_login=True)!r})")
+    project.add_migration(f"migrations.RunSQL({build_script(one_login=True)!r})")
     project.manage("migrate")
     assert project.version() == LATEST
 

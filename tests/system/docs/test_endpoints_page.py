@@ -14,8 +14,8 @@ import psycopg
 import pytest
 from standardwebhooks import Webhook
 
+from relay.local.devenv import DSN
 from relay.local.postgres import find_binaries
-from relay.local.stand import DSN
 from tests.support.pages import ROOT, snippet
 from tests.support.ports import free_port
 from tests.support.receiver import Receiver

@@ -8,7 +8,7 @@ from typing import Any
 import pytest
 from jsonschema import Draft202012Validator  # type: ignore[import-untyped]
 
-from relay.config.event_examples import ExampleEvent, examples_of
+from relay.config.event_examples import ExampleEvent, example_events
 from relay.database.connection.pool import Database
 from relay.engine.lanes.repair import report_blocked
 from relay.operator.destinations.registry import Destinations
@@ -91,7 +91,7 @@ async def test_every_event_is_as_its_schema_says(database: str, connection: Conn
         schema = described[topic]
         Draft202012Validator(schema).validate(payload["data"])
         assert payload["data"].keys() == set(schema.get("properties", {}))  # type: ignore[call-overload]
-        assert outline(ExampleEvent(payload, entity_key, tenant)) in map(outline, examples_of(topic))
+        assert outline(ExampleEvent(payload, entity_key, tenant)) in map(outline, example_events(topic))
 
 
 async def test_the_examples_cover_the_events_without_a_destination(database: str, connection: Connection) -> None:
@@ -107,7 +107,7 @@ async def test_the_examples_cover_the_events_without_a_destination(database: str
     assert {topic: outline(ExampleEvent(*event)) for topic, *event in sent} == {
         topic: outline(each)
         for topic in EVENT_TOPICS
-        for each in examples_of(topic)
+        for each in example_events(topic)
         if each.payload["destination"] is None
     }
 
@@ -115,7 +115,7 @@ async def test_the_examples_cover_the_events_without_a_destination(database: str
 @pytest.mark.parametrize("topic", EVENT_TOPICS)
 def test_the_examples_have_the_nulls_and_list_lengths_that_the_schema_allows(topic: str) -> None:
     schema: Any = schemas()[topic]
-    examples = [each.payload["data"] for each in examples_of(topic)]
+    examples = [each.payload["data"] for each in example_events(topic)]
     for data in examples:
         Draft202012Validator(schema).validate(data)
         assert data.keys() == schema.get("properties", {}).keys()

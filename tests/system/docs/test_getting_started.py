@@ -14,14 +14,14 @@ from pathlib import Path
 import psycopg
 import pytest
 
-from relay.local.stand import DSN, FORMER_PORT, POSTGRES_PORT, RECEIVER_PORT
+from relay.local.devenv import DSN, LEGACY_PORT, POSTGRES_PORT, RECEIVER_PORT
 from tests.support.pages import ROOT, text
 from tests.support.ports import listens
 from tests.support.table import rows, until
 from tests.support.waiting import eventually
 
 END = "that was the block"
-STAND = [sys.executable, "-m", "relay.local.stand"]
+STAND = [sys.executable, "-m", "relay.local.devenv"]
 
 
 def blocks(terminal: str) -> list[str]:
@@ -85,7 +85,7 @@ async def terminal(folder: Path) -> AsyncIterator[Terminal]:
 
 
 def test_the_stand_starts_although_its_former_port_is_taken() -> None:
-    with socket.create_server(("127.0.0.1", FORMER_PORT)), subprocess.Popen(STAND, stdout=subprocess.PIPE) as stand:
+    with socket.create_server(("127.0.0.1", LEGACY_PORT)), subprocess.Popen(STAND, stdout=subprocess.PIPE) as stand:
         try:
             assert b"press Ctrl-C to stop both\n" in stand.stdout
             psycopg.connect(DSN).close()
@@ -113,7 +113,7 @@ async def test_the_commands_of_the_page_work_one_after_the_other(clone: Path) ->
             assert "applied" in await shop.paste(configure)
             await shop.paste(run)
             # The former port must lead to the database that the page uses.
-            async with await psycopg.AsyncConnection.connect(DSN, port=FORMER_PORT, autocommit=True) as connection:
+            async with await psycopg.AsyncConnection.connect(DSN, port=LEGACY_PORT, autocommit=True) as connection:
                 await shop.paste(insert)
                 await until(connection, "SELECT count(*) = 1 FROM outbox.job WHERE status = 'done'")
                 assert "billing" in await shop.paste(look)

@@ -14,8 +14,8 @@ import pytest
 import yaml
 from aiohttp import web
 
-from relay.database.statements import CONSTANTS, SQL
-from relay.engine.fleet.fingerprints import disagreements
+from relay.database.statements import CONSTANT_PARAMETERS, SQL
+from relay.engine.fleet.fingerprints import find_disagreements
 from tests.support.endpoints.installation import KEY, OTHER_KEY, SECTION
 from tests.support.endpoints.tenants import add, ends, insert
 from tests.support.installation import SECRET, Installation
@@ -157,8 +157,8 @@ async def test_old_and_new_replicas_agree_if_the_new_ones_have_both_secrets(rela
     await relays.merged.start("new")
     south = relays.connections["south"]
     await until(south, "SELECT count(*) = 2 FROM outbox.replica WHERE fingerprints ? 'billing'")
-    differing = await (await south.execute(SQL["fingerprints"], {**CONSTANTS, "for_s": -60})).fetchall()
-    assert ([name for name, _ in differing], disagreements(differing)) == (["billing"], {})
+    differing = await (await south.execute(SQL["fingerprints"], {**CONSTANT_PARAMETERS, "for_s": -60})).fetchall()
+    assert ([name for name, _ in differing], find_disagreements(differing)) == (["billing"], {})
 
 
 async def test_a_generation_that_is_too_low_is_refused_for_that_database(relays: Relays):

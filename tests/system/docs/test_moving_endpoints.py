@@ -15,10 +15,10 @@ import yaml
 from standardwebhooks import Webhook
 
 from relay.config import load
-from relay.endpoints.destination import as_destination
+from relay.endpoints.destination import to_destination
 from relay.local.sandbox import Sandbox
 from relay.model.endpoints import Credentials, SigningSecret, StoredEndpoint
-from relay.rules.requests.headers import headers
+from relay.rules.requests.headers import build_headers
 from tests.support.endpoints.installation import KEY, SECTION, enable
 from tests.support.installation import Installation
 from tests.support.manual.wire import JOB
@@ -81,8 +81,8 @@ def signed(folder: Path, sender: str, *secrets: SigningSecret) -> dict[str, str]
     policy = load(folder / "relay.yaml", {"RELAY_DATABASE_DSN": "host=db", "ENDPOINT_KEY": KEY}).resolved_endpoints()
     assert policy is not None
     endpoint = StoredEndpoint("ep.1", "acme", 1, "skip", None, "", b"")
-    destination = as_destination(endpoint, Credentials("https://acme.example/", (), secrets), None, policy, 0)
-    return {name.lower(): value for name, value in headers(JOB, destination, 1_800_000_000)}
+    destination = to_destination(endpoint, Credentials("https://acme.example/", (), secrets), None, policy, 0)
+    return {name.lower(): value for name, value in build_headers(JOB, destination, 1_800_000_000)}
 
 
 @pytest.mark.parametrize("sender", SENDERS)

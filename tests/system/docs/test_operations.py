@@ -13,10 +13,10 @@ from psycopg.conninfo import conninfo_to_dict, make_conninfo
 
 from relay.cli.main import main
 from relay.config import load
-from relay.database.connection.exchange import Exchange
+from relay.database.connection.pipeline import PipelineExecutor
 from relay.database.connection.pool import Database, Transaction
-from relay.database.schema.migrate import compare, migrate
-from relay.database.schema.problems import catalog_problems, refuse_problems
+from relay.database.schema.migrate import compare_schema_version, migrate
+from relay.database.schema.problems import catalog_problems, raise_on_fatal_problems
 from relay.database.statements import SQL
 from relay.errors import SchemaError
 from relay.local.sandbox import Sandbox
@@ -174,8 +174,8 @@ async def test_a_relay_works_under_the_policies_of_the_page(connection: Connecti
             async with connection.transaction():
                 await connection.execute("INSERT INTO outbox.job (topic, payload) VALUES ('invoice.sent', '{}')")
         await connection.execute("SET LOCAL ROLE outbox_relay")
-        found = await catalog_problems(Transaction(Exchange(connection)))
-        assert [each.stops for each in found] == [False]
+        found = await catalog_problems(Transaction(PipelineExecutor(connection)))
+        assert [each.is_fatal for each in found] == [False]
         cursor = await connection.execute("UPDATE outbox.job SET priority = 0 RETURNING id")
         assert len(await cursor.fetchall()) == 1
 
@@ -219,17 +219,17 @@ async def test_after_logical_replication_new_jobs_have_higher_ids(
         after.execute(subscription.replace("host=old.example dbname=app user=replicator", make_conninfo(old)).encode())
         before.execute(insert)
         await eventually(lambda: after.execute(CAUGHT_UP.encode()).fetchall() == [(True, 4)])
-        assert await compare(new) == await compare(old)
+        assert await compare_schema_version(new) == await compare_schema_version(old)
 
         await _assert_refused(new)
         assert (await run_relay(["advance-ids"], {"RELAY_DATABASE_DSN": new}, tmp_path))[0] == 0
         after.execute("DROP SUBSCRIPTION green")
         async with Database(new, name="operations") as connections:
-            await refuse_problems(await compare(new), connections)
+            await raise_on_fatal_problems(await compare_schema_version(new), connections)
         assert after.execute(insert).fetchall() > before.execute(insert).fetchall()
 
 
 async def _assert_refused(dsn: str) -> None:
     async with Database(dsn, name="operations") as connections:
         with pytest.raises(SchemaError, match=r"would reuse id 1, .* run `relay advance-ids`"):
-            await refuse_problems(await compare(dsn), connections)
+            await raise_on_fatal_problems(await compare_schema_version(dsn), connections)

@@ -11,7 +11,7 @@ from standardwebhooks import Webhook
 
 from relay.config import load
 from relay.database.connection.pool import Database
-from relay.model.claim import Range
+from relay.model.claim import ClaimRange
 from relay.model.destination import Destination
 from relay.operator.destinations.registry import Destinations
 from tests.support.databases import run
@@ -55,7 +55,7 @@ async def test_the_insert_of_the_readme_causes_its_request(
             if statement.strip():
                 await connection.execute(statement.encode())
         store = Store(pool, locked_by="readme-00000000", lease_s=60)
-        claimed = await store.claim([Range("billing", 1, free=5, width=5)], payload_bytes=1 << 20)
+        claimed = await store.claim([ClaimRange("billing", 1, free=5, batch_size=5)], payload_bytes=1 << 20)
     [job] = claimed.jobs
     arrived = await deliver(job, destination)
 

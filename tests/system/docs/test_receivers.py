@@ -14,7 +14,7 @@ import pytest
 from relay.model.delivery import Job
 from relay.model.destination import Destination, PrivateKey
 from relay.rules.matching.filter_syntax import parse_response_check
-from relay.rules.requests.headers import headers
+from relay.rules.requests.headers import build_headers
 from relay.rules.requests.signing import public_key, secret_bytes, signing_key
 from tests.support.manual.wire import JOB, deliver
 from tests.support.pages import inline_code, snippet, table
@@ -66,7 +66,7 @@ def verified(request: pytest.FixtureRequest, tmp_path: Path) -> Verified:
 
 
 def _signed(job: Job = JOB, destination: Destination = DESTINATION, *, age_s: int = 0) -> dict[str, str]:
-    return {name.lower(): value for name, value in headers(job, destination, int(time.time()) - age_s)}
+    return {name.lower(): value for name, value in build_headers(job, destination, int(time.time()) - age_s)}
 
 
 async def test_a_delivery_as_it_arrives_verifies(verified: Verified) -> None:
@@ -122,7 +122,7 @@ async def test_the_table_of_headers_has_those_that_arrive_in_order() -> None:
         headers={"X-Row": "1"},
         redrive=True,
         tenant="acme",
-        source="north",
+        database_name="north",
         traceparent="00-0af7651916cd43dd8448eb211c80319c-b7ad6b7169203331-01",
         tracestate="vendor=1",
     )

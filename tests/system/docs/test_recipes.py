@@ -11,7 +11,7 @@ from slack_sdk.models.blocks import Block
 from relay.config import load, warnings
 from relay.http.sender import Sender
 from relay.rules.matching.topics import EVENT_TOPICS, matches
-from relay.rules.outcomes.classify import DETAIL_CHARACTERS
+from relay.rules.outcomes.classify import MAX_DETAIL_LENGTH
 from tests.support.engine.standalone import new_deliverer
 from tests.support.manual.wire import JOB
 from tests.support.pages import snippet
@@ -21,7 +21,7 @@ ROUTING_KEY = "r" * 32
 LONGEST_NAME = "n" * 63
 HOSTILE = '<!channel> @everyone <at>all</at> [a](https://a.example) "}]}'
 # The longest error of an attempt, in characters that count twice where a limit is in UTF-16.
-ERROR = HOSTILE.ljust(DETAIL_CHARACTERS, "😀")
+ERROR = HOSTILE.ljust(MAX_DETAIL_LENGTH, "😀")
 RECOVERED = {"subject": LONGEST_NAME, "code": "jobs_failing", "since": "2026-01-31T09:30:00+00:00"}
 INCIDENTS = {
     "relay.job.delayed": {**RECOVERED, "headline": "h" * 400, "remedy": ERROR, "topics": []},
@@ -68,7 +68,7 @@ def bodies(configured, send):
             data = INCIDENTS.get(topic, data)
             about = None if topic == "relay.operation" else LONGEST_NAME
             payload = json.dumps({"type": topic, "destination": about, "data": data}).encode()
-            job = replace(JOB, topic=topic, entity_key=about, body=payload, source=database)
+            job = replace(JOB, topic=topic, entity_key=about, body=payload, database_name=database)
             found[topic] = json.loads((await send(destination, job)).body)
         assert "relay.job.dead" in found
         return found

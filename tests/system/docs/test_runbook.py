@@ -146,7 +146,7 @@ async def test_a_receiver_refuses_every_job(it):
 async def test_a_standby_is_reported_and_promoted(it):
     with Sandbox() as sandbox, Postgres(sandbox) as postgres:
         postgres.stop()
-        (postgres.home / "standby.signal").touch()
+        (postgres.data_dir / "standby.signal").touch()
         postgres.start()
         it.configure(database={"dsn": postgres.dsn()})
         await diagnose(it, "standby", (1,))

@@ -4,7 +4,7 @@ import json
 
 import pytest
 
-from relay.model.codes import DisabledCode, disabled_code
+from relay.model.error_codes import DisabledCode, parse_disabled_code
 from tests.support.endpoints.installation import enable
 from tests.support.endpoints.tenants import add, ends, insert, numbers, set_state
 from tests.support.installation import UNTIL_DUE
@@ -72,7 +72,7 @@ async def test_410_disables_the_endpoint_and_enabling_sends_the_kept_jobs_in_ord
     receiver.answer = status(410)
     await installation.start()
     await until(connection, "SELECT state = 'disabled' AND state_by = 'relay' FROM outbox.endpoint")
-    assert disabled_code(await value(connection, WHY)) is DisabledCode.GONE
+    assert parse_disabled_code(await value(connection, WHY)) is DisabledCode.GONE
     await ends(connection, await insert(connection, "acme", 99), "discarded", "no subscriber")
 
     receiver.answer = accept
@@ -123,7 +123,7 @@ async def test_the_application_hears_of_failure_disabling_and_recovery(installat
     receiver.answer = status(500)
     replica = await installation.start()
     await until(connection, "SELECT state = 'disabled' FROM outbox.endpoint")
-    assert disabled_code(await value(connection, WHY)) is DisabledCode.FAILED_TOO_LONG
+    assert parse_disabled_code(await value(connection, WHY)) is DisabledCode.FAILED_TOO_LONG
 
     receiver.answer = accept
     await set_state(connection, "acme", name, "active")

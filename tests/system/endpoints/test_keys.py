@@ -11,7 +11,7 @@ from standardwebhooks import Webhook
 from relay.config.endpoints.keyring import Keyring
 from relay.local.sandbox import Sandbox
 from relay.model.endpoints import Credentials, SigningSecret
-from relay.operator.endpoints.rekey import WIDTH
+from relay.operator.endpoints.rekey import BATCH_SIZE
 from tests.support.command import start_relay
 from tests.support.endpoints.installation import KEY, SECTION, enable
 from tests.support.endpoints.tenants import SECRET, add, ends, insert, numbers
@@ -29,7 +29,7 @@ STUMBLE = f"""
 CREATE FUNCTION stumble() RETURNS trigger LANGUAGE plpgsql SET lock_timeout = 0
     AS 'BEGIN PERFORM pg_advisory_xact_lock(1); RETURN NULL; END';
 CREATE TRIGGER stumble AFTER UPDATE OF key_id ON outbox.endpoint
-    FOR EACH ROW WHEN (NEW.tenant = '{WIDTH + MORE - 1}') EXECUTE FUNCTION stumble();
+    FOR EACH ROW WHEN (NEW.tenant = '{BATCH_SIZE + MORE - 1}') EXECUTE FUNCTION stumble();
 SELECT pg_advisory_lock(1);
 """
 STUMBLED = "SELECT pid FROM pg_stat_activity WHERE datname = current_catalog AND wait_event = 'advisory'"
@@ -101,9 +101,11 @@ async def test_a_rekey_that_is_killed_and_run_again_disturbs_no_delivery(
     await enable(own, {"keys": [NEW, OLD]})
     traffic, [old_key] = Traffic(receiver), OLD_KEYRING.ids
     async with await AsyncConnection.connect(own.dsn, autocommit=True) as connection:
-        tenants = await seed(connection, receiver, WIDTH + MORE)
+        tenants = await seed(connection, receiver, BATCH_SIZE + MORE)
         # Every other job is for an endpoint of the second transaction.
-        mixed = [tenant for number in range(WIDTH) for tenant in (tenants[number], tenants[WIDTH + number % MORE])]
+        mixed = [
+            tenant for number in range(BATCH_SIZE) for tenant in (tenants[number], tenants[BATCH_SIZE + number % MORE])
+        ]
         await connection.execute(STUMBLE)
         replica = await own.start()
         async with flowing(own.dsn, traffic, mixed):

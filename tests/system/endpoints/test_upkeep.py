@@ -2,7 +2,7 @@
 
 import psycopg
 
-from relay.model.codes import DisabledCode, disabled_code
+from relay.model.error_codes import DisabledCode, parse_disabled_code
 from tests.support.endpoints.installation import enable
 from tests.support.endpoints.tenants import add, ends, insert, numbers, set_state
 from tests.support.receiver import accept, status
@@ -86,4 +86,4 @@ async def test_a_long_pause_disables_the_endpoint_and_a_short_one_does_not(insta
     await until(connection, "SELECT state = 'disabled' FROM outbox.endpoint WHERE tenant = 'long'")
     assert await value(connection, "SELECT state FROM outbox.endpoint WHERE tenant = 'short'") == "paused"
     why = await value(connection, "SELECT state_why FROM outbox.endpoint WHERE tenant = 'long'")
-    assert disabled_code(why) is DisabledCode.PAUSED_TOO_LONG
+    assert parse_disabled_code(why) is DisabledCode.PAUSED_TOO_LONG

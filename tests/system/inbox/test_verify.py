@@ -9,7 +9,7 @@ import pytest
 import outbox_receiver as outbox
 from relay.model.delivery import Job
 from relay.model.destination import Destination
-from relay.rules.requests.headers import headers
+from relay.rules.requests.headers import build_headers
 from relay.rules.requests.signing import secret_bytes
 from tests.support.manual.wire import JOB
 
@@ -20,7 +20,7 @@ OTHER = "whsec_" + base64.b64encode(b"another secret of thirty-two byte").decode
 def signed(job: Job = JOB, *secrets: str, age_s: int = 0) -> dict[str, str]:
     """Returns the headers of a delivery."""
     keys = tuple(map(secret_bytes, secrets or (SECRET,)))
-    return dict(headers(job, Destination("billing", "http://x/", secrets=keys), int(time.time()) - age_s))
+    return dict(build_headers(job, Destination("billing", "http://x/", secrets=keys), int(time.time()) - age_s))
 
 
 def test_the_event_has_what_the_producer_inserted() -> None:
@@ -40,7 +40,7 @@ def test_the_tenant_is_decoded() -> None:
 
 
 def test_the_database_is_read_but_not_signed() -> None:
-    sent = signed(replace(JOB, source="north"))
+    sent = signed(replace(JOB, database_name="north"))
     assert outbox.verify(sent, JOB.body, [SECRET]).database == "north"
     assert outbox.verify(sent | {"Relay-Database": "south"}, JOB.body, [SECRET]).database == "south"
 

@@ -4,19 +4,19 @@ from dataclasses import replace
 
 import pytest
 
-from relay.demo.ending import ending
 from relay.demo.endpoints import report as tenants
-from relay.demo.report import Latency, Summary, Tally
+from relay.demo.final_report import format_report
+from relay.demo.report import Counters, Latency, Summary
 
-NO_JOBS = Tally().summary([], killed_replicas=1, postgres="18")
-NO_OUTAGE = tenants.Tally().summary()
+NO_JOBS = Counters().summary([], killed_replicas=1, postgres="18")
+NO_OUTAGE = tenants.Counters().summary()
 SHOP = replace(NO_JOBS, committed=4000, delivered=3999, dead=1, poisoned=1, duplicates=2, latency_ms=Latency(2, 9))
 TENANTS = replace(NO_OUTAGE, committed=9, delivered=9, refused=2, caught_up=3)
 
 
 @pytest.mark.parametrize("summary", [SHOP, TENANTS])
 def test_a_kept_promise_is_said_without_the_names_of_the_json(summary: Summary | tenants.Summary) -> None:
-    text = ending(summary)
+    text = format_report(summary)
     assert text.splitlines()[-1].startswith("All guarantees held")
     assert [word for word in ("True", "phantom", "poison", "inversion", "p50", "None", "WRONG") if word in text] == []
 
@@ -32,11 +32,11 @@ def test_a_kept_promise_is_said_without_the_names_of_the_json(summary: Summary |
     ],
 )
 def test_a_broken_promise_marks_its_figure(summary: Summary | tenants.Summary) -> None:
-    *lines, verdict = ending(summary).splitlines()
+    *lines, verdict = format_report(summary).splitlines()
     assert verdict.startswith("A delivery guarantee was violated")
     assert [line.split()[-2] for line in lines if line.endswith("WRONG")] == ["77"]
 
 
 @pytest.mark.parametrize("summary", [NO_JOBS, NO_OUTAGE])
 def test_a_run_in_which_nothing_happened_says_so(summary: Summary | tenants.Summary) -> None:
-    assert ending(summary).splitlines()[-1].startswith("The run is inconclusive")
+    assert format_report(summary).splitlines()[-1].startswith("The run is inconclusive")

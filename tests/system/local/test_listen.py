@@ -16,11 +16,11 @@ from aiohttp import web
 
 from relay.errors import ConfigError
 from relay.http.sender import Sender
-from relay.local.listen import Behaviour, Listener
+from relay.local.listen import Behavior, Listener
 from relay.local.received import Received
-from relay.model.delivery import Answer, Fault, Job, Result
-from relay.model.destination import Destination, RequestForm
-from relay.rules.requests.headers import headers
+from relay.model.delivery import Job, RequestError, RequestResult, Response
+from relay.model.destination import Destination, RequestTemplate
+from relay.rules.requests.headers import build_headers
 from tests.support.manual.wire import JOB
 from tests.support.ports import free_port
 from tests.support.receiver import Arrival, Receiver, status
@@ -40,13 +40,13 @@ class Listening:
 
     async def send(
         self, job: Job = JOB, *, secret: bytes | None = SECRET, age_s: int = 0, deadline_s: float = 15.0
-    ) -> Result:
+    ) -> RequestResult:
         """Sends a delivery as a replica does, and returns the answer."""
         secrets = () if secret is None else (secret,)
         url = f"{self.listener.url}/hooks"
         destination = Destination("billing", url, secrets=secrets, deadline_s=deadline_s)
         async with Sender() as sender:
-            return await sender.send(destination, headers(job, destination, int(time.time()) - age_s), job.body)
+            return await sender.send(destination, build_headers(job, destination, int(time.time()) - age_s), job.body)
 
 
 Listen = Callable[..., Listening]
@@ -64,7 +64,7 @@ def listen() -> Iterator[Listen]:
                 with listening.output:
                     return received.as_text()
 
-            listening = Listening(stack.enter_context(Listener(0, Behaviour(**behaviour), show)))
+            listening = Listening(stack.enter_context(Listener(0, Behavior(**behaviour), show)))
             thread = threading.Thread(target=listening.listener.run)
             thread.start()
             stack.callback(thread.join)
@@ -76,7 +76,7 @@ def listen() -> Iterator[Listen]:
 
 async def test_a_delivery_is_verified_printed_and_accepted(listen: Listen, capsys: pytest.CaptureFixture[str]) -> None:
     listening = listen(secrets=(OTHER, SECRET))
-    assert await listening.send() == Answer(204, {}, b"")
+    assert await listening.send() == Response(204, {}, b"")
     [received] = listening.requests
     assert (received.topic, received.entity_key, received.sequence) == ("order.paid", "order-42", 7)
     assert (received.signature, received.status, received.body) == ("valid", 204, JOB.body.decode())
@@ -97,7 +97,7 @@ async def test_a_delivery_is_verified_printed_and_accepted(listen: Listen, capsy
 async def test_a_wrong_signature_is_explained_and_refused(listen: Listen, delivery: dict[str, Any], why: str) -> None:
     listening = listen(secrets=(SECRET,))
     answer = await listening.send(**delivery)
-    assert isinstance(answer, Answer)
+    assert isinstance(answer, Response)
     assert answer.status == 401
     assert answer.body.decode().startswith(f"signature {why}")
     assert listening.requests[0].signature.startswith(why)
@@ -106,7 +106,7 @@ async def test_a_wrong_signature_is_explained_and_refused(listen: Listen, delive
 async def test_the_order_counts_within_one_database(listen: Listen) -> None:
     listening = listen()
     for database, sequence in (("north", 9), ("south", 7), ("north", 8)):
-        await listening.send(replace(JOB, id=sequence, idempotency_key=str(sequence), source=database))
+        await listening.send(replace(JOB, id=sequence, idempotency_key=str(sequence), database_name=database))
     assert [each.out_of_order for each in listening.requests] == [False, False, True]
 
 
@@ -125,7 +125,7 @@ async def test_duplicates_and_the_order_are_reported(listen: Listen, capsys: pyt
 async def test_a_refused_request_makes_its_retry_no_duplicate(listen: Listen) -> None:
     listening = listen(refuse=b"19.990")
     answers = [await listening.send(), await listening.send()]
-    assert [each.status for each in answers if isinstance(each, Answer)] == [422, 422]
+    assert [each.status for each in answers if isinstance(each, Response)] == [422, 422]
     assert [each.duplicate for each in listening.requests] == [False, False]
 
 
@@ -136,7 +136,7 @@ async def test_the_forwarded_request_and_its_answer_are_the_same(listen: Listen,
     receiver.answer = busy
     listening = listen(forward=urlsplit(receiver.url("")))
     answer = await listening.send()
-    assert isinstance(answer, Answer)
+    assert isinstance(answer, Response)
     assert (answer.status, answer.headers["retry-after"], answer.body) == (503, "7", b"later")
     [arrival] = receiver.arrivals
     assert (arrival.path, arrival.body, arrival.key) == ("/hooks", JOB.body, JOB.idempotency_key)
@@ -165,13 +165,13 @@ async def test_a_duplicate_reaches_the_program_twice(listen: Listen, receiver: R
 async def test_a_program_that_does_not_run_is_named(listen: Listen) -> None:
     address = f"http://127.0.0.1:{free_port()}"
     answer = await listen(forward=urlsplit(address)).send()
-    assert isinstance(answer, Answer)
+    assert isinstance(answer, Response)
     assert (answer.status, answer.body.decode()) == (502, f"no response from {address}: Connection refused")
 
 
 async def test_an_injected_failure_is_an_answer_that_says_so(listen: Listen) -> None:
     answer = await listen(fail=1.0).send()
-    assert isinstance(answer, Answer)
+    assert isinstance(answer, Response)
     assert (answer.status, answer.body) == (500, b"injected by --fail")
 
 
@@ -199,7 +199,7 @@ async def test_a_request_that_expires_behind_another_is_unanswered(listen: Liste
         first = asyncio.create_task(listening.send())
         await asyncio.to_thread(listening.printed.wait)
         listening.printed.clear()
-        assert isinstance(await listening.send(deadline_s=1), Fault)
+        assert isinstance(await listening.send(deadline_s=1), RequestError)
         await asyncio.sleep(0)  # The event loop closes an aborted socket in its next turn.
     await first
     await asyncio.to_thread(listening.printed.wait)
@@ -220,8 +220,8 @@ async def test_a_payload_that_is_no_text_is_printed_in_base64(listen: Listen) ->
 
 
 def test_a_port_that_is_taken_is_a_sentence() -> None:
-    with Listener(0, Behaviour()) as first, pytest.raises(ConfigError) as error:
-        Listener(first.server_address[1], Behaviour())
+    with Listener(0, Behavior()) as first, pytest.raises(ConfigError) as error:
+        Listener(first.server_address[1], Behavior())
     port = first.server_address[1]
     assert str(error.value) == f"cannot listen on 127.0.0.1:{port}: Address already in use; choose another --port"
 
@@ -240,7 +240,7 @@ async def test_another_method_is_printed_and_forwarded(listen: Listen, receiver:
     listening = listen(forward=urlsplit(receiver.url("")))
     destination = Destination("search", f"{listening.listener.url}/docs")
     async with Sender() as sender:
-        await sender.send(destination, [], b"", form=RequestForm("*", method, "/a%2Fb"))
+        await sender.send(destination, [], b"", form=RequestTemplate("*", method, "/a%2Fb"))
     [received], [arrival] = listening.requests, receiver.arrivals
     assert f" {method} /docs/a%2Fb\n" in received.as_text()
     assert (arrival.method, arrival.target, received.status) == (method, "/docs/a%2Fb", 204)

@@ -9,7 +9,7 @@ import pytest
 
 from relay.errors import RelayError
 from relay.local.postgres import find_binaries
-from relay.local.sandbox import Sandbox, nobody_can_reach
+from relay.local.sandbox import Sandbox, nobody_user_can_access
 from tests.support.postgres import Postgres
 from tests.support.waiting import eventually_sync
 
@@ -92,7 +92,7 @@ def test_binaries_that_nobody_cannot_read_are_copied(tmp_path: Path) -> None:
 
 
 @pytest.mark.skipif(
-    os.geteuid() != 0 or not nobody_can_reach(Path(sys.executable).resolve()),
+    os.geteuid() != 0 or not nobody_user_can_access(Path(sys.executable).resolve()),
     reason="needs root, and a Python that other users can run",
 )
 def test_postgres_starts_without_root() -> None:

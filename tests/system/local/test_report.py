@@ -3,7 +3,7 @@ from itertools import count
 
 import pytest
 
-from relay.demo.report import Arrival, Event, Latency, Row, Summary, Tally, percentile
+from relay.demo.report import Counters, Event, JobRow, Latency, ReceivedRequest, Summary, percentile
 
 _clock = count(1)
 
@@ -15,36 +15,38 @@ def arrival(
     at: tuple[float, float] | None = None,
     accepted: bool = True,
     verified: bool = True,
-) -> Arrival:
+) -> ReceivedRequest:
     """Returns a request of the lane (audit, order-1); without `at`, it starts after all earlier ones have ended."""
     started_s, ended_s = at or (tick := float(next(_clock)), tick + 0.5)
-    return Arrival("audit", "order-1", sequence, key, started_s, ended_s, accepted, verified)
+    return ReceivedRequest("audit", "order-1", sequence, key, started_s, ended_s, accepted, verified)
 
 
-def abandoned(sequence: int, key: str, *, at: tuple[float, float] | None = None) -> Arrival:
+def abandoned(sequence: int, key: str, *, at: tuple[float, float] | None = None) -> ReceivedRequest:
     """Returns a request whose connection the replica closed before the answer."""
     return replace(arrival(sequence, key, at=at, accepted=False), abandoned=True)
 
 
-def summarise(*, events: str = "", arrivals: tuple[Arrival, ...] = (), rows: tuple[Row, ...] = ()) -> Summary:
+def summarise(
+    *, events: str = "", arrivals: tuple[ReceivedRequest, ...] = (), rows: tuple[JobRow, ...] = ()
+) -> Summary:
     """Returns the summary of these committed events (one letter each, only for audit), requests and rows."""
-    tally = Tally()
+    tally = Counters()
     for key in events:
-        tally.commit(Event(key, "stock.moved", 0.0))
+        tally.record_commit(Event(key, "stock.moved", 0.0))
     for one in arrivals:
-        tally.arrive(one)
+        tally.record_request(one)
     return tally.summary(rows, killed_replicas=0, postgres="18")
 
 
-def row(number: int, key: str, status: str) -> Row:
-    return Row(number, "audit", "order-1", key, status)
+def row(number: int, key: str, status: str) -> JobRow:
+    return JobRow(number, "audit", "order-1", key, status)
 
 
 def test_an_event_is_expected_at_every_subscriber() -> None:
-    tally = Tally()
-    tally.commit(Event("a", "order.paid", 0.0))
-    tally.commit(Event("b", "order.created", 0.0))
-    tally.commit(Event("c", "stock.moved", 0.0))
+    tally = Counters()
+    tally.record_commit(Event("a", "order.paid", 0.0))
+    tally.record_commit(Event("b", "order.created", 0.0))
+    tally.record_commit(Event("c", "stock.moved", 0.0))
     assert tally.expected == {
         ("audit", "a"), ("billing", "a"), ("warehouse", "a"),
         ("audit", "b"), ("billing", "b"),
@@ -58,26 +60,26 @@ def test_accepted_jobs_in_order_keep_every_promise() -> None:
         arrivals=(arrival(1, "a"), arrival(2, "b")),
         rows=(row(1, "a", "done"), row(2, "b", "done")),
     )
-    assert summary.kept
+    assert summary.passed
     assert (summary.committed, summary.delivered, summary.lost, summary.inversions) == (2, 2, 0, 0)
 
 
 def test_a_demo_without_jobs_proves_nothing() -> None:
-    assert not summarise().kept
+    assert not summarise().passed
 
 
 @pytest.mark.parametrize("rows", [(), (row(1, "a", "done"),)], ids=["no row", "a row that says done"])
-def test_a_committed_job_that_never_arrived_is_lost(rows: tuple[Row, ...]) -> None:
+def test_a_committed_job_that_never_arrived_is_lost(rows: tuple[JobRow, ...]) -> None:
     summary = summarise(events="a", rows=rows)
     assert summary.lost == 1
-    assert not summary.kept
+    assert not summary.passed
 
 
 @pytest.mark.parametrize("status", ["pending", "running", "blocked", "unrouted", "discarded"])
 def test_an_undelivered_job_in_the_table_is_unfinished_not_lost(status: str) -> None:
     summary = summarise(events="a", rows=(row(1, "a", status),))
     assert (summary.lost, summary.unfinished) == (0, 1)
-    assert not summary.kept
+    assert not summary.passed
 
 
 def test_only_jobs_behind_a_dead_letter_may_wait() -> None:
@@ -87,7 +89,7 @@ def test_only_jobs_behind_a_dead_letter_may_wait() -> None:
 
 
 def test_only_the_poisoned_job_may_die() -> None:
-    assert not summarise(events="a", rows=(row(1, "a", "dead"),)).kept
+    assert not summarise(events="a", rows=(row(1, "a", "dead"),)).passed
 
 
 def test_retries_follow_a_refusal_and_duplicates_an_acceptance() -> None:
@@ -145,9 +147,9 @@ def test_an_early_job_is_found_even_if_its_retry_ends_first() -> None:
 
 def test_each_lane_has_its_own_order() -> None:
     arrivals = (
-        Arrival("audit", "order-1", 9, "a", 1.0, 3.0, accepted=False, verified=True),
-        Arrival("audit", "order-2", 5, "b", 1.5, 3.1, accepted=True, verified=True),
-        Arrival("billing", "order-1", 4, "a", 1.6, 3.2, accepted=True, verified=True),
+        ReceivedRequest("audit", "order-1", 9, "a", 1.0, 3.0, accepted=False, verified=True),
+        ReceivedRequest("audit", "order-2", 5, "b", 1.5, 3.1, accepted=True, verified=True),
+        ReceivedRequest("billing", "order-1", 4, "a", 1.6, 3.2, accepted=True, verified=True),
     )
     assert summarise(arrivals=arrivals).inversions == 0
 
@@ -155,20 +157,20 @@ def test_each_lane_has_its_own_order() -> None:
 def test_a_delivery_of_a_rolled_back_event_is_a_phantom() -> None:
     summary = summarise(events="a", arrivals=(arrival(1, "a"), arrival(2, "rolled back")))
     assert summary.phantoms == 1
-    assert not summary.kept
+    assert not summary.passed
 
 
 def test_a_signature_that_does_not_verify_breaks_the_promise() -> None:
     summary = summarise(events="a", arrivals=(arrival(1, "a", verified=False),))
     assert summary.unverified == 1
-    assert not summary.kept
+    assert not summary.passed
 
 
 def test_latency_ends_with_the_first_request_of_a_delivery() -> None:
-    tally = Tally()
-    tally.commit(Event("a", "stock.moved", 10.0))
-    tally.arrive(arrival(1, "a", at=(10.004, 10.1), accepted=False))
-    tally.arrive(arrival(1, "a", at=(12.0, 12.1)))
+    tally = Counters()
+    tally.record_commit(Event("a", "stock.moved", 10.0))
+    tally.record_request(arrival(1, "a", at=(10.004, 10.1), accepted=False))
+    tally.record_request(arrival(1, "a", at=(12.0, 12.1)))
     assert tally.latency_ms() == Latency(p50=4.0, p99=4.0)
 
 

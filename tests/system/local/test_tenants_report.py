@@ -2,7 +2,7 @@
 
 import pytest
 
-from relay.demo.endpoints.report import UNLUCKY, Event, Tally
+from relay.demo.endpoints.report import OUTAGE_CUSTOMER, Counters, Event
 
 FIRST, SECOND = {"idempotency-key": "first"}, {"idempotency-key": "second"}
 
@@ -21,14 +21,14 @@ FIRST, SECOND = {"idempotency-key": "first"}, {"idempotency-key": "second"}
 def test_what_arrives_during_the_outage_is_judged(
     requests: list[tuple[str, dict[str, str]]], broken: str | None
 ) -> None:
-    tally = Tally(outage=True)
-    for key, tenant, version in (("first", "acme", 1), ("second", "acme", 2), ("late", UNLUCKY, 1)):
-        tally.commit(key, Event(tenant, 7, version, 0))
-    for customer, headers in (*requests, (UNLUCKY, {"idempotency-key": "late"})):
-        assert tally.arrive(customer, headers, verified=True, now_s=1) == (customer != UNLUCKY)
+    tally = Counters(outage=True)
+    for key, tenant, version in (("first", "acme", 1), ("second", "acme", 2), ("late", OUTAGE_CUSTOMER, 1)):
+        tally.record_commit(key, Event(tenant, 7, version, 0))
+    for customer, headers in (*requests, (OUTAGE_CUSTOMER, {"idempotency-key": "late"})):
+        assert tally.record_request(customer, headers, verified=True, now_s=1) == (customer != OUTAGE_CUSTOMER)
     tally.end_outage()
     assert tally.summary().lost > 0
-    tally.arrive(UNLUCKY, {"idempotency-key": "late"}, verified=True, now_s=2)
+    tally.record_request(OUTAGE_CUSTOMER, {"idempotency-key": "late"}, verified=True, now_s=2)
     summary = tally.summary()
-    assert summary.kept == (broken is None)
+    assert summary.passed == (broken is None)
     assert broken is None or getattr(summary, broken) > 0

@@ -8,13 +8,13 @@ import pytest
 
 from relay.database.connection.pool import Database
 from relay.engine.lanes.locking import lane_parameters
-from relay.engine.lanes.repair import unblock_lanes
+from relay.engine.lanes.repair import skip_dead_holders
 from relay.errors import RelayError
 from relay.operator.bulk.dead_letters import DeadLetters
 from relay.operator.destinations.registry import Destinations
 from relay.operator.jobs.selection import Selection
 from relay.operator.jobs.single import Jobs as Operator
-from relay.rules.requests.headers import headers
+from relay.rules.requests.headers import build_headers
 from tests.support.engine.gate import Gate
 from tests.support.engine.jobs import Jobs, claim, dead, done, webhook
 from tests.support.engine.lane import deliver, redrive
@@ -49,7 +49,7 @@ async def test_the_lane_advances_past_a_dead_job_under_skip(store: Store, jobs: 
 
 async def test_a_blocked_lane_advances_after_a_change_to_skip(store: Store, jobs: Jobs) -> None:
     head, *followers = await lane_with_a_dead_head(store, jobs, blocks=True)
-    assert await unblock_lanes(store.database, ["a"], limit=10) == 1
+    assert await skip_dead_holders(store.database, ["a"], limit=10) == 1
     assert await deliver(store) == followers
     assert await jobs.statuses(head) == ["dead"]
 
@@ -81,13 +81,13 @@ async def test_a_redrive_of_an_overtaken_job_needs_force_and_is_marked(
     assert (forced.changed, forced.marked) == (1, 1)
     [again] = await claim(store)
     assert (again.id, again.attempts) == (head, 1)
-    assert ("Relay-Redrive", "true") in headers(again, webhook(), 0)
+    assert ("Relay-Redrive", "true") in build_headers(again, webhook(), 0)
 
 
 async def test_a_redrive_checks_the_job_again_under_the_lock(store: Store, jobs: Jobs, open_database: Open) -> None:
     head, *followers = await lane_with_a_dead_head(store, jobs, blocks=True)
     async with (await open_database("letting go")).transaction() as transaction:
-        await transaction.fetch("unblock_lanes", {"ids": [head]})
+        await transaction.fetch("skip_dead_holders", {"ids": [head]})
         redriving = asyncio.create_task(redrive(await open_database("redriving"), head))
         await Gate(jobs.connection).waits("redriving")
         lane = lane_parameters({("a", "e"): False})

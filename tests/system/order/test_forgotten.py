@@ -111,7 +111,7 @@ async def pass_by(connection: Connection) -> int:
     return quiet
 
 
-@pytest.mark.parametrize("jobs", [1, 40], ids=["claim_few", "claim"])
+@pytest.mark.parametrize("jobs", [1, 40], ids=["claim_fast", "claim"])
 async def test_a_crash_loses_no_event_that_a_receiver_has_seen(
     crashing: CrashingDatabase, replica: Replica, receiver: Receiver, jobs: int
 ) -> None:

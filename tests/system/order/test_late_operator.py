@@ -14,7 +14,7 @@ from typing import Any
 import pytest
 
 from relay.database.connection.pool import Database
-from relay.engine.lanes.repair import unblock_lanes
+from relay.engine.lanes.repair import skip_dead_holders
 from relay.operator.bulk.cancellation import WaitingJobs
 from relay.operator.bulk.dead_letters import DeadLetters
 from relay.operator.jobs.selection import Selection
@@ -59,7 +59,7 @@ async def retain(database: Database, _: int) -> object:
 
 async def release(database: Database, _: int) -> object:
     """The sweep after a change of policy to `skip`."""
-    return await unblock_lanes(database, ["a"], limit=10)
+    return await skip_dead_holders(database, ["a"], limit=10)
 
 
 VERBS = {

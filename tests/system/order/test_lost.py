@@ -6,10 +6,10 @@ from typing import get_args
 import pytest
 from psycopg.conninfo import conninfo_to_dict, make_conninfo
 
-from relay.database.connection.faults import UNAVAILABLE
+from relay.database.connection.errors import UNAVAILABLE_ERRORS
 from relay.database.connection.pool import Database
 from relay.engine.settle.settler import Settler
-from relay.model.claim import Settled
+from relay.model.claim import SettleResult
 from relay.model.delivery import Settlement
 from tests.support.engine.jobs import LEASE_S, Jobs, claim, dead, done, reclaim, retry, settled_ids, webhook
 from tests.support.engine.lane import EXPIRED, deliver, redrive
@@ -42,18 +42,18 @@ class RecordingSettler:
         self.started: list[int] = []
         self.settler = Settler(store, on_settled=self._on_settled)
 
-    def _on_settled(self, _batch: Sequence[Settlement], settled: Settled, _since_s: float) -> None:
+    def _on_settled(self, _batch: Sequence[Settlement], settled: SettleResult, _since_s: float) -> None:
         self.ids += settled_ids(settled)
         self.started += [job.id for job in settled.started]
 
     async def write(self, settlement: Settlement) -> None:
         """Settles one outcome: the first try fails, the second succeeds."""
         self.settler.put(settlement)
-        with pytest.raises(UNAVAILABLE):
+        with pytest.raises(UNAVAILABLE_ERRORS):
             await self.settler.step()
-        assert not self.settler.empty
+        assert not self.settler.is_empty
         await self.settler.step()
-        assert self.settler.empty
+        assert self.settler.is_empty
 
 
 @either
@@ -82,7 +82,7 @@ async def test_a_repeated_settle_does_not_end_a_newer_claim(
     [running] = await claim(store)
     proxy.lose = "reply"
     settlement = retry(running, 0.0)
-    with pytest.raises(UNAVAILABLE):
+    with pytest.raises(UNAVAILABLE_ERRORS):
         await store.settle([settlement])
     [again] = await claim(other)
     assert settled_ids(await store.settle([settlement])) == set()
@@ -98,7 +98,7 @@ async def test_a_job_whose_claim_got_no_reply_is_reclaimed(
 ) -> None:
     ids = await jobs.add_many(2, "e")
     proxy.lose = lost
-    with pytest.raises(UNAVAILABLE):
+    with pytest.raises(UNAVAILABLE_ERRORS):
         await claim(store)
     assert await jobs.statuses(*ids) == (["running", "blocked"] if lost != "commit" else ["pending", "pending"])
     if lost != "commit":
@@ -120,7 +120,7 @@ async def test_a_reclaim_can_be_repeated_after_a_lost_connection(
     skipping = [webhook(on_dead="skip", max_attempts=1)]
     seen, _ = await other.expired_leases(skipping, limit=10)
     proxy.lose = lost
-    with pytest.raises(UNAVAILABLE):
+    with pytest.raises(UNAVAILABLE_ERRORS):
         await store.reclaim(skipping, seen)
     assert await jobs.statuses(*ids) == (["running", "blocked"] if lost == "commit" else ["dead", "pending"])
     again = await store.reclaim(skipping, seen)
@@ -139,7 +139,7 @@ async def test_a_redrive_can_be_repeated_after_a_lost_connection(
     async with Database(make_conninfo(database, port=proxy.port), name="operator", pool_size=2) as operator:
         # Two earlier transactions read the database's time and the jobs.
         proxy.lose, proxy.spared = lost, 2
-        with pytest.raises(UNAVAILABLE):
+        with pytest.raises(UNAVAILABLE_ERRORS):
             await redrive(operator, ids[0])
         assert await jobs.statuses(*ids) == ["dead" if lost == "commit" else "pending", "blocked"]
         assert (await redrive(operator, ids[0])).changed == (1 if lost == "commit" else 0)
@@ -159,7 +159,7 @@ async def test_a_job_that_was_claimed_but_never_sent_does_not_die(
 ) -> None:
     id_ = await jobs.add("e")
     proxy.lose = lost
-    with pytest.raises(UNAVAILABLE):
+    with pytest.raises(UNAVAILABLE_ERRORS):
         await claim(store)
     assert await expire(jobs, id_, other) == ["pending"]
     assert await deliver(other) == [id_]

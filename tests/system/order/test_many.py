@@ -17,7 +17,7 @@ pytestmark = pytest.mark.rest
 
 FEW, MANY = 100, 100_000
 LEASE: Parameters = {"locked_by": "first", "lease_s": LEASE_S}
-CLAIM: Parameters = {**claim_parameters(ranges(), narrow=False), **LEASE, "payload_bytes": 1 << 28}
+CLAIM: Parameters = {**claim_parameters(ranges(), single_row=False), **LEASE, "payload_bytes": 1 << 28}
 GO_ON: Parameters = {**lane_parameters({("a", "hot"): True}), **LEASE}
 # The indexes of the larger table have one or two more levels, for each of the few lookups.
 DEEPER = 20

@@ -7,9 +7,9 @@ import psycopg
 import pytest
 
 from relay.database.connection.pool import Database
-from relay.engine.lanes.repair import repair_stranded, unblock_lanes
+from relay.engine.lanes.repair import repair_stranded, skip_dead_holders
 from relay.errors import RelayError
-from relay.maintenance.deletion import retain_jobs
+from relay.maintenance.deletion import prune_jobs
 from relay.operator.destinations.registry import Destinations
 from tests.support.engine.jobs import BUDGET, Jobs, claim, ranges, reclaim, webhook
 from tests.support.engine.lane import EXPIRED
@@ -42,9 +42,9 @@ async def test_a_replica_leaves_unknown_destinations_alone(
     claimed = await store.claim(ranges("a"), payload_bytes=BUDGET)
     assert [job.id for job in claimed.jobs] == [known]
     assert await reclaim(store, webhook("a")) == []
-    assert await unblock_lanes(store.database, ["a"], limit=10) == 0
+    assert await skip_dead_holders(store.database, ["a"], limit=10) == 0
     assert (await repair_stranded(store.database, ("", ""), limit=10))[0] == []
-    assert (await retain_jobs(store.database, 0.0, limit=10)).rows == 0
+    assert (await prune_jobs(store.database, 0.0, limit=10)).rows == 0
     assert await jobs.value(ROWS) == before
     status = await Destinations(await open_database()).status()
     [shown] = [each for each in status.destinations if each.name == "new"]

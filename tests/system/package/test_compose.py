@@ -172,7 +172,7 @@ async def up(project: dict[str, Any], host: Host, sandbox: Sandbox) -> dict[Path
         running[log] = sandbox.start(host.argv(service), log=log, env=host.environment(service))
         if name in one_shot:
             code = await asyncio.to_thread(running[log].wait, 60)
-            sandbox.forget(running.pop(log))
+            sandbox.untrack(running.pop(log))
             assert code == 0, log.read_text()
     return running
 
@@ -195,7 +195,7 @@ async def test_one_trace_leads_from_the_producer_through_a_retry_to_the_receiver
             await eventually(lambda: [len(of_order_7(name)) for name in names] == [1, 2, 2], within_s=90, every_s=0.1)
         finally:
             for process in running.values():
-                await asyncio.to_thread(sandbox.stop, process, signal.SIGTERM, then=signal.SIGKILL)
+                await asyncio.to_thread(sandbox.stop, process, signal.SIGTERM, fallback=signal.SIGKILL)
     [paid], attempts, received = map(of_order_7, names)
     assert [(each.parent, each.failed) for each in attempts] == [(paid.span_id, True), (paid.span_id, False)]
     assert [each.parent for each in received] == [each.span_id for each in attempts]
@@ -222,6 +222,6 @@ async def test_the_services_deliver_and_stop(project: dict[str, Any], host: Host
     ):
         await eventually(partial(has_logged, name, text, count), f"{text} in the log of {name}", every_s=0.1)
     for log, process in running.items():
-        code = await asyncio.to_thread(sandbox.stop, process, signal.SIGTERM, then=signal.SIGKILL)
+        code = await asyncio.to_thread(sandbox.stop, process, signal.SIGTERM, fallback=signal.SIGKILL)
         assert code == (0 if log.stem.endswith("relay") else -signal.SIGTERM), log.read_text()
         assert "not_exported" not in log.read_text()

@@ -11,12 +11,12 @@ from pathlib import Path
 import pytest
 
 from relay import __version__
-from relay.database.schema.migration import migrations
-from relay.database.statements import PARTS, SQL
+from relay.database.schema.migration import load_migrations
+from relay.database.statements import FRAGMENTS, SQL
 from tests.support.build import ROOT, Built, build, unpack
 from tests.support.pages import prose
 
-MIGRATIONS = {f"{migration.name}.sql" for migration in migrations()}
+MIGRATIONS = {f"{migration.name}.sql" for migration in load_migrations()}
 STATEMENTS = [path.relative_to(ROOT) for path in ROOT.glob("relay/**/*.sql") if "testing" not in path.parts[-3:]]
 
 
@@ -44,7 +44,7 @@ def test_the_wheel_contains_every_sql_statement(built: Built) -> None:
 
 
 def test_no_two_sql_statements_have_the_same_name() -> None:
-    assert sorted(path.stem for path in STATEMENTS) == sorted([*SQL, *PARTS])
+    assert sorted(path.stem for path in STATEMENTS) == sorted([*SQL, *FRAGMENTS])
 
 
 def test_the_wheel_contains_the_licence_and_py_typed(built: Built) -> None:

@@ -3,20 +3,20 @@
 import re
 
 from relay import __version__
-from relay.database.schema.migration import migrations
+from relay.database.schema.migration import load_migrations
 from tests.support.pages import text
 
 
 def test_the_changelog_begins_with_this_version_and_its_schema() -> None:
     newest = re.search(r"^## (\S+) \(\d{4}-\d\d-\d\d\)\n\nSchema (\d+)\.", text("CHANGELOG.md"), re.M)
-    assert newest.groups() == (__version__, str(len(migrations()))), "a migration needs a new minor version"
+    assert newest.groups() == (__version__, str(len(load_migrations()))), "a migration needs a new minor version"
 
 
 def test_the_pages_on_upgrades_have_a_row_for_every_schema() -> None:
     page = text("docs/deploy/upgrading.md") + text("docs/deploy/older-releases.md")
     rows = re.findall(r"^\| (?:(\d+|up) to )?(\d+) \|", page, re.M)
     covered = [n for first, last in rows for n in range(1 if first == "up" else int(first or last), int(last) + 1)]
-    assert sorted(covered) == list(range(1, len(migrations()) + 1))
+    assert sorted(covered) == list(range(1, len(load_migrations()) + 1))
 
 
 def test_the_page_on_kubernetes_builds_the_image_that_the_chart_asks_for() -> None:

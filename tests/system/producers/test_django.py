@@ -16,8 +16,8 @@ from django.db.migrations.state import ModelState, ProjectState
 from psycopg.conninfo import conninfo_to_dict
 
 from outbox_producer import Job
-from relay.database.schema.migrate import compare, migrate
-from relay.database.schema.upgrade import script
+from relay.database.schema.migrate import compare_schema_version, migrate
+from relay.database.schema.upgrade import build_script
 from tests.support.manual.producers import CREATED, REFUSED, TRACEPARENT, assert_created, assert_paid, jobs, tenants
 from tests.support.pages import snippet
 from tests.support.postgres import Postgres
@@ -119,12 +119,12 @@ def test_an_inner_block_rolls_back_the_order_and_its_job(shop_owner: str, page: 
 
 
 async def test_django_migrates(fresh: str, tmp_path: Path) -> None:
-    (tmp_path / "outbox.sql").write_text(script())
+    (tmp_path / "outbox.sql").write_text(build_script())
     page: dict[str, Any] = {"__file__": str(tmp_path / "0001_outbox.py"), "__name__": "0001_outbox"}
     exec(snippet("schema/README.md", "django"), page)  # noqa: S102
     # Django refuses synchronous calls in a thread with a running event loop.
     await asyncio.to_thread(apply, page["Migration"])
-    assert (await compare(fresh)).verdict == "same"
+    assert (await compare_schema_version(fresh)).status == "same"
     assert await migrate(fresh) == []
 
 

@@ -12,7 +12,7 @@ from typing import Any
 import pytest
 
 from relay.http.sender import Sender
-from relay.model.delivery import Answer, ErrorClass, Fault
+from relay.model.delivery import ErrorClass, RequestError, Response
 from relay.model.destination import Destination
 from tests.support.ports import one_port, port_of
 from tests.support.receiver import HEADERS, Connection, keep_answering, serving
@@ -72,10 +72,10 @@ async def sender() -> AsyncIterator[Sender]:
         yield sender
 
 
-async def refused(sender: Sender, listening: Listening, host: str, egress: str | tuple[str, ...]) -> Fault:
+async def refused(sender: Sender, listening: Listening, host: str, egress: str | tuple[str, ...]) -> RequestError:
     """Sends to `host`, and checks that there was no connection."""
     result = await sender.send(listening.destination(host, egress), HEADERS, b"{}")
-    assert isinstance(result, Fault), result
+    assert isinstance(result, RequestError), result
     assert listening.accepted == []
     return result
 
@@ -154,7 +154,7 @@ async def test_only_the_allowed_address_of_a_name_is_used(
     resolver.answer(answers)
     async with Sender() as sender:
         destination = listening.destination("victim.test", ("127.0.0.2/32",))
-        assert isinstance(await sender.send(destination, HEADERS, b"{}"), Answer)
+        assert isinstance(await sender.send(destination, HEADERS, b"{}"), Response)
     assert listening.accepted == ["127.0.0.2"]
 
 
@@ -178,5 +178,5 @@ async def test_dns_rebinding_does_not_reach_a_refused_address(
             results = [await sender.send(destination, HEADERS, b"{}") for _ in range(2)]
         assert resolver.calls == connection
         kinds.append({type(result) for result in results})
-    assert kinds == ([{Answer}, {Fault}] * 3 if first == "127.0.0.2" else [{Fault}, {Answer}] * 3)
+    assert kinds == ([{Response}, {RequestError}] * 3 if first == "127.0.0.2" else [{RequestError}, {Response}] * 3)
     assert listening.accepted == ["127.0.0.2"] * 3

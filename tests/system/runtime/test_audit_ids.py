@@ -3,7 +3,7 @@
 import pytest
 
 from relay.database.connection.pool import Database
-from relay.engine.fleet.store import Fleet
+from relay.engine.fleet.store import FleetStore
 from relay.model.served import ServedDestinations
 from tests.support.configuration import named
 from tests.support.databases import insert, run
@@ -94,5 +94,5 @@ async def test_a_beat_ends_a_pause_whose_time_is_over(database):
     over = "UPDATE outbox.destination SET paused_at = now() - interval '1 h', paused_until = now(), paused_why = 'test'"
     await run(database, over)
     async with Database(database, name="relay one") as connections:
-        await Fleet(connections, ServedDestinations([]), name="one").heartbeat({}, idle=False)
+        await FleetStore(connections, ServedDestinations([]), name="one").heartbeat({}, idle=False)
     assert await run(database, "SELECT paused_at FROM outbox.destination") == [(None,)]

@@ -9,9 +9,9 @@ import pytest
 import trustme
 
 from relay.http.sender import Sender
-from relay.identity import authorities
+from relay.identity import ca_certificates
 from relay.local import listen
-from relay.model.delivery import Answer, Fault
+from relay.model.delivery import RequestError, Response
 from relay.telemetry import otlp
 from tests.support.receiver import HEADERS, Receiver
 
@@ -23,7 +23,7 @@ def authority(tmp_path, monkeypatch):
         monkeypatch.delenv(name, raising=False)
     paths = ssl.get_default_verify_paths()._replace(cafile=None, capath=None)
     monkeypatch.setattr(ssl, "get_default_verify_paths", lambda: paths)
-    monkeypatch.setattr(authorities, "SYSTEM_FILES", (str(tmp_path / "system.pem"),))
+    monkeypatch.setattr(ca_certificates, "SYSTEM_FILES", (str(tmp_path / "system.pem"),))
     monkeypatch.setattr(certifi, "where", lambda: str(tmp_path / "certifi.pem"))
     return trustme.CA()
 
@@ -48,7 +48,7 @@ async def send(receiver):
 @pytest.mark.parametrize("file", ["system.pem", "certifi.pem"])
 async def test_a_python_without_authorities_takes_known_ones(authority, secure, tmp_path, file):
     authority.cert_pem.write_to_path(tmp_path / file)
-    assert isinstance(await send(secure), Answer)
+    assert isinstance(await send(secure), Response)
 
 
 async def test_certifi_adds_nothing_to_the_systems_authorities(authority, secure, tmp_path):
@@ -61,7 +61,7 @@ async def test_certifi_adds_nothing_to_the_systems_authorities(authority, secure
 async def test_nothing_is_added_to_what_a_variable_names(authority, secure, tmp_path, monkeypatch, variable):
     authority.cert_pem.write_to_path(tmp_path / "system.pem")
     monkeypatch.setenv(variable, str(tmp_path / "missing"))
-    assert isinstance(await send(secure), Fault)
+    assert isinstance(await send(secure), RequestError)
 
 
 async def test_spans_are_exported_with_known_authorities(authority, secure, tmp_path, monkeypatch):
@@ -69,8 +69,8 @@ async def test_spans_are_exported_with_known_authorities(authority, secure, tmp_
     for name in ("REQUESTS_CA_BUNDLE", "CURL_CA_BUNDLE"):
         monkeypatch.delenv(name, raising=False)
     monkeypatch.setenv("OTEL_EXPORTER_OTLP_ENDPOINT", url_of(secure))
-    traces = otlp.traces("one")
-    traces.settled(1, 0.0)
+    traces = otlp.start_traces("one")
+    traces.record_settle(1, 0.0)
     await traces.close()
     await secure.wait_for(1)
 

@@ -92,7 +92,7 @@ async def test_a_password_that_changed_meanwhile_is_tried_at_once(rotation: Rota
     passwords = [old, new]
     login = Login(lambda: psycopg.conninfo.make_conninfo(dsn, password=passwords.pop(0)))
     async with await Login_Connection.connect(login=login):
-        assert login.refusal is None
+        assert login.auth_error is None
     login = Login(psycopg.conninfo.make_conninfo(dsn, password=old))
     with pytest.raises(errors.InvalidPassword, match="password authentication failed"):
         await Login_Connection.connect(login=login)

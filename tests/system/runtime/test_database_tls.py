@@ -14,12 +14,12 @@ import pytest
 import trustme
 
 from relay.config import load
-from relay.database.schema.migrate import compare, migrate
+from relay.database.schema.migrate import compare_schema_version, migrate
 from relay.errors import DatabaseUnavailableError
 from relay.local.sandbox import NOBODY, Sandbox, is_root
 from relay.operator.check.configuration import check_configuration
 from relay.operator.check.database import check_database
-from relay.operator.verdict import Verdict
+from relay.operator.check_result import CheckResult
 from tests.support.installation import Installation
 from tests.support.majors import binaries
 from tests.support.postgres import Postgres
@@ -45,7 +45,7 @@ SELECT bool_and(ssl), count(*) FROM pg_stat_ssl JOIN pg_stat_activity USING (pid
 """
 
 
-async def check(file: Path) -> list[Verdict]:
+async def check(file: Path) -> list[CheckResult]:
     settings = load(file)
     found, destinations = check_configuration(settings)
     return found + [each async for each in check_database(settings, destinations, compare_schema=False)]
@@ -267,7 +267,7 @@ async def test_the_systems_authorities_need_no_variable_of_openssl(
     dsn = f"host=localhost port={secured.postgres.port} dbname=relay user=postgres"
     if named_in == "variable":
         monkeypatch.setenv("PGSSLROOTCERT", "system")
-    assert (await compare(f"{dsn} sslrootcert=system" if named_in == "dsn" else dsn)).usable
+    assert (await compare_schema_version(f"{dsn} sslrootcert=system" if named_in == "dsn" else dsn)).usable
 
 
 @pytest.mark.usefixtures("_trusted_by_the_system")
@@ -276,4 +276,6 @@ async def test_the_systems_authorities_need_no_variable_of_openssl(
 )
 async def test_the_systems_authorities_demand_the_servers_name(secured: Secured, more: str, refusal: str) -> None:
     with pytest.raises(DatabaseUnavailableError, match=refusal):
-        await compare(f"port={secured.postgres.port} dbname=relay user=postgres sslrootcert=system {more}")
+        await compare_schema_version(
+            f"port={secured.postgres.port} dbname=relay user=postgres sslrootcert=system {more}"
+        )

@@ -17,16 +17,16 @@ import asyncio, json, random, sys
 from relay.config.sections import ReplicaSection, RetentionSection
 from relay.database.connection.pool import Database
 from relay.engine.claim.idle_flag import NotifyLocks
-from relay.engine.configured import ConfiguredGroup
+from relay.engine.configured_group import ConfiguredGroup
 from relay.engine.dispatch.budgets import PayloadBudget, SharedSlots
 from relay.engine.dispatch.dispatcher import Dispatcher
 from relay.engine.dispatch.queue import DestinationQueue
-from relay.engine.engine import Context, Engine
+from relay.engine.engine import EngineContext, Engine
 from relay.engine.flow.fair_slots import FairSlots
 from relay.http.sender import Sender
 from relay.model.destination import Destination, RetryPolicy
 from relay.model.served import ServedDestinations
-from relay.telemetry.tally import Tally
+from relay.telemetry.counters import Counters
 
 
 class Host:
@@ -48,8 +48,8 @@ class Host:
 
 async def main(dsn, url):
     destinations = ServedDestinations([Destination("shop", url, retry=RetryPolicy(base_s=0.01))])
-    context = Context(
-        locked_by="alone",
+    context = EngineContext(
+        replica_name="alone",
         replica=ReplicaSection(),
         retention=RetentionSection,
         rng=random.Random(1),
@@ -58,10 +58,10 @@ async def main(dsn, url):
         on_outcome=lambda _settlement: None,
     )
     async with Database(dsn, name="alone") as database, Sender() as sender, asyncio.TaskGroup() as tasks:
-        engine = Engine(context, database, destinations, Host(), source="", tally=Tally(["shop"]))
+        engine = Engine(context, database, destinations, Host(), database_name="", counters=Counters(["shop"]))
         dispatcher = Dispatcher(
             destinations,
-            group=tasks,
+            task_group=tasks,
             wake=engine.wake,
             slots=SharedSlots(FairSlots(64)),
             payloads=PayloadBudget(1 << 28),
@@ -73,10 +73,10 @@ async def main(dsn, url):
             dispatcher,
             dispatcher,
             send=sender.send,
-            look_ahead=lambda job, _destination: dispatcher.on_seen(job, None),
+            check_superseded=lambda job, _destination: dispatcher.on_supersede_checked(job, None),
         )
         engine.groups.append(group)
-        await engine.clock.compare(database)
+        await engine.clock.synchronize(database)
         engine.loops.start(tasks)
         await asyncio.to_thread(sys.stdin.read)
         engine.loops.stop()
@@ -85,7 +85,19 @@ async def main(dsn, url):
 
 asyncio.run(main(*sys.argv[1:]))
 """
-BELOW = {"config", "telemetry", "http", "database", "identity", "rules", "model", "text", "errors", "slices", "tasks"}
+BELOW = {
+    "config",
+    "telemetry",
+    "http",
+    "database",
+    "identity",
+    "rules",
+    "model",
+    "text",
+    "errors",
+    "cooperative",
+    "tasks",
+}
 INSERT = """
 INSERT INTO outbox.job (topic, destination, entity_key, payload)
 SELECT 't', 'shop', 'entity-' || mod(n, 5), to_json(n) FROM generate_series(1, 100) AS n

@@ -11,7 +11,7 @@ from pathlib import Path
 
 import pytest
 
-from relay.http.tls_context import why_slow
+from relay.http.tls_context import slow_tls_warning
 from tests.support import receiver as raw
 from tests.support.authority import Authority
 from tests.support.endpoints.installation import KEY, SECTION
@@ -88,5 +88,5 @@ async def test_check_mentions_slow_tls_only_with_endpoints(installation: Install
     installation.environment["ENDPOINT_KEY"] = KEY
     installation.configure({}, **({"endpoints": SECTION} if endpoints else {}))
     lines = (await installation.command("check")).output.splitlines()
-    expected = [why] if endpoints and (why := why_slow()) else []
+    expected = [why] if endpoints and (why := slow_tls_warning()) else []
     assert [line.partition(" tls: ")[2].partition(";")[0] for line in lines if " tls: " in line] == expected

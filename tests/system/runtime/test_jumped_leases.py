@@ -10,7 +10,7 @@ from relay.http.sender import Sender
 from relay.runtime.process import Process
 from relay.runtime.replica import Replica
 from relay.runtime.senders import Senders
-from relay.tasks import running
+from relay.tasks import background_task
 from tests.support.clock import jump_an_hour
 from tests.support.configuration import write
 from tests.support.receiver import Arrival, Receiver, accept
@@ -48,7 +48,7 @@ async def test_they_are_not_sent_although_the_clock_was_compared_again(
 
     receiver.answer = answer
     await connection.execute(INSERT, ("shop", 20))
-    async with process.senders.opened(), running(Replica(process).run(), "replica"):
+    async with process.senders.open(), background_task(Replica(process).run(), "replica"):
         await found.wait()
         jump_an_hour(monkeypatch)
         # The claim of this job first compares the clock.

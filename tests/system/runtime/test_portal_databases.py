@@ -15,7 +15,7 @@ from relay.config import load
 from relay.config.portal_keys import PortalKeys
 from relay.database.connection.pool import Database
 from relay.operator.endpoints.portal_links import PortalSessions
-from relay.web.portal.app import CONNECTIONS
+from relay.web.portal.app import MAX_CONNECTIONS
 from tests.support.configuration import named
 from tests.support.endpoints.installation import SECTION, enable
 from tests.support.endpoints.rows import job
@@ -142,7 +142,7 @@ async def test_a_silent_database_holds_few_connections_and_delays_no_other(start
         portal = await start(named(dsns | {"west": west}), {"connect_timeout_s": 600}, requests_per_minute=10_000)
         north = await portal.enter("north", dsns["north"])
         stuck = dataclasses.replace(north, token=portal.keys.token("west"))
-        flood = [asyncio.create_task(stuck.get("/")) for _ in range(CONNECTIONS // 4)]
+        flood = [asyncio.create_task(stuck.get("/")) for _ in range(MAX_CONNECTIONS // 4)]
         try:
             refused = await next(asyncio.as_completed(flood))
             assert (refused.status_code, "Try again in a minute" in text(refused)) == (503, True)

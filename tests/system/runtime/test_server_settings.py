@@ -9,8 +9,8 @@ import pytest
 from psycopg import sql
 from psycopg.conninfo import make_conninfo
 
-from relay.databases.listing import read_list
 from relay.local.sandbox import Sandbox
+from relay.multidb.listing import read_list
 from tests.support.installation import Installation
 from tests.support.pages import text
 from tests.support.pooler import pgbouncer
@@ -27,7 +27,7 @@ pytestmark = [pytest.mark.long, pytest.mark.timeout(600)]
 LONGER_S = 1.4 * TIMEOUT_S
 INSERT = "INSERT INTO outbox.job (topic, payload) VALUES ('order.paid', '{\"name\": \"Grüße ☃\"}')"
 TIMER = "SELECT outbox.schedule('reminder', 'one', now() + '1 d', '{\"name\": \"Grüße ☃\"}')"
-# The lock of turn.sql.
+# The lock of lock_database.sql.
 TURNS = """
 SELECT FROM pg_locks l JOIN pg_database d ON d.oid = l.database
  WHERE l.locktype = 'advisory' AND l.classid::bigint << 32 | l.objid::bigint = 123666946159476
@@ -115,17 +115,17 @@ async def test_a_migration_a_replica_its_listener_and_the_commands(dsns, sandbox
 
 async def test_the_list_of_databases(dsns):
     query = f"SELECT 'nörth ☃' AS name FROM pg_sleep({LONGER_S})"  # noqa: S608
-    assert await read_list(dsns[0], query, most=1, timeout_s=PATIENCE_S) == (["name"], [("nörth ☃",)])
+    assert await read_list(dsns[0], query, limit=1, timeout_s=PATIENCE_S) == (["name"], [("nörth ☃",)])
 
 
 def test_the_plugin(dsns, new_database):
     # Other files load it as a plugin, which pytest refuses once a module has imported it.
     from relay import testing  # noqa: PLC0415
-    from relay.testing.database import turn  # noqa: PLC0415
+    from relay.testing.database import database_lock  # noqa: PLC0415
 
     with (
         Sandbox() as sandbox,
-        turn(dsns[0]),
+        database_lock(dsns[0]),
         contextlib.closing(testing.Outbox(dsns[0], sandbox, {"test": ["*"]})) as outbox,
     ):
         outbox.timeout_s = PATIENCE_S

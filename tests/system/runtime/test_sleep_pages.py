@@ -4,7 +4,7 @@ import dataclasses
 
 import pytest
 
-from relay.web.admin.templating import REFRESH
+from relay.web.admin.templating import REFRESH_HEADER
 from tests.support.cases import long_except
 from tests.support.configuration import serving
 from tests.support.databases import insert, run
@@ -51,7 +51,7 @@ async def test_open_pages_leave_a_sleeping_database_alone_and_their_changes_wake
         await log_in(admin, TOKENS["admin"])
 
         async def sleeps():
-            page = await admin.get(f"/admin{within}/attempts", headers={REFRESH: "1"})
+            page = await admin.get(f"/admin{within}/attempts", headers={REFRESH_HEADER: "1"})
             return "is sleeping: last seen" in page.text and not proxy.open()
 
         async def enter(port):
@@ -68,7 +68,7 @@ async def test_open_pages_leave_a_sleeping_database_alone_and_their_changes_wake
         before = len(proxy.links)
         for _ in range(20):
             for path in ("/admin/", f"/admin{within}/", "/metrics", "/livez", "/readyz"):
-                assert (await admin.get(path, headers={REFRESH: "1"})).status_code == 200
+                assert (await admin.get(path, headers={REFRESH_HEADER: "1"})).status_code == 200
             for each in (at_replica, at_portal):
                 assert (await each.get(f"{BASE}/open")).status_code == 200
             assert await sleeps()

@@ -13,7 +13,7 @@ from relay.http.sender import Sender
 from relay.runtime.process import Process
 from relay.runtime.replica import Replica
 from relay.runtime.senders import Senders
-from relay.tasks import running
+from relay.tasks import background_task
 from tests.support.configuration import write
 from tests.support.installation import SECRET
 from tests.support.receiver import Arrival, Receiver, accept
@@ -33,7 +33,7 @@ async def replica(database: str, receiver: Receiver, tmp_path: Path) -> AsyncIte
     write(tmp_path / "relay.yaml", {"database": {"dsn": database}, "destinations": {"shop": shop}})
     settings = load(tmp_path / "relay.yaml", {"SECRET": SECRET})
     process = Process(settings, settings.resolved_destinations(), Senders(Sender()))
-    async with process.senders.opened():
+    async with process.senders.open():
         yield Replica(process)
 
 
@@ -48,7 +48,7 @@ def age_s(arrival: Arrival) -> float:
 async def test_the_first_signature_afterwards_has_the_present_time(
     replica: Replica, connection: Connection, receiver: Receiver, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    async with running(replica.run(), "replica"):
+    async with background_task(replica.run(), "replica"):
         await connection.execute(INSERT)
         await until(connection, SAMPLED_AND_SENT)
         suspend_for_an_hour(monkeypatch)
@@ -66,7 +66,7 @@ async def test_a_job_that_starts_without_a_new_claim_has_the_present_time_and_lo
         suspend_for_an_hour(monkeypatch)
         return await accept(arrival)
 
-    async with running(replica.run(), "replica"):
+    async with background_task(replica.run(), "replica"):
         await connection.execute(INSERT)
         await until(connection, SAMPLED_AND_SENT)
         receiver.answer = suspend_and_accept

@@ -9,7 +9,7 @@ from contextlib import contextmanager
 
 import pytest
 
-from relay.telemetry.log_stream import BUFFER_BYTES
+from relay.telemetry.log_stream import MAX_BUFFER_BYTES
 from tests.support.waiting import PATIENCE_S
 
 PROGRAM = """
@@ -19,7 +19,7 @@ from relay.telemetry import configure_logging, event, log
 configure_logging("info", "json")
 for number in range({lines}):
     event(30, "line", number=number, text="x" * {size})
-print(log.STREAM.dropped, flush=True)
+print(log.LOG_STREAM.dropped, flush=True)
 """
 
 
@@ -36,7 +36,7 @@ def logging(lines: int, size: int, *, blocking: bool = True) -> Iterator[tuple[s
 
 @pytest.mark.parametrize(("size", "blocking"), [(1_000, True), (10_000, False)])
 def test_lines_beyond_the_buffer_are_dropped_whole_and_counted(size: int, blocking: bool) -> None:  # noqa: FBT001
-    lines = 2 * BUFFER_BYTES // size
+    lines = 2 * MAX_BUFFER_BYTES // size
     with logging(lines, size, blocking=blocking) as (process, dropped):
         *written, last = map(json.loads, process.stderr)
     assert 0 < dropped < lines * 0.6

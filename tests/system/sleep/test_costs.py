@@ -22,7 +22,7 @@ async def test_a_waking_opens_no_connection_that_it_does_not_use(sleepers, singl
     assert min(link.round_trips for link in sleepers.proxy.links) > 0
 
 
-@pytest.mark.parametrize("statement", ["retain_jobs", "sample_write"])
+@pytest.mark.parametrize("statement", ["prune_jobs", "sample_write"])
 async def test_a_short_stay_does_its_maintenance_once(sleepers, single, statement):
     await sleepers.configure(single, database=LEGIBLE, retention={"sweep_s": 3_600})
     await sleepers.start_asleep()

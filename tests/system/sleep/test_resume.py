@@ -2,13 +2,15 @@
 
 import pytest
 
-from relay.model.fleet import ALIVE_S
+from relay.model.fleet import HEARTBEAT_TTL_S
 from tests.support.configuration import SINGLE
 from tests.support.receiver import status
 from tests.system.sleep.sleepers import NEVER_S
 
 #: Longer than the row of a replica counts as alive.
-SLEPT_THROUGH = f"SELECT resumed_at < now() - interval '{ALIVE_S + 1} s' FROM outbox.destination WHERE name = 'shop'"  # noqa: S608
+SLEPT_THROUGH = (
+    f"SELECT resumed_at < now() - interval '{HEARTBEAT_TTL_S + 1} s' FROM outbox.destination WHERE name = 'shop'"  # noqa: S608
+)
 
 
 async def refuse_for_an_hour(sleepers, database):

@@ -199,7 +199,7 @@ def test_an_endpoint_without_a_catalogue_is_explained(outbox: "Outbox") -> None:
 
 @pytest.mark.long
 def test_two_processes_share_a_database_with_a_password(postgres: Postgres, new_database: str, tmp_path: Path) -> None:
-    rules = postgres.home / "pg_hba.conf"
+    rules = postgres.data_dir / "pg_hba.conf"
     rules.write_text("host all ci 127.0.0.1/32 scram-sha-256\n" + rules.read_text())
     with psycopg.connect(new_database, autocommit=True) as connection:
         connection.execute("CREATE ROLE ci LOGIN SUPERUSER PASSWORD 'p@ss-of-the-ci'")

@@ -5,7 +5,7 @@ from dataclasses import replace
 import pytest
 
 from relay.model.captures import CaptureDefinition
-from relay.model.destination import Destination, RequestForm
+from relay.model.destination import Destination, RequestTemplate
 from relay.operator.captures.conditions import mismatched_conditions
 from relay.rules.matching.filter_syntax import parse_filter
 
@@ -15,7 +15,7 @@ PUBLIC, QUOTED = ({"path": "$.public", "eq": value} for value in (True, "true"))
 
 
 def warnings(when, options):
-    entry = RequestForm("*", when=parse_filter(when))
+    entry = RequestTemplate("*", when=parse_filter(when))
     search = Destination("search", "https://search.example/", topics=("pages.*",), requests=(entry,))
     return [each.sentence for each in mismatched_conditions(search, replace(CAPTURE, **options), COLUMNS)]
 

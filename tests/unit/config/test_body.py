@@ -6,10 +6,10 @@ from dataclasses import replace
 import pytest
 import yaml
 
-from relay.config.changes import Configuration, difference
-from relay.rules.diagnosis.fingerprints import target
-from relay.rules.requests.body import shaped
-from relay.slices import at_once
+from relay.config.changes import Configuration, changed_keys
+from relay.cooperative import run_blocking
+from relay.rules.diagnosis.fingerprints import fingerprint_input
+from relay.rules.requests.body import render_body
 from tests.support.manual.wire import JOB
 from tests.support.pages import inline_code, snippet, text
 from tests.unit.config.texts import entry
@@ -74,19 +74,19 @@ def test_the_body_of_a_test_delivery_cannot_need_an_entity(refused):
 def test_a_replica_that_goes_on_without_a_body_disagrees_on_the_url(loaded):
     [chat] = loaded(entry("body: {a: 1}")).resolved_destinations()
     [before] = loaded(entry("method: POST")).resolved_destinations()
-    assert (target(chat).url != chat.url, target(before).url) == (True, chat.url)
+    assert (fingerprint_input(chat).url != chat.url, fingerprint_input(before).url) == (True, chat.url)
 
 
 def test_a_body_drops_the_headers_that_describe_the_payload(loaded):
     [chat] = loaded(entry("body: {a: 1}")).resolved_destinations()
     job = replace(JOB, headers={"Content-Encoding": "gzip", "X-Shop": "7"})
-    assert at_once(shaped(job, chat.requests[0], "")).headers == {"X-Shop": "7"}
+    assert run_blocking(render_body(job, chat.requests[0], "")).headers == {"X-Shop": "7"}
 
 
 def test_a_secret_is_read_at_any_place_and_withheld_from_responses(loaded):
     [chat] = loaded(entry("body: [{headers: {env: KEY}}]"), KEY="hunter2-key").resolved_destinations()
-    assert at_once(shaped(JOB, chat.requests[0], "")).body == b'[{"headers":"hunter2-key"}]'
-    assert "hunter2-key" in chat.withheld
+    assert run_blocking(render_body(JOB, chat.requests[0], "")).body == b'[{"headers":"hunter2-key"}]'
+    assert "hunter2-key" in chat.redactions
     assert "hunter2" not in repr(chat)
 
 
@@ -96,7 +96,7 @@ def test_a_reload_notices_a_changed_value_and_a_changed_secret(loaded):
         return Configuration(settings, settings.resolved_destinations())
 
     old = configuration("1", "old")
-    found = [difference(old, configuration(*each)) for each in (("1", "old"), ("true", "old"), ("1", "new"))]
+    found = [changed_keys(old, configuration(*each)) for each in (("1", "old"), ("true", "old"), ("1", "new"))]
     assert found == [[], ["destinations.chat.requests"], ["destinations.chat.requests"]]
 
 
@@ -105,6 +105,6 @@ def test_the_first_example_of_the_page_gives_what_it_says(loaded):
     chat = {"url": "https://chat.example/", "signed": False, **yaml.safe_load(snippet(page, "first"))}
     [destination] = loaded(json.dumps({"destinations": {"chat": chat}})).resolved_destinations()
     payload = '{"order_id": 42, "total": 19.90}'
-    sent = at_once(shaped(replace(JOB, body=payload.encode()), destination.requests[0], ""))
+    sent = run_blocking(render_body(replace(JOB, body=payload.encode()), destination.requests[0], ""))
     assert {payload, sent.body.decode()} <= set(inline_code(text(page)))
     assert sent.content_type == "application/json"

@@ -5,7 +5,14 @@ from pathlib import Path
 import pytest
 
 from relay.config import load
-from relay.config.changes import Configuration, difference, digest, is_current, live, needs_restart
+from relay.config.changes import (
+    Configuration,
+    changed_keys,
+    digest_files,
+    is_current,
+    keys_needing_restart,
+    merge_reloadable,
+)
 from relay.errors import ConfigError
 from tests.support.loading import SECRET, Load
 
@@ -43,12 +50,12 @@ def test_a_change_is_reported_by_the_path_where_it_is_written(
     loaded: Load, old: str, new: str, paths: list[str]
 ) -> None:
     before = configuration(loaded, PLAIN)
-    assert difference(before, configuration(loaded, PLAIN.replace(old, new))) == paths
+    assert changed_keys(before, configuration(loaded, PLAIN.replace(old, new))) == paths
 
 
 def test_a_rotated_secret_is_reported_without_its_value(loaded: Load) -> None:
     rotated = configuration(loaded, PLAIN, S="whsec_" + "REVG" * 8, RELAY_DATABASE_DSN="postgresql://relay:new@db/app")
-    assert difference(configuration(loaded, PLAIN), rotated) == [
+    assert changed_keys(configuration(loaded, PLAIN), rotated) == [
         "database.dsn",
         "destinations.a.secrets",
         "destinations.b.secrets",
@@ -60,10 +67,10 @@ def test_new_content_of_a_certificate_file_is_a_change(loaded: Load, tmp_path: P
     text = PLAIN.replace("rate_per_s: 5", f"tls: {{ca_file: {file}}}")
     file.write_text("one")
     before = configuration(loaded, text)
-    seen = digest(before.settings.files())
+    seen = digest_files(before.settings.files())
     file.write_text("two")
-    assert difference(before, configuration(loaded, text)) == ["destinations.b.tls.ca_file"]
-    assert digest(before.settings.files()) != seen
+    assert changed_keys(before, configuration(loaded, text)) == ["destinations.b.tls.ca_file"]
+    assert digest_files(before.settings.files()) != seen
 
 
 def test_files_lists_the_configuration_secrets_and_certificates(loaded: Load, tmp_path: Path) -> None:
@@ -79,16 +86,16 @@ def test_files_lists_the_configuration_secrets_and_certificates(loaded: Load, tm
 
 def test_a_new_file_changes_the_digest(tmp_path: Path) -> None:
     late = tmp_path / "late"
-    before = digest([str(late)])
+    before = digest_files([str(late)])
     late.write_text("")
-    assert digest([str(late)]) != before
+    assert digest_files([str(late)]) != before
 
 
 def test_database_replica_and_web_need_a_restart(loaded: Load) -> None:
     running = loaded(PLAIN)
     wanted = loaded(PLAIN.replace("lease_s: 60", "lease_s: 90") + "web: {port: 8080}\nretention: {done_s: 9}\n")
-    assert needs_restart(running, wanted) == ["replica.lease_s", "web.port"]
-    used = live(wanted, running)
+    assert keys_needing_restart(running, wanted) == ["replica.lease_s", "web.port"]
+    used = merge_reloadable(wanted, running)
     assert (used.replica.lease_s, used.web.port, used.retention.done_s) == (60, 0, 9)
 
 
@@ -100,10 +107,10 @@ def test_a_rotated_database_password_needs_no_restart(loaded: Load, tmp_path: Pa
     running = loaded(text.format(files[0]), **dsn)
     files[0].write_text("new")
     wanted = loaded(text.format(files[0]), **dsn)
-    assert difference(Configuration(running, ()), Configuration(wanted, ())) == ["database.password"]
-    assert needs_restart(running, wanted) == []
+    assert changed_keys(Configuration(running, ()), Configuration(wanted, ())) == ["database.password"]
+    assert keys_needing_restart(running, wanted) == []
     moved = loaded(text.format(files[1]), **dsn)
-    assert needs_restart(running, moved) == ["database.password"]
+    assert keys_needing_restart(running, moved) == ["database.password"]
 
 
 def test_a_change_that_is_valid_only_after_a_restart_is_refused(loaded: Load) -> None:
@@ -116,16 +123,16 @@ def test_a_change_that_is_valid_only_after_a_restart_is_refused(loaded: Load) ->
     with pytest.raises(
         ConfigError, match=r"defaults\.deadline_s: 70 s \+ 5 s must be less than replica\.lease_s, 60 s"
     ):
-        live(wanted, running)
+        merge_reloadable(wanted, running)
 
 
 def test_a_change_between_one_database_and_several_is_refused_in_both_directions(loaded: Load) -> None:
     one = loaded(PLAIN)
     several = loaded(PLAIN + "databases: {named: {north: {dsn: host=north}}}", RELAY_DATABASE_DSN="")
     with pytest.raises(ConfigError, match=r"relay\.yaml: the change from databases to database\.dsn needs a restart"):
-        live(one, several)
+        merge_reloadable(one, several)
     with pytest.raises(ConfigError, match=r"relay\.yaml: the change from database\.dsn to databases needs a restart"):
-        live(several, one)
+        merge_reloadable(several, one)
 
 
 @pytest.mark.parametrize("changed", ["relay.yaml", "secret", "ca.pem"])

@@ -2,9 +2,9 @@
 
 import pytest
 
-from relay.config.databases import section as databases
+from relay.config.multidb import section as databases
 from relay.errors import ConfigError
-from relay.model.login import DatabaseIdentity, IdentityDsn
+from relay.model.database_identity import DatabaseIdentity, IdentityDsn
 
 ROLE = "arn:aws:iam::123456789012:role/owner"
 
@@ -27,7 +27,7 @@ def test_a_database_with_a_password_of_its_own_keeps_it(loaded):
             inside: {dsn: {env: INSIDE}}
     """
     settings = loaded(text, RELAY_DATABASE_DSN="", KEY="host=a sslpassword=x", OWN="x", INSIDE="host=a password=x")
-    found = databases.named(settings.database, settings.databases)
+    found = databases.named_sections(settings.database, settings.databases)
     assert [name for name, each in found.items() if isinstance(each.current_dsn(), IdentityDsn)] == ["plain", "key"]
 
 

@@ -3,8 +3,8 @@
 import pytest
 from psycopg.conninfo import conninfo_to_dict
 
-from relay.config.databases import section as databases
-from relay.config.databases.list_validation import Listed
+from relay.config.multidb import section as databases
+from relay.config.multidb.list_validation import ListedRow
 from relay.errors import ConfigError
 from tests.support.pages import snippet
 
@@ -13,12 +13,14 @@ NORTH = "databases: {named: {north: {dsn: host=north}}}\n"
 
 
 def named(settings):
-    found = databases.named(settings.database, settings.databases)
+    found = databases.named_sections(settings.database, settings.databases)
     return {name: conninfo_to_dict(each.current_dsn()) for name, each in found.items()}
 
 
 def listed(settings, **address):
-    [found] = databases.listed(settings.database, settings.databases.listed, [Listed("acme", address)]).values()
+    [found] = databases.listed_sections(
+        settings.database, settings.databases.listed, [ListedRow("acme", address)]
+    ).values()
     return conninfo_to_dict(found.current_dsn())
 
 
@@ -41,7 +43,7 @@ def test_a_database_has_its_own_password_or_that_of_its_connection_string_or_the
 
 def test_every_database_has_the_common_settings(loaded):
     settings = loaded("database: {pool_size: 7}\n" + NORTH, **SEVERAL)
-    assert databases.named(settings.database, settings.databases)["north"].pool_size == 7
+    assert databases.named_sections(settings.database, settings.databases)["north"].pool_size == 7
 
 
 def test_a_row_replaces_only_the_address_of_the_base(loaded):
@@ -77,8 +79,8 @@ def test_a_row_replaces_only_the_address_of_the_base(loaded):
 )
 def test_a_listed_port_applies_to_base_listen_dsn_only_if_no_base_has_a_port(loaded, keys, port):
     settings = loaded("databases: {listed: {dsn: host=control, query: q, " + keys + "}}", **SEVERAL)
-    row = Listed("acme", {"port": "6433", "dbname": "acme"})
-    [found] = databases.listed(settings.database, settings.databases.listed, [row]).values()
+    row = ListedRow("acme", {"port": "6433", "dbname": "acme"})
+    [found] = databases.listed_sections(settings.database, settings.databases.listed, [row]).values()
     working, listening = map(conninfo_to_dict, (found.current_dsn(), found.current_listen_dsn()))
     assert (working["port"], listening.get("port"), listening["dbname"]) == ("6433", port, "acme")
 

@@ -13,9 +13,9 @@ from pydantic import ValidationError
 
 from relay.config import warnings
 from relay.config.destinations import Defaults, DestinationSettings
-from relay.config.errors import OWN_KEYS
+from relay.config.errors import NON_INHERITED_KEYS
 from relay.config.resolve import file_digest
-from relay.config.warnings import overlaps
+from relay.config.warnings import overlap_warnings
 from relay.model import destination as model
 from tests.support.calls import calls, cpu_us
 from tests.support.loading import Load, Refused
@@ -58,7 +58,7 @@ def test_every_key_of_a_destination_reaches_the_model(loaded: Load, tmp_path: An
         topics=("order.*",),
         secrets=(b"ABC" * 8,),
         headers=(("X-A", "b"),),
-        withheld=("QUJD" * 8,),
+        redactions=("QUJD" * 8,),
         deadline_s=9,
         connect_timeout_s=2,
         connection_max_age_s=5,
@@ -123,7 +123,9 @@ def test_a_problem_in_the_defaults_is_reported_once(refused: Refused) -> None:
 
 
 def test_own_keys_lists_every_key_that_is_not_inherited() -> None:
-    assert {(key,) for key in DestinationSettings.model_fields.keys() - Defaults.model_fields.keys()} == OWN_KEYS
+    assert {
+        (key,) for key in DestinationSettings.model_fields.keys() - Defaults.model_fields.keys()
+    } == NON_INHERITED_KEYS
 
 
 def test_settings_are_frozen(loaded: Load) -> None:
@@ -194,7 +196,7 @@ def test_every_overlapping_destination_is_named(subscriptions: list[list[str]]) 
         name: DestinationSettings.model_validate({"url": f"https://x.example/{name}", "topics": topics})
         for name, topics in named.items()
     }
-    said = " ".join(overlaps(destinations))
+    said = " ".join(overlap_warnings(destinations))
     if "more destination" in said:
         return
     meeting = {a for a, b in permutations(named, 2) if meet(named[a], named[b])}
@@ -211,7 +213,7 @@ def test_the_cost_of_warnings_grows_linearly(cost: Callable[..., float]) -> None
             )
             for n in range(number)
         }
-        return cost(lambda: next(overlaps(destinations)))
+        return cost(lambda: next(overlap_warnings(destinations)))
 
     assert cost_of(2_000) < 20 * cost_of(200)
 

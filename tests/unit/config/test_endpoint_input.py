@@ -4,7 +4,7 @@ from collections.abc import Callable
 
 import pytest
 
-from relay.endpoints.input import checked_filter, checked_headers, checked_secret, checked_url
+from relay.endpoints.validation import validate_filter, validate_headers, validate_secret, validate_url
 from relay.errors import InvalidFieldError
 from relay.model.endpoints import EndpointPolicy
 from tests.support.loading import Load
@@ -33,7 +33,7 @@ def assert_refused(field: str, check: Callable[[], object]) -> None:
     ],
 )
 def test_a_url_is_stored_in_ascii_and_with_a_path(policy: EndpointPolicy, entered: str, stored: str) -> None:
-    assert checked_url(entered, policy) == stored
+    assert validate_url(entered, policy) == stored
 
 
 @pytest.mark.parametrize(
@@ -60,17 +60,17 @@ def test_a_url_is_stored_in_ascii_and_with_a_path(policy: EndpointPolicy, entere
     ids=lambda start: start[:40],
 )
 def test_an_invalid_or_private_url_is_refused(policy: EndpointPolicy, start: str) -> None:
-    assert_refused("url", lambda: checked_url(f"{start}/hunter2?hunter2", policy))
+    assert_refused("url", lambda: validate_url(f"{start}/hunter2?hunter2", policy))
 
 
 def test_the_operator_can_allow_http_and_a_private_network(loaded: Load) -> None:
     policy = policy_of(loaded, {"insecure_http": True, "egress": ["10.0.0.0/8"]})
-    assert checked_url("http://10.0.0.1/hooks", policy) == "http://10.0.0.1/hooks"
-    assert_refused("url", lambda: checked_url("http://192.168.0.1/hooks", policy))
+    assert validate_url("http://10.0.0.1/hooks", policy) == "http://10.0.0.1/hooks"
+    assert_refused("url", lambda: validate_url("http://192.168.0.1/hooks", policy))
 
 
 def test_headers_keep_their_order(policy: EndpointPolicy) -> None:
-    assert checked_headers({"B": "1", "Authorization": "a b"}, policy) == (("B", "1"), ("Authorization", "a b"))
+    assert validate_headers({"B": "1", "Authorization": "a b"}, policy) == (("B", "1"), ("Authorization", "a b"))
 
 
 @pytest.mark.parametrize(
@@ -84,21 +84,21 @@ def test_headers_keep_their_order(policy: EndpointPolicy) -> None:
     ],
 )
 def test_invalid_headers_are_refused(policy: EndpointPolicy, headers: dict[str, str]) -> None:
-    assert_refused("headers", lambda: checked_headers(headers, policy))
+    assert_refused("headers", lambda: validate_headers(headers, policy))
 
 
 @pytest.mark.parametrize("secret", ["whsec_" + "QUJD" * 8, "whsec_" + "0f" * 32, "any-text!"])
 def test_another_senders_secret_is_imported_unchanged(secret: str) -> None:
-    assert checked_secret(secret) == secret
+    assert validate_secret(secret) == secret
 
 
 @pytest.mark.parametrize(
     "secret", ["hunter2", "hunter2 x", "hunter2é", "hunter2" * 40, "whsec_hunter2!", "whsk_hunter2"]
 )
 def test_an_unusable_secret_is_refused(secret: str) -> None:
-    assert_refused("secret", lambda: checked_secret(secret))
+    assert_refused("secret", lambda: validate_secret(secret))
 
 
 @pytest.mark.parametrize("text", ["", "{", "[]", '{"path": "$.a", "above": 1}', "[" * 100_000], ids=lambda t: t[:30])
 def test_an_invalid_filter_is_refused(text: str) -> None:
-    assert_refused("filter", lambda: checked_filter(text))
+    assert_refused("filter", lambda: validate_filter(text))

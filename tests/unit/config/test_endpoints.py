@@ -6,7 +6,7 @@ import pytest
 
 from relay.config import warnings
 from relay.errors import ConfigError
-from relay.model.endpoints import CatalogueTopic
+from relay.model.endpoints import CatalogTopic
 from tests.support.endpoints.installation import KEY
 from tests.support.loading import Load
 from tests.unit.config.texts import SMALLEST, policy_of
@@ -30,8 +30,8 @@ def test_endpoints_inherit_nothing_from_the_defaults(loaded: Load) -> None:
 def test_the_catalogue_has_its_examples_as_json_text(loaded: Load) -> None:
     topics = {"order.paid": {"description": "Paid.", "example": {"id": 1}}, "order.sent": {}}
     assert policy_of(loaded, {"topics": topics}).topics == (
-        CatalogueTopic("order.paid", "Paid.", '{"id": 1}'),
-        CatalogueTopic("order.sent", "", None),
+        CatalogTopic("order.paid", "Paid.", '{"id": 1}'),
+        CatalogTopic("order.sent", "", None),
     )
 
 

@@ -7,7 +7,7 @@ import pytest
 
 import relay
 from relay import config
-from relay.cli.names import Names
+from relay.cli.name_completion import NameCompleter
 from relay.config import Settings, load
 from relay.errors import ConfigError
 from tests.support.loading import Load, Refused
@@ -124,7 +124,9 @@ def test_shell_completion_finds_the_same_file_as_the_configuration(
         (tmp_path / f"{name}.yaml").write_text(f"destinations: {{{name}: {{url: 'http://127.0.0.1/', signed: false}}}}")
     monkeypatch.chdir(tmp_path)
     monkeypatch.setenv("RELAY_CONFIG", variable)
-    completed = Names(("destinations",))(click.Context(click.Command("ping"), obj=option), click.Argument(["name"]), "")
+    completed = NameCompleter(("destinations",))(
+        click.Context(click.Command("ping"), obj=option), click.Argument(["name"]), ""
+    )
     loaded = config.load(option, {"RELAY_CONFIG": variable, "RELAY_DATABASE_DSN": "postgresql:///app"})
     assert [each.value for each in completed] == list(loaded.destinations) == [chosen]
 
@@ -135,7 +137,7 @@ def test_only_the_configuration_reads_the_environment() -> None:
         file.relative_to(folder).parts[0]
         for file in folder.rglob("*.py")
         # Shell completion looks for the file itself, since it may not import the configuration.
-        if file != folder / "cli/names.py"
+        if file != folder / "cli/name_completion.py"
         # This file reads the variables of libpq, to which it hands the connection string.
         if file != folder / "database/connection/system_roots.py"
         if "os.environ" in (text := file.read_text()) or "getenv" in text

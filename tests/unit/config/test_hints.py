@@ -5,12 +5,12 @@ import re
 import pytest
 
 from relay.config import Settings
-from relay.config.hints.matching import intended
+from relay.config.hints.matching import suggest_setting
 from relay.config.hints.synonyms import SYNONYMS, TOP_LEVEL
-from relay.config.hints.tree import ANY, settings_of, summary
-from relay.operator.destinations.registry import no_such_destination
+from relay.config.hints.tree import ANY, list_settings, setting_summary
+from relay.operator.destinations.registry import unknown_destination_error
 
-SETTINGS = settings_of(Settings)
+SETTINGS = list_settings(Settings)
 
 
 def destination(text):
@@ -84,18 +84,18 @@ def test_a_hint_explains_the_setting(refused, key, words):
 
 
 def test_every_setting_has_a_summary():
-    assert [path for path in SETTINGS if not summary(path, Settings)] == []
+    assert [path for path in SETTINGS if not setting_summary(path, Settings)] == []
 
 
 @pytest.mark.parametrize("root", [(), ("destinations", ANY), ("database",), ("replica",), ("retention",), ("web",)])
 def test_every_synonym_leads_to_its_setting(root):
     for setting, synonyms in (SYNONYMS[root[0]] if root else TOP_LEVEL).items():
         for *section, key in (each.split(".") for each in synonyms.split()):
-            assert intended(key, (*root, *section), SETTINGS) == (*root, *setting.split(".")), key
+            assert suggest_setting(key, (*root, *section), SETTINGS) == (*root, *setting.split(".")), key
 
 
 @pytest.mark.parametrize(
     ("given", "expected"), [("Shop_EU", "shop-eu"), ("sohp-eu", "shop-eu"), ("shop-us", None), ("shard2", None)]
 )
 def test_a_destination_is_suggested_only_for_a_typo(given, expected):
-    assert suggestion(no_such_destination(given, ["shop-eu", "shard1"])) == expected
+    assert suggestion(unknown_destination_error(given, ["shop-eu", "shard1"])) == expected

@@ -4,7 +4,7 @@ import base64
 
 import pytest
 
-from relay.config.endpoints.keyring import Keyring, key_bytes
+from relay.config.endpoints.keyring import Keyring, decode_key
 from relay.errors import UnreadableCredentialsError
 from relay.model.endpoints import Credentials, SigningSecret
 
@@ -17,13 +17,13 @@ CREDENTIALS = Credentials("https://acme.example/url-token", (("B", "header-token
     "text", [OLD.hex(), base64.b64encode(OLD).decode(), base64.urlsafe_b64encode(OLD).decode().rstrip("=")]
 )
 def test_a_key_is_read_in_each_usual_form(text: str) -> None:
-    assert key_bytes(text) == OLD
+    assert decode_key(text) == OLD
 
 
 @pytest.mark.parametrize("text", ["", "a password", "é" * 44, OLD[:16].hex(), base64.b64encode(OLD + b"x").decode()])
 def test_any_other_text_is_no_key(text: str) -> None:
     with pytest.raises(ValueError, match=r"^expected 32 bytes in base64 or hexadecimal"):
-        key_bytes(text)
+        decode_key(text)
 
 
 def test_the_first_key_encrypts_and_every_key_decrypts() -> None:

@@ -7,7 +7,7 @@ from typing import Any
 import pytest
 
 from relay.config import Settings, load
-from relay.config.changes import needs_restart
+from relay.config.changes import keys_needing_restart
 from relay.config.memory import payload_plan
 from relay.rules.payload_budget import PayloadPlan, plan_payload_budget
 
@@ -32,7 +32,7 @@ def planned(settings: Settings, memory_mib: int) -> PayloadPlan:
 def test_the_default_is_lowered_only_where_it_does_not_fit(tmp_path: Path, memory_mib: int, budget_mib: int) -> None:
     plan = planned(loaded(tmp_path, HTTPS), memory_mib)
     assert (plan.size, plan.warning) == (budget_mib * MIB, None)
-    assert ("lowered" in plan.sentence) == (budget_mib < 256)
+    assert ("lowered" in plan.description) == (budget_mib < 256)
 
 
 @pytest.mark.parametrize("max_connections", [None, 100_000])
@@ -88,4 +88,4 @@ def test_more_destinations_than_a_lowered_budget_can_serve_cause_a_warning(tmp_p
 
 def test_setting_the_default_explicitly_needs_a_restart(tmp_path: Path) -> None:
     running, wanted = loaded(tmp_path, HTTP), loaded(tmp_path, HTTP, **{SETTING: str(256 * MIB)})
-    assert needs_restart(running, wanted) == ["replica.payload_budget_bytes"]
+    assert keys_needing_restart(running, wanted) == ["replica.payload_budget_bytes"]

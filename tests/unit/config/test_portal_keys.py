@@ -11,7 +11,7 @@ KEYS = PortalKeys([OLD])
 @pytest.mark.parametrize("name", ["", "north", "n" * 63])
 def test_a_token_carries_its_database_while_its_key_is_configured(name):
     token = KEYS.token(name)
-    assert (PortalKeys([NEW, OLD]).database_of(token), PortalKeys([NEW]).database_of(token)) == (name, None)
+    assert (PortalKeys([NEW, OLD]).token_database(token), PortalKeys([NEW]).token_database(token)) == (name, None)
 
 
 def test_a_token_does_not_reveal_the_length_of_the_name():
@@ -22,4 +22,4 @@ def test_no_edit_of_a_token_names_a_database():
     token = KEYS.token("north")
     changed = [token[:at] + ("B" if token[at] == "A" else "A") + token[at + 1 :] for at in range(len(token))]
     cut = [token[:at] for at in range(len(token))]
-    assert {KEYS.database_of(each) for each in (*changed, *cut, f"south.{token}")} == {None}
+    assert {KEYS.token_database(each) for each in (*changed, *cut, f"south.{token}")} == {None}

@@ -3,7 +3,7 @@
 import pytest
 
 from relay.config import load, warnings
-from relay.config.changes import Configuration, difference
+from relay.config.changes import Configuration, changed_keys
 
 SEARCH = "destinations:\n  search:\n    url: https://search.example/\n    signed: false\n    topics: [a.*]\n"
 WHEN = "when: {path: $.a, eq: true}"
@@ -52,7 +52,7 @@ def test_a_reload_names_changed_requests_and_ignores_their_order(loaded):
     entries = ("a.*: {}, a.b: {method: PUT}", "a.b: {method: PUT}, a.*: {}", "a.*: {}, a.b: {method: PATCH}")
     settings = [loaded(f"{SEARCH}    requests: {{{each}}}\n") for each in entries]
     old, same, new = (Configuration(each, each.resolved_destinations()) for each in settings)
-    assert (difference(old, same), difference(old, new)) == ([], ["destinations.search.requests"])
+    assert (changed_keys(old, same), changed_keys(old, new)) == ([], ["destinations.search.requests"])
 
 
 def test_an_entry_that_matches_no_subscribed_topic_is_a_warning(loaded):
@@ -84,7 +84,7 @@ def test_a_secret_in_the_body_of_otherwise_is_withheld(loaded, tmp_path):
     (tmp_path / "key").write_text("hunter2-routing-key")
     entry = f"{WHEN}, otherwise: {{body: {{headers: {{file: '{tmp_path / 'key'}'}}}}}}"
     [destination] = loaded(with_entry(entry)).resolved_destinations()
-    assert destination.withheld == ("hunter2-routing-key",)
+    assert destination.redactions == ("hunter2-routing-key",)
 
 
 def test_an_unquoted_yes_in_when_is_a_warning(loaded):

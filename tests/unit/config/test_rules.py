@@ -2,10 +2,10 @@
 
 import pytest
 
-from relay.config.changes import Configuration, difference
+from relay.config.changes import Configuration, changed_keys
 from relay.config.filter_text import read_filter
 from relay.errors import ConfigError
-from relay.rules.matching.discard import rules_of
+from relay.rules.matching.discard import enabled_rules
 from relay.rules.matching.filters import evaluate
 from tests.support.loading import Load, Refused
 from tests.support.pages import snippet
@@ -15,7 +15,7 @@ SHOP = "destinations:\n  shop:\n    url: https://shop.example/\n    signed: fals
 
 def test_all_three_rules_are_off_unless_asked_for(loaded: Load) -> None:
     [shop] = loaded(SHOP).resolved_destinations()
-    assert rules_of(shop) == []
+    assert enabled_rules(shop) == []
 
 
 def test_the_example_of_the_page_is_valid(loaded: Load) -> None:
@@ -67,4 +67,4 @@ def test_a_secret_is_no_value_of_a_filter(refused: Refused) -> None:
 def test_a_reload_names_a_changed_filter_as_one_key(loaded: Load) -> None:
     settings = [loaded(f"{SHOP}    filter: {{path: $.a, eq: {value}}}\n") for value in ("1", "true")]
     old, new = (Configuration(each, each.resolved_destinations()) for each in settings)
-    assert difference(old, new) == ["destinations.shop.filter"]
+    assert changed_keys(old, new) == ["destinations.shop.filter"]

@@ -8,7 +8,7 @@ import trustme
 from cryptography.hazmat.primitives import serialization
 from psycopg.conninfo import conninfo_to_dict
 
-from relay.config import database_file_faults, warnings
+from relay.config import database_file_errors, warnings
 from relay.errors import ConfigError
 from relay.http.sender import Sender
 from tests.support.loading import SECRET, Load
@@ -106,7 +106,7 @@ def read_tls(loaded: Load, **changed):
     for name, data in ({"ca": CA, "certificate": CERTIFICATE, "key": KEY} | changed).items():
         Path(name).write_bytes(data)
     settings = loaded(TLS)
-    Sender().read(settings.resolved_destinations())
+    Sender().load_tls_files(settings.resolved_destinations())
     return settings
 
 
@@ -162,5 +162,5 @@ def test_a_faulty_file_that_a_variable_names_gets_a_warning(loaded: Load, monkey
 )
 def test_the_databases_files_are_found_where_libpq_looks(loaded: Load, dsn, environ, file):
     Path(file).write_bytes(WAYS["bom"]("*:*:*:*:hunter2"))
-    [fault] = database_file_faults(loaded("", RELAY_DATABASE_DSN=dsn), environ)
+    [fault] = database_file_errors(loaded("", RELAY_DATABASE_DSN=dsn), environ)
     assert fault.startswith(f"the database's passfile {file} begins with a byte order mark")

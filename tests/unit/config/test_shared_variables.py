@@ -5,9 +5,9 @@ import re
 import pytest
 
 from relay.config import Settings, warnings
-from relay.config.environment import variables
-from relay.config.released_keys import ADDED
-from relay.config.shared_variables import only_referred
+from relay.config.environment import setting_variables
+from relay.config.released_keys import KEYS_BY_RELEASE
+from relay.config.shared_variables import reference_only_variables
 from tests.support.endpoints.installation import KEY
 from tests.support.git import git
 from tests.support.loading import Load
@@ -38,7 +38,8 @@ def test_a_destination_keeps_the_variable_of_its_url(loaded: Load):
 
 
 @pytest.mark.parametrize(
-    ("name", "path"), [(name, path) for name, path in variables(Settings).items() if ".".join(path) not in ADDED[0]]
+    ("name", "path"),
+    [(name, path) for name, path in setting_variables(Settings).items() if ".".join(path) not in KEYS_BY_RELEASE[0]],
 )
 def test_no_setting_after_the_first_release_takes_over_a_variable(loaded: Load, name, path):
     settings = loaded(with_header(name), **{name: "mine"})
@@ -48,7 +49,9 @@ def test_no_setting_after_the_first_release_takes_over_a_variable(loaded: Load, 
 
 def test_a_future_setting_takes_over_no_variable_whatever_else_is_set():
     content = {"endpoints": {}, "portal": {"name": {"env": "RELAY_PORTAL_FUTURE"}, "future": 1}}
-    assert only_referred(content, {("portal", "future"): "RELAY_PORTAL_FUTURE"}, {}) == {"RELAY_PORTAL_FUTURE"}
+    assert reference_only_variables(content, {("portal", "future"): "RELAY_PORTAL_FUTURE"}, {}) == {
+        "RELAY_PORTAL_FUTURE"
+    }
 
 
 def test_a_reference_in_another_variable_keeps_its_variable(loaded: Load):
@@ -101,7 +104,7 @@ def test_the_variable_of_an_overridden_reference_is_not_unknown(loaded: Load):
 @pytest.mark.needs("git")
 def test_the_keys_of_each_release_are_those_of_its_recorded_list():
     known: set[str] = set()
-    for commit, added in zip(("c051702", "1bb7ded", "09d82df", "5682305"), ADDED, strict=True):
+    for commit, added in zip(("c051702", "1bb7ded", "09d82df", "5682305"), KEYS_BY_RELEASE, strict=True):
         # Today's list does not say which release added a key. This commit has a list for each release.
         recorded = git(ROOT, "show", f"0185b72f:tests/release/upgrade/{commit}.txt").decode()
         entries = recorded.replace("destinations.*", "destinations")

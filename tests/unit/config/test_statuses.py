@@ -2,7 +2,7 @@
 
 import pytest
 
-from relay.config.changes import Configuration, difference
+from relay.config.changes import Configuration, changed_keys
 
 SHOP = "destinations:\n  shop:\n    url: https://shop.example/\n    signed: false\n"
 
@@ -41,4 +41,4 @@ def test_a_reload_names_the_changed_setting(loaded, line):
     old, new = (
         Configuration(each, each.resolved_destinations()) for each in map(loaded, (SHOP, f"{SHOP}    {line}\n"))
     )
-    assert difference(old, new) == [f"destinations.shop.{line.partition(':')[0]}"]
+    assert changed_keys(old, new) == [f"destinations.shop.{line.partition(':')[0]}"]

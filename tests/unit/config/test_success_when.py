@@ -2,9 +2,9 @@
 
 import pytest
 
-from relay.config.changes import Configuration, difference
+from relay.config.changes import Configuration, changed_keys
 from relay.config.warnings import warnings
-from relay.rules.diagnosis.fingerprints import target
+from relay.rules.diagnosis.fingerprints import fingerprint_input
 
 SHOP = "destinations:\n  shop:\n    url: https://shop.example/\n    signed: false\n"
 PLACES = ["    success_when: %s\n", "    requests: {a: {success_when: %s}}\n"]
@@ -44,13 +44,13 @@ def test_a_reload_names_the_changed_setting(loaded, line):
     old, new = (
         Configuration(each, each.resolved_destinations()) for each in map(loaded, (SHOP, f"{SHOP}    {line}\n"))
     )
-    assert difference(old, new) == [f"destinations.shop.{line.partition(':')[0]}"]
+    assert changed_keys(old, new) == [f"destinations.shop.{line.partition(':')[0]}"]
 
 
 @pytest.mark.parametrize("place", PLACES)
 def test_a_replica_without_the_check_has_a_different_fingerprint(loaded, place):
     [plain], [checked] = (loaded(each).resolved_destinations() for each in (SHOP, SHOP + place % "{contains: ok}"))
-    assert target(plain) != target(checked)
+    assert fingerprint_input(plain) != fingerprint_input(checked)
 
 
 def test_storing_responses_without_keeping_jobs_is_a_warning(loaded):

@@ -7,7 +7,7 @@ import pytest
 
 from relay.config import warnings
 from relay.errors import ConfigError
-from relay.model.databases import WakeAddress
+from relay.model.multidb import WakeAddress
 from tests.support.loading import Load
 
 ONE, TWO = "0123456789abcdef0123456789", "fedcba98765432109876543210"

@@ -7,7 +7,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from relay.config.value_types import POSSIBLE_TOPIC
+from relay.config.value_types import VALID_TOPIC_PATTERN
 from tests.support.loading import Load, Refused
 from tests.support.table import Connection
 
@@ -59,4 +59,4 @@ async def test_the_rule_for_topics_matches_the_tables(connection: Connection) ->
     )
     table: dict[str, Any] = dict(await cursor.fetchall())
     assert len(table) > 50
-    assert {topic: bool(re.fullmatch(POSSIBLE_TOPIC, topic)) for topic in table} == table
+    assert {topic: bool(re.fullmatch(VALID_TOPIC_PATTERN, topic)) for topic in table} == table

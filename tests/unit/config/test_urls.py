@@ -7,7 +7,7 @@ from hypothesis import strategies as st
 
 from relay.errors import ConfigError
 from relay.http.connections import dial
-from relay.rules.access.egress import host_fault
+from relay.rules.access.egress import host_error
 from tests.support.loading import Load, Refused
 
 NO_URL = "not a URL (invalid port or host, or contains a space, backslash or control character)"
@@ -71,7 +71,7 @@ def test_the_sender_can_parse_every_accepted_url(loaded: Load, url: str) -> None
     except ConfigError:
         return
     read = httpx.URL(destination.url)
-    assert (host_fault(dial.host(read)), read.scheme in dial._PORTS) == (None, True)
+    assert (host_error(dial.host(read)), read.scheme in dial._PORTS) == (None, True)
     assert dial.authority(read).isascii()
     assert read.raw_path.startswith(b"/")
 

@@ -4,14 +4,14 @@ from dataclasses import replace
 
 import pytest
 
-from relay.database.schema.citus_cluster import Cluster, Node, Served, Writer, judge
+from relay.database.schema.citus_cluster import Cluster, JobWriter, Node, ServedNodes, check_cluster
 
-TABLE = Writer("trigger", "public.new_job", [1, 2])
-ALL = Served({0, 1, 2}, is_complete=True, is_single=False, notify=False)
-SINGLE = Served({0}, is_complete=True, is_single=True, notify=True)
+TABLE = JobWriter("trigger", "public.new_job", [1, 2])
+ALL = ServedNodes({0, 1, 2}, is_complete=True, is_single=False, notify=False)
+SINGLE = ServedNodes({0}, is_complete=True, is_single=True, notify=True)
 
 
-def cluster(outboxes: str, writers: tuple[Writer, ...] = (TABLE,)) -> Cluster:
+def cluster(outboxes: str, writers: tuple[JobWriter, ...] = (TABLE,)) -> Cluster:
     """A cluster whose nodes, the coordinator first, have an outbox (y), have none (n) or do not say (?)."""
     nodes = [Node(group, f"db-{group}:5432", {"y": True, "n": False}.get(has)) for group, has in enumerate(outboxes)]
     return Cluster("13.2.0", nodes, writers)
@@ -39,13 +39,13 @@ EVERYWHERE = cluster("yyy")
         (cluster("yyn"), replace(ALL, groups={0, 1}), "fault", "fails: add it to databases.listed"),
         (cluster("yyyn"), ALL, "warning", "db-3:5432 has no outbox: before it gets a shard"),
         (cluster("yy?"), ALL, "warning", "db-2:5432 is disabled or unreachable"),
-        (replace(EVERYWHERE, with_endpoints={1}), ALL, "warning", "db-1:5432 has endpoints"),
+        (replace(EVERYWHERE, endpoint_groups={1}), ALL, "warning", "db-1:5432 has endpoints"),
         (replace(EVERYWHERE, writers=[replace(TABLE, kind="disabled")]), ALL, "fault", "does not fire"),
         (replace(EVERYWHERE, writers=[replace(TABLE, kind="replicated")]), ALL, "fault", "sent repeatedly"),
-        (cluster("yn", writers=(Writer("delegated", "pay", []),)), SINGLE, "warning", "Citus runs pay on"),
+        (cluster("yn", writers=(JobWriter("delegated", "pay", []),)), SINGLE, "warning", "Citus runs pay on"),
     ],
 )
-def test_each_situation_has_one_verdict(found: Cluster, served: Served, level: str, words: str) -> None:
-    [verdict] = judge(found, served)
+def test_each_situation_has_one_verdict(found: Cluster, served: ServedNodes, level: str, words: str) -> None:
+    [verdict] = check_cluster(found, served)
     assert verdict[0] == level
     assert words in verdict[1]

@@ -5,11 +5,11 @@ import re
 import pytest
 
 from relay.database.statements import SQL
-from relay.model.fleet import ALIVE_S
+from relay.model.fleet import HEARTBEAT_TTL_S
 from tests.support.pages import text
 
 ALIVE = "seen_at BETWEEN now() - {0} AND statement_timestamp() + {0}"
-PARAMETER, LITERAL = "%(alive)s::interval", f"interval '{ALIVE_S:g} s'"
+PARAMETER, LITERAL = "%(alive)s::interval", f"interval '{HEARTBEAT_TTL_S:g} s'"
 
 
 def test_only_the_beat_counts_a_replica_without_the_usual_condition() -> None:
@@ -28,8 +28,8 @@ def test_only_the_beat_counts_a_replica_without_the_usual_condition() -> None:
     ("file", "condition"),
     [
         ("schema/fleet.sql", f"seen_at > now() - {LITERAL}"),
-        ("schema/insert.sql", f"clock_timestamp())) < {ALIVE_S:g})"),
-        ("schema/endpoints.sql", f"clock_timestamp())) < {ALIVE_S:g} THEN"),
+        ("schema/insert.sql", f"clock_timestamp())) < {HEARTBEAT_TTL_S:g})"),
+        ("schema/endpoints.sql", f"clock_timestamp())) < {HEARTBEAT_TTL_S:g} THEN"),
         # The hook also runs in the images of earlier releases, which lack the constant.
         ("charts/relay/files/served.py", ALIVE.format(LITERAL)),
     ],

@@ -6,7 +6,7 @@ import threading
 
 import pytest
 
-from relay.database.connection.tokens import Tokens
+from relay.database.connection.tokens import TokenCache
 from relay.identity.errors import IdentityError
 from relay.identity.token import Token
 from relay.rules.access import token_renewal
@@ -21,7 +21,7 @@ class Provider:
         self.calls, self.faults, self.answers = queue.Queue(), queue.Queue(), queue.Queue()
         for each in answers:
             self.answers.put(each)
-        self.tokens = Tokens("Cloud", lambda: self._fetch, self.faults.put, **options)
+        self.tokens = TokenCache("Cloud", lambda: self._fetch, self.faults.put, **options)
 
     def _fetch(self, key):
         self.calls.put((key, threading.current_thread()))
@@ -56,7 +56,7 @@ async def test_a_token_is_renewed_unasked():
 async def test_a_token_stays_in_use_while_its_renewal_hangs_or_fails():
     provider = Provider(Token("one", HOUR_S), recheck_after_s=0)
     await provider.get()
-    provider.tokens.renew_refused("a")
+    provider.tokens.renew_rejected("a")
     await provider.called(), await provider.called()
     assert await provider.get(wait_s=0) == "one"
     provider.answers.put(IdentityError("down"))
@@ -100,7 +100,7 @@ async def test_a_token_that_nobody_asks_for_is_dropped_with_its_thread():
 
 
 async def test_a_call_that_hangs_is_left_behind_for_a_new_one(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(token_renewal, "ABANDONED_S", 0.01)
+    monkeypatch.setattr(token_renewal, "ABANDON_AFTER_S", 0.01)
     provider = Provider()
     assert not provider.tokens.has("a")
     (_, first), (_, second) = await provider.called(), await provider.called()
@@ -109,8 +109,8 @@ async def test_a_call_that_hangs_is_left_behind_for_a_new_one(monkeypatch: pytes
 
 
 async def test_only_a_few_calls_hang_at_a_time(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(token_renewal, "ABANDONED_S", 0.01)
-    monkeypatch.setattr(token_renewal, "FIRST_PAUSE_S", 0.01)
+    monkeypatch.setattr(token_renewal, "ABANDON_AFTER_S", 0.01)
+    monkeypatch.setattr(token_renewal, "MIN_BACKOFF_S", 0.01)
     provider, fault = Provider(), ""
     async with asyncio.timeout(PATIENCE_S):
         while "are hanging" not in fault:
@@ -118,4 +118,4 @@ async def test_only_a_few_calls_hang_at_a_time(monkeypatch: pytest.MonkeyPatch) 
                 await provider.get()
             fault = str(raised.value)
             await asyncio.sleep(0)  # a failure during the pause is raised without a wait
-    assert provider.calls.qsize() == token_renewal.MOST_ABANDONED
+    assert provider.calls.qsize() == token_renewal.MAX_ABANDONED

@@ -1,10 +1,10 @@
 """The line in which databases with a backlog wait for their claims."""
 
-from relay.databases.claim_order import ClaimOrder
+from relay.multidb.claim_order import ClaimOrder
 
 
 def lined_up(*databases):
-    order = ClaimOrder(lapse_s=0.1)
+    order = ClaimOrder(turn_s=0.1)
     for database in databases:
         order.join(database)
     return order

@@ -1,12 +1,12 @@
 """Which of a database's names stands for it."""
 
-from relay.databases.duplicates import Identities
+from relay.multidb.duplicates import Identities
 
 
 def noted(**identities):
     found = Identities(["first", "second", "third"])
     for name, identity in identities.items():
-        found.note(name, identity)
+        found.record(name, identity)
     return found
 
 
@@ -18,8 +18,8 @@ def test_the_first_name_in_the_list_stands_for_a_database_whichever_answers_firs
 
 def test_a_later_name_that_is_working_keeps_the_database_until_it_lets_go():
     identities = noted(second="1 7")
-    identities.use("second")
-    identities.note("first", "1 7")
+    identities.acquire("second")
+    identities.record("first", "1 7")
     assert (identities.duplicate_of("first"), identities.duplicate_of("second")) == ("second", "first")
 
     identities.release("second")
@@ -29,16 +29,16 @@ def test_a_later_name_that_is_working_keeps_the_database_until_it_lets_go():
 
 def test_a_name_that_has_moved_is_no_duplicate():
     identities = noted(first="1 7", second="1 7")
-    identities.note("second", "2 7")
+    identities.record("second", "2 7")
 
     assert identities.duplicate_of("second") is None
 
 
 def test_the_databases_in_use_are_counted_for_each_server_through_its_restart():
     identities = noted(first="1 7", second="1 8", third="2 7")
-    assert [identities.use(name) for name in ("first", "second", "third")] == [1, 2, 1]
+    assert [identities.acquire(name) for name in ("first", "second", "third")] == [1, 2, 1]
 
-    identities.note("first", "3 7")
-    identities.note("second", "3 8")
+    identities.record("first", "3 7")
+    identities.record("second", "3 8")
 
-    assert identities.use("second") == 2
+    assert identities.acquire("second") == 2

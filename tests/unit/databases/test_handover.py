@@ -5,8 +5,8 @@ import asyncio
 import pytest
 
 from relay.config import load
-from relay.databases.handover import Handover
-from relay.databases.wake_client import AT_ONCE
+from relay.multidb.wake_client import MAX_CONCURRENT_WAKES
+from relay.multidb.wake_forwarder import WakeForwarder
 from tests.support.receiver import Receiver, receiving, status
 
 TOKEN = "the-token-that-only-wakes"
@@ -15,12 +15,12 @@ TOKEN = "the-token-that-only-wakes"
 @pytest.fixture(autouse=True)
 def _patient(monkeypatch: pytest.MonkeyPatch) -> None:
     """No request times out because the machine is slow."""
-    monkeypatch.setattr("relay.databases.wake_client._DEADLINE_S", 60.0)
+    monkeypatch.setattr("relay.multidb.wake_client._DEADLINE_S", 60.0)
 
 
-def handover_to(url: str) -> Handover:
+def handover_to(url: str) -> WakeForwarder:
     variables = {"RELAY_DATABASE_DSN": "dbname=unused", "RELAY_WEB_WAKE_TOKEN": TOKEN, "RELAY_WEB_WAKE_URL": url}
-    return Handover(load(environ=variables))
+    return WakeForwarder(load(environ=variables))
 
 
 def warnings(caplog: pytest.LogCaptureFixture) -> list[str]:
@@ -33,7 +33,7 @@ async def silent(_arrival):
 
 async def test_without_an_address_nothing_is_started() -> None:
     handover, before = handover_to(""), asyncio.all_tasks()
-    handover.pass_on("north")
+    handover.forward("north")
     assert asyncio.all_tasks() == before
     await handover.close()
 
@@ -42,9 +42,9 @@ async def test_calls_merge_until_their_request_begins() -> None:
     async with Receiver(status(202)) as replica:
         handover = handover_to(replica.url(""))
         for name in ("north", "", "north"):
-            handover.pass_on(name)
+            handover.forward(name)
         await replica.wait_arrived(2)
-        handover.pass_on("north")
+        handover.forward("north")
         await replica.wait_for(3)
         await handover.close()
     assert sorted(each.path for each in replica.arrivals) == ["/wake", "/wake/north", "/wake/north"]
@@ -62,7 +62,7 @@ async def test_a_refused_request_is_repeated_on_a_new_connection() -> None:
 
     async with receiving(balance) as balancer, asyncio.timeout(30):
         handover = handover_to(balancer.url(""))
-        handover.pass_on("north")
+        handover.forward("north")
         await accepted.wait()
         await handover.close()
 
@@ -71,9 +71,9 @@ async def test_closing_gives_up_the_requests_to_a_silent_address(caplog: pytest.
     async with Receiver(silent) as replica:
         handover = handover_to(replica.url(""))
         for number in range(100):
-            handover.pass_on(f"db{number}")
+            handover.forward(f"db{number}")
         await handover.close()
-    assert len(replica.arrivals) <= AT_ONCE
+    assert len(replica.arrivals) <= MAX_CONCURRENT_WAKES
     assert warnings(caplog) == [
         "the process is shutting down and has cancelled the wake requests for 100 of its databases"
     ]
@@ -82,8 +82,8 @@ async def test_closing_gives_up_the_requests_to_a_silent_address(caplog: pytest.
 async def test_many_failures_are_one_warning(caplog: pytest.LogCaptureFixture) -> None:
     async with Receiver(status(401)) as replica:
         handover = handover_to(replica.url(""))
-        for number in range(2 * AT_ONCE):
-            handover.pass_on(f"db{number}")
-        await replica.wait_for(2 * AT_ONCE)
+        for number in range(2 * MAX_CONCURRENT_WAKES):
+            handover.forward(f"db{number}")
+        await replica.wait_for(2 * MAX_CONCURRENT_WAKES)
         await handover.close()
     assert warnings(caplog) == [f"{replica.url('')} returned 401: the replica uses a different web.wake_token"]

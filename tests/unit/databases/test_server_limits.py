@@ -4,7 +4,7 @@ import random
 
 import pytest
 
-from relay.databases.server_limits import PASSED_S, Need, Permits
+from relay.multidb.server_limits import MAX_STARVATION_S, Permits, WakeReason
 
 
 class Line:
@@ -13,9 +13,9 @@ class Line:
     def __init__(self, rng=None, holders=("test",)):
         self.admitted = list(holders)
         self.permits = Permits(len(holders), self.admitted.append, rng and rng.shuffle)
-        assert all(self.permits.request(name, Need.DUE, 0) for name in holders)
+        assert all(self.permits.request(name, WakeReason.DUE, 0) for name in holders)
 
-    def join(self, names, need=Need.DUE, now_s=0):
+    def join(self, names, need=WakeReason.DUE, now_s=0):
         assert not any(self.permits.request(name, need, now_s) for name in names)
 
     def serve(self, count, now_s=0):
@@ -28,24 +28,24 @@ class Line:
 def test_those_with_a_wake_request_and_others_alternate():
     line = Line()
     line.join("abc")
-    line.join("XY", Need.ASKED)
+    line.join("XY", WakeReason.REQUESTED)
 
     assert line.serve(5) == "XaYbc"
 
 
 def test_the_third_line_waits_for_the_others_but_not_for_ever():
     line = Line()
-    line.join("st", Need.SPARE)
+    line.join("st", WakeReason.BACKGROUND)
     line.join("abcd")
 
-    assert (line.serve(2), line.serve(4, now_s=PASSED_S)) == ("ab", "scdt")
+    assert (line.serve(2), line.serve(4, now_s=MAX_STARVATION_S)) == ("ab", "scdt")
 
 
 def test_the_third_line_wants_a_place_but_does_not_press():
     line = Line()
-    line.join("s", Need.SPARE)
+    line.join("s", WakeReason.BACKGROUND)
 
-    assert (line.permits.wanted(0), line.permits.pressed(0)) == (True, False)
+    assert (line.permits.has_waiters(0), line.permits.has_urgent_waiters(0)) == (True, False)
 
 
 def test_replicas_take_the_same_line_in_different_orders():
@@ -71,8 +71,8 @@ def test_none_that_comes_during_a_round_overtakes_those_of_the_round():
 def test_one_that_waits_changes_lines_only_for_a_more_urgent_need():
     line = Line()
     line.join("abc")
-    line.join("c", Need.ASKED)
-    line.join("a", Need.SPARE)
+    line.join("c", WakeReason.REQUESTED)
+    line.join("a", WakeReason.BACKGROUND)
 
     assert line.serve(3) == "cab"
 
@@ -87,21 +87,21 @@ def test_one_that_leaves_the_line_gets_no_place_and_frees_none():
 
 def test_only_one_holder_has_to_leave_for_each_that_waits():
     line = Line()
-    assert not line.permits.wanted(0)
+    assert not line.permits.has_waiters(0)
     line.join("a")
-    assert line.permits.wanted(0)
-    line.permits.leave_soon("test", 0)
+    assert line.permits.has_waiters(0)
+    line.permits.mark_leaving("test", 0)
 
-    assert not line.permits.wanted(0)
+    assert not line.permits.has_waiters(0)
     assert line.serve(1) == "a"
 
 
 def test_the_line_does_not_count_on_a_holder_that_is_slow_to_leave():
     line = Line()
     line.join("a")
-    line.permits.leave_soon("test", 0)
+    line.permits.mark_leaving("test", 0)
 
-    assert line.permits.wanted(5)
+    assert line.permits.has_waiters(5)
 
 
 @pytest.mark.parametrize(
@@ -113,4 +113,4 @@ def test_turns_end_one_after_another_while_the_line_stands_still(stalled_s, resp
     line = Line(holders=names)
     line.join("a", now_s=10)
 
-    assert [name for name in names if line.permits.is_over(name, 10 + stalled_s, respite_s=respite_s)] == over
+    assert [name for name in names if line.permits.should_preempt(name, 10 + stalled_s, extension_s=respite_s)] == over

@@ -6,9 +6,9 @@ from itertools import product
 
 import pytest
 
-from relay.databases.visit_schedule import Activity, lacks_sync, maintenance_interval_s, next_visit_in_s
-from relay.model.databases import Visited
 from relay.model.destination import Destination
+from relay.model.multidb import VisitRow
+from relay.multidb.visit_schedule import Activity, maintenance_interval_s, needs_sync, next_visit_in_s
 
 
 @pytest.mark.parametrize("epoch_s", [0.0, 59.9, 1_800_000_000.25])
@@ -60,28 +60,28 @@ def test_maintenance_runs_at_the_shortest_age_and_at_least_hourly(ages_s, expect
 def active_at(*times_s, sleep_after_s=30):
     activity = Activity(sleep_after_s)
     for at_s in times_s:
-        activity.note(at_s)
+        activity.record(at_s)
     return activity
 
 
 def test_a_database_keeps_a_place_that_nobody_wants_for_sleep_after_s():
-    assert [active_at(0).has_ended(now_s, wanted=False) for now_s in (29, 30)] == [False, True]
+    assert [active_at(0).is_idle(now_s, has_waiters=False) for now_s in (29, 30)] == [False, True]
 
 
 def test_a_database_that_had_one_job_soon_yields_its_place():
-    assert [active_at(0).has_ended(now_s, wanted=True) for now_s in (0.4, 0.5)] == [False, True]
+    assert [active_at(0).is_idle(now_s, has_waiters=True) for now_s in (0.4, 0.5)] == [False, True]
 
 
 def test_a_database_with_steady_work_keeps_its_place_through_a_short_pause():
-    assert [active_at(*range(11)).has_ended(now_s, wanted=True) for now_s in (12, 13)] == [False, True]
+    assert [active_at(*range(11)).is_idle(now_s, has_waiters=True) for now_s in (12, 13)] == [False, True]
 
 
 def test_work_before_a_long_pause_does_not_count_as_steady():
-    assert active_at(*range(11), 20).has_ended(20.5, wanted=True)
+    assert active_at(*range(11), 20).is_idle(20.5, has_waiters=True)
 
 
 @pytest.mark.parametrize(("generation", "lacks"), [(1, False), (2, False), (3, True)])
 def test_a_database_lacks_a_sync_only_if_the_configuration_has_a_later_generation(generation, lacks):
-    found = Visited(*[None] * len(Visited._fields))._replace(generation=2, subscribed=True)
+    found = VisitRow(*[None] * len(VisitRow._fields))._replace(generation=2, subscribed=True)
     destinations = [Destination("shop", "http://127.0.0.1/")]
-    assert lacks_sync(found, destinations, endpoints=False, generation=generation) is lacks
+    assert needs_sync(found, destinations, endpoints=False, generation=generation) is lacks

@@ -6,7 +6,7 @@ import pytest
 
 from relay.config import load
 from relay.endpoints.cache import EndpointCache
-from relay.model.endpoints import FORBIDDEN
+from relay.model.endpoints import FORBIDDEN_VERSION
 from relay.model.served import ServedDestinations
 from tests.support.configuration import write
 from tests.support.endpoints.installation import KEY
@@ -28,18 +28,18 @@ def cache(tmp_path) -> EndpointCache:
         KEYRING,
         is_busy=lambda name: name == "ep.0",
         is_new=lambda name: name == "ep.new",
-        has_served_all=lambda _name: False,
-        most_busy=10,
+        has_served_all_ranges=lambda _name: False,
+        max_busy=10,
         epoch_s=lambda: 0.0,
     )
 
 
 def test_an_endpoint_with_plain_http_is_not_served_once_that_is_forbidden(cache: EndpointCache) -> None:
     assert cache.add([stored(url="http://acme.invalid/"), stored("ep.2")]) == ["ep.2"]
-    assert "plain http is no longer allowed" in cache.unusable_why
+    assert "plain http is no longer allowed" in cache.unusable_reason
 
 
-@pytest.mark.parametrize("changes", [{"tenant": "other"}, {"endpoint_version": FORBIDDEN}])
+@pytest.mark.parametrize("changes", [{"tenant": "other"}, {"endpoint_version": FORBIDDEN_VERSION}])
 def test_a_job_that_its_endpoint_may_not_get_is_discarded(cache: EndpointCache, changes: dict[str, object]) -> None:
     cache.add([stored()])
     jobs, [refused] = cache.screen([replace(OWN_JOB, **changes), OWN_JOB])
@@ -49,7 +49,7 @@ def test_a_job_that_its_endpoint_may_not_get_is_discarded(cache: EndpointCache, 
 def test_a_job_for_a_newer_version_is_released_and_the_older_one_dropped(cache: EndpointCache) -> None:
     cache.add([stored()])
     jobs, [refused] = cache.screen([replace(OWN_JOB, endpoint_version=2)])
-    assert (jobs, refused.status, refused.charged, "ep.1" in cache) == ([], "pending", False, False)
+    assert (jobs, refused.status, refused.counts_as_attempt, "ep.1" in cache) == ([], "pending", False, False)
 
 
 def test_a_full_cache_drops_the_oldest_endpoints_without_work(cache: EndpointCache) -> None:
@@ -66,7 +66,7 @@ def test_an_overfull_cache_drops_a_busy_endpoint_only_after_its_first_turn(cache
 
 def test_an_overfull_cache_keeps_a_pinned_endpoint_while_it_has_work(cache: EndpointCache) -> None:
     cache.add([stored(f"ep.{each}") for each in range(2_062)])
-    cache.pins.on_walked(["ep.0", "ep.1"])
-    cache.pins.on_new_walk()
+    cache.pins.on_scanned(["ep.0", "ep.1"])
+    cache.pins.on_new_scan()
     cache.trim()
     assert ("ep.0" in cache, "ep.1" in cache) == (True, False)

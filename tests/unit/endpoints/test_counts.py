@@ -2,16 +2,16 @@
 
 from dataclasses import replace
 
-from relay.endpoints.counts import line
+from relay.endpoints.counts import format_summary
 from tests.support.samples import EMPTY_CENSUS
 
 
 def test_paused_endpoints_and_dead_letters_appear_only_if_there_are_any() -> None:
-    assert line(EMPTY_CENSUS) == "0 endpoints: 0 failing, 0 disabled, 0 jobs waiting"
+    assert format_summary(EMPTY_CENSUS) == "0 endpoints: 0 failing, 0 disabled, 0 jobs waiting"
     some = replace(EMPTY_CENSUS, total=1, paused=1, blocked=1, dead=1)
-    assert line(some) == "1 endpoint: 0 failing, 1 paused, 0 disabled, 1 job waiting, 1 dead letter"
+    assert format_summary(some) == "1 endpoint: 0 failing, 1 paused, 0 disabled, 1 job waiting, 1 dead letter"
 
 
 def test_a_count_that_has_stopped_early_has_a_plus() -> None:
     many = replace(EMPTY_CENSUS, total=200_000, failing=7, more=True, pending=2_000, waiting_more=True)
-    assert line(many) == "200,000+ endpoints: 7+ failing, 0+ disabled, 2,000+ jobs waiting"
+    assert format_summary(many) == "200,000+ endpoints: 7+ failing, 0+ disabled, 2,000+ jobs waiting"

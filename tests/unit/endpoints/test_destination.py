@@ -4,7 +4,7 @@ import hmac
 
 import pytest
 
-from relay.endpoints.destination import as_destination
+from relay.endpoints.destination import to_destination
 from relay.model.endpoints import Credentials, SigningSecret
 from relay.rules.requests.signing import hmac_headers
 from tests.support.endpoints.policy import policy
@@ -18,6 +18,6 @@ NEW = "whsec_" + "REVG" * 8
 def test_a_header_has_the_hmacs_of_both_secrets_only_with_a_separator(separator, signing) -> None:
     credentials = Credentials("https://acme.invalid/", (), (SigningSecret(NEW), SigningSecret(SECRET, 1.0)))
     rules = policy(signatures=[{"header": "X-Signature", "separator": separator}])
-    [signature] = as_destination(stored(), credentials, None, rules, 0.0).signatures
+    [signature] = to_destination(stored(), credentials, None, rules, 0.0).signatures
     expected = ",".join(hmac.digest(each.encode(), b"{}", "sha256").hex() for each in signing)
     assert list(hmac_headers(signature, "key", 0, b"{}")) == [("X-Signature", expected)]

@@ -1,7 +1,7 @@
 """Jobs and attempts for the tests of the engine's pure rules."""
 
-from relay.engine.deliver.outcome import decide
-from relay.model.delivery import NOTHING_OBSERVED, Job
+from relay.engine.deliver.outcome import decide_outcome
+from relay.model.delivery import NO_RECENT_RESULTS, Job
 from relay.model.destination import Destination
 from tests.support.troubles import Reply, result_of
 
@@ -14,7 +14,7 @@ def job(number=1, *, attempts=1, uncharged=0, **observed):
     )
 
 
-def attempt(of, status, destination=SHOP, *, retry_after_s=None, observed=NOTHING_OBSERVED, rng=0.0):
+def attempt(of, status, destination=SHOP, *, retry_after_s=None, observed=NO_RECENT_RESULTS, rng=0.0):
     """Decides an attempt that has ended with this status or error class."""
     result = result_of(Reply(status, retry_after_s))
-    return decide(of, result, destination, duration_s=0.1, rng=rng, now_epoch_s=0.0, observed=observed)
+    return decide_outcome(of, result, destination, duration_s=0.1, jitter=rng, now_epoch_s=0.0, recent=observed)

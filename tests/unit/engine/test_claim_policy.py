@@ -7,8 +7,8 @@ from datetime import UTC, datetime, timedelta
 
 import pytest
 
-from relay.engine.claim.policy import LongClaim, ShortClaim
-from relay.model.claim import START, Claimed, Cursor, FirstDue, Scanned
+from relay.engine.claim.policy import BatchClaim, FastClaim
+from relay.model.claim import START, ClaimResult, Cursor, FirstDue, ScannedRange
 from relay.model.delivery import Job
 from relay.model.destination import Destination
 from tests.support.calls import calls
@@ -24,11 +24,11 @@ def jobs(number: int, size: int = 2) -> list[Job]:
     return [Job(n, "shop", "t", None, f"key-{n}", "x/y", bytes(size), {}, attempts=1, claims=1) for n in range(number)]
 
 
-def names(claim: LongClaim) -> list[str]:
-    return [turn.name for turn in claim.turns]
+def names(claim: BatchClaim) -> list[str]:
+    return [turn.name for turn in claim.candidates]
 
 
-def start(claim: LongClaim) -> Cursor:
+def start(claim: BatchClaim) -> Cursor:
     """Where a claim starts to read the first attempts of priority 1."""
     [after] = [each.after for each in claim.ranges if each.priority == 1 and not each.retries]
     return after
@@ -37,7 +37,7 @@ def start(claim: LongClaim) -> Cursor:
 class Replica(Surroundings):
     """Gives the policy the results that the test states."""
 
-    def plan(self) -> ShortClaim | LongClaim:
+    def plan(self) -> FastClaim | BatchClaim:
         """The one claim that is due."""
         [claim] = self.policy.due_claims()
         return claim
@@ -45,13 +45,13 @@ class Replica(Surroundings):
     def answer(self, claim, found: int = 0, *, rows: int | None = None, size: int = 2, left=None) -> None:
         """Ends a claim that started `found` jobs of `shop`, and read as many rows unless `rows` says otherwise."""
         rows = found if rows is None else rows
-        if isinstance(claim, ShortClaim):
-            self.policy.on_short_claim(claim, jobs(found, size), more=rows > found)
+        if isinstance(claim, FastClaim):
+            self.policy.on_fast_claim(claim, jobs(found, size), has_more=rows > found)
         else:
-            scanned = [Scanned("shop", 1, rows, Cursor(NOW, 7))] if rows else []
-            self.policy.on_long_claim(claim, Claimed(jobs(found, size), scanned, left or {}))
+            scanned = [ScannedRange("shop", 1, rows, Cursor(NOW, 7))] if rows else []
+            self.policy.on_batch_claim(claim, ClaimResult(jobs(found, size), scanned, left or {}))
 
-    def claim(self, found: int = 0, *, took_s: float = 0.0, **result) -> ShortClaim | LongClaim:
+    def claim(self, found: int = 0, *, took_s: float = 0.0, **result) -> FastClaim | BatchClaim:
         """Wakes `shop`, and ends the claim that follows."""
         self.policy.wake("shop")
         claim = self.plan()
@@ -129,7 +129,7 @@ def test_claims_go_on_just_after_the_flag_was_raised() -> None:
 
 def test_claims_go_on_as_soon_as_the_flag_is_being_lowered() -> None:
     replica = resting()
-    replica.flag.begin_lowering()
+    replica.flag.begin_clear()
     replica.claim(found=1)
     assert replica.policy.next_claim_in_s() < math.inf
 
@@ -148,7 +148,7 @@ def test_claims_go_on_while_they_leave_a_due_row() -> None:
     assert [replica.policy.next_claim_in_s()] == about(0.01)
 
 
-@pytest.mark.parametrize(("free", "kind"), [(8, LongClaim), (64, ShortClaim)])
+@pytest.mark.parametrize(("free", "kind"), [(8, BatchClaim), (64, FastClaim)])
 def test_a_notify_during_a_claim_causes_another_at_once(free: int, kind: type) -> None:
     """The claim may have begun before the commit of the job."""
     replica = resting(free=free)
@@ -221,7 +221,7 @@ def test_a_claim_takes_fifty_destinations_and_woken_ones_first() -> None:
 
 def test_destinations_with_a_limit_of_the_fleet_get_a_claim_of_their_own() -> None:
     claims = Replica([LIMITED, MAIL]).policy.due_claims()
-    assert [(names(each), each.totals) for each in claims] == [(["mail"], {}), (["shop"], {"shop": 2})]
+    assert [(names(each), each.fleet_limits) for each in claims] == [(["mail"], {}), (["shop"], {"shop": 2})]
 
 
 def test_dormant_destinations_add_no_call_to_a_step() -> None:
@@ -275,7 +275,7 @@ def test_a_destination_removed_during_the_first_claim_is_left_out_of_the_second(
     assert list(claims) == []
 
 
-@pytest.mark.parametrize(("free", "kind"), [(8, LongClaim), (64, ShortClaim)])
+@pytest.mark.parametrize(("free", "kind"), [(8, BatchClaim), (64, FastClaim)])
 def test_a_destination_put_back_during_a_claim_is_claimed_for(free: int, kind: type) -> None:
     replica = resting(free=free)
     replica.policy.wake("shop")
@@ -290,7 +290,7 @@ def test_a_destination_put_back_during_a_claim_is_claimed_for(free: int, kind: t
 def test_the_next_claim_has_a_new_limit_of_the_fleet() -> None:
     replica = resting()
     replica.served.replace([LIMITED])
-    assert replica.claim().totals == {"shop": 2}
+    assert replica.claim().fleet_limits == {"shop": 2}
 
 
 # How many jobs
@@ -298,7 +298,7 @@ def test_the_next_claim_has_a_new_limit_of_the_fleet() -> None:
 
 def test_a_claim_takes_half_of_the_payload_budget_in_equal_shares() -> None:
     claim = Replica([SHOP, MAIL], budget_bytes=8 * MIB).plan()
-    assert (claim.shares, claim.payload_bytes) == ({"shop": 2 * MIB, "mail": 2 * MIB}, 4 * MIB)
+    assert (claim.payload_shares, claim.payload_bytes) == ({"shop": 2 * MIB, "mail": 2 * MIB}, 4 * MIB)
 
 
 def test_a_claim_that_uses_up_its_share_reports_the_payload_limit() -> None:
@@ -315,28 +315,28 @@ def test_a_small_share_is_no_limit_for_a_claim_that_starts_all_due_jobs() -> Non
 
 def test_a_destination_that_uses_up_the_budget_delays_no_other() -> None:
     replica = Replica([SHOP, MAIL], budget_bytes=4 * MIB, held={"shop": 4 * MIB})
-    assert replica.plan().shares == {"mail": MIB}
+    assert replica.plan().payload_shares == {"mail": MIB}
     assert replica.limits == {"shop": "payload"}
 
 
 def test_the_first_claim_of_a_dormant_destination_is_a_short_one() -> None:
     replica = resting()
     claim = replica.claim(found=1)
-    assert isinstance(claim, ShortClaim)
-    assert claim.width == 4
+    assert isinstance(claim, FastClaim)
+    assert claim.batch_size == 4
     assert replica.policy.next_claim_in_s() == math.inf
 
 
 def test_a_long_claim_follows_a_short_one_that_leaves_due_jobs() -> None:
     replica = resting()
     replica.claim(found=4, rows=5)
-    assert isinstance(replica.plan(), LongClaim)
+    assert isinstance(replica.plan(), BatchClaim)
 
 
 def test_a_long_claim_follows_a_short_one_that_fails() -> None:
     replica = resting()
     replica.policy.wake("shop")
-    assert [type(replica.plan()), type(replica.plan())] == [ShortClaim, LongClaim]
+    assert [type(replica.plan()), type(replica.plan())] == [FastClaim, BatchClaim]
 
 
 def test_a_short_claim_ends_the_backlog_of_retries() -> None:
@@ -345,7 +345,7 @@ def test_a_short_claim_ends_the_backlog_of_retries() -> None:
     replica.claim()
     assert replica.more["shop"]
     replica.retries_free = 64
-    assert isinstance(replica.claim(found=1), ShortClaim)
+    assert isinstance(replica.claim(found=1), FastClaim)
     assert not replica.more["shop"]
 
 
@@ -359,8 +359,8 @@ def test_no_destination_starves_its_least_urgent_jobs() -> None:
         replica.policy.wake(name)
         claim = replica.plan()
         first = next(each.priority for each in claim.ranges if each.priority in {0, 3} and not each.retries)
-        scanned = [Scanned(name, priority, 1, Cursor(NOW, 7)) for priority in (0, 3)]
-        replica.policy.on_long_claim(claim, Claimed([replace(job, destination=name) for job in jobs(1)], scanned))
+        scanned = [ScannedRange(name, priority, 1, Cursor(NOW, 7)) for priority in (0, 3)]
+        replica.policy.on_batch_claim(claim, ClaimResult([replace(job, destination=name) for job in jobs(1)], scanned))
         if first == 3:
             least_urgent_first.append(name)
     assert least_urgent_first == ["shop", "mail"]
@@ -414,7 +414,7 @@ def test_before_the_first_sample_only_the_claims_of_a_backlog_skip_rows() -> Non
 def test_claims_do_not_restart_while_the_poller_uses_marks() -> None:
     replica = Replica(unremovable_rows=10_000)
     replica.claim(found=1, took_s=60.0)
-    replica.policy.on_polled([], next_due_s=math.inf, took_s=0.0, marked=True)
+    replica.policy.on_polled([], next_due_s=math.inf, took_s=0.0, used_watermark=True)
     assert start(replica.claim()) != START
 
 

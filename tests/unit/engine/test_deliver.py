@@ -7,7 +7,7 @@ from dataclasses import replace
 
 from relay.http.sender import Sender
 from relay.model.delivery import AttemptResult, Settlement
-from relay.model.destination import RequestForm
+from relay.model.destination import RequestTemplate
 from relay.rules.requests.body_syntax import parse_body
 from tests.support.engine.standalone import new_deliverer
 from tests.support.receiver import answering, receiving
@@ -18,16 +18,16 @@ async def test_the_job_is_released_and_its_destination_is_not_judged() -> None:
     expired = replace(traced_job(1, None), expires_s=time.monotonic())
     async with Sender() as sender, receiving(answering()) as receiver:
         result = await new_deliverer(sender.send).deliver(expired, receiver.destination())
-    assert result == AttemptResult(Settlement(expired, "pending", charged=False), "neutral")
+    assert result == AttemptResult(Settlement(expired, "pending", counts_as_attempt=False), "neutral")
     assert receiver.connections == []
 
 
 async def test_a_job_whose_lease_runs_out_while_its_body_is_made_is_released() -> None:
     wide, lease_s = replace(traced_job(1, None), body=json.dumps([0] * 1_000).encode()), [60.0]
     async with Sender() as sender, receiving(answering()) as receiver:
-        destination = receiver.destination(requests=(RequestForm("*", body=parse_body("{$[-1]}")),))
+        destination = receiver.destination(requests=(RequestTemplate("*", body=parse_body("{$[-1]}")),))
         deliverer = new_deliverer(sender.send, remaining_s=lambda _job: lease_s[-1])
         asyncio.get_running_loop().call_soon(lease_s.append, 0.0)
         result = await deliverer.deliver(wide, destination)
-    assert result == AttemptResult(Settlement(wide, "pending", charged=False), "neutral")
+    assert result == AttemptResult(Settlement(wide, "pending", counts_as_attempt=False), "neutral")
     assert receiver.connections == []

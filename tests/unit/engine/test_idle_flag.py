@@ -5,7 +5,7 @@ import random
 import pytest
 
 from relay.engine.claim.idle_flag import IdleFlag, NotifyLocks
-from relay.model.notification import CommitTime, Producers
+from relay.model.notification import CommitLatency, ProducerActivity
 
 COMMITS_S = [0.002, 0.005, 0.02, 0.2]
 
@@ -18,21 +18,23 @@ class Outbox:
         self.early_beats_s = []
         self.flag = IdleFlag(
             notify=notify,
-            hears=lambda: self.hears,
+            is_listening=lambda: self.hears,
             locks=NotifyLocks() if locks is None else locks,
             wake=lambda: setattr(self, "is_woken", True),
             wake_heartbeat=lambda: self.early_beats_s.append(self.now_s),
         )
-        self.flag.on_measured(self.now_s, CommitTime(server, commit_s))
+        self.flag.on_commit_latency(self.now_s, CommitLatency(server, commit_s))
         self.look(commits)
         self.write_if_woken()
 
     def look(self, commits=0.0, oldest_transaction=9, next_transaction=9):
-        if self.flag.needs_producers:
-            self.flag.on_producers(self.now_s, Producers(commits, 1, oldest_transaction, next_transaction))
+        if self.flag.needs_producer_activity:
+            self.flag.on_producer_activity(
+                self.now_s, ProducerActivity(commits, 1, oldest_transaction, next_transaction)
+            )
 
     def write(self):
-        if (idle := self.flag.to_write(self.now_s)) is not None:
+        if (idle := self.flag.pending_write(self.now_s)) is not None:
             self.writes.append(idle)
             self.flag.on_written(idle=idle)
 
@@ -50,7 +52,7 @@ class Outbox:
     def saturate(self, commit_s):
         """Hears commits that follow each other without a pause; returns the seconds until the flag has fallen."""
         began_s = self.now_s
-        while self.flag.raised and self.now_s < began_s + 60:
+        while self.flag.is_set and self.now_s < began_s + 60:
             self.hear(commit_s)
         return self.now_s - began_s
 
@@ -69,9 +71,9 @@ def test_commits_that_wait_for_each_other_lower_the_flag_at_once(commit_s):
 @pytest.mark.parametrize(("busy", "raised"), [(0.2, True), (0.3, False)])
 def test_the_flag_falls_if_the_lock_is_busy_for_a_quarter_of_the_time(commit_s, busy, raised):
     outbox = Outbox(commit_s)
-    while outbox.flag.raised and outbox.now_s < 1_060:
+    while outbox.flag.is_set and outbox.now_s < 1_060:
         outbox.hear(commit_s / busy)
-    assert outbox.flag.raised == raised
+    assert outbox.flag.is_set == raised
 
 
 @pytest.mark.parametrize("commit_s", [0.0001, 0.002, 0.005, 0.02])
@@ -90,17 +92,17 @@ def test_very_many_notifies_lower_the_flag_although_commits_are_fast():
 def test_one_slow_commit_is_ignored_and_two_are_not(measured_s, raised):
     outbox = Outbox(0.001)
     for seconds in measured_s:
-        outbox.flag.on_measured(outbox.now_s, CommitTime(1.0, seconds))
+        outbox.flag.on_commit_latency(outbox.now_s, CommitLatency(1.0, seconds))
     outbox.saturate(0.1)
-    assert outbox.flag.raised == raised
+    assert outbox.flag.is_set == raised
 
 
 def test_no_commit_is_measured_while_no_job_comes():
     outbox = Outbox(0.001)
     outbox.pass_a_second()
-    assert not outbox.flag.needs_measurement
+    assert not outbox.flag.needs_commit_latency
     outbox.hear(60)
-    assert (outbox.flag.needs_measurement, outbox.early_beats_s) == (True, [])
+    assert (outbox.flag.needs_commit_latency, outbox.early_beats_s) == (True, [])
 
 
 def test_commits_that_became_slow_during_an_idle_time_are_noticed_at_the_next_burst():
@@ -109,14 +111,14 @@ def test_commits_that_became_slow_during_an_idle_time_are_noticed_at_the_next_bu
     for _ in range(5):
         outbox.hear(0.02)
     assert outbox.early_beats_s == [outbox.now_s]
-    outbox.flag.on_measured(outbox.now_s, CommitTime(1.0, 0.02))
+    outbox.flag.on_commit_latency(outbox.now_s, CommitLatency(1.0, 0.02))
     assert outbox.saturate(0.02) < 0.2
 
 
 def test_a_few_quick_commits_do_not_hide_that_commits_are_slow():
     outbox = Outbox(0.02)
     for outbox.now_s in (4_000.0, 4_005.0):
-        outbox.flag.on_measured(outbox.now_s, CommitTime(1.0, 0.001))
+        outbox.flag.on_commit_latency(outbox.now_s, CommitLatency(1.0, 0.001))
     assert outbox.saturate(0.02) < 0.2
 
 
@@ -131,7 +133,7 @@ class Server:
     def raised(self):
         for outbox in self.outboxes:
             outbox.write_if_woken()
-        return [outbox.flag.raised for outbox in self.outboxes]
+        return [outbox.flag.is_set for outbox in self.outboxes]
 
     def hear(self, places):
         """Hears commits of the databases at these places, one right after the other."""
@@ -151,7 +153,7 @@ def test_databases_with_low_rates_lower_all_flags_of_their_server_and_no_other()
     apart = Outbox(0.02, server.locks, server=2.0)
     server.hear(range(15))
     apart.write()
-    assert (server.raised, apart.flag.raised) == ([False] * 16, True)
+    assert (server.raised, apart.flag.is_set) == ([False] * 16, True)
 
 
 def test_their_flags_stay_down_while_they_are_busy_together():
@@ -159,7 +161,7 @@ def test_their_flags_stay_down_while_they_are_busy_together():
     server.hear(range(15))
     assert not any(server.raised)
     for outbox in server.outboxes:
-        outbox.flag.on_lowered_elsewhere(outbox.now_s)  # a replica hears its own NOTIFY too
+        outbox.flag.on_cleared_by_peer(outbox.now_s)  # a replica hears its own NOTIFY too
     server.pass_seconds(60, [2] * 16)
     assert [outbox.writes for outbox in server.outboxes] == [[True, False]] * 16
 
@@ -199,7 +201,7 @@ def test_the_flag_is_raised_five_seconds_after_a_burst_has_become_a_trickle():
     outbox.saturate(0.02)
     for _ in range(5):
         outbox.pass_a_second(commits=3)
-        raised.append(outbox.flag.raised)
+        raised.append(outbox.flag.is_set)
     assert raised == [False] * 4 + [True]
 
 
@@ -218,12 +220,12 @@ def test_a_replica_that_starts_beside_busy_producers_leaves_the_flag_down():
 def test_a_replica_raises_no_flag_before_it_has_looked():
     outbox = Outbox(0.005, hears=False)
     outbox.hears = True
-    assert (outbox.flag.to_write(outbox.now_s), outbox.flag.needs_producers) == (None, True)
+    assert (outbox.flag.pending_write(outbox.now_s), outbox.flag.needs_producer_activity) == (None, True)
 
 
 def test_a_replica_follows_one_that_has_lowered_the_flag():
     outbox = Outbox(0.001)
-    outbox.flag.on_lowered_elsewhere(outbox.now_s)
+    outbox.flag.on_cleared_by_peer(outbox.now_s)
     outbox.write_if_woken()
     assert outbox.writes == [True, False]
 
@@ -232,13 +234,13 @@ def test_jobs_count_as_announced_once_the_transactions_have_ended_that_saw_the_l
     outbox, announces = Outbox(0.001), []
     for oldest, following in ((5, 9), (8, 20), (9, 30)):
         outbox.pass_a_second(oldest_transaction=oldest, next_transaction=following)
-        announces.append(outbox.flag.announces)
-    assert (announces, outbox.flag.needs_producers) == ([False, False, True], False)
+        announces.append(outbox.flag.notifies_all_jobs)
+    assert (announces, outbox.flag.needs_producer_activity) == ([False, False, True], False)
 
 
 def test_a_replica_that_hears_nothing_never_raises_the_flag():
     outbox = Outbox(0.001, hears=False)
-    assert (outbox.writes, outbox.flag.needs_producers) == ([], False)
+    assert (outbox.writes, outbox.flag.needs_producer_activity) == ([], False)
 
 
 def test_a_replica_lowers_its_flag_while_its_listen_is_lost():
@@ -252,11 +254,11 @@ def test_a_replica_lowers_its_flag_while_its_listen_is_lost():
 def test_without_notify_the_flag_is_lowered_once():
     outbox = Outbox(0.001, notify=False)
     outbox.pass_a_second()
-    assert (outbox.writes, outbox.flag.needs_producers) == ([False], False)
+    assert (outbox.writes, outbox.flag.needs_producer_activity) == ([False], False)
 
 
 def test_a_lowering_that_has_failed_is_asked_for_again():
     outbox = Outbox(0.001)
-    outbox.flag.on_lowered_elsewhere(outbox.now_s)
-    outbox.flag.begin_lowering()
-    assert (outbox.flag.raised, outbox.flag.to_write(outbox.now_s)) == (False, False)
+    outbox.flag.on_cleared_by_peer(outbox.now_s)
+    outbox.flag.begin_clear()
+    assert (outbox.flag.is_set, outbox.flag.pending_write(outbox.now_s)) == (False, False)

@@ -3,8 +3,8 @@
 import re
 from dataclasses import replace
 
-from relay.engine.retries.schedule import new_budget, with_early_try
-from relay.model.delivery import Failing
+from relay.engine.retries.early_tries import add_early_try, new_retry_budget
+from relay.model.delivery import RetryState
 from tests.support.repository import ROOT
 from tests.unit.engine.attempts import SHOP, attempt, job
 
@@ -27,10 +27,12 @@ def test_the_table_has_the_requests_of_a_job_that_fails_beside_deliveries():
         failed = attempt(sent, 500).settlement
         if failed.status == "dead":
             break
-        failed = with_early_try(failed, SHOP, [new_budget()], now_s, delivered_s=now_s, is_recovering=False)
-        planned_s = sent.failing.planned_s if sent.early else now_s + failed.delay_s
+        failed = add_early_try(failed, SHOP, [new_retry_budget()], now_s, delivered_s=now_s, is_recovering=False)
+        planned_s = sent.retry_state.planned_s if sent.early else now_s + failed.delay_s
         now_s = planned_s if failed.retry.early_in_s is None else now_s + failed.retry.early_in_s
-        failing = Failing(planned_s, is_early=now_s < planned_s, kind=failed.retry.kind)
-        sent = replace(sent, attempts=sent.attempts + failed.charged, claims=sent.claims + 1, failing=failing)
+        failing = RetryState(planned_s, is_early=now_s < planned_s, kind=failed.retry.kind)
+        sent = replace(
+            sent, attempts=sent.attempts + failed.counts_as_attempt, claims=sent.claims + 1, retry_state=failing
+        )
 
     assert requests == documented()

@@ -5,11 +5,11 @@ from dataclasses import replace
 
 import pytest
 
-from relay.endpoints.outcome import outcomes
-from relay.engine.retries.recovery import Position, Recovery
-from relay.engine.retries.schedule import new_budget, with_early_try
-from relay.model.delivery import Failing
-from relay.model.destination import RetryPolicy, Tenancy
+from relay.endpoints.outcome import aggregate_outcomes
+from relay.engine.retries.early_tries import add_early_try, new_retry_budget
+from relay.engine.retries.recovery import RecoveryScan, RetryCursor
+from relay.model.delivery import RetryState
+from relay.model.destination import EndpointContext, RetryPolicy
 from tests.unit.engine.attempts import SHOP, attempt, job
 
 NEVER = -math.inf
@@ -18,15 +18,15 @@ NEVER = -math.inf
 def early_try(failing_s, now_s=0.0, planned_in_s=86_400.0, **observed):
     return job(
         attempts=5,
-        failing=Failing(now_s + planned_in_s, is_early=True, since_s=now_s - failing_s, kind="server_error"),
+        retry_state=RetryState(now_s + planned_in_s, is_early=True, since_s=now_s - failing_s, kind="server_error"),
         **observed,
     )
 
 
 def early_in_s(of, status, destination=SHOP, *, budgets=None, now_s=0.0, delivered_s=NEVER, retry_after_s=None):
     failed = attempt(of, status, destination, retry_after_s=retry_after_s).settlement
-    found = with_early_try(
-        failed, destination, budgets or [new_budget()], now_s, delivered_s=delivered_s, is_recovering=False
+    found = add_early_try(
+        failed, destination, budgets or [new_retry_budget()], now_s, delivered_s=delivered_s, is_recovering=False
     )
     return found.retry.early_in_s
 
@@ -54,7 +54,7 @@ def test_own_delays_and_a_permanent_status_allow_no_try(destination):
 
 @pytest.mark.parametrize(("status", "at_first"), [(500, 30), (422, 15)])
 def test_a_broken_topic_gets_thirty_tries_a_minute(status, at_first):
-    budgets, times_s = [new_budget()], [number / 5 for number in range(3_001)]
+    budgets, times_s = [new_retry_budget()], [number / 5 for number in range(3_001)]
     tries = [early_in_s(early_try(90, now_s), status, budgets=budgets, now_s=now_s) for now_s in times_s]
     assert sum(each is not None for each in tries) == at_first + 30 * 10
 
@@ -65,15 +65,17 @@ def test_no_try_is_planned_whose_retry_after_would_postpone_the_planned_attempt(
 
 
 def test_all_endpoints_share_a_further_budget():
-    shared = new_budget(of_all_endpoints=True)
-    assert sum(early_in_s(early_try(90), 500, budgets=[new_budget(), shared]) is not None for _ in range(400)) == 300
+    shared = new_retry_budget(all_endpoints=True)
+    assert (
+        sum(early_in_s(early_try(90), 500, budgets=[new_retry_budget(), shared]) is not None for _ in range(400)) == 300
+    )
 
 
 @pytest.mark.parametrize(
     ("retry_after_s", "delivered_s", "tries"), [(1, -1.0, 3), (4, -1.0, 0), (1, -60.0, 0), (4, NEVER, 30)]
 )
 def test_a_retry_after_that_stops_other_jobs_is_worth_few_tries(retry_after_s, delivered_s, tries):
-    how = {"budgets": [new_budget()], "delivered_s": delivered_s, "retry_after_s": retry_after_s}
+    how = {"budgets": [new_retry_budget()], "delivered_s": delivered_s, "retry_after_s": retry_after_s}
     assert sum(early_in_s(early_try(90), 429, **how) is not None for _ in range(40)) == tries
 
 
@@ -86,21 +88,21 @@ def test_a_failed_try_moves_flow_control_only_as_a_probe_or_by_its_retry_after(p
 
 
 def test_an_endpoint_counts_as_failing_up_to_the_planned_attempt_whatever_is_tried_before():
-    endpoint = replace(SHOP, tenancy=Tenancy("acme", 1))
-    due = job(attempts=5, failing=Failing(0.0, since_s=-400.0, kind="server_error"))
+    endpoint = replace(SHOP, endpoint_context=EndpointContext("acme", 1))
+    due = job(attempts=5, retry_state=RetryState(0.0, since_s=-400.0, kind="server_error"))
     failed = attempt(due, 500, endpoint).settlement
-    planned = with_early_try(failed, endpoint, [new_budget()], 0.0, delivered_s=NEVER, is_recovering=False)
+    planned = add_early_try(failed, endpoint, [new_retry_budget()], 0.0, delivered_s=NEVER, is_recovering=False)
     tried = attempt(early_try(455), 500, endpoint).settlement
 
     assert planned.retry.early_in_s == 55
-    assert [(each.failures, each.retry_s) for each in outcomes([planned, tried])] == [(1, 1_280)]
+    assert [(each.failures, each.retry_s) for each in aggregate_outcomes([planned, tried])] == [(1, 1_280)]
 
 
 def after_a_pass(*, is_full=False):
-    recovery = Recovery()
-    recovery.on_arrival("unavailable", 100.0)
-    assert (recovery.begin_page(0.0), recovery.reach_s) == (Position(), {"unavailable": 400})
-    recovery.end_page(Position(1, None, 7) if is_full else None, is_full=is_full)
+    recovery = RecoveryScan()
+    recovery.on_recovered("unavailable", 100.0)
+    assert (recovery.begin_page(0.0), recovery.max_ages_s) == (RetryCursor(), {"unavailable": 400})
+    recovery.end_page(RetryCursor(1, None, 7) if is_full else None, is_full=is_full)
     return recovery
 
 
@@ -108,12 +110,12 @@ def after_a_pass(*, is_full=False):
 def test_the_next_pass_waits_unless_it_reaches_twice_as_far(failing_s, next_s):
     recovery = after_a_pass()
     assert recovery.next_page_s == math.inf
-    recovery.on_arrival("unavailable", failing_s)
+    recovery.on_recovered("unavailable", failing_s)
     assert recovery.next_page_s == next_s
 
 
 def test_after_a_full_page_a_pass_goes_on_only_when_a_job_arrives():
     recovery = after_a_pass(is_full=True)
     assert recovery.next_page_s == math.inf
-    recovery.on_arrival("unavailable", 100.0)
+    recovery.on_recovered("unavailable", 100.0)
     assert (recovery.next_page_s, recovery.begin_page(1.0).id) == (NEVER, 7)

@@ -4,31 +4,31 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from relay.engine.deliver.outcome import decide
-from relay.model.delivery import Answer, ErrorClass, Failing, Fault, Job, Settlement
+from relay.engine.deliver.outcome import decide_outcome
+from relay.model.delivery import ErrorClass, Job, RequestError, Response, RetryState, Settlement
 from relay.model.destination import Destination, RetryPolicy
 from tests.support.samples import JOB
 
 SHOP = Destination("shop", "https://shop.test/")
-REFUSED = Fault(ErrorClass.CONNECT, "connection refused")
-EARLY_TRY = replace(JOB, attempts=2, failing=Failing(planned_s=3_600.0, is_early=True))
+REFUSED = RequestError(ErrorClass.CONNECT, "connection refused")
+EARLY_TRY = replace(JOB, attempts=2, retry_state=RetryState(planned_s=3_600.0, is_early=True))
 
 
-def answer(status: int, **headers: str) -> Answer:
-    return Answer(status, {name.replace("_", "-"): value for name, value in headers.items()}, b"the answer")
+def answer(status: int, **headers: str) -> Response:
+    return Response(status, {name.replace("_", "-"): value for name, value in headers.items()}, b"the answer")
 
 
-def settle(job: Job, result: Answer | Fault, destination: Destination = SHOP, rng: float = 0.0) -> Settlement:
-    return decide(job, result, destination, duration_s=0.5, rng=rng, now_epoch_s=0.0).settlement
+def settle(job: Job, result: Response | RequestError, destination: Destination = SHOP, rng: float = 0.0) -> Settlement:
+    return decide_outcome(job, result, destination, duration_s=0.5, jitter=rng, now_epoch_s=0.0).settlement
 
 
 def test_a_delivered_job_is_done_without_a_failure() -> None:
-    assert settle(JOB, answer(204)) == Settlement(JOB, "done", answer=204)
+    assert settle(JOB, answer(204)) == Settlement(JOB, "done", http_status=204)
 
 
 def test_a_failed_job_is_due_after_the_backoff_of_its_attempt() -> None:
     settled = settle(replace(JOB, attempts=3), REFUSED)
-    assert (settled.status, settled.delay_s, settled.charged) == ("pending", 80.0, True)
+    assert (settled.status, settled.delay_s, settled.counts_as_attempt) == ("pending", 80.0, True)
 
 
 def test_a_retry_after_lengthens_the_delay() -> None:
@@ -37,7 +37,7 @@ def test_a_retry_after_lengthens_the_delay() -> None:
 
 def test_credentials_repeated_in_an_answer_are_not_stored() -> None:
     shop = replace(SHOP, headers=(("Authorization", "Bearer abc.def-0123456789"), ("X-Env", "live")))
-    repeated = Answer(401, {}, b'no: {"authorization": "Bearer abc.def-0123456789", "env": "live"}')
+    repeated = Response(401, {}, b'no: {"authorization": "Bearer abc.def-0123456789", "env": "live"}')
     failure = settle(JOB, repeated, shop).failure
     assert failure is not None
     assert failure.response == b'no: {"authorization": "Bearer [withheld]", "env": "live"}'
@@ -91,20 +91,25 @@ def test_a_dead_job_blocks_its_lane_only_with_on_dead_block(
 def test_only_an_unbuildable_relay_event_ignores_on_dead_block(
     topic: str, error_class: ErrorClass, *, blocks: bool
 ) -> None:
-    settled = settle(replace(JOB, topic=topic, entity_key="shop", attempts=12), Fault(error_class, "why"))
+    settled = settle(replace(JOB, topic=topic, entity_key="shop", attempts=12), RequestError(error_class, "why"))
     assert (settled.status, settled.holds_lane) == ("dead", blocks)
 
 
 @pytest.mark.parametrize("job", [replace(JOB, extra=True), EARLY_TRY], ids=["extra attempt", "early try"])
 def test_an_unbuildable_relay_event_does_not_block_its_lane_by_waiting_for_a_retry(job: Job) -> None:
-    unbuildable = Fault(ErrorClass.BODY, "why")
+    unbuildable = RequestError(ErrorClass.BODY, "why")
     assert settle(job, unbuildable).status == "pending"
     assert settle(replace(job, topic="relay.job.delayed"), unbuildable).status == "dead"
 
 
 def test_a_410_is_not_charged_and_pauses_the_destination() -> None:
     settled = settle(replace(JOB, attempts=12), answer(410))
-    assert (settled.status, settled.charged, settled.pauses, settled.delay_s) == ("pending", False, True, 5.0)
+    assert (settled.status, settled.counts_as_attempt, settled.pauses_destination, settled.delay_s) == (
+        "pending",
+        False,
+        True,
+        5.0,
+    )
     assert settled.failure is not None
 
 
@@ -122,16 +127,16 @@ def test_a_failure_without_an_answer_has_class_and_detail() -> None:
     assert (failure.detail, failure.status, failure.response) == ("connection refused", None, b"")
 
 
-results = st.builds(answer, st.integers(100, 599)) | st.builds(Fault, st.sampled_from(ErrorClass), st.text())
+results = st.builds(answer, st.integers(100, 599)) | st.builds(RequestError, st.sampled_from(ErrorClass), st.text())
 
 
 @given(results, st.integers(1, 20), st.none() | st.integers(1, 20), st.floats(0, 1, exclude_max=True))
 def test_only_a_2xx_makes_a_job_done(
-    result: Answer | Fault, attempts: int, max_attempts: int | None, rng: float
+    result: Response | RequestError, attempts: int, max_attempts: int | None, rng: float
 ) -> None:
     job = replace(JOB, attempts=attempts, max_attempts=max_attempts)
     settled = settle(job, result, rng=rng)
-    delivered = isinstance(result, Answer) and 200 <= result.status <= 299
+    delivered = isinstance(result, Response) and 200 <= result.status <= 299
     assert settled.job is job
     assert (settled.status == "done") == delivered
     assert (settled.failure is None) == delivered

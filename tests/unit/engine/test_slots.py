@@ -5,17 +5,17 @@ import time
 
 from relay.engine.dispatch.budgets import SharedSlots
 from relay.engine.dispatch.queue import DestinationQueue
-from relay.engine.flow.fair_slots import CROWD_ABOVE, SLOTS_A_ROUND, FairSlots
+from relay.engine.flow.fair_slots import MASS_FAILURE_THRESHOLD, SLOTS_PER_ROUND, FairSlots
 from relay.model.destination import Destination
 
 
 async def test_a_crowd_of_failing_destinations_gets_its_next_round_although_no_request_ends() -> None:
     slots, admitted = SharedSlots(FairSlots(1_000)), asyncio.Queue[str]()
     slots.on_admitted[""] = admitted.put_nowait
-    queues = [DestinationQueue(Destination(f"d{n}", "http://127.0.0.1/")) for n in range(CROWD_ABOVE + 1)]
+    queues = [DestinationQueue(Destination(f"d{n}", "http://127.0.0.1/")) for n in range(MASS_FAILURE_THRESHOLD + 1)]
     for queue in queues:
-        slots.rule.presume(queue.account, failures=10)
+        slots.allocator.seed_health(queue.allocation, failures=10)
     now_s = time.monotonic()
-    waiting = [queue.account.name for queue in queues if not slots.take_one(queue, now_s)]
-    assert len(waiting) == len(queues) - SLOTS_A_ROUND
+    waiting = [queue.allocation.name for queue in queues if not slots.try_acquire(queue, now_s)]
+    assert len(waiting) == len(queues) - SLOTS_PER_ROUND
     assert [await admitted.get() for _ in waiting] == waiting

@@ -2,17 +2,17 @@
 
 import pytest
 
-from relay.engine.deliver.web_pages import note_success
-from relay.model.delivery import Answer
-from relay.model.destination import Destination, RequestForm
-from relay.operator.direct_delivery import unstored_job
-from relay.telemetry.tally import Tally
+from relay.engine.deliver.web_pages import record_success
+from relay.model.delivery import Response
+from relay.model.destination import Destination, RequestTemplate
+from relay.operator.direct_delivery import synthetic_job
+from relay.telemetry.counters import Counters
 from tests.support.calls import calls
 from tests.support.engine.standalone import new_deliverer
 
-JOB = unstored_job("shop", "order.paid", "{}")
-SHOP = Destination("shop", "https://shop.example/", requests=(RequestForm("*", also_delivered=(404,)),))
-PAGE, PLAIN = Answer(200, {}, b"<html>"), Answer(200, {}, b"OK")
+JOB = synthetic_job("shop", "order.paid", "{}")
+SHOP = Destination("shop", "https://shop.example/", requests=(RequestTemplate("*", also_delivered=(404,)),))
+PAGE, PLAIN = Response(200, {}, b"<html>"), Response(200, {}, b"OK")
 
 
 def attempt(answer, tally):
@@ -24,30 +24,30 @@ def attempt(answer, tally):
 
 
 def test_a_plain_success_costs_two_more_calls():
-    tally = Tally(["shop"])
+    tally = Counters(["shop"])
     assert calls(lambda: attempt(PLAIN, tally)) - calls(lambda: attempt(PLAIN, None)) == 2
 
 
 @pytest.mark.parametrize(
     "answer",
-    [Answer(404, {}, b"<html>"), Answer(404, {}, b""), Answer(202, {"x-amzn-waf-action": "challenge"}, b"")],
+    [Response(404, {}, b"<html>"), Response(404, {}, b""), Response(202, {"x-amzn-waf-action": "challenge"}, b"")],
 )
 def test_only_a_2xx_that_delivers_is_plain_or_a_page(answer):
-    tally = Tally(["shop"])
+    tally = Counters(["shop"])
     attempt(answer, tally)
-    counts = tally.of["shop"]
-    assert (counts.web_pages, counts.plain_s < 0) == (0, True)
+    counts = tally.by_destination["shop"]
+    assert (counts.web_pages, counts.last_plain_success_s < 0) == (0, True)
 
 
 def test_a_slow_plain_answer_to_an_earlier_request_does_not_end_the_pages():
-    tally = Tally(["shop"])
-    note_success(tally, JOB, PAGE, 2.0)
-    note_success(tally, JOB, PLAIN, 1.0)
-    assert tally.of["shop"].page_s > tally.of["shop"].plain_s
+    tally = Counters(["shop"])
+    record_success(tally, JOB, PAGE, 2.0)
+    record_success(tally, JOB, PLAIN, 1.0)
+    assert tally.by_destination["shop"].last_web_page_s > tally.by_destination["shop"].last_plain_success_s
 
 
 def test_a_receiver_that_answers_in_both_ways_is_logged_once(caplog):
-    tally = Tally(["shop"])
+    tally = Counters(["shop"])
     for number in range(10):
-        note_success(tally, JOB, PAGE if number % 2 else PLAIN, number)
-    assert (tally.of["shop"].web_pages, len(caplog.records)) == (5, 1)
+        record_success(tally, JOB, PAGE if number % 2 else PLAIN, number)
+    assert (tally.by_destination["shop"].web_pages, len(caplog.records)) == (5, 1)

@@ -7,8 +7,8 @@ import pytest
 
 from relay.http import transport
 from relay.http.sender import Sender
-from relay.model.delivery import Result
-from relay.model.destination import Destination, Httpx
+from relay.model.delivery import RequestResult
+from relay.model.destination import Destination, HttpxAuth
 from tests.support.clock import stopped_clock
 from tests.unit.http.resolver import names  # noqa: F401 - a fixture
 
@@ -16,7 +16,7 @@ from tests.unit.http.resolver import names  # noqa: F401 - a fixture
 @pytest.fixture(autouse=True)
 def _never_late(monkeypatch: pytest.MonkeyPatch) -> None:
     """On a busy machine any handshake may be late, which would turn the receiver's fault into a ShortageError."""
-    monkeypatch.setattr(transport, "LATE_S", math.inf)
+    monkeypatch.setattr(transport, "LATE_HANDSHAKE_S", math.inf)
 
 
 @pytest.fixture
@@ -29,8 +29,8 @@ def start_clock() -> Iterator[Callable[[], None]]:
 class ThroughHttpx(Sender):
     """Sends as if each destination without `auth` had `httpx: {}`."""
 
-    async def send(self, destination: Destination, *arguments: Any, **keywords: Any) -> Result:
-        return await super().send(replace(destination, auth=destination.auth or Httpx()), *arguments, **keywords)
+    async def send(self, destination: Destination, *arguments: Any, **keywords: Any) -> RequestResult:
+        return await super().send(replace(destination, auth=destination.auth or HttpxAuth()), *arguments, **keywords)
 
 
 @pytest.fixture(params=[pytest.param(Sender, id="own"), pytest.param(ThroughHttpx, id="httpx", marks=pytest.mark.rest)])

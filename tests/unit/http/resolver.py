@@ -8,7 +8,7 @@ from typing import Any
 import pytest
 
 from relay.http.sender import Sender
-from relay.model.delivery import Result
+from relay.model.delivery import RequestResult
 from tests.support.receiver import HEADERS, Receiver
 
 
@@ -43,6 +43,6 @@ def names(monkeypatch: pytest.MonkeyPatch) -> Iterator[Names]:
     built.released.set()
 
 
-async def send(sender: Sender, receiver: Receiver, host: str, **settings: object) -> Result:
+async def send(sender: Sender, receiver: Receiver, host: str, **settings: object) -> RequestResult:
     destination = receiver.destination(url=f"http://{host}:{receiver.port}/", **settings)
     return await sender.send(destination, HEADERS, b"{}")

@@ -7,15 +7,15 @@ import os
 import pytest
 
 from relay.http.sender import Sender
-from relay.model.delivery import Answer
+from relay.model.delivery import Response
 from tests.support.receiver import HEADERS, OK, UNSENDABLE, Connection, answering, receiving
 from tests.unit.http.closing import CLOSE_S
 
 
-async def answer(sender: Sender, *segments: bytes) -> Answer:
+async def answer(sender: Sender, *segments: bytes) -> Response:
     async with receiving(answering(*segments)) as receiver:
         result = await sender.send(receiver.destination(), HEADERS, b"{}")
-    assert isinstance(result, Answer), result
+    assert isinstance(result, Response), result
     return result
 
 
@@ -42,7 +42,7 @@ async def test_a_redirect_is_returned_and_not_followed(sender: Sender) -> None:
         ) as receiver,
     ):
         result = await sender.send(receiver.destination(), HEADERS, b"{}")
-    assert isinstance(result, Answer)
+    assert isinstance(result, Response)
     assert (result.status, target.connections) == (301, [])
 
 
@@ -61,7 +61,7 @@ async def test_101_is_returned_and_closes_the_connection(sender: Sender) -> None
 
     async with receiving(handler) as receiver:
         result = await sender.send(receiver.destination(), HEADERS, b"{}")
-        assert isinstance(result, Answer)
+        assert isinstance(result, Response)
         assert result.status == 101
         await asyncio.wait_for(receiver.connections[0].lost.wait(), CLOSE_S)
 
@@ -84,7 +84,7 @@ async def test_an_early_response_closes_the_connection(sender: Sender, rest: byt
     async with receiving(handler, buffer_bytes=4096) as receiver:
         result = await sender.send(receiver.destination(), HEADERS, bytes(UNSENDABLE))
         answered.set()
-        assert isinstance(result, Answer)
+        assert isinstance(result, Response)
         assert (result.status, result.body) == (413, rest)
         await asyncio.wait_for(receiver.connections[0].lost.wait(), CLOSE_S)
     assert receiver.connections[0].read < UNSENDABLE, "the rest of the body was sent although nobody reads it"
@@ -107,7 +107,7 @@ async def test_a_huge_body_is_not_read(sender: Sender) -> None:
     async with receiving(handler) as receiver:
         result = await sender.send(receiver.destination(), HEADERS, b"{}")
         await asyncio.wait_for(receiver.connections[0].lost.wait(), CLOSE_S)
-    assert isinstance(result, Answer)
+    assert isinstance(result, Response)
     assert (result.status, result.body) == (200, bytes(4096))
     assert written < 2**25, "the sender read more than what is in the kernel's buffers"
 
@@ -146,7 +146,7 @@ async def test_a_truncated_body_does_not_change_the_status(sender: Sender, head:
 
     async with receiving(handler) as receiver:
         result = await sender.send(receiver.destination(), HEADERS, b"{}")
-    assert isinstance(result, Answer)
+    assert isinstance(result, Response)
     assert result.status == 200
 
 
@@ -169,7 +169,7 @@ async def test_a_stalled_body_is_returned_at_the_deadline(sender: Sender, start_
     async with receiving(handler) as receiver:
         result = await sender.send(receiver.destination(deadline_s=0.5), HEADERS, b"{}")
         await asyncio.wait_for(receiver.connections[0].lost.wait(), CLOSE_S)
-    assert isinstance(result, Answer)
+    assert isinstance(result, Response)
     assert (result.status, result.body) == (200, b"hal")
 
 

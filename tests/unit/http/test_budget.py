@@ -15,10 +15,10 @@ import pytest
 from relay.errors import ShortageError
 from relay.http.connections import dial
 from relay.http.connections.resolver import Resolver
-from relay.http.resources.limits import memory_bytes
-from relay.http.resources.shortage import raise_if_no_port, shortage
+from relay.http.resources.exhaustion import as_exhaustion_error, raise_if_no_port
+from relay.http.resources.limits import memory_limit_bytes
 from relay.http.sender import Sender
-from relay.model.delivery import Answer
+from relay.model.delivery import Response
 from relay.model.destination import OAuth2
 from tests.support.receiver import HEADERS, keep_answering, receiving
 from tests.support.waiting import eventually
@@ -34,7 +34,7 @@ def no_descriptor(*_arguments: object, **_options: object) -> NoReturn:
 async def test_the_connection_that_was_idle_longest_makes_room_for_a_new_one(names: Names) -> None:
     async with Sender(8) as sender, receiving(keep_answering) as receiver:
         for number in (*range(8), 0, 8):
-            assert isinstance(await send(sender, receiver, f"{number}.test"), Answer)
+            assert isinstance(await send(sender, receiver, f"{number}.test"), Response)
         await asyncio.wait_for(receiver.connections[1].lost.wait(), PATIENCE_S)
         assert [each.number for each in receiver.connections if each.lost.is_set()] == [2]
         assert (len(names.asked), sender.pool.busy, len(sender.pool.idle)) == (9, 0, 8)
@@ -58,7 +58,7 @@ async def test_without_spare_sockets_addresses_are_tried_in_turn(names: Names, m
             names.answers["slow.test"] = ["127.0.0.6", "127.0.0.1"]
             monkeypatch.setattr(dial.random, "sample", lambda addresses, _number: addresses)
             result = await send(sender, receiver, "slow.test", deadline_s=PATIENCE_S, connect_timeout_s=PATIENCE_S)
-    assert isinstance(result, Answer)
+    assert isinstance(result, Response)
 
 
 async def test_a_thousand_names_that_hang_do_not_delay_a_new_one(names: Names) -> None:
@@ -86,7 +86,7 @@ async def test_more_names_that_hang_than_threads_leave_some_to_a_name_that_comes
 async def test_the_last_threads_are_kept_for_names_that_did_not_fail(
     names: Names, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr("relay.http.connections.resolver.FRESH_S", 0.0)
+    monkeypatch.setattr("relay.http.connections.resolver.CACHE_TTL_S", 0.0)
     resolver, hanging = Resolver(8), []
 
     async def hang(number: int) -> None:
@@ -104,7 +104,7 @@ async def test_the_last_threads_are_kept_for_names_that_did_not_fail(
     await hang(3)
     with pytest.raises(ShortageError, match="name look-ups"):
         await resolver.resolve("new.test")
-    await eventually(lambda: "found.test" not in resolver._shared, every_s=0)
+    await eventually(lambda: "found.test" not in resolver._lookups, every_s=0)
     assert await resolver.resolve("found.test") == ["127.0.0.1"]
     names.released.set()
     await asyncio.gather(*hanging)
@@ -163,7 +163,7 @@ async def test_a_missing_descriptor_is_a_shortage_and_closes_idle_connections(
     ],
 )
 def test_only_errors_of_the_process_itself_are_shortages(error: Exception, resource: str | None) -> None:
-    found = shortage(error)
+    found = as_exhaustion_error(error)
     assert (found and found.resource) == resource
 
 
@@ -200,11 +200,11 @@ def test_an_unavailable_address_means_no_port_only_if_the_receiver_can_be_reache
 def test_the_memory_is_the_lowest_limit_of_the_control_groups(
     tmp_path: Path, groups: str, files: dict[str, str]
 ) -> None:
-    assert memory_bytes(tmp_path) > 1 << 26
+    assert memory_limit_bytes(tmp_path) > 1 << 26
     for name, text in {"proc/self/cgroup": groups, **{f"sys/fs/cgroup/{n}": t for n, t in files.items()}}.items():
         (tmp_path / name).parent.mkdir(parents=True, exist_ok=True)
         (tmp_path / name).write_text(f"{text}\n")
-    assert memory_bytes(tmp_path) == 1000
+    assert memory_limit_bytes(tmp_path) == 1000
 
 
 @pytest.mark.parametrize("name", ["memory.max", "memory/memory.limit_in_bytes"])
@@ -212,12 +212,12 @@ def test_the_memory_limit_is_found_without_proc(tmp_path: Path, name: str) -> No
     file = tmp_path / "sys/fs/cgroup" / name
     file.parent.mkdir(parents=True)
     file.write_text("1000\n")
-    assert memory_bytes(tmp_path) == 1000
+    assert memory_limit_bytes(tmp_path) == 1000
 
 
 @pytest.mark.parametrize("text", ["max", "9223372036854771712", ""])
 def test_without_a_memory_limit_the_memory_is_that_of_the_machine(tmp_path: Path, text: str) -> None:
-    machine = memory_bytes(tmp_path)
+    machine = memory_limit_bytes(tmp_path)
     (tmp_path / "sys/fs/cgroup").mkdir(parents=True)
     (tmp_path / "sys/fs/cgroup/memory.max").write_text(text)
-    assert memory_bytes(tmp_path) == machine
+    assert memory_limit_bytes(tmp_path) == machine

@@ -11,7 +11,7 @@ from pathlib import Path
 import pytest
 
 from relay.http.sender import Sender
-from relay.model.delivery import Answer
+from relay.model.delivery import Response
 from relay.model.destination import Tls
 from tests.support import macos
 from tests.support.authority import Authority
@@ -56,10 +56,10 @@ async def test_cancel_while_waiting_for_the_response(sender: Sender, written: by
     reached = asyncio.Event()
     async with receiving(handler) as receiver:
         if kept:
-            assert isinstance(await sender.send(receiver.destination(), HEADERS, b"{}"), Answer)
+            assert isinstance(await sender.send(receiver.destination(), HEADERS, b"{}"), Response)
         await cancelled(sender.send(receiver.destination(), HEADERS, b"{}"), reached)
         await asyncio.wait_for(receiver.connections[0].lost.wait(), CLOSE_S)
-        assert isinstance(await sender.send(receiver.destination(), HEADERS, b"{}"), Answer)
+        assert isinstance(await sender.send(receiver.destination(), HEADERS, b"{}"), Response)
     assert len(receiver.connections) == 2
 
 
@@ -114,7 +114,7 @@ async def test_cancel_while_the_name_is_resolved(sender: Sender, monkeypatch: py
         await cancelled(sender.send(destination, HEADERS, b"{}"), reached)
         other = asyncio.create_task(sender.send(destination, HEADERS, b"{}"))
         release.set()
-        assert isinstance(await other, Answer), "the shared look-up was cancelled with the first request"
+        assert isinstance(await other, Response), "the shared look-up was cancelled with the first request"
     assert len(receiver.connections) == 1
 
 
@@ -173,7 +173,7 @@ async def test_cancel_after_the_response_has_arrived(sender: Sender) -> None:
             await asyncio.wait(others, return_when=asyncio.FIRST_COMPLETED)
             task.cancel()
             results = await asyncio.gather(task, *others, return_exceptions=True)
-            assert all(isinstance(result, Answer) for result in results[1:])
+            assert all(isinstance(result, Response) for result in results[1:])
 
 
 async def test_cancel_on_a_reused_tls_connection(sender: Sender, tmp_path: Path) -> None:
@@ -192,10 +192,10 @@ async def test_cancel_on_a_reused_tls_connection(sender: Sender, tmp_path: Path)
     server: ssl.SSLContext = authority.server("localhost")
     async with receiving(handler, tls=server) as receiver:
         destination = receiver.destination(url=f"https://localhost:{receiver.port}/", tls=Tls(ca_file=authority.file))
-        assert isinstance(await sender.send(destination, HEADERS, b"{}"), Answer)
+        assert isinstance(await sender.send(destination, HEADERS, b"{}"), Response)
         await cancelled(sender.send(destination, HEADERS, b"{}"), reached)
         await asyncio.wait_for(receiver.connections[0].lost.wait(), CLOSE_S)
-        assert isinstance(await sender.send(destination, HEADERS, b"{}"), Answer)
+        assert isinstance(await sender.send(destination, HEADERS, b"{}"), Response)
     assert len(receiver.connections) == 2
 
 

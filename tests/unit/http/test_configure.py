@@ -9,7 +9,7 @@ import pytest
 from relay.config.resolve import file_digest
 from relay.errors import ConfigError
 from relay.http.sender import Sender
-from relay.model.delivery import Answer, Fault
+from relay.model.delivery import RequestError, Response
 from relay.model.destination import Destination, Tls
 from tests.support.authority import Authority
 from tests.support.receiver import HEADERS, OK, Connection, Receiver, keep_answering, receiving
@@ -29,12 +29,12 @@ async def test_a_replaced_certificate_authority_is_trusted(sender: Sender, tmp_p
     old.ca.cert_pem.write_to_path(str(file))
     async with receiving(keep_answering, tls=new.server("localhost")) as receiver:
         before = trusting(receiver, str(file))
-        assert isinstance(await sender.send(before, HEADERS, b"{}"), Fault)
+        assert isinstance(await sender.send(before, HEADERS, b"{}"), RequestError)
         new.ca.cert_pem.write_to_path(str(file))
         after = trusting(receiver, str(file))
-        sender.read([after])
+        sender.load_tls_files([after])
         sender.configure([after])
-        assert isinstance(await sender.send(after, HEADERS, b"{}"), Answer)
+        assert isinstance(await sender.send(after, HEADERS, b"{}"), Response)
 
 
 async def test_requests_in_flight_finish_before_the_connection_ends(sender: Sender) -> None:
@@ -52,7 +52,7 @@ async def test_requests_in_flight_finish_before_the_connection_ends(sender: Send
         sender.configure([])
         assert not receiver.connections[0].lost.is_set()
         answering.set()
-        assert isinstance(await sending, Answer)
+        assert isinstance(await sending, Response)
         await asyncio.wait_for(receiver.connections[0].lost.wait(), CLOSE_S)
 
 
@@ -71,7 +71,7 @@ async def test_a_certificate_with_the_wrong_key_is_refused(sender: Sender, autho
     _, other = Authority(authority.folder / "other").client()
     tls = Tls(client_certificate_file=certificate, client_key_file=other, contents=(("client_key_file", b"x"),))
     with pytest.raises(ConfigError) as caught:
-        sender.read([Destination("shop", "https://localhost/", tls=tls)])
+        sender.load_tls_files([Destination("shop", "https://localhost/", tls=tls)])
     assert str(caught.value) == (
         f"destinations.shop.tls: cannot use the TLS files {certificate}, {other}: KEY_VALUES_MISMATCH"
     )

@@ -10,19 +10,19 @@ from collections.abc import Iterator
 import pytest
 
 from relay.http.sender import Sender
-from relay.model.delivery import Answer, ErrorClass, Fault, Result
+from relay.model.delivery import ErrorClass, RequestError, RequestResult, Response
 from tests.support.receiver import HEADERS, OK, Connection, Receiver, keep_answering, receiving
 from tests.unit.http.closing import CLOSE_S
 
 
-async def send(sender: Sender, receiver: Receiver, **settings: object) -> Result:
+async def send(sender: Sender, receiver: Receiver, **settings: object) -> RequestResult:
     return await sender.send(receiver.destination(**settings), HEADERS, b"{}")
 
 
 async def test_consecutive_requests_use_one_connection(sender: Sender) -> None:
     async with receiving(keep_answering) as receiver:
         for _ in range(200):
-            assert isinstance(await send(sender, receiver), Answer)
+            assert isinstance(await send(sender, receiver), Response)
     assert len(receiver.connections) == 1
 
 
@@ -37,7 +37,7 @@ async def test_a_response_in_many_segments_keeps_the_connection(sender: Sender) 
     async with receiving(handler) as receiver:
         for _ in range(5):
             result = await send(sender, receiver)
-            assert isinstance(result, Answer)
+            assert isinstance(result, Response)
             assert result.body == b"ok"
     assert len(receiver.connections) == 1
 
@@ -54,8 +54,8 @@ async def test_a_request_on_a_stale_connection_is_repeated(sender: Sender, how: 
             connection.reset()
 
     async with receiving(handler) as receiver:
-        assert isinstance(await send(sender, receiver), Answer)
-        assert isinstance(await send(sender, receiver), Answer)
+        assert isinstance(await send(sender, receiver), Response)
+        assert isinstance(await send(sender, receiver), Response)
     assert len(receiver.connections) == 2
 
 
@@ -72,7 +72,7 @@ async def test_a_repeated_request_uses_a_new_connection(sender: Sender) -> None:
     all_in = asyncio.Event()
     async with receiving(handler) as receiver:
         await asyncio.gather(*(send(sender, receiver) for _ in range(4)))
-        assert isinstance(await send(sender, receiver), Answer)
+        assert isinstance(await send(sender, receiver), Response)
     assert len(receiver.connections) == 5
 
 
@@ -90,7 +90,7 @@ async def test_an_idle_connection_that_is_reset_logs_nothing(sender: Sender, cap
     answered = asyncio.Event()
     async with receiving(handler) as receiver:
         for _ in range(2):
-            assert isinstance(await send(sender, receiver), Answer)
+            assert isinstance(await send(sender, receiver), Response)
             answered.set()
     gc.collect()
     assert [record.message for record in caplog.records if record.name == "asyncio"] == []
@@ -103,7 +103,7 @@ async def test_a_connection_closed_while_idle_causes_no_fault(sender: Sender) ->
 
     async with receiving(handler) as receiver:
         for _ in range(50):
-            assert isinstance(await send(sender, receiver), Answer)
+            assert isinstance(await send(sender, receiver), Response)
     assert len(receiver.connections) == 50
 
 
@@ -116,9 +116,9 @@ async def test_a_request_is_repeated_only_once(sender: Sender) -> None:
         connection.reset()
 
     async with receiving(handler) as receiver:
-        assert isinstance(await send(sender, receiver), Answer)
+        assert isinstance(await send(sender, receiver), Response)
         result = await send(sender, receiver)
-    assert isinstance(result, Fault)
+    assert isinstance(result, RequestError)
     assert result.error_class is ErrorClass.READ
     assert len(receiver.connections) == 2
 
@@ -129,7 +129,7 @@ async def test_a_request_on_a_new_connection_is_not_repeated(sender: Sender) -> 
         connection.reset()
 
     async with receiving(handler) as receiver:
-        assert isinstance(await send(sender, receiver), Fault)
+        assert isinstance(await send(sender, receiver), RequestError)
     assert len(receiver.connections) == 1
 
 
@@ -149,9 +149,9 @@ async def test_a_request_with_a_partial_response_is_not_repeated(sender: Sender,
             connection.reset()
 
     async with receiving(handler) as receiver:
-        assert isinstance(await send(sender, receiver), Answer)
+        assert isinstance(await send(sender, receiver), Response)
         result = await send(sender, receiver)
-    assert isinstance(result, Fault)
+    assert isinstance(result, RequestError)
     assert result.error_class is ErrorClass.READ
     assert len(receiver.connections) == 1
 
@@ -170,8 +170,8 @@ async def test_a_long_request_that_is_reset_halfway_is_repeated(sender: Sender) 
     arrived: list[bytes] = []
     body = os.urandom(2**20)
     async with receiving(handler, buffer_bytes=4096) as receiver:
-        assert isinstance(await send(sender, receiver), Answer)
-        assert isinstance(await sender.send(receiver.destination(), HEADERS, body), Answer)
+        assert isinstance(await send(sender, receiver), Response)
+        assert isinstance(await sender.send(receiver.destination(), HEADERS, body), Response)
     assert arrived == [body]
 
 
@@ -188,11 +188,11 @@ async def test_a_request_on_a_reused_connection_has_its_own_deadline(
 
     clock = asyncio.get_running_loop().time
     async with receiving(handler) as receiver, asyncio.timeout(30):
-        assert isinstance(await send(sender, receiver, deadline_s=earlier_s), Answer)
+        assert isinstance(await send(sender, receiver, deadline_s=earlier_s), Response)
         began_s = clock()
         result = await send(sender, receiver, deadline_s=1.5)
         assert clock() - began_s > 1.49
-    assert result == Fault(ErrorClass.DEADLINE, "timed out after 1.5 s while waiting for the response")
+    assert result == RequestError(ErrorClass.DEADLINE, "timed out after 1.5 s while waiting for the response")
     assert len(receiver.connections) == 1
 
 
@@ -206,9 +206,9 @@ async def test_a_repeated_request_has_the_same_deadline(sender: Sender) -> None:
             await connection.until_lost()
 
     async with receiving(handler) as receiver:
-        assert isinstance(await send(sender, receiver), Answer)
+        assert isinstance(await send(sender, receiver), Response)
         result = await send(sender, receiver, deadline_s=1.0)
-    assert isinstance(result, Fault)
+    assert isinstance(result, RequestError)
     assert result.error_class is ErrorClass.DEADLINE
 
 
@@ -221,10 +221,10 @@ async def test_unsolicited_data_does_not_become_the_next_response(sender: Sender
             await connection.until_lost()
 
     async with receiving(handler) as receiver:
-        assert isinstance(await send(sender, receiver), Answer)
+        assert isinstance(await send(sender, receiver), Response)
         await asyncio.wait_for(receiver.connections[0].lost.wait(), CLOSE_S)
         result = await send(sender, receiver)
-    assert isinstance(result, Answer)
+    assert isinstance(result, Response)
     assert result.status == 200
 
 
@@ -238,7 +238,7 @@ async def test_the_body_of_a_204_does_not_become_the_next_response(sender: Sende
 
     async with receiving(handler) as receiver:
         results = [await send(sender, receiver) for _ in range(2)]
-    assert [result.status for result in results if isinstance(result, Answer)] == [204, 204]
+    assert [result.status for result in results if isinstance(result, Response)] == [204, 204]
     assert len(receiver.connections) == 2
 
 
@@ -246,7 +246,7 @@ async def test_an_idle_connection_keeps_no_request_body_in_memory(sender: Sender
     body = b"x" * (1 << 20)
     references = sys.getrefcount(body)
     async with receiving(keep_answering) as receiver:
-        assert isinstance(await sender.send(receiver.destination(), HEADERS, body), Answer)
+        assert isinstance(await sender.send(receiver.destination(), HEADERS, body), Response)
         assert sys.getrefcount(body) == references
 
 
@@ -280,7 +280,7 @@ async def test_500_requests_succeed_after_500_were_cancelled(sender: Sender) -> 
         ends = await asyncio.gather(*cancelled, return_exceptions=True)
         assert all(isinstance(end, asyncio.CancelledError) for end in ends)
         results = await asyncio.gather(*(send(sender, receiver, deadline_s=60.0) for _ in range(500)))
-        assert all(isinstance(result, Answer) for result in results)
+        assert all(isinstance(result, Response) for result in results)
         for connection in receiver.connections[:500]:
             await asyncio.wait_for(connection.lost.wait(), CLOSE_S)
     assert len(receiver.connections) <= 1000
@@ -295,16 +295,16 @@ async def test_requests_cancelled_at_any_moment_do_not_harm_the_next(sender: Sen
             task.cancel()
             await asyncio.gather(task, return_exceptions=True)
             result = await send(sender, receiver)
-            assert isinstance(result, Answer)
+            assert isinstance(result, Response)
             assert result.body == b"ok"
 
 
 async def test_different_egress_policies_share_no_connection(sender: Sender) -> None:
     async with receiving(keep_answering) as receiver:
-        assert isinstance(await send(sender, receiver, egress="any"), Answer)
-        assert isinstance(await send(sender, receiver, egress=("127.0.0.0/8",)), Answer)
+        assert isinstance(await send(sender, receiver, egress="any"), Response)
+        assert isinstance(await send(sender, receiver, egress=("127.0.0.0/8",)), Response)
         refused = await send(sender, receiver, egress="public")
-    assert isinstance(refused, Fault)
+    assert isinstance(refused, RequestError)
     assert refused.error_class is ErrorClass.EGRESS
     assert len(receiver.connections) == 2
 

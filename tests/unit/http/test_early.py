@@ -7,7 +7,7 @@ import threading
 import pytest
 
 from relay.http.sender import Sender
-from relay.model.delivery import Answer
+from relay.model.delivery import Response
 from relay.model.destination import Destination, Tls
 from tests.support.authority import Authority
 from tests.support.receiver import HEADERS, OK, blocking
@@ -39,7 +39,7 @@ async def test_a_response_followed_by_a_reset_counts(sender: Sender, authority: 
         url = f"http{'s' if secured else ''}://localhost:{port}/"
         destination = Destination("early", url, tls=Tls(ca_file=authority.file) if secured else Tls())
         results = [await sender.send(destination, HEADERS, LONG) for _ in range(TIMES)]
-    assert [result for result in results if not (isinstance(result, Answer) and result.status == 413)] == []
+    assert [result for result in results if not (isinstance(result, Response) and result.status == 413)] == []
 
 
 @pytest.mark.parametrize("secured", [False, True], ids=["plain", "tls"])
@@ -62,9 +62,9 @@ async def test_data_received_before_a_request_is_not_its_response(
     with blocking(respond_twice, authority.server("localhost") if secured else None) as port:
         url = f"http{'s' if secured else ''}://localhost:{port}/"
         destination = Destination("idle", url, tls=Tls(ca_file=authority.file) if secured else Tls())
-        assert isinstance(await sender.send(destination, HEADERS, b"{}"), Answer)
+        assert isinstance(await sender.send(destination, HEADERS, b"{}"), Response)
         answered.set()
         assert second.wait(60)
         result = await sender.send(destination, HEADERS, b"{}")
-    assert isinstance(result, Answer)
+    assert isinstance(result, Response)
     assert result.status == 200

@@ -3,7 +3,7 @@
 import pytest
 
 from relay.http.sender import Sender
-from relay.model.delivery import Answer, ErrorClass, Fault
+from relay.model.delivery import ErrorClass, RequestError, Response
 from tests.support.receiver import HEADERS, keep_answering, receiving
 
 
@@ -14,7 +14,7 @@ async def test_a_refused_address_is_not_connected_to_in_any_notation(sender: Sen
     async with receiving(keep_answering) as receiver:
         destination = receiver.destination(url=f"http://{host}:{receiver.port}/", egress="public")
         result = await sender.send(destination, HEADERS, b"{}")
-    assert isinstance(result, Fault)
+    assert isinstance(result, RequestError)
     assert result.error_class is ErrorClass.EGRESS
     assert receiver.connections == []
 
@@ -24,7 +24,7 @@ async def test_the_refusal_names_the_address_and_the_policy(sender: Sender) -> N
         url = f"http://localhost:{receiver.port}/"
         destination = receiver.destination(url=url, egress=("10.0.0.0/8",))
         result = await sender.send(destination, HEADERS, b"{}")
-    assert isinstance(result, Fault)
+    assert isinstance(result, RequestError)
     assert "localhost" in result.detail
     assert "127.0.0.1" in result.detail
     assert "10.0.0.0/8" in result.detail
@@ -34,7 +34,7 @@ async def test_the_metadata_address_is_refused_under_every_policy(sender: Sender
     async with receiving(keep_answering) as receiver:
         destination = receiver.destination(url="http://169.254.169.254/latest/", egress="any")
         result = await sender.send(destination, HEADERS, b"{}")
-    assert isinstance(result, Fault)
+    assert isinstance(result, RequestError)
     assert result.error_class is ErrorClass.EGRESS
 
 
@@ -42,4 +42,4 @@ async def test_an_allowed_network_is_connected_to(sender: Sender) -> None:
     async with receiving(keep_answering) as receiver:
         url = f"http://localhost:{receiver.port}/"
         destination = receiver.destination(url=url, egress=("127.0.0.0/8",))
-        assert isinstance(await sender.send(destination, HEADERS, b"{}"), Answer)
+        assert isinstance(await sender.send(destination, HEADERS, b"{}"), Response)

@@ -10,8 +10,8 @@ import trustme
 
 from relay.errors import ProxyDownError
 from relay.http.endpoints.proxied_sender import ProxiedSender
-from relay.http.endpoints.proxy_dial import MOST_ADDRESSES
-from relay.model.delivery import Answer, ErrorClass, Fault
+from relay.http.endpoints.proxy_dial import MAX_ADDRESSES
+from relay.model.delivery import ErrorClass, RequestError, Response
 from relay.model.destination import Destination, Tls
 from relay.model.endpoints import EndpointProxy
 from relay.rules.connection_budget import extra_sockets
@@ -126,8 +126,8 @@ async def test_addresses_that_are_silent_or_refused_do_not_hide_one_that_answers
 async def test_a_name_with_many_addresses_costs_the_proxy_only_a_few_connections(names):
     names["hooks.test"], port = [f"127.0.0.{number}" for number in range(2, 14)], free_port()
     async with proxied_route() as route:
-        assert isinstance(await route.send(f"http://hooks.test:{port}/"), Fault)
-    assert sum(each.endswith(f":{port}") for each in route.proxy.asked) == MOST_ADDRESSES
+        assert isinstance(await route.send(f"http://hooks.test:{port}/"), RequestError)
+    assert sum(each.endswith(f":{port}") for each in route.proxy.asked) == MAX_ADDRESSES
 
 
 @pytest.mark.parametrize("outage", OUTAGES)
@@ -143,7 +143,7 @@ async def test_an_outage_of_the_proxy_is_ours_and_nothing_goes_around_it(certifi
             await route.send(url)
         fault = await route.changes.get()
         assert (host.connections, route.site.arrivals) == ([], [])
-        assert fault.is_certain == (outage in {"refused", "hangs up", 407})
+        assert fault.is_total_outage == (outage in {"refused", "hangs up", 407})
         assert "proxy" not in str(raised.value)
         assert PASSWORD not in f"{raised.value!r} {raised.value.why} {fault}"
 
@@ -151,7 +151,7 @@ async def test_an_outage_of_the_proxy_is_ours_and_nothing_goes_around_it(certifi
 
         assert await route.changes.get() is None
         route.template = replace(route.template, connect_timeout_s=60.0)
-        assert isinstance(await route.send(url), Answer)
+        assert isinstance(await route.send(url), Response)
 
 
 async def test_a_proxy_with_an_untrusted_certificate_is_down_and_gets_no_password(certified):
@@ -190,7 +190,7 @@ async def test_a_refusal_for_one_host_is_its_failure_and_tells_nothing_of_the_pr
         route.proxy.for_host["hooks.test"] = refusal
         result = await route.send("http://hooks.test/")
     text = "cannot connect to hooks.test:80: it is unreachable, or webhooks may not be sent to it"
-    assert (result, route.changes.empty()) == (Fault(ErrorClass.CONNECT, text), True)
+    assert (result, route.changes.empty()) == (RequestError(ErrorClass.CONNECT, text), True)
 
 
 @pytest.mark.parametrize("limit", [429, "overloaded"])
@@ -211,14 +211,14 @@ async def test_a_proxy_at_its_limit_is_named_and_may_still_serve_some(limit):
     async with proxied_route() as route:
         await route.proxy.fail(limit)
         fault = await route.sender.test()
-    assert ("raise the proxy's request and tunnel limits" in fault.remedy, fault.is_certain) == (True, False)
+    assert ("raise the proxy's request and tunnel limits" in fault.remedy, fault.is_total_outage) == (True, False)
 
 
 async def test_a_407_that_asks_for_no_password_is_not_blamed_on_the_password():
     async with proxied_route() as route:
         route.proxy.for_host["127.0.0.1"] = "forbids"
         fault = await route.sender.test()
-    assert (fault.cause, fault.is_certain) == ("test_url", False)
+    assert (fault.cause, fault.is_total_outage) == ("test_url", False)
     assert "status 407" in fault.why
 
 
@@ -228,7 +228,7 @@ async def test_a_host_that_misbehaves_behind_a_healthy_proxy_has_failed_itself(b
         # Only the attempt gets the short limit. The test of the proxy, which begins after a second, has to pass.
         route.template = replace(route.template, connect_timeout_s=2 * SHORT_S)
         route.proxy.for_host["127.0.0.2"] = behaviour
-        assert isinstance(await route.send("http://127.0.0.2/"), Fault)
+        assert isinstance(await route.send("http://127.0.0.2/"), RequestError)
     assert route.changes.empty()
 
 
@@ -252,7 +252,7 @@ async def test_while_only_the_test_url_is_down_healthy_hosts_get_their_requests(
         route.proxy.for_host["127.0.0.1"] = 503
         with pytest.raises(ProxyDownError):
             await route.send(f"http://127.0.0.3:{free_port()}/")
-        assert not route.sender.proxy_fault.is_certain
+        assert not route.sender.proxy_error.is_total_outage
         assert (await route.send(host.url())).status == 204
 
 

@@ -7,18 +7,18 @@ import tracemalloc
 import pytest
 
 from relay.http.sender import Sender
-from relay.model.delivery import ErrorClass, Fault
+from relay.model.delivery import ErrorClass, RequestError
 from tests.support.ports import free_port
 from tests.support.receiver import HEADERS, UNSENDABLE, Connection, Handler, Receiver, answering, receiving
 from tests.unit.http.closing import CLOSE_S
 
 
-async def fault(sender: Sender, handler: Handler, body: bytes = b"{}", **settings: object) -> Fault:
+async def fault(sender: Sender, handler: Handler, body: bytes = b"{}", **settings: object) -> RequestError:
     async with receiving(handler, buffer_bytes=4096) as receiver:
         result = await sender.send(receiver.destination(**settings), HEADERS, body)
         if receiver.connections:
             receiver.connections[0].writer.transport.abort()
-    assert isinstance(result, Fault), result
+    assert isinstance(result, RequestError), result
     return result
 
 
@@ -44,7 +44,7 @@ async def test_the_deadline_applies_until_the_headers_are_complete(
         await respond(connection)
 
     result = await fault(sender, handler, deadline_s=0.2)
-    assert result == Fault(ErrorClass.DEADLINE, "timed out after 0.2 s while waiting for the response")
+    assert result == RequestError(ErrorClass.DEADLINE, "timed out after 0.2 s while waiting for the response")
 
 
 async def test_the_deadline_closes_a_connection_that_is_never_read(sender: Sender, start_clock) -> None:
@@ -58,7 +58,7 @@ async def test_the_deadline_closes_a_connection_that_is_never_read(sender: Sende
     async with receiving(handler, buffer_bytes=4096) as receiver:
         result = await sender.send(receiver.destination(deadline_s=0.2), HEADERS, bytes(UNSENDABLE))
         timed_out.set()
-        assert isinstance(result, Fault)
+        assert isinstance(result, RequestError)
         assert result.error_class is ErrorClass.DEADLINE
         assert result.detail.endswith("while sending the request")
         await asyncio.wait_for(receiver.connections[0].lost.wait(), CLOSE_S)
@@ -79,7 +79,7 @@ async def test_a_long_request_body_is_not_copied(sender: Sender, start_clock) ->
         _, most_bytes = tracemalloc.get_traced_memory()
         tracemalloc.stop()
         timed_out.set()
-    assert isinstance(result, Fault)
+    assert isinstance(result, RequestError)
     assert most_bytes < UNSENDABLE / 8
 
 
@@ -94,11 +94,11 @@ async def test_a_receiver_that_stops_sending_early_is_a_write_fault(sender: Send
     async with receiving(handler, buffer_bytes=4096) as receiver:
         result = await sender.send(receiver.destination(deadline_s=60.0), HEADERS, bytes(UNSENDABLE))
         timed_out.set()
-    assert result == Fault(ErrorClass.WRITE, "connection lost while sending the request: closed by the receiver")
+    assert result == RequestError(ErrorClass.WRITE, "connection lost while sending the request: closed by the receiver")
 
 
 async def test_closing_before_the_response_is_a_read_fault(sender: Sender) -> None:
-    assert await fault(sender, answering()) == Fault(
+    assert await fault(sender, answering()) == RequestError(
         ErrorClass.READ, "connection lost while waiting for the response: closed by the receiver"
     )
 
@@ -111,7 +111,7 @@ async def test_a_reset_before_the_headers_end_is_a_read_fault(sender: Sender, se
         await asyncio.sleep(0.01)  # otherwise the reset arrives before the data
         connection.reset()
 
-    assert await fault(sender, handler) == Fault(
+    assert await fault(sender, handler) == RequestError(
         ErrorClass.READ, "connection lost while waiting for the response: Connection reset by peer"
     )
 
@@ -163,7 +163,7 @@ async def test_a_response_that_is_not_http_is_a_protocol_fault(sender: Sender, s
 
 async def test_a_closed_port_is_a_connect_fault(sender: Sender) -> None:
     receiver = Receiver(port=free_port())
-    assert await sender.send(receiver.destination(), HEADERS, b"{}") == Fault(
+    assert await sender.send(receiver.destination(), HEADERS, b"{}") == RequestError(
         ErrorClass.CONNECT, f"cannot connect to 127.0.0.1:{receiver.port}: Connection refused"
     )
 
@@ -177,7 +177,7 @@ async def test_the_connect_timeout_is_a_connect_fault(sender: Sender) -> None:
                 url=f"http://127.0.0.1:{full.getsockname()[1]}/", connect_timeout_s=0.2, deadline_s=30.0
             )
         result = await sender.send(destination, HEADERS, b"{}")
-    assert isinstance(result, Fault)
+    assert isinstance(result, RequestError)
     assert (result.error_class, result.detail) == (
         ErrorClass.CONNECT,
         "timed out after 0.2 s while connecting (DNS, TCP, TLS)",
@@ -188,7 +188,7 @@ async def test_the_connect_timeout_is_a_connect_fault(sender: Sender) -> None:
 async def test_a_name_that_does_not_resolve_is_a_dns_fault(sender: Sender, host: str) -> None:
     async with receiving(answering()) as receiver:
         result = await sender.send(receiver.destination(url=f"http://{host}/secret"), HEADERS, b"{}")
-    assert isinstance(result, Fault)
+    assert isinstance(result, RequestError)
     assert result.error_class is ErrorClass.DNS
     assert result.detail.startswith(f"{host} does not resolve: ")
 
@@ -207,6 +207,6 @@ async def test_no_fault_shows_the_path_or_the_user_of_a_url(sender: Sender, star
         url = f"http://user:pass@127.0.0.1:{receiver.port}/services/T0/token?key=token"
         result = await sender.send(receiver.destination(url=url, deadline_s=1.0), HEADERS, bytes(2**20))
         receiver.connections[0].writer.transport.abort()
-    assert isinstance(result, Fault)
+    assert isinstance(result, RequestError)
     assert "pass" not in result.detail
     assert "token" not in result.detail

@@ -3,7 +3,7 @@
 import pytest
 
 from relay.http.sender import Sender
-from relay.model.delivery import Answer, ErrorClass, Fault
+from relay.model.delivery import ErrorClass, RequestError, Response
 from tests.support.receiver import HEADERS, OK, Connection, Handler, receiving
 
 
@@ -22,8 +22,10 @@ async def connections(sender: Sender, answer: bytes) -> tuple[list[tuple[int, by
     """Sends three requests; returns status and body of each response, and the number of connections."""
     async with receiving(repeating(answer)) as receiver:
         results = [await sender.send(receiver.destination(), HEADERS, b"{}") for _ in range(3)]
-    assert all(isinstance(result, Answer) for result in results), results
-    return [(result.status, result.body) for result in results if isinstance(result, Answer)], len(receiver.connections)
+    assert all(isinstance(result, Response) for result in results), results
+    return [(result.status, result.body) for result in results if isinstance(result, Response)], len(
+        receiver.connections
+    )
 
 
 _OK = b"HTTP/1.1 200 OK\r\n"
@@ -98,7 +100,7 @@ async def test_a_response_without_a_length_ends_with_the_connection(sender: Send
     async with receiving(handler) as receiver:
         for _ in range(2):
             result = await sender.send(receiver.destination(), HEADERS, b"{}")
-            assert isinstance(result, Answer)
+            assert isinstance(result, Response)
             assert result.body == b"fine"
     assert len(receiver.connections) == 2
 
@@ -107,7 +109,7 @@ async def test_a_trailer_is_not_a_header(sender: Sender) -> None:
     answer = b"HTTP/1.1 429 X\r\nTransfer-Encoding: chunked\r\n\r\n0\r\nRetry-After: 9\r\n\r\n"
     async with receiving(repeating(answer)) as receiver:
         result = await sender.send(receiver.destination(), HEADERS, b"{}")
-    assert isinstance(result, Answer)
+    assert isinstance(result, Response)
     assert "retry-after" not in result.headers
 
 
@@ -126,7 +128,7 @@ async def test_endless_trailers_do_not_change_the_status(sender: Sender, again: 
     start = b"HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n2\r\nok\r\n0\r\nX: "
     async with receiving(endless(start, again * 100)) as receiver:
         result = await sender.send(receiver.destination(deadline_s=60.0), HEADERS, b"{}")
-    assert isinstance(result, Answer)
+    assert isinstance(result, Response)
     assert (result.status, result.body) == (200, b"ok")
 
 
@@ -142,7 +144,7 @@ async def test_endless_trailers_do_not_change_the_status(sender: Sender, again: 
 async def test_endless_headers_are_a_protocol_fault(sender: Sender, start: bytes, again: bytes) -> None:
     async with receiving(endless(start, again * 100)) as receiver:
         result = await sender.send(receiver.destination(deadline_s=60.0), HEADERS, b"{}")
-    assert isinstance(result, Fault)
+    assert isinstance(result, RequestError)
     assert result.error_class is ErrorClass.PROTOCOL
 
 
@@ -151,9 +153,9 @@ async def test_a_complete_body_over_the_limit_keeps_the_connection(sender: Sende
     async with receiving(repeating(b"HTTP/1.1 500 X\r\nContent-Length: 6000\r\n\r\n" + page)) as receiver:
         for _ in range(3):
             result = await sender.send(receiver.destination(), HEADERS, b"{}")
-            assert isinstance(result, Answer)
+            assert isinstance(result, Response)
             assert result.body == page[:4096]
-        assert isinstance(await sender.send(receiver.destination(), HEADERS, b"{}"), Answer)
+        assert isinstance(await sender.send(receiver.destination(), HEADERS, b"{}"), Response)
     assert len(receiver.connections) == 1
 
 
@@ -161,6 +163,6 @@ async def test_data_after_the_response_closes_the_connection(sender: Sender) -> 
     async with receiving(repeating(OK + OK[:10])) as receiver:
         for _ in range(3):
             result = await sender.send(receiver.destination(), HEADERS, b"{}")
-            assert isinstance(result, Answer)
+            assert isinstance(result, Response)
             assert (result.status, result.body) == (200, b"ok")
     assert len(receiver.connections) == 3

@@ -14,12 +14,12 @@ from typing import TypeVar
 import pytest
 
 from relay.errors import ExpiredError, ShortageError, UnsentError
-from relay.http.resources.cpu_wait import MOST_S, Wait
+from relay.http.resources.cpu_wait import MAX_WAIT_S, CpuWait
 from relay.http.sender import Sender
-from relay.http.tls import handshake_pace, protocol
-from relay.http.tls.handshake_pace import MOST_IN_A_TURN
-from relay.model.delivery import Answer, AttemptResult, ErrorClass, Fault, Result, Settlement
-from relay.model.destination import Destination, OAuth2, Tenancy, Tls
+from relay.http.tls import handshake_rate, protocol
+from relay.http.tls.handshake_rate import MAX_PER_ITERATION
+from relay.model.delivery import AttemptResult, ErrorClass, RequestError, RequestResult, Response, Settlement
+from relay.model.destination import Destination, EndpointContext, OAuth2, Tls
 from tests.support import clock
 from tests.support.authority import Authority
 from tests.support.engine.standalone import new_deliverer
@@ -30,7 +30,7 @@ from tests.support.waiting import eventually
 
 T = TypeVar("T")
 
-# The tests skip `WAIT_S`, which leaves a stall about 15 s until a request reaches either its deadline or `MOST_S`.
+# The tests skip `WAIT_S`, which leaves a stall about 15 s until a request reaches either its deadline or `MAX_WAIT_S`.
 DEADLINE_S, WAIT_S = 15.0, 16.0
 NEVER_S = 1e6
 
@@ -56,8 +56,8 @@ def _never_late() -> None:
 
 @pytest.fixture
 def _unlimited_wait(monkeypatch: pytest.MonkeyPatch) -> None:
-    """On a busy machine, the last of 100 requests can be queued for longer than `MOST_S`."""
-    monkeypatch.setattr(Wait, "left_s", NEVER_S)
+    """On a busy machine, the last of 100 requests can be queued for longer than `MAX_WAIT_S`."""
+    monkeypatch.setattr(CpuWait, "remaining_s", NEVER_S)
 
 
 @pytest.fixture
@@ -74,17 +74,17 @@ def slow(monkeypatch: pytest.MonkeyPatch, site: TlsReceiver) -> Callable:
     """Makes a sender that admits a connection every `cost_s` seconds, and has just admitted all that it may at once."""
 
     async def make(cost_s: float) -> Sender:
-        monkeypatch.setattr(handshake_pace, "_FIRST_COST_S", cost_s)
-        monkeypatch.setattr(handshake_pace, "_WEIGHT", 0.0)
+        monkeypatch.setattr(handshake_rate, "_INITIAL_COST_S", cost_s)
+        monkeypatch.setattr(handshake_rate, "_WEIGHT", 0.0)
         sender = Sender()
-        for _ in range(MOST_IN_A_TURN):
-            await sender.handshakes.admission(asyncio.Future(), Wait(site.destination()))
+        for _ in range(MAX_PER_ITERATION):
+            await sender.handshakes.wait_for_admission(asyncio.Future(), CpuWait(site.destination()))
         return sender
 
     return make
 
 
-def post(sender: Sender, destination: Destination) -> asyncio.Task[Result]:
+def post(sender: Sender, destination: Destination) -> asyncio.Task[RequestResult]:
     return asyncio.create_task(sender.send(destination, [*HEADERS, ("Authorization", "")], b"{}"))
 
 
@@ -100,7 +100,7 @@ async def after_a_wait(sender: Sender, request: Awaitable[T], skip_time: Callabl
     return await waiting
 
 
-def is_under_way(wait: Wait) -> bool:
+def is_under_way(wait: CpuWait) -> bool:
     before_s = wait.spent_s
     return wait.spent_s > before_s
 
@@ -124,17 +124,19 @@ async def test_a_turn_of_the_loop_completes_few_of_many_handshakes(sender: Sende
     while not requests.done():
         counts.append(sender.handshakes.full + sender.handshakes.resumed)
         await asyncio.sleep(0)
-    assert all(isinstance(each, Answer) for each in await requests)
+    assert all(isinstance(each, Response) for each in await requests)
     assert counts[-1] == 100
-    assert max(after - before for before, after in itertools.pairwise(counts)) <= MOST_IN_A_TURN
+    assert max(after - before for before, after in itertools.pairwise(counts)) <= MAX_PER_ITERATION
 
 
 @pytest.mark.rest
 @pytest.mark.usefixtures("_unlimited_wait")
 async def test_a_tenant_with_one_request_passes_the_many_of_another(sender: Sender, site: TlsReceiver) -> None:
-    busy = [post(sender, site.destination(f"ep.{n}", tenancy=Tenancy("busy", 1))) for n in range(100)]
+    busy = [post(sender, site.destination(f"ep.{n}", endpoint_context=EndpointContext("busy", 1))) for n in range(100)]
     await in_line(sender, 90)
-    assert isinstance(await post(sender, site.destination("ep.quiet", tenancy=Tenancy("quiet", 1))), Answer)
+    assert isinstance(
+        await post(sender, site.destination("ep.quiet", endpoint_context=EndpointContext("quiet", 1))), Response
+    )
     assert sum(each.done() for each in busy) < 50
     await asyncio.gather(*busy)
 
@@ -153,19 +155,19 @@ async def test_the_wait_for_admission_counts_towards_no_time_limit(
 ) -> None:
     async with await slow(WAIT_S) as sender:
         destination = site.destination(deadline_s=DEADLINE_S, connect_timeout_s=DEADLINE_S)
-        assert isinstance(await after_a_wait(sender, post(sender, destination), skip_time), Answer)
+        assert isinstance(await after_a_wait(sender, post(sender, destination), skip_time), Response)
 
 
 async def test_the_wait_of_a_step_counts_towards_no_time_limit(sender: Sender, site: TlsReceiver, skip_time) -> None:
     destination = site.destination(deadline_s=DEADLINE_S, connect_timeout_s=DEADLINE_S)
-    wait = Wait(destination)
+    wait = CpuWait(destination)
     request = asyncio.create_task(sender.send(destination, [*HEADERS, ("Authorization", "")], b"{}", wait=wait))
     while not (request.done() or is_under_way(wait)):
-        for _ in range(2 * MOST_IN_A_TURN):
+        for _ in range(2 * MAX_PER_ITERATION):
             sender.handshakes.run("shop", lambda: None)
         await asyncio.sleep(0)
     skip_time(WAIT_S)
-    assert isinstance(await request, Answer)
+    assert isinstance(await request, Response)
     assert wait.spent_s > DEADLINE_S
 
 
@@ -175,7 +177,7 @@ async def test_the_wait_of_a_request_for_a_token_counts_towards_no_time_limit(
     async with await slow(WAIT_S) as sender, receiving(keep_answering) as plain:
         oauth2 = OAuth2(site.destination().url, "id", "secret")
         destination = plain.destination(auth=oauth2, tls=site.tls, deadline_s=DEADLINE_S)
-        assert isinstance(await after_a_wait(sender, post(sender, destination), skip_time), Answer)
+        assert isinstance(await after_a_wait(sender, post(sender, destination), skip_time), Response)
 
 
 async def test_a_receiver_that_hangs_times_out_although_its_request_has_waited(
@@ -184,7 +186,7 @@ async def test_a_receiver_that_hangs_times_out_although_its_request_has_waited(
     async with await slow(0.6) as sender, receiving(Connection.until_lost) as silent:
         destination = site.destination(url=f"https://127.0.0.1:{silent.port}/", connect_timeout_s=0.1)
         result = await post(sender, destination)
-    assert result == Fault(ErrorClass.CONNECT, "timed out after 0.1 s while connecting (DNS, TCP, TLS)")
+    assert result == RequestError(ErrorClass.CONNECT, "timed out after 0.1 s while connecting (DNS, TCP, TLS)")
 
 
 async def test_a_receiver_that_gives_up_on_our_late_handshake_is_not_at_fault(
@@ -205,14 +207,14 @@ async def test_a_receiver_that_hangs_times_out_although_our_handshake_was_late(
     async with receiving(Connection.until_lost) as silent:
         occupy(sender, "shop", 0.4)
         result = await post(sender, site.destination(url=f"https://127.0.0.1:{silent.port}/", connect_timeout_s=0.1))
-    assert isinstance(result, Fault)
+    assert isinstance(result, RequestError)
     assert result.error_class is ErrorClass.CONNECT
 
 
 async def test_a_peer_that_floods_a_waiting_handshake_is_cut_off(
     sender: Sender, site: TlsReceiver, monkeypatch
 ) -> None:
-    monkeypatch.setattr("relay.http.transport.LATE_S", NEVER_S)
+    monkeypatch.setattr("relay.http.transport.LATE_HANDSHAKE_S", NEVER_S)
 
     async def flood(connection: Connection) -> None:
         await connection.write(bytes(2**20))
@@ -221,7 +223,7 @@ async def test_a_peer_that_floods_a_waiting_handshake_is_cut_off(
     async with receiving(flood) as flooding:
         occupy(sender, "shop", 0.3)
         result = await post(sender, site.destination(url=f"https://127.0.0.1:{flooding.port}/"))
-    assert isinstance(result, Fault)
+    assert isinstance(result, RequestError)
     assert result.detail.endswith("failed: the peer has sent far more than a handshake needs")
 
 
@@ -244,7 +246,7 @@ async def test_a_job_is_released_before_its_wait_would_outlast_its_lease(slow: C
     async with await slow(NEVER_S) as sender:
         deliverer = new_deliverer(sender.send, remaining_s=lambda _job: destination.deadline_s + 4.1)
         result = await deliverer.deliver(claimed, destination)
-    assert result == AttemptResult(Settlement(claimed, "pending", charged=False), "shortage")
+    assert result == AttemptResult(Settlement(claimed, "pending", counts_as_attempt=False), "shortage")
     assert site.receiver.connections == []
 
 
@@ -273,8 +275,8 @@ async def test_a_stop_ends_the_requests_in_line_and_those_that_join_it(slow: Cal
 async def test_a_request_that_has_waited_too_long_is_not_written_to_its_new_connection(
     sender: Sender, site: TlsReceiver
 ) -> None:
-    wait, site.handler = Wait(site.destination()), Connection.until_lost
-    wait.add(MOST_S + 1)
+    wait, site.handler = CpuWait(site.destination()), Connection.until_lost
+    wait.add(MAX_WAIT_S + 1)
     with pytest.raises(ShortageError, match="CPU time"):
         await sender.send(site.destination(), [*HEADERS, ("Authorization", "")], b"{}", wait=wait)
     assert (sender.handshakes.full, sender.pool.busy, len(sender.pool.idle)) == (1, 0, 0)
@@ -290,20 +292,20 @@ async def test_a_job_that_expires_during_the_handshake_is_not_sent(sender: Sende
 
 @pytest.mark.usefixtures("_unlimited_wait")
 async def test_requests_in_line_take_the_connections_that_become_idle(monkeypatch, site: TlsReceiver) -> None:
-    monkeypatch.setattr(handshake_pace, "_FIRST_COST_S", NEVER_S)
-    monkeypatch.setattr(handshake_pace, "_WEIGHT", 0.0)
+    monkeypatch.setattr(handshake_rate, "_INITIAL_COST_S", NEVER_S)
+    monkeypatch.setattr(handshake_rate, "_WEIGHT", 0.0)
     site.handler = keep_answering
     async with Sender() as sender:
         results = await asyncio.gather(*(post(sender, site.destination()) for _ in range(100)))
-    assert all(isinstance(each, Answer) for each in results)
-    assert len(site.receiver.connections) <= MOST_IN_A_TURN
+    assert all(isinstance(each, Response) for each in results)
+    assert len(site.receiver.connections) <= MAX_PER_ITERATION
 
 
 async def test_a_closed_connection_is_freed_without_the_garbage_collector(sender: Sender, site: TlsReceiver) -> None:
     site.handler = keep_answering
     await post(sender, site.destination())
     [connection] = sender.pool.idle
-    assert isinstance(connection._transport, protocol.Secured)
+    assert isinstance(connection._transport, protocol.TlsProtocol)
     tls: weakref.ref[ssl.SSLObject] = weakref.ref(connection._transport._tls)
     del connection
     gc.disable()

@@ -1,8 +1,8 @@
 """Requests with a method and a path of their own, as they arrive."""
 
-from relay.model.destination import Destination, RequestForm
+from relay.model.destination import Destination, RequestTemplate
 
-FORM = RequestForm("*", "PATCH", "/a%2Fb%20%25")
+FORM = RequestTemplate("*", "PATCH", "/a%2Fb%20%25")
 
 
 async def test_the_method_and_the_path_are_those_of_one_request(sender, receiver):

@@ -9,7 +9,7 @@ import pytest
 
 from relay.http.connections import dial, resolver
 from relay.http.sender import Sender
-from relay.model.delivery import Answer, ErrorClass, Fault
+from relay.model.delivery import ErrorClass, RequestError, Response
 from relay.model.destination import Destination
 from tests.support.ports import one_port, port_of
 from tests.support.receiver import HEADERS, Connection, Handler, keep_answering, receiving, serving
@@ -20,7 +20,7 @@ from tests.unit.http.resolver import Names, send
 async def test_concurrent_connections_share_one_look_up(sender: Sender, names: Names) -> None:
     async with receiving(keep_answering) as receiver:
         results = await asyncio.gather(*(send(sender, receiver, "shared.test") for _ in range(20)))
-    assert all(isinstance(result, Answer) for result in results)
+    assert all(isinstance(result, Response) for result in results)
     assert names.asked == ["shared.test"]
 
 
@@ -29,11 +29,11 @@ async def test_a_failed_look_up_is_not_reused(sender: Sender, names: Names) -> N
     async with receiving(keep_answering) as receiver:
         results = await asyncio.gather(*(send(sender, receiver, "recovering.test") for _ in range(5)))
         for result in results:
-            assert result == Fault(
+            assert result == RequestError(
                 ErrorClass.DNS, "recovering.test does not resolve: Temporary failure in name resolution"
             )
         names.answers["recovering.test"] = ["127.0.0.1"]
-        assert isinstance(await send(sender, receiver, "recovering.test"), Answer)
+        assert isinstance(await send(sender, receiver, "recovering.test"), Response)
     assert names.asked == ["recovering.test"] * 2
 
 
@@ -44,18 +44,18 @@ async def test_names_that_hang_delay_neither_others_nor_the_exit(sender: Sender,
             for n in range(100)
         ]
         await eventually(lambda: len(names.asked) >= 100, every_s=0)
-        assert isinstance(await send(sender, receiver, "good.test"), Answer)
+        assert isinstance(await send(sender, receiver, "good.test"), Response)
         looking = [thread for thread in threading.enumerate() if thread.name == "dns"]
         assert len(looking) >= 100
         assert all(thread.daemon for thread in looking)
         names.released.set()
-        assert all(isinstance(result, Answer) for result in await asyncio.gather(*hanging))
+        assert all(isinstance(result, Response) for result in await asyncio.gather(*hanging))
 
 
 async def test_a_hanging_look_up_ends_at_the_connect_timeout(sender: Sender, names: Names) -> None:
     async with receiving(keep_answering) as receiver:
         result = await send(sender, receiver, "hangs.0.test", connect_timeout_s=0.1)
-    assert result == Fault(ErrorClass.CONNECT, "timed out after 0.1 s while connecting (DNS, TCP, TLS)")
+    assert result == RequestError(ErrorClass.CONNECT, "timed out after 0.1 s while connecting (DNS, TCP, TLS)")
     assert names.asked == ["hangs.0.test"]
 
 
@@ -75,7 +75,7 @@ async def test_a_look_up_that_fails_after_the_timeout_logs_nothing(
 async def test_a_hanging_look_up_ends_at_an_earlier_deadline(sender: Sender, names: Names) -> None:
     async with receiving(keep_answering) as receiver:
         result = await send(sender, receiver, "hangs.0.test", deadline_s=0.1)
-    assert result == Fault(ErrorClass.DEADLINE, "timed out after 0.1 s while connecting")
+    assert result == RequestError(ErrorClass.DEADLINE, "timed out after 0.1 s while connecting")
     assert names.asked == ["hangs.0.test"]
 
 
@@ -84,7 +84,7 @@ async def test_a_hanging_look_up_ends_at_an_earlier_deadline(sender: Sender, nam
 async def test_the_next_address_is_tried_if_one_refuses(sender: Sender, names: Names, answer: list[str]) -> None:
     names.answers["two.test"] = answer
     async with receiving(keep_answering) as receiver:
-        assert isinstance(await send(sender, receiver, "two.test"), Answer)
+        assert isinstance(await send(sender, receiver, "two.test"), Response)
     assert len(receiver.connections) == 1
 
 
@@ -93,7 +93,9 @@ async def test_it_is_a_connect_fault_if_all_addresses_refuse(sender: Sender, nam
     names.answers["dead.test"] = ["127.0.0.3", "127.0.0.4", "127.0.0.5"]
     async with receiving(keep_answering) as receiver:
         result = await send(sender, receiver, "dead.test")
-    assert result == Fault(ErrorClass.CONNECT, f"cannot connect to dead.test:{receiver.port}: Connection refused")
+    assert result == RequestError(
+        ErrorClass.CONNECT, f"cannot connect to dead.test:{receiver.port}: Connection refused"
+    )
 
 
 @pytest.mark.linux
@@ -102,7 +104,7 @@ async def test_unresponsive_addresses_fit_into_one_connect_timeout(sender: Sende
         silent = [socket.create_server((f"127.0.0.{n}", receiver.port), backlog=0) for n in (6, 7, 8)]
         clients = [socket.create_connection(each.getsockname()) for each in silent]
         names.answers["slow.test"] = ["127.0.0.6", "127.0.0.7", "127.0.0.8", "127.0.0.1"]
-        assert isinstance(await send(sender, receiver, "slow.test"), Answer)
+        assert isinstance(await send(sender, receiver, "slow.test"), Response)
         assert len(receiver.connections) == 1
         for each in (*clients, *silent):
             each.close()
@@ -122,18 +124,18 @@ def noting(seen: set[str]) -> Handler:
 async def test_a_new_address_of_a_name_is_used_under_steady_load(
     sender: Sender, names: Names, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(resolver, "FRESH_S", 0.0)
+    monkeypatch.setattr(resolver, "CACHE_TTL_S", 0.0)
     seen: set[str] = set()
     listeners = one_port("127.0.0.1", "127.0.0.2")
     destination = Destination(
         "moved", f"http://moved.test:{port_of(listeners[0])}/", deadline_s=60.0, connection_max_age_s=0.05
     )
     async with serving(noting(seen), *listeners):
-        assert isinstance(await sender.send(destination, HEADERS, b"{}"), Answer)
+        assert isinstance(await sender.send(destination, HEADERS, b"{}"), Response)
         assert seen == {"127.0.0.1"}
         names.answers["moved.test"] = ["127.0.0.2"]
         while "127.0.0.2" not in seen:
-            assert isinstance(await sender.send(destination, HEADERS, b"{}"), Answer)
+            assert isinstance(await sender.send(destination, HEADERS, b"{}"), Response)
     for listener in listeners:
         listener.close()
 

@@ -6,12 +6,12 @@ import pytest
 
 from relay.http import transport
 from relay.http.sender import Sender
-from relay.model.delivery import Answer, Result
+from relay.model.delivery import RequestResult, Response
 from tests.support.receiver import HEADERS, OK, Connection, Receiver, keep_answering, receiving
 from tests.unit.http.closing import CLOSE_S
 
 
-async def send(sender: Sender, receiver: Receiver) -> Result:
+async def send(sender: Sender, receiver: Receiver) -> RequestResult:
     return await sender.send(receiver.destination(), HEADERS, b"{}")
 
 
@@ -34,7 +34,7 @@ async def test_there_are_as_many_connections_as_concurrent_requests(sender: Send
     async with receiving(Rounds(20)) as receiver:
         for _ in range(5):
             results = await asyncio.gather(*(send(sender, receiver) for _ in range(20)))
-            assert all(isinstance(result, Answer) for result in results)
+            assert all(isinstance(result, Response) for result in results)
     assert len(receiver.connections) == 20
 
 
@@ -52,7 +52,7 @@ async def test_the_most_recently_used_connection_is_reused_first(sender: Sender)
 async def test_only_idle_connections_are_closed_after_a_while(
     sender: Sender, start_clock, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(transport, "IDLE_S", 0.05)
+    monkeypatch.setattr(transport, "IDLE_TIMEOUT_S", 0.05)
     rounds = Rounds(2)
     async with receiving(rounds) as receiver:
         await asyncio.gather(*(send(sender, receiver) for _ in range(2)))
@@ -63,7 +63,7 @@ async def test_only_idle_connections_are_closed_after_a_while(
         start_clock()
         await asyncio.wait_for(idle.lost.wait(), CLOSE_S)
         await rounds.barrier.wait()
-        assert isinstance(await busy, Answer)
+        assert isinstance(await busy, Response)
         for connection in receiver.connections:
             await asyncio.wait_for(connection.lost.wait(), CLOSE_S)
     assert len(receiver.connections) == 2
@@ -74,7 +74,7 @@ async def test_a_busy_connection_is_replaced_when_it_is_old(sender: Sender) -> N
         destination = receiver.destination(connection_max_age_s=0.05)
         while len(receiver.connections) < 4:
             result = await sender.send(destination, HEADERS, b"{}")
-            assert isinstance(result, Answer), result
+            assert isinstance(result, Response), result
         for connection in receiver.connections[:3]:
             await asyncio.wait_for(connection.lost.wait(), CLOSE_S)
 
@@ -89,7 +89,7 @@ async def test_a_request_may_outlast_the_age_of_its_connection(sender: Sender) -
     async with receiving(handler) as receiver:
         destination = receiver.destination(connection_max_age_s=0.05)
         for _ in range(2):
-            assert isinstance(await sender.send(destination, HEADERS, b"{}"), Answer)
+            assert isinstance(await sender.send(destination, HEADERS, b"{}"), Response)
     assert len(receiver.connections) == 2
 
 
@@ -98,7 +98,7 @@ async def test_connections_opened_together_expire_at_different_times(sender: Sen
         destination = receiver.destination(connection_max_age_s=1000)
         await asyncio.gather(*(sender.send(destination, HEADERS, b"{}") for _ in range(20)))
         [pool] = sender._transports.values()
-        ends_s = sorted(connection.old_at_s for connection in pool._idle)
+        ends_s = sorted(connection.reusable_until_s for connection in pool._idle)
     now_s = asyncio.get_running_loop().time()
     assert ends_s[-1] <= now_s + 1000
     assert ends_s[-1] - ends_s[0] > 50
@@ -117,7 +117,7 @@ async def test_a_connection_closed_by_the_receiver_is_not_reused(sender: Sender)
 
     async with receiving(handler) as receiver:
         for number in range(10):
-            assert isinstance(await send(sender, receiver), Answer)
+            assert isinstance(await send(sender, receiver), Response)
             await asyncio.wait_for(receiver.connections[number].lost.wait(), CLOSE_S)
     assert requests == len(receiver.connections) == 10
 
@@ -135,11 +135,11 @@ async def test_unsolicited_data_closes_an_idle_connection(sender: Sender, unsoli
 
     idle = asyncio.Event()
     async with receiving(handler) as receiver:
-        assert isinstance(await send(sender, receiver), Answer)
+        assert isinstance(await send(sender, receiver), Response)
         idle.set()
         await asyncio.wait_for(receiver.connections[0].lost.wait(), CLOSE_S)
         result = await send(sender, receiver)
-    assert isinstance(result, Answer)
+    assert isinstance(result, Response)
     assert (result.status, len(receiver.connections)) == (200, 2)
 
 
@@ -147,5 +147,5 @@ async def test_connections_are_shared_by_path_but_not_by_host(sender: Sender) ->
     async with receiving(keep_answering) as receiver:
         for url in ("127.0.0.1:{}/a", "127.0.0.1:{}/b?c", "localhost:{}/a"):
             destination = receiver.destination(url="http://" + url.format(receiver.port))
-            assert isinstance(await sender.send(destination, HEADERS, b"{}"), Answer)
+            assert isinstance(await sender.send(destination, HEADERS, b"{}"), Response)
     assert len(receiver.connections) == 2

@@ -8,7 +8,7 @@ import pytest
 import trustme
 
 from relay.http.sender import Sender
-from relay.model.delivery import Answer, ErrorClass, Fault
+from relay.model.delivery import ErrorClass, RequestError, Response
 from relay.model.destination import Tls
 from tests.support.receiver import HEADERS, OK, Connection, answering, keep_answering, receiving
 
@@ -28,7 +28,7 @@ async def test_a_proxy_receives_the_whole_url_and_its_credentials(sender: Sender
             url="http://empfänger.invalid/hook", proxy=f"http://user:hunter2@127.0.0.1:{proxy.port}"
         )
         for _ in range(2):
-            assert isinstance(await sender.send(destination, HEADERS, b"{}"), Answer)
+            assert isinstance(await sender.send(destination, HEADERS, b"{}"), Response)
     assert len(proxy.connections) == 1
     for head in heads:
         assert head.startswith(b"POST http://xn--empfnger-3za.invalid/hook HTTP/1.1\r\n")
@@ -55,7 +55,7 @@ async def test_tls_through_a_proxy_ends_at_the_receiver(sender: Sender, tmp_path
         )
         for _ in range(2):
             result = await sender.send(destination, HEADERS, b"{}")
-            assert isinstance(result, Answer), result
+            assert isinstance(result, Response), result
     assert len(proxy.connections) == 1
 
 
@@ -69,13 +69,13 @@ async def test_a_proxy_that_refuses_a_tunnel_is_a_connect_fault(sender: Sender) 
             url="https://receiver.invalid/hook", proxy=f"http://user:hunter2@127.0.0.1:{proxy.port}"
         )
         result = await sender.send(destination, HEADERS, b"{}")
-    assert result == Fault(ErrorClass.CONNECT, "the proxy refused CONNECT with status 407")
+    assert result == RequestError(ErrorClass.CONNECT, "the proxy refused CONNECT with status 407")
 
 
 async def test_a_dead_proxy_is_named_without_its_password(sender: Sender) -> None:
     async with receiving(answering()) as proxy:
         destination = proxy.destination(proxy=f"http://user:hunter2@127.0.0.1:{proxy.port}")
-    assert await sender.send(destination, HEADERS, b"{}") == Fault(
+    assert await sender.send(destination, HEADERS, b"{}") == RequestError(
         ErrorClass.CONNECT, f"cannot connect to 127.0.0.1:{proxy.port}: Connection refused"
     )
 
@@ -84,7 +84,7 @@ async def test_the_egress_policy_applies_to_the_proxy(sender: Sender) -> None:
     async with receiving(keep_answering) as proxy:
         destination = proxy.destination(proxy=f"http://127.0.0.1:{proxy.port}", egress="public")
         result = await sender.send(destination, HEADERS, b"{}")
-    assert isinstance(result, Fault)
+    assert isinstance(result, RequestError)
     assert result.error_class is ErrorClass.EGRESS
     assert proxy.connections == []
 
@@ -93,7 +93,7 @@ async def test_proxy_variables_are_ignored(sender: Sender, monkeypatch: pytest.M
     async with receiving(keep_answering) as proxy, receiving(keep_answering) as receiver:
         for name in ("HTTP_PROXY", "http_proxy", "ALL_PROXY", "all_proxy"):
             monkeypatch.setenv(name, f"http://127.0.0.1:{proxy.port}")
-        assert isinstance(await sender.send(receiver.destination(), HEADERS, b"{}"), Answer)
+        assert isinstance(await sender.send(receiver.destination(), HEADERS, b"{}"), Response)
     assert proxy.connections == []
 
 
@@ -118,7 +118,7 @@ async def test_an_https_proxy_tunnels_tls_inside_tls(sender: Sender, tmp_path: P
         )
         for _ in range(2):
             result = await sender.send(destination, HEADERS, b"{}")
-            assert isinstance(result, Answer), result
+            assert isinstance(result, Response), result
     assert len(proxy.connections) == 1
 
 
@@ -142,7 +142,7 @@ async def test_proxy_credentials_are_not_sent_through_the_tunnel(sender: Sender,
             proxy=f"http://user:hunter2@127.0.0.1:{proxy.port}",
             tls=Tls(ca_file=str(tmp_path / "ca.pem")),
         )
-        assert isinstance(await sender.send(destination, HEADERS, b"{}"), Answer)
+        assert isinstance(await sender.send(destination, HEADERS, b"{}"), Response)
     to_proxy, to_receiver = heads
     assert b"\r\nProxy-Authorization: Basic " + CREDENTIALS + b"\r\n" in to_proxy
     assert b"Proxy-Authorization" not in to_receiver
@@ -160,7 +160,7 @@ async def test_an_invalid_response_to_connect_is_a_connect_fault(sender: Sender,
             url="https://receiver.invalid/hook", proxy=f"http://user:hunter2@127.0.0.1:{proxy.port}"
         )
         result = await sender.send(destination, HEADERS, b"{}")
-    assert result == Fault(ErrorClass.CONNECT, "the proxy sent no HTTP response to CONNECT")
+    assert result == RequestError(ErrorClass.CONNECT, "the proxy sent no HTTP response to CONNECT")
 
 
 async def test_a_tls_fault_in_a_tunnel_names_the_receiver(sender: Sender) -> None:
@@ -174,6 +174,6 @@ async def test_a_tls_fault_in_a_tunnel_names_the_receiver(sender: Sender) -> Non
     async with receiving(tunnel) as proxy:
         destination = proxy.destination(url="https://receiver.invalid/hook", proxy=f"http://127.0.0.1:{proxy.port}")
         result = await sender.send(destination, HEADERS, b"{}")
-    assert isinstance(result, Fault)
+    assert isinstance(result, RequestError)
     assert result.error_class is ErrorClass.TLS
     assert result.detail.startswith("TLS handshake with receiver.invalid:443 failed: ")

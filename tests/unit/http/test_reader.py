@@ -9,14 +9,14 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from relay.http.connections.response_parser import (
-    BODY_BYTES,
-    HEAD_BYTES,
-    INTERIM_RESPONSES,
-    READ_BYTES,
-    MalformedError,
-    Reader,
+    MAX_BODY_BYTES,
+    MAX_HEAD_BYTES,
+    MAX_INTERIM_RESPONSES,
+    MAX_READ_BYTES,
+    MalformedResponseError,
+    ResponseReader,
 )
-from relay.model.delivery import Answer
+from relay.model.delivery import Response
 
 ANSWERS = [
     b"HTTP/1.1 200 OK\r\nContent-Length: 2\r\n\r\nok",
@@ -39,21 +39,21 @@ NO_STATUS_LINES = [
 MALFORMED = [
     *(line + REST for line in NO_STATUS_LINES),
     *(INTERIM + line + REST for line in NO_STATUS_LINES),
-    INTERIM * (INTERIM_RESPONSES + 1) + b"HTTP/1.1 200 OK" + REST,
-    b"HTTP/1.1 100 X\r\nX: " + b"y" * HEAD_BYTES + b"\r\n\r\nHTTP/1.1 200 OK" + REST,
+    INTERIM * (MAX_INTERIM_RESPONSES + 1) + b"HTTP/1.1 200 OK" + REST,
+    b"HTTP/1.1 100 X\r\nX: " + b"y" * MAX_HEAD_BYTES + b"\r\n\r\nHTTP/1.1 200 OK" + REST,
     b"HTTP/1.1 200 OK\r\nContent-Length: 1\r\nContent-Length: 2\r\n\r\n",
     b"HTTP/1.1 200 OK\r\nContent-Length: 18446744073709551616\r\n\r\n",
-    b"HTTP/1.1 200 OK\r\nX: " + b"y" * HEAD_BYTES + b"\r\nContent-Length: 0\r\n\r\n",
-    b"HTTP/1.1 200 OK\r\n" + b"X: y\r\n" * HEAD_BYTES + b"Content-Length: 0\r\n\r\n",
+    b"HTTP/1.1 200 OK\r\nX: " + b"y" * MAX_HEAD_BYTES + b"\r\nContent-Length: 0\r\n\r\n",
+    b"HTTP/1.1 200 OK\r\n" + b"X: y\r\n" * MAX_HEAD_BYTES + b"Content-Length: 0\r\n\r\n",
 ]
 
 
-def read(reader: Reader, segments: list[bytes]) -> Answer | None:
+def read(reader: ResponseReader, segments: list[bytes]) -> Response | None:
     """Returns the response in these segments, or None if it is incomplete."""
-    reader.expect()
+    reader.reset()
     for segment in segments:
         if reader.feed(segment):
-            return reader.answer()
+            return reader.response()
     return None
 
 
@@ -64,30 +64,30 @@ def cut(text: bytes, places: list[int]) -> list[bytes]:
 
 @given(st.sampled_from(ANSWERS), st.lists(st.integers(0, 2**16)))
 def test_a_response_is_the_same_in_any_segments(answer: bytes, places: list[int]) -> None:
-    whole, pieces = Reader(), Reader()
+    whole, pieces = ResponseReader(), ResponseReader()
     expected = read(whole, [answer])
     assert expected is not None
     assert read(pieces, cut(answer, places)) == expected
-    assert whole.keep
-    assert pieces.keep
+    assert whole.keep_alive
+    assert pieces.keep_alive
 
 
 @given(st.sampled_from(MALFORMED), st.lists(st.integers(0, 2**16), max_size=20))
 def test_a_malformed_response_is_refused_in_any_segments(text: bytes, places: list[int]) -> None:
-    with pytest.raises(MalformedError):
-        read(Reader(), cut(text, places))
+    with pytest.raises(MalformedResponseError):
+        read(ResponseReader(), cut(text, places))
 
 
 @pytest.mark.parametrize("start", [line[:13] for line in NO_STATUS_LINES if line not in {b"HTTP/1.1", b"HTTP/1.1 "}])
 def test_an_invalid_status_line_is_refused_before_its_end(start: bytes) -> None:
-    with pytest.raises(MalformedError, match="does not begin with HTTP/1"):
-        read(Reader(), [start])
+    with pytest.raises(MalformedResponseError, match="does not begin with HTTP/1"):
+        read(ResponseReader(), [start])
 
 
-@pytest.mark.parametrize("number", [1, INTERIM_RESPONSES])
+@pytest.mark.parametrize("number", [1, MAX_INTERIM_RESPONSES])
 def test_a_few_interim_responses_are_skipped(number: int) -> None:
-    answer = read(Reader(), [INTERIM * number + b"HTTP/1.1 200 OK" + REST])
-    assert answer == Answer(200, {"content-length": "0"}, b"")
+    answer = read(ResponseReader(), [INTERIM * number + b"HTTP/1.1 200 OK" + REST])
+    assert answer == Response(200, {"content-length": "0"}, b"")
 
 
 CHUNKED = b"Transfer-Encoding: chunked\r\n\r\n"
@@ -103,61 +103,61 @@ BROKEN_BODIES = [
 
 @given(st.sampled_from([200, 410, 429, 500]), st.sampled_from(BROKEN_BODIES), st.lists(st.integers(0, 2**16)))
 def test_a_malformed_body_keeps_status_and_headers(status: int, rest: bytes, places: list[int]) -> None:
-    reader = Reader()
+    reader = ResponseReader()
     answer = read(reader, cut(b"HTTP/1.1 %d X\r\nRetry-After: 7\r\n%s" % (status, rest), places))
     assert answer is not None
     assert (answer.status, answer.headers["retry-after"]) == (status, "7")
-    assert not reader.keep
+    assert not reader.keep_alive
 
 
 def test_spaces_around_a_header_value_are_removed() -> None:
-    answer = read(Reader(), [b"HTTP/1.1 200 OK\r\nX:\t a b \t\r\nContent-Length: 0 \r\n\r\n"])
-    assert answer == Answer(200, {"x": "a b", "content-length": "0"}, b"")
+    answer = read(ResponseReader(), [b"HTTP/1.1 200 OK\r\nX:\t a b \t\r\nContent-Length: 0 \r\n\r\n"])
+    assert answer == Response(200, {"x": "a b", "content-length": "0"}, b"")
 
 
 def test_the_values_of_a_repeated_header_are_joined() -> None:
-    answer = read(Reader(), [b"HTTP/1.1 200 OK\r\nX: a\r\nContent-Length: 0\r\nx: b\r\nX:\r\n\r\n"])
-    assert answer == Answer(200, {"x": "a, b, ", "content-length": "0"}, b"")
+    answer = read(ResponseReader(), [b"HTTP/1.1 200 OK\r\nX: a\r\nContent-Length: 0\r\nx: b\r\nX:\r\n\r\n"])
+    assert answer == Response(200, {"x": "a, b, ", "content-length": "0"}, b"")
 
 
 @given(st.lists(st.sampled_from(ANSWERS), min_size=2, max_size=5))
 def test_responses_on_one_connection_are_independent(answers: list[bytes]) -> None:
-    kept = Reader()
-    assert [read(kept, [answer]) for answer in answers] == [read(Reader(), [answer]) for answer in answers]
+    kept = ResponseReader()
+    assert [read(kept, [answer]) for answer in answers] == [read(ResponseReader(), [answer]) for answer in answers]
 
 
 def test_headers_of_interim_responses_are_dropped() -> None:
-    answer = read(Reader(), [ANSWERS[1]])
-    assert answer == Answer(422, {"a": "b", "content-length": "2"}, b"no")
+    answer = read(ResponseReader(), [ANSWERS[1]])
+    assert answer == Response(422, {"a": "b", "content-length": "2"}, b"no")
 
 
 @given(st.binary(max_size=200))
 def test_any_bytes_are_a_response_or_malformed(noise: bytes) -> None:
     for start in (b"", b"HTTP/1.1 200 OK\r\n", b"HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n"):
-        with contextlib.suppress(MalformedError):
-            read(Reader(), [start + noise])
+        with contextlib.suppress(MalformedResponseError):
+            read(ResponseReader(), [start + noise])
 
 
 def test_a_long_body_ends_the_response_at_the_limit() -> None:
-    reader = Reader()
+    reader = ResponseReader()
     answer = read(reader, [b"HTTP/1.1 200 OK\r\nContent-Length: 1000000\r\n\r\n", b"x" * 300_000])
     assert answer is not None
-    assert answer.body == b"x" * BODY_BYTES
-    assert not reader.keep
+    assert answer.body == b"x" * MAX_BODY_BYTES
+    assert not reader.keep_alive
 
 
 def test_endless_framing_ends_the_response_at_the_limit() -> None:
-    reader = Reader()
-    reader.expect()
+    reader = ResponseReader()
+    reader.reset()
     assert not reader.feed(b"HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n2\r\nok\r\n0\r\nX: ")
     read_bytes = 0
     while not reader.feed(b"y" * 1024):
         read_bytes += 1024
-    assert READ_BYTES - 2048 < read_bytes <= READ_BYTES
-    assert (reader.answer().body, reader.keep) == (b"ok", False)
+    assert MAX_READ_BYTES - 2048 < read_bytes <= MAX_READ_BYTES
+    assert (reader.response().body, reader.keep_alive) == (b"ok", False)
 
 
 def test_a_body_in_an_unknown_encoding_is_kept_as_it_came() -> None:
     body = gzip.compress(b"no")
     head = b"HTTP/1.1 400 X\r\nContent-Encoding: br\r\nContent-Length: %d\r\n\r\n" % len(body)
-    assert read(Reader(), [head + body]).body == body
+    assert read(ResponseReader(), [head + body]).body == body

@@ -4,13 +4,13 @@ import random
 
 import pytest
 
-from relay.http.tls.handshake_pace import MOST_IN_A_TURN, HandshakePace
-from relay.http.tls.round_robin import EARLY_TURNS, Turns
+from relay.http.tls.handshake_rate import MAX_PER_ITERATION, HandshakeRateLimiter
+from relay.http.tls.round_robin import PRIORITY_TURNS, RoundRobinQueue
 
 
-def line_of(*places: str) -> Turns[str]:
+def line_of(*places: str) -> RoundRobinQueue[str]:
     """The first letter of a place is its owner."""
-    line: Turns[str] = Turns()
+    line: RoundRobinQueue[str] = RoundRobinQueue()
     for place in places:
         line.add(place[0], place)
     return line
@@ -24,14 +24,14 @@ def test_owners_with_backlogs_get_equal_turns_however_many_places_each_has() -> 
 
 
 def test_a_few_newer_jobs_pass_an_event_for_thousands_that_is_still_arriving() -> None:
-    line: Turns[str] = Turns()
+    line: RoundRobinQueue[str] = RoundRobinQueue()
     for number in range(5_000):
         line.add(f"tenant-{number}", f"news-{number}", due_s=1.0)
         if number == 2_500:
-            for order in range(EARLY_TURNS + 1):
+            for order in range(PRIORITY_TURNS + 1):
                 line.add("late", f"order-{order}", due_s=2.0)
     served = [line.pop() for _ in range(100)]
-    assert [each for each in served if each.startswith("order")] == served[1 : 2 * EARLY_TURNS : 2]
+    assert [each for each in served if each.startswith("order")] == served[1 : 2 * PRIORITY_TURNS : 2]
 
 
 @pytest.mark.parametrize("seed", range(5))
@@ -52,20 +52,20 @@ def test_a_discarded_place_is_not_served() -> None:
     assert (len(line), line.pop(), len(line)) == (1, "b2", 0)
 
 
-def paced(cost_s: float) -> HandshakePace:
-    pace = HandshakePace()
+def paced(cost_s: float) -> HandshakeRateLimiter:
+    pace = HandshakeRateLimiter()
     for _ in range(100):
         pace.record(cost_s)
     return pace
 
 
-def admitted_in_ten_seconds(pace: HandshakePace, steps_waiting: int) -> int:
+def admitted_in_ten_seconds(pace: HandshakeRateLimiter, steps_waiting: int) -> int:
     admitted = 0
     for now_ms in range(10_000):
         for _ in range(pace.admissible(now_ms / 1000, steps_waiting)):
             pace.admit(now_ms / 1000)
             admitted += 1
-    return admitted - MOST_IN_A_TURN
+    return admitted - MAX_PER_ITERATION
 
 
 @pytest.mark.parametrize(
@@ -77,7 +77,12 @@ def test_the_pace_follows_the_cost_and_the_steps_that_wait(cost_s: float, steps_
 
 
 def test_a_turn_serves_more_handshakes_the_longer_other_work_has_made_it() -> None:
-    assert [paced(0.001).share(others_s) for others_s in (0.0, 0.003, 0.009, 60.0)] == [1, 1, 3, MOST_IN_A_TURN]
+    assert [paced(0.001).iteration_quota(others_s) for others_s in (0.0, 0.003, 0.009, 60.0)] == [
+        1,
+        1,
+        3,
+        MAX_PER_ITERATION,
+    ]
 
 
 def test_an_owner_in_line_gets_the_early_turn_when_it_adds_the_newest_job() -> None:

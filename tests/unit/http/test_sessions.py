@@ -13,7 +13,7 @@ from cryptography.hazmat.primitives import hashes, serialization
 
 from relay.http.sender import Sender
 from relay.http.tls import sessions
-from relay.model.delivery import Answer, Fault
+from relay.model.delivery import RequestError, Response
 from relay.model.destination import Tls
 from tests.support import clock
 from tests.support.authority import Authority
@@ -27,7 +27,7 @@ skip_time = clock.skip_time
 @pytest.fixture(autouse=True)
 def supported(monkeypatch: pytest.MonkeyPatch) -> None:
     """The leak of an older Python does no harm in a test."""
-    monkeypatch.setattr(sessions, "SUPPORTED", True)
+    monkeypatch.setattr(sessions, "RESUMPTION_SUPPORTED", True)
 
 
 @pytest.fixture
@@ -44,7 +44,7 @@ def later(monkeypatch: pytest.MonkeyPatch) -> Callable[[float], None]:
 async def resumes(sender: Sender, receiver: Receiver, tls: Tls, host: str = "localhost") -> bool:
     """Sends a request on a new connection; whether its handshake has resumed a session."""
     before = sender.handshakes.resumed
-    assert isinstance(await send(sender, receiver, tls, host), Answer)
+    assert isinstance(await send(sender, receiver, tls, host), Response)
     return sender.handshakes.resumed > before
 
 
@@ -63,7 +63,7 @@ async def test_later_connections_resume_the_session(sender: Sender, authority: A
 
 
 async def test_a_python_that_leaks_sessions_keeps_none(sender: Sender, authority: Authority, monkeypatch) -> None:
-    monkeypatch.setattr(sessions, "SUPPORTED", False)
+    monkeypatch.setattr(sessions, "RESUMPTION_SUPPORTED", False)
     async with receiving(answer_and_close, tls=authority.server("localhost")) as receiver:
         assert [await resumes(sender, receiver, Tls(ca_file=authority.file)) for _ in range(2)] == [False, False]
 
@@ -72,7 +72,7 @@ async def test_another_name_of_the_same_server_is_verified(sender: Sender, autho
     async with receiving(answer_and_close, tls=authority.server("localhost")) as receiver:
         await resumes(sender, receiver, Tls(ca_file=authority.file))
         result = await send(sender, receiver, Tls(ca_file=authority.file), "127.0.0.1")
-    assert isinstance(result, Fault)
+    assert isinstance(result, RequestError)
     assert "mismatch" in result.detail
 
 
@@ -86,7 +86,7 @@ async def test_other_authorities_verify_the_same_origin(sender: Sender, authorit
     async with receiving(answer_and_close, tls=authority.server("localhost")) as receiver:
         await resumes(sender, receiver, Tls(ca_file=authority.file))
         result = await send(sender, receiver, Tls(ca_file=Authority(tmp_path / "other").file))
-    assert isinstance(result, Fault)
+    assert isinstance(result, RequestError)
     assert "not trusted" in result.detail
 
 
@@ -94,7 +94,7 @@ async def test_a_session_does_not_lend_its_client_certificate(sender: Sender, au
     certificate, key = authority.client()
     async with receiving(answer_and_close, tls=client_wanted(authority, ssl.TLSVersion.TLSv1_3)) as receiver:
         await resumes(sender, receiver, Tls(authority.file, certificate, key))
-        assert isinstance(await send(sender, receiver, Tls(authority.file)), Fault)
+        assert isinstance(await send(sender, receiver, Tls(authority.file)), RequestError)
 
 
 async def test_resuming_does_not_prolong_a_verification(sender: Sender, authority: Authority, later) -> None:
@@ -156,7 +156,7 @@ async def test_a_server_that_closes_a_resumed_connection_costs_no_attempt(sender
 
     async with receiving(handler, tls=authority.server("localhost")) as receiver:
         for _ in range(3):
-            assert isinstance(await send(sender, receiver, Tls(ca_file=authority.file)), Answer)
+            assert isinstance(await send(sender, receiver, Tls(ca_file=authority.file)), Response)
     assert len(receiver.connections) == 4
 
 
@@ -175,7 +175,7 @@ async def test_a_server_that_hangs_on_a_session_costs_no_attempt(sender: Sender,
         url = f"https://localhost:{receiver.port}/"
         destination = receiver.destination(url=url, tls=tls, connect_timeout_s=60.0, deadline_s=180.0)
         for _ in range(2):
-            assert isinstance(await sender.send(destination, HEADERS, b"{}"), Answer)
+            assert isinstance(await sender.send(destination, HEADERS, b"{}"), Response)
     assert len(receiver.connections) == 3
 
 
@@ -185,7 +185,7 @@ async def test_a_reload_forgets_only_the_sessions_of_settings_that_are_gone(send
         for tls in (kept, gone):
             await resumes(sender, receiver, tls)
         sender.configure([receiver.destination(tls=kept)])
-        assert len(sender.handshakes.sessions._kept) == 1
+        assert len(sender.handshakes.sessions._entries) == 1
         assert await resumes(sender, receiver, kept)
 
 

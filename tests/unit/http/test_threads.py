@@ -6,11 +6,11 @@ import threading
 import pytest
 
 from relay.http.resources import threads
-from relay.http.resources.threads import Threads
+from relay.http.resources.threads import DaemonThreadPool
 
 
 def test_calls_in_a_row_share_threads() -> None:
-    workers, ran = Threads("test"), queue.SimpleQueue()
+    workers, ran = DaemonThreadPool("test"), queue.SimpleQueue()
     seen = set()
     for _ in range(200):
         workers.start(lambda: ran.put(threading.current_thread()))
@@ -19,8 +19,8 @@ def test_calls_in_a_row_share_threads() -> None:
 
 
 def test_no_call_is_lost_to_a_thread_that_is_ending(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(threads, "IDLE_S", 0.00005)
-    workers, ran, seen = Threads("test"), queue.SimpleQueue(), set()
+    monkeypatch.setattr(threads, "IDLE_TIMEOUT_S", 0.00005)
+    workers, ran, seen = DaemonThreadPool("test"), queue.SimpleQueue(), set()
     for _ in range(500):
         workers.start(lambda: ran.put(threading.current_thread()))
         seen.add(ran.get(timeout=30))

@@ -14,8 +14,8 @@ from pathlib import Path
 import pytest
 
 from relay.http.sender import Sender
-from relay.http.tls_context import why_slow
-from relay.model.delivery import Answer, ErrorClass, Fault
+from relay.http.tls_context import slow_tls_warning
+from relay.model.delivery import ErrorClass, RequestError, Response
 from relay.model.destination import Tls
 from tests.support.authority import Authority
 from tests.support.receiver import HEADERS, OK, UNSENDABLE, Connection, Receiver, blocking, keep_answering, receiving
@@ -30,7 +30,7 @@ def authority(tmp_path: Path) -> Authority:
 async def fault(sender: Sender, server: ssl.SSLContext, tls: Tls, host: str = "localhost") -> str:
     async with receiving(keep_answering, tls=server) as receiver:
         result = await send(sender, receiver, tls, host)
-    assert isinstance(result, Fault), result
+    assert isinstance(result, RequestError), result
     assert result.error_class is ErrorClass.TLS
     return result.detail
 
@@ -41,7 +41,7 @@ async def test_a_certificate_from_the_configured_authority_is_trusted(
 ) -> None:
     async with receiving(keep_answering, tls=authority.server(host)) as receiver:
         for _ in range(3):
-            assert isinstance(await send(sender, receiver, Tls(ca_file=authority.file), host), Answer)
+            assert isinstance(await send(sender, receiver, Tls(ca_file=authority.file), host), Response)
     assert len(receiver.connections) == 1
 
 
@@ -86,7 +86,7 @@ async def test_a_receiver_without_tls_is_a_tls_fault(sender: Sender, authority: 
 
     async with receiving(handler) as receiver:
         result = await send(sender, receiver, Tls(ca_file=authority.file))
-    assert isinstance(result, Fault)
+    assert isinstance(result, RequestError)
     assert result.error_class is ErrorClass.TLS
     assert "probably speaks no TLS" in result.detail
 
@@ -98,7 +98,9 @@ async def test_a_reset_during_the_handshake_is_a_tls_fault(sender: Sender, autho
 
     async with receiving(handler) as receiver:
         result = await send(sender, receiver, Tls(ca_file=authority.file))
-    assert result == Fault(ErrorClass.TLS, f"localhost:{receiver.port} closed the connection during the TLS handshake")
+    assert result == RequestError(
+        ErrorClass.TLS, f"localhost:{receiver.port} closed the connection during the TLS handshake"
+    )
 
 
 @contextlib.asynccontextmanager
@@ -124,7 +126,7 @@ async def refusing(context: ssl.SSLContext) -> AsyncIterator[Receiver]:
 async def refused(sender: Sender, server: ssl.SSLContext, tls: Tls) -> str:
     async with refusing(server) as receiver:
         result = await send(sender, receiver, tls)
-    assert isinstance(result, Fault)
+    assert isinstance(result, RequestError)
     assert result.error_class is ErrorClass.TLS
     return result.detail
 
@@ -136,7 +138,7 @@ async def test_a_required_client_certificate_is_presented(
     certificate, key = authority.client()
     tls = Tls(ca_file=authority.file, client_certificate_file=certificate, client_key_file=key)
     async with receiving(keep_answering, tls=client_wanted(authority, version)) as receiver:
-        assert isinstance(await send(sender, receiver, tls), Answer)
+        assert isinstance(await send(sender, receiver, tls), Response)
 
 
 async def test_a_client_certificate_is_presented_when_the_server_asks_after_the_request(
@@ -164,7 +166,7 @@ async def test_a_client_certificate_is_presented_when_the_server_asks_after_the_
     certificate, key = authority.client()
     tls = Tls(ca_file=authority.file, client_certificate_file=certificate, client_key_file=key)
     with blocking(converse, server) as port:
-        assert isinstance(await send(sender, Receiver(port=port), tls), Answer)
+        assert isinstance(await send(sender, Receiver(port=port), tls), Response)
     assert (presented[0], presented[-1]) == (False, True)
 
 
@@ -202,12 +204,12 @@ async def test_a_refused_handshake_names_the_ciphers(sender: Sender, authority: 
 
 @pytest.mark.parametrize(("openssl", "slow"), [((1, 1), False), ((3, 0), True), ((3, 1), True), ((3, 2), False)])
 def test_only_the_first_versions_of_openssl_3_are_called_slow(openssl: tuple[int, int], *, slow: bool) -> None:
-    assert ("OpenSSL" in (why_slow(openssl, resumes=True) or "")) is slow
-    assert "resumes no TLS session" in why_slow(openssl, resumes=False)
+    assert ("OpenSSL" in (slow_tls_warning(openssl, resumes=True) or "")) is slow
+    assert "resumes no TLS session" in slow_tls_warning(openssl, resumes=False)
 
 
 def test_two_causes_of_slow_connections_stay_apart() -> None:
-    assert why_slow((3, 0), resumes=False) == (
+    assert slow_tls_warning((3, 0), resumes=False) == (
         "OpenSSL 3.0 is slow at reading certificates (3.2 and newer are not), "
         "and this Python resumes no TLS session (3.12.7, 3.13.1 and newer do)"
     )
@@ -217,9 +219,9 @@ async def test_a_missing_file_is_a_fault_until_it_exists(sender: Sender, authori
     late = authority.folder / "late.pem"
     async with receiving(keep_answering, tls=authority.server("localhost")) as receiver:
         result = await send(sender, receiver, Tls(ca_file=str(late)))
-        assert result == Fault(ErrorClass.TLS, f"cannot use the TLS files {late}: No such file or directory")
+        assert result == RequestError(ErrorClass.TLS, f"cannot use the TLS files {late}: No such file or directory")
         authority.ca.cert_pem.write_to_path(str(late))
-        assert isinstance(await send(sender, receiver, Tls(ca_file=str(late))), Answer)
+        assert isinstance(await send(sender, receiver, Tls(ca_file=str(late))), Response)
 
 
 @pytest.mark.parametrize("scheme", ["http", "https"])
@@ -235,5 +237,5 @@ async def test_a_body_that_fills_all_buffers_arrives_whole(sender: Sender, autho
         url = f"{scheme}://127.0.0.1:{receiver.port}/"
         destination = receiver.destination(url=url, tls=Tls(ca_file=authority.file), deadline_s=60.0)
         result = await sender.send(destination, HEADERS, body)
-    assert isinstance(result, Answer), result
+    assert isinstance(result, Response), result
     assert arrived == [True]

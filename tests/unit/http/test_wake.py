@@ -4,12 +4,12 @@ import contextlib
 
 import pytest
 
-from relay.databases.wake_client import Unwoken, WakeClient
-from relay.model.databases import WakeAddress
+from relay.model.multidb import WakeAddress
+from relay.multidb.wake_client import WakeClient, WakeFailure
 from tests.support.receiver import Connection, Receiver, answering, receiving, status
 
 
-async def wake(url: str) -> Unwoken | None:
+async def wake(url: str) -> WakeFailure | None:
     with contextlib.closing(WakeClient(WakeAddress(url=url, token="the-token-that-only-wakes"))) as client:
         return await client.wake("north")
 
@@ -18,19 +18,19 @@ async def wake(url: str) -> Unwoken | None:
 async def test_a_silent_address_is_given_up() -> None:
     async with receiving(Connection.until_lost) as replica:
         url = replica.url("")
-        assert await wake(url) == Unwoken(f"{url} did not accept the request within 2 s")
+        assert await wake(url) == WakeFailure(f"{url} did not accept the request within 2 s")
 
 
 async def test_an_address_that_hangs_up_is_named() -> None:
     async with receiving(answering()) as replica:
         found = await wake(replica.url(""))
     assert found is not None
-    assert found.why.startswith(replica.url(""))
-    assert not found.is_unknown
+    assert found.reason.startswith(replica.url(""))
+    assert not found.is_unknown_database
 
 
 async def test_a_firewall_challenge_with_status_202_is_not_a_success() -> None:
     async with Receiver(status(202, x_amzn_waf_action="challenge")) as firewall:
         found = await wake(firewall.url(""))
     assert found is not None
-    assert "AWS WAF" in found.why
+    assert "AWS WAF" in found.reason

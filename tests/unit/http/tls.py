@@ -3,13 +3,13 @@
 import ssl
 
 from relay.http.sender import Sender
-from relay.model.delivery import Result
+from relay.model.delivery import RequestResult
 from relay.model.destination import Tls
 from tests.support.authority import Authority
 from tests.support.receiver import HEADERS, Receiver
 
 
-async def send(sender: Sender, receiver: Receiver, tls: Tls, host: str = "localhost") -> Result:
+async def send(sender: Sender, receiver: Receiver, tls: Tls, host: str = "localhost") -> RequestResult:
     destination = receiver.destination(url=f"https://{host}:{receiver.port}/", tls=tls)
     return await sender.send(destination, HEADERS, b"{}")
 

@@ -2,17 +2,17 @@
 
 import pytest
 
-from relay.model.delivery import Answer, ErrorClass, Failed, Fault, Result
-from relay.operator.ping_advice import advice, probe_advice, remedy_for
+from relay.model.delivery import ErrorClass, RequestError, RequestResult, Response, Retryable
+from relay.operator.ping_advice import explain_options_result, explain_result, suggest_remedy
 from relay.rules.outcomes.classify import classify
 
 
-def advised(result: Result) -> str:
-    return advice(result, classify(result, frozenset({422}), 0.0))
+def advised(result: RequestResult) -> str:
+    return explain_result(result, classify(result, frozenset({422}), 0.0))
 
 
-def answer(status: int, **headers: str) -> Answer:
-    return Answer(status, headers, b"")
+def answer(status: int, **headers: str) -> Response:
+    return Response(status, headers, b"")
 
 
 @pytest.mark.parametrize(
@@ -33,10 +33,10 @@ def answer(status: int, **headers: str) -> Answer:
         (answer(500), "The receiver failed", "would be retried later."),
         (answer(503, **{"retry-after": "30"}), "The receiver is overloaded", "would be suspended for 30 s."),
         (answer(599), "The receiver failed", "would be retried later."),
-        (Fault(ErrorClass.CONNECT, ""), "This machine cannot connect", "would be retried later."),
+        (RequestError(ErrorClass.CONNECT, ""), "This machine cannot connect", "would be retried later."),
     ],
 )
-def test_a_result_is_explained_with_its_consequence(result: Result, start: str, end: str) -> None:
+def test_a_result_is_explained_with_its_consequence(result: RequestResult, start: str, end: str) -> None:
     sentence = advised(result)
     assert sentence.startswith(start)
     assert sentence.endswith(end)
@@ -46,25 +46,25 @@ def test_a_result_is_explained_with_its_consequence(result: Result, start: str, 
     "error_class", sorted(set(ErrorClass) - {ErrorClass.STATUS, ErrorClass.LEASE_EXPIRED, ErrorClass.PATH})
 )
 def test_every_fault_that_a_receiver_can_cause_is_explained(error_class: ErrorClass) -> None:
-    explained = not advised(Fault(error_class, "")).startswith("A job")
+    explained = not advised(RequestError(error_class, "")).startswith("A job")
     assert explained == (error_class is not ErrorClass.INTERNAL)
 
 
 @pytest.mark.parametrize("detail", ["401 Unauthorized", "403 Forbidden"])
 def test_a_stored_refusal_points_to_the_secret(detail: str) -> None:
-    assert remedy_for(detail).startswith("check that the receiver has this destination's secret")
+    assert suggest_remedy(detail).startswith("check that the receiver has this destination's secret")
 
 
 def test_a_403_may_also_be_a_rate_limit() -> None:
-    assert ["throttles" in remedy_for(detail) for detail in ("401 Unauthorized", "403 Forbidden")] == [False, True]
+    assert ["throttles" in suggest_remedy(detail) for detail in ("401 Unauthorized", "403 Forbidden")] == [False, True]
 
 
 def redirected(url: str, location: str) -> list[str]:
     """What `ping`, its OPTIONS request and a finding advise."""
     result = answer(302, location=location)
     outcome = classify(result, frozenset(), 0.0, url=url)
-    assert isinstance(outcome, Failed)
-    return [advice(result, outcome), probe_advice(result, outcome), remedy_for(outcome.detail)]
+    assert isinstance(outcome, Retryable)
+    return [explain_result(result, outcome), explain_options_result(result, outcome), suggest_remedy(outcome.detail)]
 
 
 @pytest.mark.parametrize(
@@ -111,4 +111,4 @@ def test_no_other_redirect_is_advised(location: str) -> None:
     ],
 )
 def test_a_success_that_is_a_web_page_gets_a_warning(body: bytes, *, warned: bool) -> None:
-    assert ("is a web page" in advised(Answer(200, {"content-type": "text/html"}, body))) == warned
+    assert ("is a web page" in advised(Response(200, {"content-type": "text/html"}, body))) == warned

@@ -7,8 +7,8 @@ import pytest
 
 from relay.endpoints.explanation import EndpointCondition
 from relay.model.job_state import FailedAttempt, Holder, JobState, LastOperation
-from relay.model.story import SentRequest, Story
-from relay.operator.jobs.explanation import why, why_of_endpoint
+from relay.model.timeline import SentRequest, Story
+from relay.operator.jobs.explanation import explain_endpoint_job, explain_job
 from relay.rules.diagnosis.destination_condition import Condition
 from relay.rules.diagnosis.expired_leases import LEASE_ADVICE
 
@@ -30,7 +30,9 @@ PLAIN = JobState(
 
 def explain(*, budget: int | None = 12, replicas: int = 1, holder: Holder | None = None, **changes: object) -> str:
     changed = dataclasses.replace(PLAIN, holder=holder, **changes)  # type: ignore[arg-type]
-    return why(changed, budget=budget, condition=Condition(replicas) if replicas else None, replicas=replicas)
+    return explain_job(
+        changed, max_attempts=budget, condition=Condition(replicas) if replicas else None, replicas=replicas
+    )
 
 
 def behind(*, budget: int | None = 12, replicas: int = 1, **changes: object) -> str:
@@ -86,18 +88,18 @@ def test_due_without_a_replica() -> None:
 
 
 def test_due_at_a_destination_that_is_not_configured() -> None:
-    text = why(PLAIN, budget=None, condition=Condition(), replicas=1)
+    text = explain_job(PLAIN, max_attempts=None, condition=Condition(), replicas=1)
     assert text == "due for 3 s; no connected replica has this destination configured"
 
 
 def test_due_at_a_destination_that_some_replicas_lack() -> None:
-    text = why(PLAIN, budget=12, condition=Condition(2), replicas=3)
+    text = explain_job(PLAIN, max_attempts=12, condition=Condition(2), replicas=3)
     assert text == "due for 3 s; waiting for a free slot at billing; configured on only 2 of 3 replicas"
 
 
 @pytest.mark.parametrize("affected", [1, 2])
 def test_due_while_the_circuit_is_open_at_some_or_all_replicas(affected: int) -> None:
-    text = why(PLAIN, budget=12, condition=Condition(2, "open", affected, 12.0), replicas=2)
+    text = explain_job(PLAIN, max_attempts=12, condition=Condition(2, "open", affected, 12.0), replicas=2)
     waits = (
         "circuit open on 2 of 2 replicas; next probe in 12 s" if affected == 2 else "waiting for a free slot at billing"
     )
@@ -184,7 +186,9 @@ def test_a_due_job_of_an_endpoint_waits_for_a_visit_of_a_replica_that_serves_end
         "active", AT, "tenant", None, sealed=True, fault=None, failing_since=None, failing_why=None, probing=False,
         probe_at=None, first_run_at=AT, blocking_job=None, now=AT,
     )  # fmt: skip
-    assert [why_of_endpoint(PLAIN, endpoint, budget=12, replicas=0, asleep=each) for each in (True, False)] == [
+    assert [
+        explain_endpoint_job(PLAIN, endpoint, max_attempts=12, replicas=0, asleep=each) for each in (True, False)
+    ] == [
         "due for 3 s; the database is sleeping, so the job waits for the next visit or wake request",
         "due for 3 s; no replica is connected",
     ]

@@ -5,12 +5,12 @@ from datetime import UTC, datetime, timedelta
 
 import pytest
 
-from relay.model.story import Story
-from relay.operator.story import summary, wording
-from relay.operator.story.record import JobOperation, JobRecord, Pause, StoredRequest, Told
-from relay.operator.story.requests import forgotten, requests_of
-from relay.operator.story.waits import lane_spans, waits_of
-from relay.web.admin.drawing import Axis
+from relay.model.timeline import Story
+from relay.operator.timeline import summary, wording
+from relay.operator.timeline.record import JobOperation, JobRecord, JobTimeline, Pause, StoredRequest
+from relay.operator.timeline.requests import count_pruned_requests, number_requests
+from relay.operator.timeline.waits import compute_waits, lane_spans
+from relay.web.admin.timeline_layout import Axis
 
 
 def at(seconds):
@@ -32,8 +32,8 @@ PENDING = replace(DONE, status="pending", holds_lane=True, finished_at=None, ans
 
 
 def reasons(job, earlier=None, pauses=()):
-    spans = lane_spans(earlier, requests_of(earlier)) if earlier else []
-    return [(each.reason, each.duration_s) for each in waits_of(job, requests_of(job), spans, pauses)]
+    spans = lane_spans(earlier, number_requests(earlier)) if earlier else []
+    return [(each.reason, each.duration_s) for each in compute_waits(job, number_requests(job), spans, pauses)]
 
 
 @pytest.mark.parametrize(
@@ -59,23 +59,26 @@ def reasons(job, earlier=None, pauses=()):
     ],
 )
 def test_the_requests_that_used_an_attempt_are_known(job, used):
-    assert [each.used_attempt for each in requests_of(job)] == used
+    assert [each.used_attempt for each in number_requests(job)] == used
 
 
 def test_a_claim_that_was_returned_unsent_is_no_forgotten_request():
     job = replace(DONE, claims=4)
-    assert forgotten(job, requests_of(job)) == 0
+    assert count_pruned_requests(job, number_requests(job)) == 0
 
 
 @pytest.mark.parametrize(("stored", "attempts", "claims", "missing"), [([], 3, 3, 2), (failed(*[1] * 50), 1, 60, 9)])
 def test_requests_that_were_deleted_are_counted(stored, attempts, claims, missing):
     job = replace(DONE, attempts=attempts, claims=claims, stored=stored)
-    assert forgotten(job, requests_of(job)) == missing
+    assert count_pruned_requests(job, number_requests(job)) == missing
 
 
 def test_equal_failures_fold_and_say_which_used_an_attempt():
     job = replace(DONE, attempts=3, claims=5, stored=failed(1, 2, 3, 3))
-    assert [(wording.numbers(each), wording.attempts_used(each)) for each in wording.runs(requests_of(job))] == [
+    assert [
+        (wording.request_range(each), wording.attempts_used(each))
+        for each in wording.group_failures(number_requests(job))
+    ] == [
         ("requests 1 to 4", "attempts 1 and 2, plus 2 uncounted requests"),
         ("request 5", "attempt 3"),
     ]
@@ -133,13 +136,13 @@ def test_an_operators_retry_does_not_divide_a_run_of_failures():
 
 
 def test_20_ms_keep_their_room_beside_two_days():
-    places = Axis([at(0), at(0.02), at(172_800)], now=at(172_800)).places
+    places = Axis([at(0), at(0.02), at(172_800)], now=at(172_800)).positions
     assert 3 < places[at(0.02)] - places[at(0)] < places[at(172_800)] - places[at(0.02)]
 
 
 def totals(job, pauses=()):
-    requests = requests_of(job)
-    return summary.totals([Told(job, Story(requests, waits_of(job, requests, [], pauses)))])
+    requests = number_requests(job)
+    return summary.format_totals([JobTimeline(job, Story(requests, compute_waits(job, requests, [], pauses)))])
 
 
 def redriven(**detail):
@@ -203,6 +206,6 @@ def test_redriving_a_delivered_job_does_not_make_it_late():
 )
 def test_a_blocked_job_is_not_described_as_waiting_for_a_delivered_job(delivered_s, text):
     earlier = [replace(DONE, finished_at=at(delivered_s)), replace(PENDING, id=3)]
-    spans = [span for job in earlier for span in lane_spans(job, requests_of(job))]
+    spans = [span for job in earlier for span in lane_spans(job, number_requests(job))]
     blocked = replace(PENDING, id=4, status="blocked", created_at=at(1))
-    assert [wait.text for wait in waits_of(blocked, [], spans, [])] == [text]
+    assert [wait.text for wait in compute_waits(blocked, [], spans, [])] == [text]

@@ -5,7 +5,7 @@ from datetime import UTC, datetime
 
 import pytest
 
-from relay.operator.findings.of_table import TableState, TableUse, aged
+from relay.operator.findings.table_rules import TableActivity, TableState, aged_table_finding
 
 BUSY = TableState(
     age=150_000_000,
@@ -23,8 +23,10 @@ BUSY = TableState(
 
 def sentence(old_changes=0, **changed):
     table = replace(BUSY, **changed)
-    found = table.is_suspect and aged(table, TableUse(busiest_hour=0, old_changes=old_changes, vacuum_runs=False))
-    return found.sentence if found else ""
+    found = table.is_suspect and aged_table_finding(
+        table, TableActivity(busiest_hour=0, old_changes=old_changes, vacuum_runs=False)
+    )
+    return found.message if found else ""
 
 
 def test_vacuum_is_late_once_the_old_changes_exceed_what_any_usual_setting_allows():

@@ -8,11 +8,11 @@ import pytest
 from hypothesis import given, seed, settings
 from hypothesis import strategies as st
 
+from relay.cooperative import run_blocking
 from relay.model.body import NO_BODY, BodySecret
-from relay.model.destination import RequestForm
-from relay.rules.requests.body import UnusableBodyError, shaped
-from relay.rules.requests.body_syntax import LARGEST_BODY, BodyError, parse_body
-from relay.slices import at_once
+from relay.model.destination import RequestTemplate
+from relay.rules.requests.body import UnusableBodyError, render_body
+from relay.rules.requests.body_syntax import MAX_BODY_BYTES, BodySyntaxError, parse_body
 from tests.support.calls import calls
 from tests.support.manual.wire import JOB
 
@@ -22,11 +22,11 @@ PAYLOAD = r'{"n": 19.90, "s": "a\"\u00e9{topic}", "no": null, "o": {"a b": [1, t
 
 def work(written, payload=PAYLOAD, suffix="", **columns):
     job = replace(JOB, body=payload.encode() if isinstance(payload, str) else payload, **columns)
-    return shaped(job, RequestForm("*", body=parse_body(written)), suffix)
+    return render_body(job, RequestTemplate("*", body=parse_body(written)), suffix)
 
 
 def made(*arguments, **columns):
-    return at_once(work(*arguments, **columns)).body.decode()
+    return run_blocking(work(*arguments, **columns)).body.decode()
 
 
 def exactly(text):
@@ -78,7 +78,7 @@ def test_every_other_field_is_text():
         "payload_text": "not\0json",
     }
     written = {name: f"{{{name}}}" for name in expected}
-    sent = made(written, "not\0json", "{database}", entity_key='a:"é/:', tenant="acme", source="north")
+    sent = made(written, "not\0json", "{database}", entity_key='a:"é/:', tenant="acme", database_name="north")
     assert json.loads(sent) == expected
 
 
@@ -92,15 +92,17 @@ def test_the_last_of_equal_keys_counts_as_in_a_filter():
 
 
 def test_a_secret_is_sent_but_not_shown():
-    form = RequestForm("*", body=parse_body({"key": BodySecret('hunter2"{topic}')}))
-    assert json.loads(at_once(shaped(JOB, form, "")).body) == {"key": 'hunter2"{topic}'}
-    assert at_once(shaped(JOB, form, "", with_secrets=False)).body == b'{"key":"[withheld]"}'
+    form = RequestTemplate("*", body=parse_body({"key": BodySecret('hunter2"{topic}')}))
+    assert json.loads(run_blocking(render_body(JOB, form, "")).body) == {"key": 'hunter2"{topic}'}
+    assert run_blocking(render_body(JOB, form, "", with_secrets=False)).body == b'{"key":"[withheld]"}'
     assert "hunter2" not in repr(form)
 
 
 def test_an_entry_can_send_no_body_or_only_another_content_type():
-    assert at_once(shaped(JOB, RequestForm("*", body=NO_BODY), "")).body == b""
-    assert at_once(shaped(JOB, RequestForm("*", content_type="a/b"), "")) == replace(JOB, content_type="a/b")
+    assert run_blocking(render_body(JOB, RequestTemplate("*", body=NO_BODY), "")).body == b""
+    assert run_blocking(render_body(JOB, RequestTemplate("*", content_type="a/b"), "")) == replace(
+        JOB, content_type="a/b"
+    )
 
 
 @pytest.mark.parametrize(
@@ -134,7 +136,7 @@ def test_a_job_without_a_usable_value_has_no_body_and_the_field_is_named(written
 def test_the_largest_json_payload_fits_as_text_even_if_all_of_it_needs_escapes():
     payload = '"' + "\\" * (MIB - 2) + '"'
     sent = made({"a": "{payload_text}"}, payload)
-    assert (json.loads(sent), 2 * MIB < len(sent) < LARGEST_BODY) == ({"a": payload}, True)
+    assert (json.loads(sent), 2 * MIB < len(sent) < MAX_BODY_BYTES) == ({"a": payload}, True)
 
 
 def test_the_size_of_a_value_adds_no_python_calls():
@@ -217,5 +219,5 @@ def test_a_damaged_payload_is_refused_if_and_only_if_it_is_not_json(payload, pat
 
 
 def test_a_body_with_half_of_a_surrogate_pair_is_refused():
-    with pytest.raises(BodyError, match="has half of a surrogate pair"):
+    with pytest.raises(BodySyntaxError, match="has half of a surrogate pair"):
         parse_body({"text": "\ud83d"})

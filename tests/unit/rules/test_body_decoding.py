@@ -6,19 +6,19 @@ import zlib
 
 import pytest
 
-from relay.model.delivery import Answer, BodyFault
+from relay.model.delivery import BodyCheckError, Response
 from relay.model.destination import Destination
 from relay.rules.matching.filter_syntax import parse_response_check
 from relay.rules.outcomes.success_when import check_body
-from relay.rules.requests.method_and_path import PLAIN
+from relay.rules.requests.method_and_path import DEFAULT_TEMPLATE
 
 PROLOG = '<?xml version="1.0" encoding="%s"?>'
 WIDE = ("utf-16-le", "utf-16-be", "utf-32-le", "utf-32-be")
 
 
 def fault(check, body, charset=""):
-    answer = Answer(200, {"content-type": f"text/plain; charset={charset}"}, body[:4096], full_body=body)
-    return check_body(answer, Destination("shop", "", success_when=parse_response_check(check)), PLAIN)
+    answer = Response(200, {"content-type": f"text/plain; charset={charset}"}, body[:4096], full_body=body)
+    return check_body(answer, Destination("shop", "", success_when=parse_response_check(check)), DEFAULT_TEMPLATE)
 
 
 @pytest.mark.parametrize(
@@ -48,10 +48,10 @@ def test_text_is_found_in_any_charset(start, word, codec, charset):
     body = f"{start}<status>accepted: {word}</status>".encode(codec)
     for text in ("accepted", word):
         assert fault({"contains": text}, body, charset) is None
-        assert fault({"not": {"contains": text}}, body, charset) is BodyFault.MISMATCH
+        assert fault({"not": {"contains": text}}, body, charset) is BodyCheckError.MISMATCH
     for text in ("error", "échec"):
         assert fault({"not": {"contains": text}}, body, charset) is None
-        assert fault({"contains": text}, body, charset) is BodyFault.MISMATCH
+        assert fault({"contains": text}, body, charset) is BodyCheckError.MISMATCH
 
 
 def test_a_nul_terminator_is_ignored():
@@ -79,19 +79,19 @@ JSON = '{"ok": true, "état": "reçu", "note": "?"}'
 def test_a_few_invalid_bytes_do_not_fail_json(body, charset):
     parts = [{"path": "$.ok", "eq": True}, {"path": "$['état']", "eq": "reçu"}, {"path": "$.error", "exists": False}]
     assert fault({"all": parts}, body, charset) is None
-    assert fault({"path": "$.ok", "eq": False}, body, charset) is BodyFault.MISMATCH
+    assert fault({"path": "$.ok", "eq": False}, body, charset) is BodyCheckError.MISMATCH
 
 
 @pytest.mark.parametrize(
     ("check", "expected"),
     [
-        ({"not": {"contains": "ошибка"}}, BodyFault.NOT_TEXT),
-        ({"not": {"path": "$.status", "eq": "ошибка"}}, BodyFault.NOT_TEXT),
-        ({"not": {"path": "$.status", "prefix": "ош"}}, BodyFault.NOT_TEXT),
-        ({"path": "$.status", "lt": "о"}, BodyFault.NOT_TEXT),
-        ({"path": "$['код']", "exists": False}, BodyFault.NOT_TEXT),
-        ({"all": [{"contains": "status"}, {"not": {"contains": "ошибка"}}]}, BodyFault.NOT_TEXT),
-        ({"all": [{"contains": "done"}, {"not": {"contains": "ошибка"}}]}, BodyFault.MISMATCH),
+        ({"not": {"contains": "ошибка"}}, BodyCheckError.NOT_TEXT),
+        ({"not": {"path": "$.status", "eq": "ошибка"}}, BodyCheckError.NOT_TEXT),
+        ({"not": {"path": "$.status", "prefix": "ош"}}, BodyCheckError.NOT_TEXT),
+        ({"path": "$.status", "lt": "о"}, BodyCheckError.NOT_TEXT),
+        ({"path": "$['код']", "exists": False}, BodyCheckError.NOT_TEXT),
+        ({"all": [{"contains": "status"}, {"not": {"contains": "ошибка"}}]}, BodyCheckError.NOT_TEXT),
+        ({"all": [{"contains": "done"}, {"not": {"contains": "ошибка"}}]}, BodyCheckError.MISMATCH),
         ({"any": [{"contains": "status"}, {"contains": "ошибка"}]}, None),
     ],
 )
@@ -129,4 +129,4 @@ def test_declared_utf16_needs_no_ascii_characters(text, charset):
 
 
 def test_a_short_substring_is_not_found_in_binary_data():
-    assert fault({"contains": "OK"}, b"\x9b\x02OK\xf3") is BodyFault.NOT_TEXT
+    assert fault({"contains": "OK"}, b"\x9b\x02OK\xf3") is BodyCheckError.NOT_TEXT

@@ -7,17 +7,17 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from relay.model.delivery import (
-    Answer,
     Delivered,
     ErrorClass,
-    Failed,
-    Fault,
     Gone,
+    NonRetryable,
     Outcome,
-    Refused,
-    Unauthorized,
+    RequestError,
+    Response,
+    Retryable,
+    TokenUnavailable,
 )
-from relay.rules.outcomes.classify import classify, requested_wait_s, retry_after_s
+from relay.rules.outcomes.classify import classify, parse_retry_after, requested_wait_s
 
 NOW = datetime(2026, 3, 1, 12, 0, 0, tzinfo=UTC).timestamp()
 NONE: frozenset[int] = frozenset()
@@ -25,7 +25,7 @@ NONE: frozenset[int] = frozenset()
 
 def outcome(status: int, permanent: frozenset[int] = NONE, **headers: str) -> Outcome:
     named = {name.replace("_", "-"): value for name, value in headers.items()}
-    return classify(Answer(status, named, b""), permanent, NOW)
+    return classify(Response(status, named, b""), permanent, NOW)
 
 
 @pytest.mark.parametrize("status", [200, 201, 202, 204, 299])
@@ -36,13 +36,13 @@ def test_2xx_is_delivered(status: int) -> None:
 @pytest.mark.parametrize("status", [101, 304, 400, 401, 404, 408, 409, 418, 422, 425, 429, 500, 502, 503, 504, 599])
 def test_any_other_status_is_failed(status: int) -> None:
     result = outcome(status)
-    assert isinstance(result, Failed)
+    assert isinstance(result, Retryable)
     assert result.error_class is ErrorClass.STATUS
     assert str(status) in result.detail
 
 
 def test_a_permanent_status_is_refused() -> None:
-    assert outcome(400, frozenset({400})) == Refused(ErrorClass.STATUS, "400 Bad Request")
+    assert outcome(400, frozenset({400})) == NonRetryable(ErrorClass.STATUS, "400 Bad Request")
 
 
 def test_410_is_gone() -> None:
@@ -50,7 +50,7 @@ def test_410_is_gone() -> None:
 
 
 def test_410_is_refused_if_listed_as_permanent() -> None:
-    assert isinstance(outcome(410, frozenset({410})), Refused)
+    assert isinstance(outcome(410, frozenset({410})), NonRetryable)
 
 
 def test_2xx_is_delivered_even_if_listed_as_permanent() -> None:
@@ -61,11 +61,11 @@ def test_2xx_is_delivered_even_if_listed_as_permanent() -> None:
     "error_class", [each for each in ErrorClass if each not in {ErrorClass.TOKEN, ErrorClass.PATH, ErrorClass.BODY}]
 )
 def test_a_fault_keeps_its_error_class(error_class: ErrorClass) -> None:
-    assert classify(Fault(error_class, "why"), NONE, NOW) == Failed(error_class, "why")
+    assert classify(RequestError(error_class, "why"), NONE, NOW) == Retryable(error_class, "why")
 
 
 def test_without_an_access_token_the_attempt_did_not_fail() -> None:
-    assert classify(Fault(ErrorClass.TOKEN, "why\n"), NONE, NOW) == Unauthorized("why ")
+    assert classify(RequestError(ErrorClass.TOKEN, "why\n"), NONE, NOW) == TokenUnavailable("why ")
 
 
 @pytest.mark.parametrize(
@@ -82,7 +82,7 @@ def test_without_an_access_token_the_attempt_did_not_fail() -> None:
 )
 def test_the_detail_of_a_redirect_has_only_the_host(location: str, text: str) -> None:
     result = outcome(307, location=location)
-    assert result == Failed(ErrorClass.STATUS, f"307 Temporary Redirect, redirect to {text} not followed")
+    assert result == Retryable(ErrorClass.STATUS, f"307 Temporary Redirect, redirect to {text} not followed")
 
 
 @pytest.mark.parametrize(
@@ -103,8 +103,8 @@ def test_the_detail_of_a_redirect_has_only_the_host(location: str, text: str) ->
     ],
 )
 def test_a_redirect_on_the_same_host_says_what_differs_and_quotes_no_path(url: str, location: str, end: str) -> None:
-    result = classify(Answer(308, {"location": location}, b""), NONE, NOW, url=url)
-    assert isinstance(result, Failed)
+    result = classify(Response(308, {"location": location}, b""), NONE, NOW, url=url)
+    assert isinstance(result, Retryable)
     assert result.detail.endswith(end)
     assert "secret" not in result.detail
 
@@ -114,16 +114,16 @@ def test_a_redirect_on_the_same_host_says_what_differs_and_quotes_no_path(url: s
     st.dictionaries(st.sampled_from(["location", "retry-after", "date"]), st.text()),
 )
 def test_no_response_puts_control_characters_into_the_detail(status: int, headers: dict[str, str]) -> None:
-    result = classify(Answer(status, headers, b""), NONE, NOW, url="https://a.test/hook")
-    assert isinstance(result, Failed | Gone)
+    result = classify(Response(status, headers, b""), NONE, NOW, url="https://a.test/hook")
+    assert isinstance(result, Retryable | Gone)
     assert result.detail.isprintable()
     assert len(result.detail) < 500
 
 
 @given(st.text())
 def test_no_fault_puts_control_characters_into_the_detail(text: str) -> None:
-    result = classify(Fault(ErrorClass.READ, text), NONE, NOW)
-    assert isinstance(result, Failed)
+    result = classify(RequestError(ErrorClass.READ, text), NONE, NOW)
+    assert isinstance(result, Retryable)
     assert result.detail.isprintable()
     assert len(result.detail) <= 500
 
@@ -131,8 +131,8 @@ def test_no_fault_puts_control_characters_into_the_detail(text: str) -> None:
 @pytest.mark.parametrize("status", [429, 503])
 def test_429_and_503_have_the_requested_wait(status: int) -> None:
     result = outcome(status, retry_after="120")
-    assert isinstance(result, Failed)
-    assert result.hint_s == 120
+    assert isinstance(result, Retryable)
+    assert result.retry_after_s == 120
 
 
 @pytest.mark.parametrize(
@@ -149,7 +149,7 @@ def test_429_and_503_have_the_requested_wait(status: int) -> None:
     ],
 )
 def test_the_longest_of_several_retry_after_values_counts(values: str, wait_s: float) -> None:
-    assert requested_wait_s(Answer(503, {"retry-after": values}, b""), NOW) == wait_s
+    assert requested_wait_s(Response(503, {"retry-after": values}, b""), NOW) == wait_s
 
 
 @pytest.mark.parametrize(
@@ -169,7 +169,7 @@ def test_the_longest_of_several_retry_after_values_counts(values: str, wait_s: f
 )
 def test_an_invalid_retry_after_is_quoted_in_the_detail(values: str, quoted: str) -> None:
     result = outcome(429, retry_after=values)
-    assert isinstance(result, Failed)
+    assert isinstance(result, Retryable)
     expected = f"429 Too Many Requests; Retry-After is neither seconds nor a date: {quoted}"
     assert result.detail == expected
 
@@ -177,29 +177,29 @@ def test_an_invalid_retry_after_is_quoted_in_the_detail(values: str, quoted: str
 @pytest.mark.parametrize("value", ["0", "1.5", "Sun, 01 Mar 2020 12:00:00 GMT", "1, 2"])
 def test_a_valid_retry_after_is_not_quoted(value: str) -> None:
     result = outcome(429, retry_after=value)
-    assert isinstance(result, Failed)
+    assert isinstance(result, Retryable)
     assert result.detail == "429 Too Many Requests"
 
 
 @pytest.mark.parametrize("status", [301, 408, 409, 425, 500, 502])
 def test_retry_after_with_another_status_is_ignored(status: int) -> None:
     result = outcome(status, retry_after="120")
-    assert isinstance(result, Failed)
-    assert result.hint_s is None
+    assert isinstance(result, Retryable)
+    assert result.retry_after_s is None
 
 
 def test_a_fault_requests_no_wait() -> None:
-    assert requested_wait_s(Fault(ErrorClass.CONNECT, "refused"), NOW) is None
+    assert requested_wait_s(RequestError(ErrorClass.CONNECT, "refused"), NOW) is None
 
 
 def test_a_date_is_compared_with_the_date_of_the_response() -> None:
     wrong_clock = {"date": "Fri, 01 Jan 1999 00:00:00 GMT", "retry-after": "Fri, 01 Jan 1999 00:01:30 GMT"}
-    assert requested_wait_s(Answer(503, wrong_clock, b""), NOW) == 90
+    assert requested_wait_s(Response(503, wrong_clock, b""), NOW) == 90
 
 
 def test_a_date_is_compared_with_the_clock_without_a_valid_date() -> None:
     headers = {"date": "yesterday", "retry-after": "Sun, 01 Mar 2026 12:01:30 GMT"}
-    assert requested_wait_s(Answer(503, headers, b""), NOW) == 90
+    assert requested_wait_s(Response(503, headers, b""), NOW) == 90
 
 
 @pytest.mark.parametrize(
@@ -223,18 +223,18 @@ def test_a_date_is_compared_with_the_clock_without_a_valid_date() -> None:
     ],
 )
 def test_retry_after_is_seconds_a_unix_time_or_a_date_in_three_formats(value: str, wait_s: float) -> None:
-    assert retry_after_s(value, NOW) == wait_s
+    assert parse_retry_after(value, NOW) == wait_s
 
 
 def test_a_date_may_be_50_years_ahead() -> None:
-    wait = retry_after_s("Sun, 01 Mar 2076 12:00:00 GMT", NOW)
+    wait = parse_retry_after("Sun, 01 Mar 2076 12:00:00 GMT", NOW)
     assert wait is not None
     assert wait / (365.25 * 86_400) == pytest.approx(50, rel=0.001)
 
 
 @pytest.mark.parametrize(("year", "ahead"), [("76", 50), ("60", 34), ("27", 1), ("77", None), ("99", None)])
 def test_a_two_digit_year_is_at_most_50_years_ahead(year: str, ahead: int | None) -> None:
-    wait = retry_after_s(f"Sunday, 01-Mar-{year} 12:00:00 GMT", NOW)
+    wait = parse_retry_after(f"Sunday, 01-Mar-{year} 12:00:00 GMT", NOW)
     assert wait is not None
     assert round(wait / (365.25 * 86_400)) == (ahead or 0)
 
@@ -272,16 +272,16 @@ def test_a_two_digit_year_is_at_most_50_years_ahead(year: str, ahead: int | None
     ],
 )
 def test_an_invalid_retry_after_has_no_value(value: str) -> None:
-    assert retry_after_s(value, NOW) is None
+    assert parse_retry_after(value, NOW) is None
 
 
 @given(st.text() | st.from_regex(r"-?[0-9eE.+_]+"), st.floats(0, 1e12))
 def test_any_retry_after_is_invalid_or_a_finite_wait(value: str, now: float) -> None:
-    wait = retry_after_s(value, now)
+    wait = parse_retry_after(value, now)
     assert wait is None or (math.isfinite(wait) and wait >= 0)
 
 
 @given(st.datetimes(datetime(1970, 1, 1), datetime(9999, 1, 1)))  # noqa: DTZ001 - hypothesis wants naive bounds
 def test_every_date_from_the_standard_library_is_valid(moment: datetime) -> None:
     exact = moment.replace(microsecond=0, tzinfo=UTC)
-    assert retry_after_s(format_datetime(exact, usegmt=True), 0.0) == exact.timestamp()
+    assert parse_retry_after(format_datetime(exact, usegmt=True), 0.0) == exact.timestamp()

@@ -3,7 +3,7 @@
 import pytest
 
 from relay.model.destination_state import DestinationState
-from relay.rules.diagnosis.destination_condition import Condition, obstacle, summarise
+from relay.rules.diagnosis.destination_condition import Condition, describe_blocker, summarize
 
 NOW_S = 1_000.0
 ERROR = {"at": 990.0, "class": "status", "detail": "503 Service Unavailable", "trace_id": None}
@@ -37,7 +37,7 @@ FULL = {"learned": {"at_once": 4, "per_s": 40.3}}
     ],
 )  # fmt: skip
 def test_the_worst_state_is_the_obstacle(replicas: int, states: list[dict[str, object]], sentence: str | None) -> None:
-    assert obstacle(summarise(replicas, states, NOW_S)) == sentence
+    assert describe_blocker(summarize(replicas, states, NOW_S)) == sentence
 
 
 def test_a_state_is_stored_under_the_keys_that_earlier_releases_read() -> None:
@@ -46,19 +46,19 @@ def test_a_state_is_stored_under_the_keys_that_earlier_releases_read() -> None:
         "sifts": True, "limited": True, "limit": "rate", "short_of": "connections", "error": {**ERROR, "job": 7},
         "probes": 3, "window": 4,
     }  # fmt: skip
-    assert DestinationState.loaded({**stored, "of_a_later_release": 1}).stored() == stored
-    assert DestinationState().stored() == {}
+    assert DestinationState.from_json({**stored, "of_a_later_release": 1}).to_json() == stored
+    assert DestinationState().to_json() == {}
 
 
 def test_the_newest_error_of_all_replicas_counts() -> None:
     older = {"error": {**ERROR, "at": 900.0, "detail": "older"}}
-    error = summarise(2, [older, {"error": ERROR}], NOW_S).error
+    error = summarize(2, [older, {"error": ERROR}], NOW_S).error
     assert error is not None
     assert (error.detail, error.at.timestamp()) == ("503 Service Unavailable", 990.0)
 
 
 def test_without_a_replica_there_is_no_condition() -> None:
-    assert obstacle(None) == "no replica is connected"
+    assert describe_blocker(None) == "no replica is connected"
     assert Condition().replicas == 0
 
 
@@ -71,4 +71,4 @@ def test_without_a_replica_there_is_no_condition() -> None:
     ],
 )
 def test_a_limit_that_delays_due_jobs_is_named(limit: str, sentence: str) -> None:
-    assert obstacle(summarise(2, [{"limit": limit}], NOW_S)) == sentence
+    assert describe_blocker(summarize(2, [{"limit": limit}], NOW_S)) == sentence

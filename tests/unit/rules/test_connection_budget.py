@@ -25,7 +25,7 @@ def test_the_budget_is_the_least_that_setting_memory_and_files_allow(
     setting: int | None, files: int | None, memory_mib: int, size: int, bound: str
 ) -> None:
     budget = connection_budget(setting, files=files, memory_bytes=memory_mib * MIB, pool_size=4)
-    assert (budget.size, budget.bound) == (size, bound)
+    assert (budget.size, budget.limited_by) == (size, bound)
 
 
 def test_the_sockets_of_a_budget_leave_files_for_the_database_and_the_rest() -> None:

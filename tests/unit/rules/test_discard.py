@@ -11,7 +11,9 @@ from relay.rules.matching.discard import lane_discards
 from relay.rules.matching.topics import matches
 
 SHOP = Destination("shop", "", latest_only=("price", "stock.*"))
-PRICE = LaneJob(0, "e", "price", waits=True, due=True, revived=False, keeps_turn=False, expires_in_s=math.inf, age_s=1)
+PRICE = LaneJob(
+    0, "e", "price", waits=True, due=True, revived=False, holds_position=False, expires_in_s=math.inf, age_s=1
+)
 
 
 def decided(*changes: dict[str, object], rejected: tuple[int, ...] = (), **settings: object) -> dict[int, object]:
@@ -68,8 +70,8 @@ def test_a_revived_job_that_the_filter_rejects_supersedes_none() -> None:
 
 
 def test_the_job_with_the_lanes_place_in_the_queue_stays_until_its_claim_or_expiry() -> None:
-    assert decided({"keeps_turn": True}, {}, {}) == {2: 3}
-    assert decided({"keeps_turn": True, "expires_in_s": -1.0}, {}) == {1: "expired"}
+    assert decided({"holds_position": True}, {}, {}) == {2: 3}
+    assert decided({"holds_position": True, "expires_in_s": -1.0}, {}) == {1: "expired"}
 
 
 def test_topics_are_listed_as_in_a_subscription() -> None:

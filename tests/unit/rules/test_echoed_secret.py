@@ -7,7 +7,7 @@ from urllib.parse import quote_plus
 
 import pytest
 
-from relay.rules.outcomes.redact import redacted
+from relay.rules.outcomes.redact import redact
 
 SECRET = 'a"ü b/c<d-long-enough'
 WRITTEN: dict[str, Callable[[str], str]] = {
@@ -24,5 +24,5 @@ WRITTEN: dict[str, Callable[[str], str]] = {
 @pytest.mark.parametrize("form", WRITTEN)
 def test_an_encoded_echo_is_withheld(form: str, before: str, encode: Callable[[bytes], bytes]) -> None:
     echo = encode((before + WRITTEN[form](SECRET)).encode())
-    kept = redacted(echo, [SECRET]).replace(b"[withheld]", b"")
+    kept = redact(echo, [SECRET]).replace(b"[withheld]", b"")
     assert len(kept) <= 2 * len(before) + 2  # at most what stood before it, and the padding

@@ -4,7 +4,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from relay.rules.access.egress import canonical_host, host_fault, is_address, refusal
+from relay.rules.access.egress import address_error, canonical_host, host_error, is_address
 
 EVERYTHING = ("0.0.0.0/0", "::/0")
 NEVER_IPV4 = [
@@ -98,24 +98,24 @@ def embeddings(address: str) -> list[str]:
 @pytest.mark.parametrize("address", NEVER_IPV4 + NEVER_IPV6)
 @pytest.mark.parametrize("policy", ["any", "public", EVERYTHING])
 def test_every_policy_refuses_addresses_that_cannot_be_webhooks(address: str, policy: str | tuple[str, ...]) -> None:
-    assert "no policy allows it" in str(refusal(address, policy))
+    assert "no policy allows it" in str(address_error(address, policy))
 
 
 @pytest.mark.parametrize("address", NEVER_IPV4)
 @pytest.mark.parametrize("policy", ["any", EVERYTHING])
 def test_they_are_refused_when_embedded_in_ipv6(address: str, policy: str | tuple[str, ...]) -> None:
     for notation in embeddings(address):
-        assert "no policy allows it" in str(refusal(notation, policy)), notation
+        assert "no policy allows it" in str(address_error(notation, policy)), notation
 
 
 @pytest.mark.parametrize("address", ["127.0.0.1", "::1", "10.0.0.1", "192.168.1.1", "fd12::1", "8.8.8.8", "2600::1"])
 def test_any_allows_loopback_private_and_public_addresses(address: str) -> None:
-    assert refusal(address, "any") is None
+    assert address_error(address, "any") is None
 
 
 @pytest.mark.parametrize("address", ["8.8.8.8", "2600::1", "2a00:1450:4001:81b::200e"])
 def test_public_allows_internet_addresses(address: str) -> None:
-    assert refusal(address, "public") is None
+    assert address_error(address, "public") is None
 
 
 @pytest.mark.parametrize(
@@ -123,16 +123,16 @@ def test_public_allows_internet_addresses(address: str) -> None:
 )
 def test_public_refuses_other_addresses_also_embedded_in_ipv6(address: str) -> None:
     for notation in [address, *embeddings(address)]:
-        assert "egress policy (public)" in str(refusal(notation, "public")), notation
+        assert "egress policy (public)" in str(address_error(notation, "public")), notation
 
 
 @pytest.mark.parametrize("address", ["::1", "fd12::1", "fc00::1", "2001:db8::1", "fec0::1"])
 def test_public_refuses_ipv6_addresses_that_are_not_routed(address: str) -> None:
-    assert "egress policy (public)" in str(refusal(address, "public"))
+    assert "egress policy (public)" in str(address_error(address, "public"))
 
 
 def test_public_allows_a_public_address_behind_nat64() -> None:
-    assert refusal("64:ff9b::808:808", "public") is None
+    assert address_error("64:ff9b::808:808", "public") is None
 
 
 @pytest.mark.parametrize("block", REGISTERED)
@@ -140,18 +140,18 @@ def test_public_refuses_every_block_of_the_registries(block: str) -> None:
     network = ip_network(block)
     for address in (str(network[0]), str(network[-1])):
         for notation in [address, *(embeddings(address) if network.version == 4 else [])]:
-            assert refusal(notation, "public") is not None, notation
+            assert address_error(notation, "public") is not None, notation
 
 
 @pytest.mark.parametrize(
     "address", ["100.128.0.0", "172.32.0.0", "192.0.1.0", "198.20.0.0", "223.255.255.255", "2001:200::", "3fff:1000::"]
 )
 def test_public_allows_the_neighbours_of_those_blocks(address: str) -> None:
-    assert refusal(address, "public") is None
+    assert address_error(address, "public") is None
 
 
 def test_the_reason_names_the_address_behind_a_prefix_of_64_bits() -> None:
-    assert refusal("64:ff9b:1:0:a:0:100:0", "public") == (
+    assert address_error("64:ff9b:1:0:a:0:100:0", "public") == (
         "10.0.0.1 is outside the destination's egress policy (public) (embedded in 64:ff9b:1:0:a:0:100:0)"
     )
 
@@ -159,61 +159,61 @@ def test_the_reason_names_the_address_behind_a_prefix_of_64_bits() -> None:
 @given(st.sampled_from([48, 56, 64, 96]), st.integers(0, 0xFFFF), st.integers(0, 255))
 def test_no_local_prefix_or_suffix_hides_a_refused_address(length: int, subnet: int, suffix: int) -> None:
     prefix = str(ip_network(f"64:ff9b:1:{subnet:x}::/{length}", strict=False))
-    assert refusal(translated(prefix, "10.0.0.1", suffix), "public") is not None
-    assert refusal(translated(prefix, "10.0.0.1", suffix), ("1.0.0.0/8", "8.0.0.0/8")) is not None
-    assert refusal(translated(prefix, "169.254.169.254", suffix), "any") is not None
+    assert address_error(translated(prefix, "10.0.0.1", suffix), "public") is not None
+    assert address_error(translated(prefix, "10.0.0.1", suffix), ("1.0.0.0/8", "8.0.0.0/8")) is not None
+    assert address_error(translated(prefix, "169.254.169.254", suffix), "any") is not None
 
 
 @pytest.mark.parametrize("prefix", LOCAL_PREFIXES)
 def test_public_allows_a_public_address_behind_a_local_prefix(prefix: str) -> None:
-    assert refusal(translated(prefix, "8.8.4.4"), "public") is None
+    assert address_error(translated(prefix, "8.8.4.4"), "public") is None
 
 
 @pytest.mark.parametrize("length", [32, 40, 48, 56, 64, 96])
 @pytest.mark.parametrize("prefix", ["64:ff9b::", "fd00:64::"])
 def test_public_refuses_a_private_address_behind_other_prefixes_that_are_not_global(prefix: str, length: int) -> None:
-    assert refusal(translated(f"{prefix}/{length}", "10.0.0.1", suffix=8), "public") is not None
+    assert address_error(translated(f"{prefix}/{length}", "10.0.0.1", suffix=8), "public") is not None
 
 
 def test_a_list_of_networks_allows_its_members_only() -> None:
     policy = ("10.0.0.0/8", "fd12::/16")
-    assert refusal("10.1.2.3", policy) is None
-    assert refusal("::ffff:10.1.2.3", policy) is None
-    assert refusal("fd12::9%eth0", policy) is None
-    assert refusal("11.1.2.3", policy) == (
+    assert address_error("10.1.2.3", policy) is None
+    assert address_error("::ffff:10.1.2.3", policy) is None
+    assert address_error("fd12::9%eth0", policy) is None
+    assert address_error("11.1.2.3", policy) == (
         "11.1.2.3 is outside the destination's egress policy (10.0.0.0/8, fd12::/16)"
     )
-    assert refusal("::ffff:8.8.8.8", policy) == (
+    assert address_error("::ffff:8.8.8.8", policy) == (
         "8.8.8.8 is outside the destination's egress policy (10.0.0.0/8, fd12::/16) "
         f"(embedded in {IPv6Address('::ffff:8.8.8.8')})"
     )
 
 
 def test_an_empty_list_allows_nothing() -> None:
-    assert refusal("8.8.8.8", ()) is not None
+    assert address_error("8.8.8.8", ()) is not None
 
 
 @pytest.mark.parametrize("address", ["", "localhost", "1.2.3", "0x7f.1", "[::1]", "1.2.3.4\n"])
 def test_text_that_is_not_an_address_is_refused(address: str) -> None:
-    assert "is not an IP address" in str(refusal(address, "any"))
+    assert "is not an IP address" in str(address_error(address, "any"))
 
 
 def test_an_unknown_policy_is_an_error() -> None:
     with pytest.raises(ValueError, match="'everything'"):
-        refusal("8.8.8.8", "everything")
+        address_error("8.8.8.8", "everything")
 
 
 @given(st.ip_addresses(), st.sampled_from(["any", "public", EVERYTHING, ("10.0.0.0/8",)]))
 def test_any_allows_everything_that_another_policy_allows(
     address: IPv4Address | IPv6Address, policy: str | tuple[str, ...]
 ) -> None:
-    assert refusal(str(address), policy) is not None or refusal(str(address), "any") is None
+    assert address_error(str(address), policy) is not None or address_error(str(address), "any") is None
 
 
 @given(st.ip_addresses(v=4), st.sampled_from(["any", "public", EVERYTHING, ("10.0.0.0/8",)]))
 def test_a_mapped_address_is_checked_as_its_ipv4_address(address: IPv4Address, policy: str | tuple[str, ...]) -> None:
-    mapped = refusal(f"::ffff:{address}", policy)
-    assert (mapped is None) == (refusal(str(address), policy) is None)
+    mapped = address_error(f"::ffff:{address}", policy)
+    assert (mapped is None) == (address_error(str(address), policy) is None)
 
 
 @pytest.mark.parametrize(
@@ -312,7 +312,7 @@ def test_every_address_is_its_own_canonical_host(address: IPv4Address | IPv6Addr
     ],
 )
 def test_a_valid_host_has_no_fault(host: str) -> None:
-    assert host_fault(host) is None
+    assert host_error(host) is None
 
 
 @pytest.mark.parametrize(
@@ -329,7 +329,7 @@ def test_a_valid_host_has_no_fault(host: str) -> None:
     ],
 )
 def test_an_unusual_notation_is_refused_with_the_usual_one(host: str) -> None:
-    assert host_fault(host) == f"{host} is an unusual notation of 127.0.0.1; write 127.0.0.1"
+    assert host_error(host) == f"{host} is an unusual notation of 127.0.0.1; write 127.0.0.1"
 
 
 @pytest.mark.parametrize(
@@ -357,15 +357,15 @@ def test_an_unusual_notation_is_refused_with_the_usual_one(host: str) -> None:
     ],
 )
 def test_an_invalid_host_is_refused_with_the_reason(host: str, fault: str) -> None:
-    assert host_fault(host) == fault
+    assert host_error(host) == fault
 
 
 @given(st.text("0123456789abcdefx.:%", min_size=1))
 def test_every_valid_address_has_its_usual_notation(host: str) -> None:
-    if host_fault(host) is None:
+    if host_error(host) is None:
         assert is_address(host) == is_address(canonical_host(host))
 
 
 @given(st.ip_addresses())
 def test_an_address_has_a_fault_only_if_every_policy_refuses_it(address: IPv4Address | IPv6Address) -> None:
-    assert host_fault(str(address)) == refusal(str(address), "any")
+    assert host_error(str(address)) == address_error(str(address), "any")

@@ -106,7 +106,7 @@ def test_a_payload_that_cannot_be_evaluated_is_sent_whatever_the_filter(body: by
 def test_a_bad_filter_is_refused_with_its_place(written: object, place: tuple[object, ...], words: str) -> None:
     with pytest.raises(FilterError, match=words) as refused:
         parse_filter(written)
-    assert refused.value.place == place
+    assert refused.value.location == place
 
 
 @pytest.mark.parametrize(

@@ -7,7 +7,7 @@ import pytest
 
 from relay.model.destination import Destination, OAuth2, PrivateKey, Signature
 from relay.model.fleet import Disagreement, Fingerprint
-from relay.rules.diagnosis.fingerprints import disagreement, fingerprints_of, target
+from relay.rules.diagnosis.fingerprints import compute_fingerprints, find_disagreement, fingerprint_input
 
 SHOP = Destination("shop", "https://shop.example/hook", secrets=(b"old", b"new"))
 
@@ -24,7 +24,7 @@ def published(*replicas):
     "replicas", [("u",), ("u", "u"), ("u old", "u old"), ("u old", "u old new"), ("u old new", "u new", "u new")]
 )
 def test_replicas_with_one_url_and_a_common_secret_agree(replicas):
-    assert disagreement(published(*replicas)) is None
+    assert find_disagreement(published(*replicas)) is None
 
 
 @pytest.mark.parametrize(
@@ -37,7 +37,7 @@ def test_replicas_with_one_url_and_a_common_secret_agree(replicas):
     ],
 )
 def test_a_disagreement_names_its_subject_its_sides_and_its_age(replicas, expected):
-    assert disagreement(published(*replicas)) == expected
+    assert find_disagreement(published(*replicas)) == expected
 
 
 @pytest.mark.parametrize(
@@ -50,12 +50,12 @@ def test_a_disagreement_names_its_subject_its_sides_and_its_age(replicas, expect
     ],
 )
 def test_the_url_and_every_kind_of_signing_secret_are_compared(change):
-    assert target(replace(SHOP, **change)) != target(SHOP)
+    assert fingerprint_input(replace(SHOP, **change)) != fingerprint_input(SHOP)
 
 
 def test_tokens_limits_and_the_order_of_secrets_are_not_compared():
     own = {"headers": (("Authorization", "Bearer of-this-pod"),), "auth": OAuth2("https://id.example", "a", "b")}
-    assert target(replace(SHOP, secrets=(b"new", b"old"), max_in_flight=1, **own)) == target(SHOP)
+    assert fingerprint_input(replace(SHOP, secrets=(b"new", b"old"), max_in_flight=1, **own)) == fingerprint_input(SHOP)
 
 
 def test_a_guess_costs_a_scrypt_hash_for_each_database_and_destination():
@@ -63,7 +63,7 @@ def test_a_guess_costs_a_scrypt_hash_for_each_database_and_destination():
         return hashlib.scrypt(text, salt=salt, n=16_384, r=8, p=1, dklen=8).hex()
 
     # Replicas of different versions compare these values.
-    assert fingerprints_of("shop", target(replace(SHOP, secrets=(b"1",))), "17.5") == {
+    assert compute_fingerprints("shop", fingerprint_input(replace(SHOP, secrets=(b"1",))), "17.5") == {
         "url": slow(b'"https://shop.example/hook"', b"17.5 shop url"),
         "secrets": [slow(b'"31"', b"17.5 shop secret")],
     }

@@ -2,12 +2,12 @@
 
 import pytest
 
-from relay.model.finding import finding
-from relay.rules.diagnosis.incidents import Backlog, Problem, Waiting, decide, next_check_s
+from relay.model.finding import make_finding
+from relay.rules.diagnosis.incidents import BacklogSample, Problem, Waiting, decide, next_check_s
 
 EPOCH_S = 1e9
-FAILING = Problem(finding("jobs_failing", "shop", "cause", "remedy"))
-OVERDUE = Problem(finding("jobs_overdue", "shop", "cause", "remedy"))
+FAILING = Problem(make_finding("jobs_failing", "shop", "cause", "remedy"))
+OVERDUE = Problem(make_finding("jobs_overdue", "shop", "cause", "remedy"))
 SYMBOLS = {"F": FAILING, "O": OVERDUE, "w": Waiting(), ".": None}
 
 
@@ -57,16 +57,16 @@ BACKLOGS = {
 
 @pytest.mark.parametrize(("sizes", "expected"), BACKLOGS.values(), ids=BACKLOGS)
 def test_a_backlog_is_an_incident_unless_it_shrinks(sizes, expected):
-    backlogs = [Backlog(jobs, minute, is_shrinking=False) for minute, jobs in enumerate(sizes)]
+    backlogs = [BacklogSample(jobs, minute, is_shrinking=False) for minute, jobs in enumerate(sizes)]
     assert events([Problem(OVERDUE.finding, each) for each in backlogs]) == expected
 
 
 def test_a_backlog_that_was_counted_only_once_opens_no_incident():
-    assert events([Problem(OVERDUE.finding, Backlog(10**6, 1.0, is_shrinking=False))] * 10) == {}
+    assert events([Problem(OVERDUE.finding, BacklogSample(10**6, 1.0, is_shrinking=False))] * 10) == {}
 
 
 def test_a_backlog_that_has_begun_to_shrink_since_the_last_check_opens_no_incident():
-    assert events([Problem(OVERDUE.finding, Backlog(10 + n, n, is_shrinking=n == 5)) for n in range(6)]) == {}
+    assert events([Problem(OVERDUE.finding, BacklogSample(10 + n, n, is_shrinking=n == 5)) for n in range(6)]) == {}
 
 
 def test_a_high_threshold_does_not_delay_the_recovery():

@@ -12,12 +12,12 @@ from standardwebhooks.webhooks import Webhook
 
 from relay import __version__
 from relay.model.delivery import Job
-from relay.model.destination import Destination, Revealed, Tenancy
+from relay.model.destination import Destination, EndpointContext, RevealOption
 from relay.rules.requests.headers import (
     RESERVED_HEADERS,
     RESERVED_PREFIXES,
-    header_fault,
-    headers,
+    build_headers,
+    header_error,
     valid_traceparent,
     valid_tracestate,
 )
@@ -43,14 +43,14 @@ SIGNED = replace(SHOP, secrets=(b"o" * 24, b"n" * 24))
 
 def sent(job: Job, destination: Destination = SHOP) -> dict[str, str]:
     """Returns the headers by lower-case name, and checks that no name is sent twice."""
-    pairs = headers(job, destination, 1_700_000_000)
+    pairs = build_headers(job, destination, 1_700_000_000)
     named = {name.lower(): value for name, value in pairs}
     assert len(named) == len(pairs)
     return named
 
 
 def test_a_minimal_job_has_exactly_these_headers() -> None:
-    assert headers(JOB, SHOP, 1_700_000_000) == [
+    assert build_headers(JOB, SHOP, 1_700_000_000) == [
         ("Content-Type", "application/json"),
         ("User-Agent", f"outbox-relay/{__version__}"),
         ("Idempotency-Key", "5b6c"),
@@ -68,7 +68,7 @@ def test_a_destination_or_a_job_may_replace_accept() -> None:
 
 
 def test_all_headers_of_the_relay_but_accept_are_reserved() -> None:
-    job = replace(JOB, entity_key="e", traceparent=TRACEPARENT, tracestate="a=b", redrive=True, source="d")
+    job = replace(JOB, entity_key="e", traceparent=TRACEPARENT, tracestate="a=b", redrive=True, database_name="d")
     assert set(sent(job, SIGNED)) - RESERVED_HEADERS == {"accept"}
 
 
@@ -85,16 +85,16 @@ def test_a_key_suffix_is_part_of_idempotency_key_and_webhook_id() -> None:
 
 
 def test_a_job_of_one_of_several_databases_names_it_and_keeps_its_key() -> None:
-    assert sent(replace(JOB, source="north"), SIGNED) == {**sent(JOB, SIGNED), "relay-database": "north"}
+    assert sent(replace(JOB, database_name="north"), SIGNED) == {**sent(JOB, SIGNED), "relay-database": "north"}
 
 
 def test_an_endpoint_does_not_learn_the_database() -> None:
-    endpoint = replace(SIGNED, tenancy=Tenancy("acme", 1, reveal=frozenset(get_args(Revealed))))
-    assert sent(replace(JOB, source="north"), endpoint) == sent(JOB, endpoint)
+    endpoint = replace(SIGNED, endpoint_context=EndpointContext("acme", 1, reveal=frozenset(get_args(RevealOption))))
+    assert sent(replace(JOB, database_name="north"), endpoint) == sent(JOB, endpoint)
 
 
 def test_a_key_suffix_can_contain_the_database_which_is_then_signed() -> None:
-    job = replace(JOB, idempotency_key="a{database}", source="north")
+    job = replace(JOB, idempotency_key="a{database}", database_name="north")
     named = sent(job, replace(SIGNED, key_suffix="eu-{database}"))
     assert named["idempotency-key"] == named["webhook-id"] == "a{database}-eu-north"
     assert named["webhook-signature"] == signature(SIGNED.secrets, "a{database}-eu-north", 1_700_000_000, b"{}")
@@ -111,7 +111,7 @@ def test_a_destination_without_secrets_has_no_webhook_headers() -> None:
 
 
 def test_the_public_library_verifies_the_headers() -> None:
-    pairs = headers(JOB, replace(SIGNED, key_suffix="eu"), int(time.time()))
+    pairs = build_headers(JOB, replace(SIGNED, key_suffix="eu"), int(time.time()))
     for secret in (b"o" * 24, b"n" * 24):
         assert Webhook("whsec_" + base64.b64encode(secret).decode()).verify(JOB.body, dict(pairs)) == {}
 
@@ -209,7 +209,7 @@ def test_a_redriven_job_has_a_header() -> None:
 
 def test_headers_of_the_destination_and_the_row_are_sent() -> None:
     destination = replace(SHOP, headers=(("Authorization", "Bearer s"), ("X-Team", "")))
-    pairs = headers(replace(JOB, headers={"X-Tenant": "a\tb c"}), destination, 0)
+    pairs = build_headers(replace(JOB, headers={"X-Tenant": "a\tb c"}), destination, 0)
     assert pairs[-3:] == [("Authorization", "Bearer s"), ("X-Team", ""), ("X-Tenant", "a\tb c")]
 
 
@@ -222,13 +222,13 @@ def test_a_row_cannot_replace_a_header_of_the_destination() -> None:
 @pytest.mark.parametrize("name", ["Host", "content-length", "Idempotency-Key", "Webhook-Id", "Relay-Later", "TE"])
 def test_a_reserved_header_in_a_row_is_an_error(name: str) -> None:
     with pytest.raises(ValueError, match=f"header '{name}' is set by the relay"):
-        headers(replace(JOB, headers={name: "value"}), SHOP, 0)
+        build_headers(replace(JOB, headers={name: "value"}), SHOP, 0)
 
 
 @pytest.mark.parametrize("column", [{"a": 1}, [1], "text"])
 def test_headers_that_are_no_object_of_strings_are_an_error(column):
     with pytest.raises(ValueError, match="column headers is not an object of strings"):
-        headers(replace(JOB, headers=column), SHOP, 0)
+        build_headers(replace(JOB, headers=column), SHOP, 0)
 
 
 hostile = st.text(alphabet=st.sampled_from("\r\n\0\tab é\x7f")).filter(
@@ -258,23 +258,23 @@ def test_control_characters_are_never_sent_in_a_header(place: str, text: str) ->
         case _:
             destination = replace(SHOP, headers=(("X-A", text),))
     with pytest.raises(ValueError, match="header"):
-        headers(job, destination, 0)
+        build_headers(job, destination, 0)
 
 
 def test_the_error_about_a_header_does_not_quote_its_value() -> None:
     with pytest.raises(ValueError, match="'Authorization'") as raised:
-        headers(JOB, replace(SHOP, headers=(("Authorization", "Bearer hunter2\n"),)), 0)
+        build_headers(JOB, replace(SHOP, headers=(("Authorization", "Bearer hunter2\n"),)), 0)
     assert "hunter2" not in str(raised.value)
 
 
 @pytest.mark.parametrize("name", ["", "a b", "a:", "a\r\nb", "é", "a(b)", '"a"'])
 def test_an_invalid_header_name_has_a_fault(name: str) -> None:
-    assert "may contain only letters" in str(header_fault(name, "v"))
+    assert "may contain only letters" in str(header_error(name, "v"))
 
 
 @pytest.mark.parametrize("value", [" secret", "secret ", "\tsecret", "secret\r\nb", "secret\0b", "secreté"])
 def test_an_invalid_header_value_has_a_fault_without_the_value(value: str) -> None:
-    fault = header_fault("X-A", value)
+    fault = header_error("X-A", value)
     assert fault is not None
     assert "visible ASCII" in fault
     assert "secret" not in fault
@@ -282,12 +282,12 @@ def test_an_invalid_header_value_has_a_fault_without_the_value(value: str) -> No
 
 @pytest.mark.parametrize("name", sorted(RESERVED_HEADERS) + [prefix + "anything" for prefix in RESERVED_PREFIXES])
 def test_a_reserved_header_has_a_fault(name: str) -> None:
-    assert "cannot be replaced" in str(header_fault(name.title(), "v"))
+    assert "cannot be replaced" in str(header_error(name.title(), "v"))
 
 
 @pytest.mark.parametrize("value", ["", "v", "a b", "a\tb", "Bearer x.y~z=="])
 def test_a_valid_header_has_no_fault(value: str) -> None:
-    assert header_fault("X-Any_thing.1", value) is None
+    assert header_error("X-Any_thing.1", value) is None
 
 
 def test_the_trigger_reserves_the_same_headers() -> None:

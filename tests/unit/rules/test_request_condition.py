@@ -3,8 +3,8 @@
 import pytest
 
 from relay.model.delivery import ErrorClass
-from relay.model.destination import Destination, RequestForm
-from relay.rules.diagnosis.fingerprints import target
+from relay.model.destination import Destination, RequestTemplate
+from relay.rules.diagnosis.fingerprints import fingerprint_input
 from relay.rules.matching.filter_syntax import parse_filter
 from relay.rules.requests.condition import choose_request
 
@@ -13,7 +13,7 @@ EXISTS = {"path": "$.public", "exists": True}
 
 
 def entry(when):
-    return RequestForm("*", "PUT", when=parse_filter(when), otherwise=RequestForm("*", "DELETE"))
+    return RequestTemplate("*", "PUT", when=parse_filter(when), otherwise=RequestTemplate("*", "DELETE"))
 
 
 @pytest.mark.parametrize(
@@ -54,5 +54,7 @@ def test_neither_request_is_sent_if_the_condition_cannot_be_evaluated(when, payl
 
 
 def test_replicas_disagree_if_only_some_have_a_condition():
-    old, new = (Destination("a", "https://a.example/", requests=(each,)) for each in (RequestForm("*"), entry(PUBLIC)))
-    assert target(old) != target(new)
+    old, new = (
+        Destination("a", "https://a.example/", requests=(each,)) for each in (RequestTemplate("*"), entry(PUBLIC))
+    )
+    assert fingerprint_input(old) != fingerprint_input(new)

@@ -7,44 +7,55 @@ from urllib.parse import unquote
 
 import pytest
 
-from relay.engine.deliver.outcome import decide
-from relay.model.delivery import Answer, ErrorClass, Fault
-from relay.model.destination import Destination, RequestForm
-from relay.rules.requests.headers import headers
-from relay.rules.requests.method_and_path import PLAIN, PROBE, by_precedence, filled, form_of, with_path
+from relay.engine.deliver.outcome import decide_outcome
+from relay.model.delivery import ErrorClass, RequestError, Response
+from relay.model.destination import Destination, RequestTemplate
+from relay.rules.requests.headers import build_headers
+from relay.rules.requests.method_and_path import (
+    DEFAULT_TEMPLATE,
+    PING_TEMPLATE,
+    append_path,
+    find_template,
+    render_path,
+    sort_by_precedence,
+)
 from tests.support.manual.wire import JOB
 
-PUT = RequestForm("*", "PUT", "/{entity_id}")
+PUT = RequestTemplate("*", "PUT", "/{entity_id}")
 SEARCH = Destination("search", "https://search.example/docs", requests=(PUT,), permanent_statuses=frozenset({404}))
 
 
 def decided(result, form=PUT):
-    return decide(JOB, result, SEARCH, duration_s=0.0, rng=0.0, now_epoch_s=0.0, form=form).settlement
+    return decide_outcome(JOB, result, SEARCH, duration_s=0.0, jitter=0.0, now_epoch_s=0.0, template=form).settlement
 
 
 @pytest.mark.parametrize(
     ("topic", "entry"), [("a.b.c", "a.b.c"), ("a.b.d", "a.b.*"), ("a.b", "a.b"), ("a.x", "a.*"), ("ab", "*")]
 )
 def test_the_most_specific_entry_applies_in_any_written_order(topic, entry):
-    forms = [RequestForm(each, "PUT") for each in ("*", "a.*", "a.b", "a.b.*", "a.b.c")]
-    assert {form_of(by_precedence(each), topic).topic for each in (forms, forms[::-1])} == {entry}
+    forms = [RequestTemplate(each, "PUT") for each in ("*", "a.*", "a.b", "a.b.*", "a.b.c")]
+    assert {find_template(sort_by_precedence(each), topic).topic for each in (forms, forms[::-1])} == {entry}
 
 
 def test_a_job_without_an_entry_is_a_plain_post():
-    assert form_of([replace(PUT, topic="a.*")], "b") is PLAIN
-    assert form_of([PUT], "relay.job.dead") is PLAIN
+    assert find_template([replace(PUT, topic="a.*")], "b") is DEFAULT_TEMPLATE
+    assert find_template([PUT], "relay.job.dead") is DEFAULT_TEMPLATE
 
 
 def test_no_pattern_applies_to_a_test_delivery():
-    patterns, own = [RequestForm("relay.*", "DELETE"), PUT], RequestForm("relay.ping", "PUT", "/ping")
-    assert [form_of(each, "relay.ping") for each in ([], patterns, [*patterns, own])] == [PLAIN, PROBE, own]
+    patterns, own = [RequestTemplate("relay.*", "DELETE"), PUT], RequestTemplate("relay.ping", "PUT", "/ping")
+    assert [find_template(each, "relay.ping") for each in ([], patterns, [*patterns, own])] == [
+        DEFAULT_TEMPLATE,
+        PING_TEMPLATE,
+        own,
+    ]
 
 
 def test_each_value_is_encoded_as_one_segment():
     form = replace(PUT, path="/{database}/{tenant}/{entity_key}/{entity_id}.json")
     job = replace(JOB, tenant="{entity_id} ä", entity_key="t:a:/%?#\r\n..")
     key = "a%3A%2F%25%3F%23%0D%0A.."
-    assert filled(form, job, "north").path == f"/north/%7Bentity_id%7D%20%C3%A4/t%3A{key}/{key}.json"
+    assert render_path(form, job, "north").path == f"/north/%7Bentity_id%7D%20%C3%A4/t%3A{key}/{key}.json"
 
 
 @pytest.mark.parametrize(
@@ -59,7 +70,7 @@ def test_each_value_is_encoded_as_one_segment():
     ],
 )
 def test_an_unusable_value_makes_a_dead_letter_that_says_why(path, key, why):
-    settlement = decided(filled(replace(PUT, path=path), replace(JOB, entity_key=key, tenant=None), ""))
+    settlement = decided(render_path(replace(PUT, path=path), replace(JOB, entity_key=key, tenant=None), ""))
     assert (settlement.status, settlement.failure.error_class) == ("dead", ErrorClass.PATH)
     assert settlement.failure.detail.startswith(f"PUT {path} was not sent: {why}")
 
@@ -68,10 +79,10 @@ def test_no_value_leaves_the_path_at_a_server_that_decodes_before_it_resolves():
     rng, sent = random.Random(1), 0
     for _ in range(3_000):
         value = "".join(rng.choices([".", "..", "/", "\\", "%2e", "%2F", "?", "#", "a"], k=rng.randrange(6)))
-        form = filled(PUT, replace(JOB, entity_key=f"t:{value}"), "")
-        if not isinstance(form, Fault):
+        form = render_path(PUT, replace(JOB, entity_key=f"t:{value}"), "")
+        if not isinstance(form, RequestError):
             sent += 1
-            decoded = unquote(with_path("/docs", form.path)).replace("\\", "/")
+            decoded = unquote(append_path("/docs", form.path)).replace("\\", "/")
             assert posixpath.normpath(decoded).startswith("/docs/"), value
             assert not decoded.endswith("/"), value
     assert sent > 1_000
@@ -82,25 +93,25 @@ def test_no_value_leaves_the_path_at_a_server_that_decodes_before_it_resolves():
     [("http://a", "http://a/1"), ("http://a/", "http://a/1"), ("http://a/b/?c=/", "http://a/b/1?c=/")],
 )
 def test_a_path_stands_between_the_path_and_the_query_of_the_url(url, joined):
-    assert (with_path(url, "/1"), with_path(url, "")) == (joined, url)
+    assert (append_path(url, "/1"), append_path(url, "")) == (joined, url)
 
 
 @pytest.mark.parametrize("status", [404, 410])
 def test_also_delivered_goes_before_permanent_statuses_and_before_a_pause(status):
-    settlement = decided(Answer(status, {}, b""), replace(PUT, also_delivered=(404, 410)))
-    assert (settlement.status, settlement.answer, settlement.pauses) == ("done", status, False)
-    assert decided(Answer(status, {}, b"")).status != "done"
+    settlement = decided(Response(status, {}, b""), replace(PUT, also_delivered=(404, 410)))
+    assert (settlement.status, settlement.http_status, settlement.pauses_destination) == ("done", status, False)
+    assert decided(Response(status, {}, b"")).status != "done"
 
 
 def test_a_redirect_is_compared_with_the_path_of_the_job():
-    settlement = decided(Answer(301, {"location": "/docs/42/"}, b""), replace(PUT, path="/42"))
+    settlement = decided(Response(301, {"location": "/docs/42/"}, b""), replace(PUT, path="/42"))
     assert settlement.failure.detail.endswith("the new URL has a trailing slash")
 
 
 def test_an_empty_body_has_no_content_type_only_with_requests():
     empty, plain = replace(JOB, body=b""), replace(SEARCH, requests=())
     cases = (empty, SEARCH), (JOB, SEARCH), (empty, plain)
-    assert ["Content-Type" in dict(headers(*each, 0)) for each in cases] == [False, True, True]
+    assert ["Content-Type" in dict(build_headers(*each, 0)) for each in cases] == [False, True, True]
 
 
 @pytest.mark.parametrize(
@@ -108,14 +119,14 @@ def test_an_empty_body_has_no_content_type_only_with_requests():
     [("/docs/", "?a=1", "/docs/?a=1"), ("/docs?", "?a=1", "/docs?a=1"), ("/docs/?k=v", "/7?a=1", "/docs/7?k=v&a=1")],
 )
 def test_query_parameters_follow_the_parameters_of_the_url(url, path, expected):
-    assert with_path(url, path) == expected
+    assert append_path(url, path) == expected
 
 
 def test_a_query_value_may_contain_dot_segments_but_cannot_add_a_parameter():
-    form = filled(replace(PUT, path="?id={entity_id}"), replace(JOB, entity_key="t:../&all=1#/"), "")
+    form = render_path(replace(PUT, path="?id={entity_id}"), replace(JOB, entity_key="t:../&all=1#/"), "")
     assert form.path == "?id=..%2F%26all%3D1%23%2F"
 
 
 @pytest.mark.parametrize(("path", "key"), [("?id={entity_id}", "t:"), ("/{entity_id}?a=1", "t:..")])
 def test_a_request_with_a_query_cannot_address_the_collection(path, key):
-    assert filled(replace(PUT, path=path), replace(JOB, entity_key=key), "").error_class is ErrorClass.PATH
+    assert render_path(replace(PUT, path=path), replace(JOB, entity_key=key), "").error_class is ErrorClass.PATH

@@ -4,14 +4,14 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from relay.model.delivery import Answer
-from relay.rules.outcomes.response_body import kept_body
+from relay.model.delivery import Response
+from relay.rules.outcomes.response_body import sanitize_body
 
 SECRET = "hunter2-hunter2"
 
 
 def kept(body: bytes, charset: str, *withheld: str) -> bytes:
-    return kept_body(Answer(500, {"content-type": f"text/html; charset={charset}"}, body), withheld)
+    return sanitize_body(Response(500, {"content-type": f"text/html; charset={charset}"}, body), withheld)
 
 
 @pytest.mark.parametrize(

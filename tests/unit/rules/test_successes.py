@@ -4,22 +4,24 @@ from dataclasses import replace
 
 import pytest
 
-from relay.engine.deliver.outcome import decide
-from relay.model.delivery import Answer
-from relay.model.destination import Destination, RequestForm, Statuses
-from relay.operator.direct_delivery import unstored_job
-from relay.operator.ping_advice import remedy_for
+from relay.engine.deliver.outcome import decide_outcome
+from relay.model.delivery import Response
+from relay.model.destination import Destination, RequestTemplate, StatusRules
+from relay.operator.direct_delivery import synthetic_job
+from relay.operator.ping_advice import suggest_remedy
 from relay.rules.outcomes.web_page import match_web_page
 
 SHOP = Destination("shop", "https://shop.example/hook")
-JOB = unstored_job("shop", "order.paid", "{}")
-ONLY_204 = Statuses(success=frozenset({204}))
+JOB = synthetic_job("shop", "order.paid", "{}")
+ONLY_204 = StatusRules(success=frozenset({204}))
 
 
 def decided(status, headers, statuses=SHOP.statuses, also_delivered=()):
     destination = replace(SHOP, statuses=statuses)
-    form = RequestForm("*", also_delivered=also_delivered)
-    return decide(JOB, Answer(status, headers, b""), destination, duration_s=0.1, rng=0.0, now_epoch_s=0.0, form=form)
+    form = RequestTemplate("*", also_delivered=also_delivered)
+    return decide_outcome(
+        JOB, Response(status, headers, b""), destination, duration_s=0.1, jitter=0.0, now_epoch_s=0.0, template=form
+    )
 
 
 @pytest.mark.parametrize(
@@ -35,18 +37,18 @@ def decided(status, headers, statuses=SHOP.statuses, also_delivered=()):
     ],
 )
 def test_a_challenge_fails_whatever_the_settings_accept(status, headers, firewall):
-    settlement = decided(status, headers, Statuses(success=frozenset({200, 202})), also_delivered=(403,)).settlement
+    settlement = decided(status, headers, StatusRules(success=frozenset({200, 202})), also_delivered=(403,)).settlement
     assert (settlement.status, settlement.failure.status) == ("pending", status)
     assert f"a challenge of {firewall}; exempt" in settlement.failure.detail
-    assert remedy_for(settlement.failure.detail).startswith("a firewall responded")
+    assert suggest_remedy(settlement.failure.detail).startswith("a firewall responded")
 
 
 @pytest.mark.parametrize(("status", "permanent"), [(403, {403}), (405, {405}), (410, set())])
 def test_a_challenge_neither_makes_a_dead_letter_nor_pauses(status, permanent):
     destination = replace(SHOP, permanent_statuses=frozenset(permanent))
-    answer = Answer(status, {"cf-mitigated": "challenge"}, b"")
-    settlement = decide(JOB, answer, destination, duration_s=0.1, rng=0.0, now_epoch_s=0.0).settlement
-    assert (settlement.status, settlement.pauses) == ("pending", False)
+    answer = Response(status, {"cf-mitigated": "challenge"}, b"")
+    settlement = decide_outcome(JOB, answer, destination, duration_s=0.1, jitter=0.0, now_epoch_s=0.0).settlement
+    assert (settlement.status, settlement.pauses_destination) == ("pending", False)
 
 
 def test_another_value_of_a_firewalls_header_is_no_challenge():
@@ -57,22 +59,22 @@ def test_only_the_named_statuses_and_also_delivered_are_successes():
     ended = {status: decided(status, {}, ONLY_204, (404,)).settlement for status in (200, 202, 204, 404)}
     assert [status for status, each in ended.items() if each.status == "done"] == [204, 404]
     assert ended[200].failure.detail == "200 OK, which is not in success_statuses"
-    assert "`success_statuses`" in remedy_for(ended[200].failure.detail)
+    assert "`success_statuses`" in suggest_remedy(ended[200].failure.detail)
 
 
 @pytest.mark.parametrize("headers", [{}, {"retry-after": "30"}])
 @pytest.mark.parametrize("status", [400, 403, 410, 500])
 def test_a_further_status_has_the_effects_of_429_but_is_stored_as_itself(status, headers):
-    listed, real = decided(status, headers, Statuses(rate_limit=frozenset({status}))), decided(429, headers)
+    listed, real = decided(status, headers, StatusRules(rate_limit=frozenset({status}))), decided(429, headers)
     assert replace(listed, settlement=replace(listed.settlement, failure=real.settlement.failure)) == real
     failure = listed.settlement.failure
     assert (failure.mode, failure.status) == (real.settlement.failure.mode, status)
-    assert "overloaded" in remedy_for(failure.detail)
+    assert "overloaded" in suggest_remedy(failure.detail)
 
 
 def test_a_receivers_text_in_a_detail_chooses_no_advice():
     detail = "429 Too Many Requests; Retry-After is neither seconds nor a date: ', a challenge of x'"
-    assert "firewall" not in remedy_for(detail)
+    assert "firewall" not in suggest_remedy(detail)
 
 
 @pytest.mark.parametrize(

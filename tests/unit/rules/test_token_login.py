@@ -4,13 +4,13 @@ import pytest
 from psycopg.conninfo import conninfo_to_dict
 
 from relay.errors import ConfigError
-from relay.rules.access.token_login import Server, allows_strangers, rds_region, servers
+from relay.rules.access.token_login import Server, matches_shared_domain, parse_servers, rds_region
 
 DEFAULTS = {"host": "", "hostaddr": "", "port": "5432", "user": "root", "sslmode": "prefer"}
 
 
 def of(dsn, provider="google", **defaults):
-    return servers(provider, conninfo_to_dict(dsn), DEFAULTS | defaults)
+    return parse_servers(provider, conninfo_to_dict(dsn), DEFAULTS | defaults)
 
 
 @pytest.mark.parametrize(
@@ -103,7 +103,7 @@ def test_the_region_is_that_of_the_endpoint(host, region):
 def test_a_pattern_allows_strangers_if_it_covers_a_clouds_domain():
     shared = ["*.postgres.database.azure.com", "*.Azure.com.", "*.com", "*.sql.goog"]
     own = ["app.postgres.database.azure.com", "*.db.example.com", "*.c0ffee.eu-west-1.rds.amazonaws.com"]
-    assert list(filter(allows_strangers, shared + own)) == shared
+    assert list(filter(matches_shared_domain, shared + own)) == shared
 
 
 @pytest.mark.parametrize(
@@ -119,4 +119,4 @@ def test_a_pattern_allows_strangers_if_it_covers_a_clouds_domain():
     ],
 )
 def test_a_region_has_strangers_and_an_account_in_it_has_none(domain):
-    assert (allows_strangers(f"*.{domain}"), allows_strangers(f"*.c0ffee.{domain}")) == (True, False)
+    assert (matches_shared_domain(f"*.{domain}"), matches_shared_domain(f"*.c0ffee.{domain}")) == (True, False)

@@ -5,17 +5,17 @@ import math
 from hypothesis import given
 from hypothesis import strategies as st
 
-from relay.rules.access.token_renewal import next_pause_s, renewed_after_s, usable_s
+from relay.rules.access.token_renewal import renew_after_s, renewal_backoff_s, usable_lifetime_s
 
 
 @given(st.floats(0.001, 1e9) | st.just(math.inf))
 def test_a_token_is_renewed_while_it_is_usable(lifetime_s: float) -> None:
-    assert 0 < renewed_after_s(lifetime_s) < usable_s(lifetime_s) <= lifetime_s
+    assert 0 < renew_after_s(lifetime_s) < usable_lifetime_s(lifetime_s) <= lifetime_s
 
 
 def test_a_token_is_not_used_in_its_last_30_s_or_its_last_tenth() -> None:
-    assert [usable_s(each) for each in (3_600, 100)] == [3_570, 90]
+    assert [usable_lifetime_s(each) for each in (3_600, 100)] == [3_570, 90]
 
 
 def test_failed_renewals_become_rarer_until_there_is_one_in_10_s() -> None:
-    assert [next_pause_s(each) for each in (0, 1, 8, 10)] == [1, 2, 10, 10]
+    assert [renewal_backoff_s(each) for each in (0, 1, 8, 10)] == [1, 2, 10, 10]

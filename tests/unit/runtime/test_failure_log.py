@@ -4,13 +4,13 @@ import logging
 
 import pytest
 
-from relay.model.delivery import ErrorClass, Failure, Job, Settlement
-from relay.operator.direct_delivery import unstored_job
-from relay.runtime.failure_log import FailureLog
+from relay.model.delivery import AttemptError, ErrorClass, Job, Settlement
+from relay.operator.direct_delivery import synthetic_job
+from relay.runtime.failure_log import EndpointFailureLog
 from tests.support.logged import records
 from tests.support.waiting import eventually
 
-FAILURE = Failure(ErrorClass.STATUS, "401 Unauthorized", 0.01)
+FAILURE = AttemptError(ErrorClass.STATUS, "401 Unauthorized", 0.01)
 
 
 @pytest.fixture(autouse=True)
@@ -19,7 +19,7 @@ def _at_info(caplog):
 
 
 def job(destination, database) -> Job:
-    return unstored_job(destination, "t", "{}", database)
+    return synthetic_job(destination, "t", "{}", database)
 
 
 def failed(destination="shop", database=""):
@@ -31,9 +31,9 @@ async def logged(caplog, lines):
 
 
 async def test_endpoints_share_a_line(caplog):
-    log = FailureLog(remind_s=0.5)
+    log = EndpointFailureLog(interval_s=0.5)
     for each in [failed(f"ep.{number % 10}") for number in range(101)]:
-        log.ended(each)
+        log.record(each)
     await logged(caplog, 2)
     assert [each.fields for each in records(caplog)] == [
         {"attempts": 1, "endpoints": 1},

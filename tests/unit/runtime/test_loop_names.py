@@ -10,7 +10,7 @@ from relay.model.loop import LoopName
 from relay.runtime.outbox import Outbox, outbox_pool
 from relay.runtime.process import Process
 from relay.runtime.senders import Senders
-from relay.telemetry.tally import Tally
+from relay.telemetry.counters import Counters
 
 
 async def test_an_outbox_with_endpoints_has_every_loop_that_a_part_can_wake(tmp_path: Path) -> None:
@@ -20,7 +20,7 @@ async def test_an_outbox_with_endpoints_has_every_loop_that_a_part_can_wake(tmp_
     file.write_text(json.dumps({"database": {"dsn": "postgresql://127.0.0.1:1/unused"}, "endpoints": endpoints}))
     process = Process(load(file, {}), (), Senders(Sender(), EndpointSender()))
     section = process.settings.database
-    outbox = Outbox(process, section, outbox_pool(process, section), Tally(()), on_gap=lambda: None)
+    outbox = Outbox(process, section, outbox_pool(process, section), Counters(()), on_reconnect=lambda: None)
     names = [each.name for each in outbox.loops]
     assert set(names) == set(LoopName) - {LoopName.RELOAD, LoopName.DATABASES, LoopName.REGISTRY}
     assert [name for name in names if name.startswith("endpoint_")] == [

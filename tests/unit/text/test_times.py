@@ -4,7 +4,7 @@ from datetime import UTC, datetime, timedelta, timezone
 
 import pytest
 
-from relay.text.times import EARLIEST, LATEST, TimeRange, duration, parse_time
+from relay.text.times import EARLIEST, LATEST, TimeRange, format_duration, parse_time
 
 
 @pytest.mark.parametrize(
@@ -67,4 +67,4 @@ def test_any_other_text_is_refused_with_a_message(text: str) -> None:
     ("seconds", "text"), [(0.4, "0 s"), (59.6, "1 min"), (61, "1 min 1 s"), (3600, "1 h"), (180_000, "2 d 2 h")]
 )
 def test_a_duration_has_its_two_largest_units(seconds: float, text: str) -> None:
-    assert duration(seconds) == text
+    assert format_duration(seconds) == text

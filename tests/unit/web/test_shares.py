@@ -5,29 +5,29 @@ import contextlib
 import pytest
 from starlette.exceptions import HTTPException
 
-from relay.web.portal.shares import Shares
+from relay.web.portal.connection_limit import ConnectionLimiter
 
 
-def hold(shares: Shares, stack: contextlib.ExitStack, databases: list[str]) -> int:
+def hold(shares: ConnectionLimiter, stack: contextlib.ExitStack, databases: list[str]) -> int:
     """Lets a request for each of `databases` wait, and returns how many were admitted."""
     admitted = 0
     for name in databases:
         with contextlib.suppress(HTTPException):
-            stack.enter_context(shares.held(name))
+            stack.enter_context(shares.acquire(name))
             admitted += 1
     return admitted
 
 
 @pytest.mark.parametrize("silent", [1, 16, 100])
 def test_silent_databases_leave_connections_to_another(silent):
-    shares = Shares(256)
+    shares = ConnectionLimiter(256)
     with contextlib.ExitStack() as stack:
         assert hold(shares, stack, [f"db{number}" for number in range(silent)] * 300) < 256
         assert hold(shares, stack, ["healthy"]) == 1
 
 
 def test_answered_requests_return_their_share():
-    shares = Shares(256)
+    shares = ConnectionLimiter(256)
     for _ in range(2):
         with contextlib.ExitStack() as stack:
             assert hold(shares, stack, ["north"] * 300) == 52
@@ -35,4 +35,4 @@ def test_answered_requests_return_their_share():
 
 def test_a_single_database_has_no_share():
     with contextlib.ExitStack() as stack:
-        assert hold(Shares(256), stack, [""] * 300) == 300
+        assert hold(ConnectionLimiter(256), stack, [""] * 300) == 300

@@ -7,7 +7,7 @@ import httpx
 import pytest
 
 from relay.web import server
-from relay.web.databases import wake
+from relay.web.multidb import wake
 from tests.support.web import server as web
 
 TOKEN = "the-token-that-only-wakes"

@@ -2,11 +2,11 @@
 
 import pytest
 
-from relay.errors import FieldCode
-from relay.model import codes
-from relay.model.codes import DisabledCode, FailureCode
+from relay.errors import FieldErrorCode
+from relay.model import error_codes
 from relay.model.delivery import ErrorClass
-from relay.web.portal import wording
+from relay.model.error_codes import DisabledCode, FailureCode
+from relay.web.portal import messages
 
 BY_CLASS = {
     "connect": "we could not connect",
@@ -22,23 +22,25 @@ BY_CLASS |= dict.fromkeys(
 )
 
 
-@pytest.mark.parametrize("code", [*FailureCode, *DisabledCode, *FieldCode], ids=str)
-def test_every_code_has_words(code: FailureCode | DisabledCode | FieldCode) -> None:
-    assert wording.of_code(code, "503")
+@pytest.mark.parametrize("code", [*FailureCode, *DisabledCode, *FieldErrorCode], ids=str)
+def test_every_code_has_words(code: FailureCode | DisabledCode | FieldErrorCode) -> None:
+    assert messages.error_message(code, "503")
 
 
 @pytest.mark.parametrize("error_class", ErrorClass)
 def test_every_class_has_words_that_replace_a_detail_for_the_operator(error_class: ErrorClass) -> None:
-    assert wording.failure(f"{error_class}: cannot use the TLS files /etc/relay/ca.pem") == BY_CLASS[error_class]
+    assert (
+        messages.failure_message(f"{error_class}: cannot use the TLS files /etc/relay/ca.pem") == BY_CLASS[error_class]
+    )
 
 
 def test_settings_are_not_rounded() -> None:
-    assert [wording.period(each) for each in (86_400, 9_000, 2.5)] == ["24 hours", "2 h 30 min", "2.5 s"]
-    assert wording.schedule([0.25, 2.5, 2.5]) == "250 ms, 2.5 s (2 times)"
+    assert [messages.format_period(each) for each in (86_400, 9_000, 2.5)] == ["24 hours", "2 h 30 min", "2.5 s"]
+    assert messages.format_schedule([0.25, 2.5, 2.5]) == "250 ms, 2.5 s (2 times)"
 
 
 def test_a_class_of_a_later_release_reveals_nothing() -> None:
-    assert wording.failure("quota: replica 10.1.2.3 has none left") == INTERRUPTED
+    assert messages.failure_message("quota: replica 10.1.2.3 has none left") == INTERRUPTED
 
 
 @pytest.mark.parametrize(
@@ -54,22 +56,22 @@ def test_a_class_of_a_later_release_reveals_nothing() -> None:
     ],
 )
 def test_a_detail_about_the_receiver_is_shown_whole(error_class: str, detail: str, code: FailureCode) -> None:
-    assert codes.coded_detail(detail) == (code, detail)
-    assert wording.failure(f"{error_class}: {detail}") == detail
+    assert error_codes.parse_detail(detail) == (code, detail)
+    assert messages.failure_message(f"{error_class}: {detail}") == detail
 
 
 def test_a_detail_is_read_with_the_code_for_which_it_was_written() -> None:
     written = {
-        FailureCode.TIMED_OUT: codes.timed_out(1.5, "while connecting"),
-        FailureCode.UNRESOLVED: codes.unresolved("acme.example", "no answer"),
-        FailureCode.UNTRUSTED: codes.untrusted("acme.example:443", "expired"),
+        FailureCode.TIMED_OUT: error_codes.format_timeout(1.5, "while connecting"),
+        FailureCode.UNRESOLVED: error_codes.format_unresolved("acme.example", "no answer"),
+        FailureCode.UNTRUSTED: error_codes.format_untrusted("acme.example:443", "expired"),
     }
-    assert [codes.coded_detail(detail).code for detail in written.values()] == list(written)
+    assert [error_codes.parse_detail(detail).code for detail in written.values()] == list(written)
 
 
 @pytest.mark.parametrize("detail", ["", "the proxy refused CONNECT with status 407", "10.1.2.3:3128 closed it"])
 def test_any_other_detail_without_a_class_is_withheld(detail: str) -> None:
-    assert wording.of_code(*codes.coded_detail(detail)) == "no valid response"
+    assert messages.error_message(*error_codes.parse_detail(detail)) == "no valid response"
 
 
 @pytest.mark.parametrize(
@@ -83,4 +85,4 @@ def test_any_other_detail_without_a_class_is_withheld(detail: str) -> None:
     ],
 )
 def test_only_the_fault_of_a_setting_has_a_field(fault: str, field: str | None) -> None:
-    assert codes.faulty_field(fault) == field
+    assert error_codes.parse_invalid_field(fault) == field

@@ -19,11 +19,11 @@ class _UnmanagedError(Exception):
     """The app must leave this schema to `relay migrate`. The project's own migrations can still run."""
 
 
-def install(connection: Any, tell: Callable[[str], None], warn: Callable[[str], None]) -> None:
+def install(connection: Any, report: Callable[[str], None], warn: Callable[[str], None]) -> None:
     """Applies the missing migrations, if any. Raises CommandError, with nothing changed, if that fails."""
     try:
-        if result := _migrate(connection, load_bundle(), tell):
-            tell(result)
+        if result := _migrate(connection, load_bundle(), report):
+            report(result)
     except _UnmanagedError as reason:
         warn(str(reason))
     except DatabaseError as error:

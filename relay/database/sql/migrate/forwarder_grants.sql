@@ -1,4 +1,4 @@
--- Lets everybody execute the forwarders of keep_function.sql again, after a restore without privileges.
+-- Lets everybody execute the forwarders of create_forwarder.sql again, after a restore without privileges.
 --
 -- locks   none that anybody waits for.
 DO $$

@@ -1,8 +1,8 @@
 -- The relay's objects that do not belong to the owner of the outbox, each with the statement that corrects this. A
 -- function that runs as its owner has no privilege on a table of another one.
 --
--- It follows name_owner.sql. The setting `outbox.objects` lists the relay's objects, separated by semicolons.
--- A forwarder of keep_function.sql runs as its caller. In outbox_capture, objects count only if `relay migrate` can have
+-- It follows set_owner_setting.sql. The setting `outbox.objects` lists the relay's objects, separated by semicolons.
+-- A forwarder of create_forwarder.sql runs as its caller. In outbox_capture, objects count only if `relay migrate` can have
 -- given them their owner, since a stranger may have created that schema first.
 --
 --   relation    the name of a table or sequence; null for other objects

@@ -9,7 +9,7 @@
 -- `sifting` tells whether an endpoint that sifts is one of a crowd, in which none may. It counts the sifting endpoints
 -- among the next 2,000 probes. No probe of a sifting endpoint is more than a quarter of an hour away.
 --
--- `usual` says that all pending jobs are first attempts of the default priority. It costs two index steps, and saves
+-- `default_range_only` says that all pending jobs are first attempts of the default priority. It costs two index steps, and saves
 -- the claim seven of its eight ranges.
 --
 -- locks   the endpoints that are probing, SKIP LOCKED.
@@ -85,6 +85,6 @@ SELECT f.name, f.tenant, f.version, f.on_dead, f.filter, f.key_id, f.sealed, f.f
                FROM outbox.job j
               WHERE j.status = 'pending' AND j.destination = f.name
               ORDER BY j.priority DESC, (j.attempts > 0) DESC, j.run_at DESC, j.id DESC
-              LIMIT 1)) IS TRUE AS usual
+              LIMIT 1)) IS TRUE AS default_range_only
   FROM found f
  WHERE f.ready AND (NOT f.probing OR f.sifts OR NOT f.readable OR f.name IN (SELECT p.name FROM probe p WHERE p.due))

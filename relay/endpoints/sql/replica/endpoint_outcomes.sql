@@ -6,7 +6,7 @@
 -- probe comes after a quarter of the time for which it has failed, within 1 s and `probe_cap_s`. A probe that is far
 -- off is rounded to 30 s, so that those of many endpoints share their statements.
 --
--- If the endpoint has `erred`, it may still accept other jobs. So it sifts, which means that it gets first attempts
+-- If the endpoint has `job_failed`, it may still accept other jobs. So it sifts, which means that it gets first attempts
 -- between its probes, until it has failed for an hour; see relay/engine/flow/breaker.py. A learned limit is
 -- written at most every ten seconds for its own sake.
 --
@@ -19,18 +19,18 @@
 -- locks   the rows that change, SKIP LOCKED: an application may hold one for long, and the next attempt counts instead.
 -- index   endpoint_pkey.
 WITH counted AS MATERIALIZED (
-    SELECT o.name, o.error, o.delivered, o.gone, o.wait_s, o.retry_s, o.erred, o.at_once, o.per_s, n.failures,
+    SELECT o.name, o.error, o.delivered, o.gone, o.wait_s, o.retry_s, o.job_failed, o.at_once, o.per_s, n.failures,
            e.failing_since,
-           n.failures >= %(failures_to_probe)s OR o.wait_s IS NOT NULL OR (e.probing AND NOT o.answered) AS probing,
+           n.failures >= %(failures_to_probe)s OR o.wait_s IS NOT NULL OR (e.probing AND NOT o.responded) AS probing,
            CASE WHEN o.delivered THEN 0
                 ELSE e.failed_for_s + CASE WHEN e.retry_at > e.failed_at
                                            THEN greatest(0, extract(epoch FROM least(now(), e.retry_at) - e.failed_at))
                                            ELSE 0 END
            END AS failed_for_s
-      FROM unnest(%(names)s::text[], %(versions)s::bigint[], %(delivered)s::boolean[], %(answered)s::boolean[],
+      FROM unnest(%(names)s::text[], %(versions)s::bigint[], %(delivered)s::boolean[], %(responded)s::boolean[],
                   %(gone)s::boolean[], %(failures)s::integer[], %(errors)s::text[], %(waits_s)s::float8[],
-                  %(retries_s)s::float8[], %(erred)s::boolean[], %(at_once)s::integer[], %(per_s)s::float8[])
-           AS o (name, version, delivered, answered, gone, failures, error, wait_s, retry_s, erred, at_once, per_s)
+                  %(retries_s)s::float8[], %(job_failed)s::boolean[], %(at_once)s::integer[], %(per_s)s::float8[])
+           AS o (name, version, delivered, responded, gone, failures, error, wait_s, retry_s, job_failed, at_once, per_s)
      CROSS JOIN LATERAL (
            SELECT k.failures, k.probing, k.failed_for_s, k.failed_at, k.retry_at, k.failing_since
              FROM outbox.endpoint k
@@ -39,7 +39,7 @@ WITH counted AS MATERIALIZED (
                    OR o.at_once IS NOT NULL AND (k.learned_at > now() - interval '10 s') IS NOT TRUE)
               FOR UPDATE SKIP LOCKED
            ) e
-     CROSS JOIN LATERAL (SELECT o.failures + CASE WHEN o.answered THEN 0 ELSE e.failures END) AS n (failures)
+     CROSS JOIN LATERAL (SELECT o.failures + CASE WHEN o.responded THEN 0 ELSE e.failures END) AS n (failures)
 ),
 planned AS MATERIALIZED (
     SELECT c.*,
@@ -47,7 +47,7 @@ planned AS MATERIALIZED (
                 WHEN w.wait_s < 300 THEN now() + w.wait_s * interval '1 s'
                 ELSE to_timestamp(30 * ceil((extract(epoch FROM now()) + w.wait_s) / 30))
            END AS probe_at,
-           CASE WHEN c.probing AND c.erred AND c.wait_s IS NULL AND c.failed_for_s < 3600
+           CASE WHEN c.probing AND c.job_failed AND c.wait_s IS NULL AND c.failed_for_s < 3600
                 THEN now() + (3600 - c.failed_for_s) * interval '1 s'
            END AS sifts_until,
            CASE WHEN c.gone THEN 'it has answered 410 Gone'

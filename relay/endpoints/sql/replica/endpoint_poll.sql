@@ -1,6 +1,6 @@
 -- The poll for endpoints. Returns one row. `names` are the endpoints of the newest `limit` jobs that became due in the
 -- last `lookback_s` seconds, and `more` says that there may be other such jobs. The next job becomes due in
--- `next_due_s` seconds, and the next probe in `probe_in_s`. `changed` and `chores` say that endpoint_changed.sql and
+-- `next_due_s` seconds, and the next probe in `probe_in_s`. `changed` and `has_maintenance` say that endpoint_changed.sql and
 -- endpoint_chore.sql have work.
 --
 -- Its cost depends on how many jobs arrive, and neither on the number of endpoints nor on their backlogs.
@@ -29,4 +29,4 @@ SELECT ARRAY(SELECT n.destination FROM newest n GROUP BY n.destination ORDER BY 
          ORDER BY e.probe_at
          LIMIT 1) AS probe_in_s,
        (SELECT e.name FROM outbox.endpoint e WHERE e.changed ORDER BY e.name LIMIT 1) IS NOT NULL AS changed,
-       (SELECT c.name FROM outbox.endpoint_chore c ORDER BY c.name LIMIT 1) IS NOT NULL AS chores
+       (SELECT c.name FROM outbox.endpoint_chore c ORDER BY c.name LIMIT 1) IS NOT NULL AS has_maintenance

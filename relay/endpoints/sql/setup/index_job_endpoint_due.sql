@@ -1,4 +1,4 @@
--- The pending jobs of all endpoints by their due time, for endpoint_newest.sql. Built as index_job_tenant.sql builds.
+-- The pending jobs of all endpoints by their due time, for endpoint_poll.sql. Built as index_job_tenant.sql builds.
 -- Behind a pooler the search_path is the application's, so the names have their schema.
 --
 -- locks   SHARE UPDATE EXCLUSIVE on outbox.job, which no producer and no replica waits for.

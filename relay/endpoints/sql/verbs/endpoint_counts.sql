@@ -1,6 +1,6 @@
 -- One row about all endpoints together: how many are in each condition, and how many of their jobs wait or are dead.
 --
--- It reads at most `most` endpoints, and at most `cap` entries of each index of the jobs. Blocked jobs have no index of
+-- It reads at limit `limit` endpoints, and at limit `cap` entries of each index of the jobs. Blocked jobs have no index of
 -- their own, so they are counted among the first `cap` jobs with `holds_lane`. A column `*more` says that a count has
 -- stopped early.
 --
@@ -19,7 +19,7 @@ WITH gap AS MATERIALIZED (
 )
 SELECT e.*, pending.jobs AS pending, lanes.blocked, pending.more OR lanes.more AS waiting_more,
        dead.jobs AS dead, dead.more AS dead_more
-  FROM (SELECT count(*) AS total, count(*) = %(most)s AS more,
+  FROM (SELECT count(*) AS total, count(*) = %(limit)s AS more,
                count(*) FILTER (WHERE c.failing) AS failing,
                count(*) FILTER (WHERE c.state = 'paused') AS paused,
                count(*) FILTER (WHERE c.state = 'disabled') AS disabled,
@@ -29,7 +29,7 @@ SELECT e.*, pending.jobs AS pending, lanes.blocked, pending.more OR lanes.more A
           FROM (SELECT k.tenant COLLATE "C" AS tenant, k.state, k.failing_since,
                        k.state = 'active' AND k.failing_since IS NOT NULL AS failing
                   FROM outbox.endpoint k
-                 LIMIT %(most)s) c) e
+                 LIMIT %(limit)s) c) e
  CROSS JOIN (
        SELECT count(*) FILTER (WHERE starts_with(c.destination, 'ep.')) AS jobs, count(*) = %(cap)s AS more
          FROM (SELECT j.destination

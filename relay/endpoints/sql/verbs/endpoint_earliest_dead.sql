@@ -1,4 +1,4 @@
--- When the earliest of the first `width` dead jobs of an endpoint died; null without one.
+-- When the earliest of the first `batch_size` dead jobs of an endpoint died; null without one.
 --
 -- locks   none.
 -- index   job_dead.
@@ -7,4 +7,4 @@ SELECT min(d.finished_at)
           FROM outbox.job j
          WHERE j.status = 'dead' AND (j.destination, j.id) > (%(name)s::text, 0) AND j.destination <= %(name)s::text
          ORDER BY j.destination, j.id
-         LIMIT %(width)s) d
+         LIMIT %(batch_size)s) d

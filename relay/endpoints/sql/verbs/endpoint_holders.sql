@@ -1,5 +1,5 @@
--- Up to `most` failed jobs of an endpoint that hold their lanes: dead ones first, then those that wait for a retry.
--- Among the retries of each priority, it scans the `width` that are due first.
+-- Up to `limit` failed jobs of an endpoint that hold their lanes: dead ones first, then those that wait for a retry.
+-- Among the retries of each priority, it scans the `batch_size` that are due first.
 --
 -- locks   none.
 -- index   job_standing, job_due. BETWEEN keeps job_pkey out of the plan; see claim.sql.
@@ -9,7 +9,7 @@ SELECT h.id
            FROM outbox.job j
           WHERE j.status = 'dead' AND j.holds_lane AND j.destination BETWEEN %(name)s::text AND %(name)s::text
           ORDER BY j.destination, j.id
-          LIMIT %(width)s)
+          LIMIT %(batch_size)s)
         UNION ALL
         SELECT r.id, r.entity_key
           FROM unnest('{0,1,2,3}'::smallint[]) AS p (priority)
@@ -19,7 +19,7 @@ SELECT h.id
                 WHERE j.status = 'pending' AND j.destination = %(name)s::text
                   AND j.priority = p.priority AND (j.attempts > 0) = true
                 ORDER BY j.run_at, j.id
-                LIMIT %(width)s
+                LIMIT %(batch_size)s
                ) r) h
  WHERE h.entity_key IS NOT NULL
- LIMIT %(most)s
+ LIMIT %(limit)s

@@ -1,4 +1,4 @@
--- Scans `width` endpoints after a position, and returns up to `most` that match. The last one of a full scan is
+-- Scans `batch_size` endpoints after a position, and returns up to `limit` that match. The last one of a full scan is
 -- returned too, as the position for the next page.
 --
 -- An active endpoint whose last attempt has failed has the condition `failing`, and any other has its state. Unless the
@@ -16,14 +16,14 @@ SELECT s.*
                     OR (NOT %(exact)s::boolean
                         AND (e.state = %(condition)s::text
                              OR (%(condition)s::text = 'failing' AND e.failing_since IS NOT NULL)))) AS matches,
-               row_number() OVER (ORDER BY e.tenant, e.slot) = %(width)s AS is_last
+               row_number() OVER (ORDER BY e.tenant, e.slot) = %(batch_size)s AS is_last
           FROM outbox.endpoint e
          CROSS JOIN LATERAL (
                SELECT CASE WHEN e.state = 'active' AND e.failing_since IS NOT NULL THEN 'failing' ELSE e.state END
                ) AS c (condition)
          WHERE (e.tenant, e.slot) > (%(after_tenant)s::text, %(after_slot)s::integer)
          ORDER BY e.tenant, e.slot
-         LIMIT %(width)s) s
+         LIMIT %(batch_size)s) s
  WHERE s.matches OR s.is_last
  ORDER BY s.tenant, s.slot
- LIMIT %(most)s
+ LIMIT %(limit)s

@@ -1,6 +1,6 @@
 -- What a retry would end at an endpoint of a tenant: whether jobs wait for their `backoff`, and whether they wait for
 -- its next `probe`. A job whose early try is due still waits for its planned attempt. No index contains that time, so the
--- last `width` retries of each priority are examined.
+-- last `batch_size` retries of each priority are examined.
 --
 -- locks   none.
 -- index   endpoint_pkey or endpoint_slot; job_due, from the end of each range of retries.
@@ -12,7 +12,7 @@ SELECT ((SELECT max(greatest(r.run_at, r.planned_at))
                  WHERE j.status = 'pending' AND j.destination = e.name
                    AND j.priority = p.priority AND (j.attempts > 0) = true
                  ORDER BY j.run_at DESC, j.id DESC
-                 LIMIT %(width)s
+                 LIMIT %(batch_size)s
                 ) r) > now()) IS TRUE AS backoff,
        (e.probe_at > now() AND outbox.first_run_at(e.name) IS NOT NULL) IS TRUE AS probe
   FROM outbox.endpoint e

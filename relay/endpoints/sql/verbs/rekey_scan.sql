@@ -1,4 +1,4 @@
--- The next `width` endpoints after the name `after`. Those with another key than `key_id` are `stale`, and have their
+-- The next `batch_size` endpoints after the name `after`. Those with another key than `key_id` are `stale`, and have their
 -- credentials in the result if they could be locked.
 --
 -- locks   the stale rows, SKIP LOCKED: an application's transaction may hold one for long.
@@ -9,7 +9,7 @@ SELECT s.name, s.stale, e.tenant, e.key_id, e.sealed
           FROM outbox.endpoint k
          WHERE k.name > %(after)s::text
          ORDER BY k.name
-         LIMIT %(width)s) s
+         LIMIT %(batch_size)s) s
   LEFT JOIN LATERAL (
        SELECT k.tenant, k.key_id, k.sealed FROM outbox.endpoint k WHERE s.stale AND k.name = s.name FOR UPDATE SKIP LOCKED
        ) e ON true

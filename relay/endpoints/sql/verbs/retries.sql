@@ -1,8 +1,8 @@
--- Scans `width` retries of one destination and priority after (after_run_at, after_id), and returns those that are still
+-- Scans `batch_size` retries of one destination and priority after (after_run_at, after_id), and returns those that are still
 -- waiting. If there may be `more`, it also returns the last job scanned, where the next batch starts. Due jobs are
 -- scanned too, because a job whose early try is due still waits for its planned attempt.
 --
--- Jobs that failed after `began` are left out: the caller has already retried them.
+-- Jobs that failed after `started_at` are left out: the caller has already retried them.
 --
 -- locks   none.
 -- index   job_due; attempt_pkey.
@@ -14,7 +14,7 @@ WITH scanned AS MATERIALIZED (
        AND (j.attempts > 0) = true
        AND (j.run_at, j.id) > (%(after_run_at)s::timestamptz, %(after_id)s::bigint)
      ORDER BY j.run_at, j.id
-     LIMIT %(width)s
+     LIMIT %(batch_size)s
 ),
 described AS MATERIALIZED (
     SELECT s.*, a.failed_at, row_number() OVER (ORDER BY s.run_at, s.id) AS ordinal
@@ -27,8 +27,8 @@ described AS MATERIALIZED (
             LIMIT 1
            ) a ON true
 )
-SELECT d.id, f.matches, d.ordinal = %(width)s AS more, d.run_at::text AS exact_run_at
+SELECT d.id, f.matches, d.ordinal = %(batch_size)s AS more, d.run_at::text AS exact_run_at
   FROM described d
- CROSS JOIN LATERAL (SELECT d.waits AND (d.failed_at IS NULL OR d.failed_at <= %(began)s::timestamptz) AS matches) f
- WHERE f.matches OR d.ordinal = %(width)s
+ CROSS JOIN LATERAL (SELECT d.waits AND (d.failed_at IS NULL OR d.failed_at <= %(started_at)s::timestamptz) AS matches) f
+ WHERE f.matches OR d.ordinal = %(batch_size)s
  ORDER BY d.ordinal

@@ -1,4 +1,4 @@
--- For each endpoint of a tenant, what has become of its newest `most` jobs among the tenant's newest `width`. Discarded
+-- For each endpoint of a tenant, what has become of its newest `limit` jobs among the tenant's newest `batch_size`. Discarded
 -- jobs are left out. No counter is kept for this, since every delivery would have to write it.
 --
 -- locks   none.
@@ -9,7 +9,7 @@ WITH scanned AS MATERIALIZED (
       FROM outbox.job j
      WHERE (j.tenant, j.id) <= (%(tenant)s::text, 9223372036854775807) AND j.tenant >= %(tenant)s::text
      ORDER BY j.tenant DESC, j.id DESC
-     LIMIT %(width)s
+     LIMIT %(batch_size)s
 )
 SELECT e.name AS endpoint, c.*
   FROM outbox.endpoint e
@@ -23,7 +23,7 @@ SELECT e.name AS endpoint, c.*
                  FROM scanned s
                 WHERE s.destination = e.name AND s.status <> 'discarded'
                 ORDER BY s.id DESC
-                LIMIT %(most)s) n
+                LIMIT %(limit)s) n
        ) c
  WHERE e.tenant = %(tenant)s::text
  ORDER BY e.created_at, e.slot

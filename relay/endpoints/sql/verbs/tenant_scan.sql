@@ -1,4 +1,4 @@
--- The next `width` jobs of a tenant after the id `after`, for an erasure. If that was made at `erased_at`, the jobs of
+-- The next `batch_size` jobs of a tenant after the id `after`, for an erasure. If that was made at `erased_at`, the jobs of
 -- a later tenant of the same name are `spared`.
 --
 -- locks   none.
@@ -11,4 +11,4 @@ SELECT j.id, j.destination, j.entity_key, j.status, j.holds_lane,
   FROM outbox.job j
  WHERE (j.tenant, j.id) > (%(tenant)s::text, %(after)s::bigint) AND j.tenant <= %(tenant)s::text
  ORDER BY j.tenant, j.id
- LIMIT %(width)s
+ LIMIT %(batch_size)s

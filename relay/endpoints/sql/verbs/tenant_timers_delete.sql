@@ -1,4 +1,4 @@
--- Deletes up to `most` timers of a tenant, and returns their number. If the tenant was erased at `erased_at`, the timers
+-- Deletes up to `limit` timers of a tenant, and returns their number. If the tenant was erased at `erased_at`, the timers
 -- of a later tenant of the same name stay.
 --
 -- locks   the rows, SKIP LOCKED: waiting for one while holding others could deadlock with a producer.
@@ -10,7 +10,7 @@ WITH deleted AS (
                                  FROM outbox.timer k
                                 WHERE k.tenant = %(tenant)s::text
                                   AND k.created_at <= coalesce(%(erased_at)s::timestamptz, 'infinity')
-                                LIMIT %(most)s
+                                LIMIT %(limit)s
                                   FOR UPDATE SKIP LOCKED))
     RETURNING 1
 )

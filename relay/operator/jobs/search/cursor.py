@@ -7,7 +7,7 @@ from datetime import datetime
 from enum import StrEnum
 from typing import Any, NamedTuple
 
-from relay.model.delivery import LARGEST_ID
+from relay.model.delivery import MAX_ID
 
 # The first year that PostgreSQL cannot store in full.
 _END_YEAR = 294_276
@@ -91,6 +91,6 @@ def _position(job_id: Any, destination: Any, entity_key: Any, priority: Any, ret
 
 
 def _id(value: Any) -> int:
-    if not 0 <= value <= LARGEST_ID:
+    if not 0 <= value <= MAX_ID:
         raise ValueError
     return int(value)

@@ -7,12 +7,12 @@ from typing import NamedTuple
 
 from relay.database.connection.pool import Database
 from relay.database.row import Row
-from relay.model.delivery import LARGEST_ID
+from relay.model.delivery import MAX_ID
 from relay.operator.jobs.search.cursor import Cursor, Order, Position
 from relay.operator.jobs.search.payloads import matching_payloads
 from relay.operator.jobs.search.plan import IndexScan, Scan, SortScan
 from relay.operator.jobs.search.query import DueFilter
-from relay.operator.progress import Progress, unobserved
+from relay.operator.progress import ProgressCallback, no_progress
 
 BATCH_SIZE = 5_000
 
@@ -46,7 +46,7 @@ class Search:
         database: Database,
         scans: Iterable[Scan],
         budget: Budget,
-        progress: Progress = unobserved,
+        progress: ProgressCallback = no_progress,
         expected_rows: int | None = None,
     ) -> None:
         self._database = database
@@ -212,7 +212,7 @@ def _skip_ahead(last: Row, due: DueFilter | None) -> Position:
     position = last.into(Position)
     is_wrong_range = due == "scheduled" if last.retry else due in {"failed", "retrying", "early"}
     if is_wrong_range or (due == "early" and not last.is_due):
-        return position._replace(run_at="infinity", id=LARGEST_ID)
+        return position._replace(run_at="infinity", id=MAX_ID)
     if last.is_due and due in {"later", "retrying", "scheduled"}:
-        return position._replace(run_at=last.now, id=LARGEST_ID)
+        return position._replace(run_at=last.now, id=MAX_ID)
     return position

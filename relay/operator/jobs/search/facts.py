@@ -9,7 +9,7 @@ from relay.operator.jobs.search.query import JobQuery
 from relay.text.times import EARLIEST, LATEST
 
 # The number of destinations that one statement checks for an entity's lanes.
-DESTINATIONS = 1_000
+DESTINATION_BATCH_SIZE = 1_000
 # A list starts this far outside its time range, so that jobs from short transactions are listed in order.
 _SLACK = timedelta(minutes=1)
 
@@ -50,7 +50,11 @@ async def _entity_destinations(database: Database, query: JobQuery) -> tuple[str
         return (query.selection.one_destination,)
     found, after = list[str](), ""
     while after is not None:
-        parameters = {"entity_key": query.selection.entity_key, "after_destination": after, "cap": DESTINATIONS}
+        parameters = {
+            "entity_key": query.selection.entity_key,
+            "after_destination": after,
+            "cap": DESTINATION_BATCH_SIZE,
+        }
         [(names, after)] = await database.fetch("entity_lanes", parameters)
         found += names
     return tuple(found)

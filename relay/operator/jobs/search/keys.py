@@ -9,7 +9,7 @@ from dataclasses import replace
 from functools import partial
 
 from relay.database.connection.pool import Database
-from relay.model.delivery import LARGEST_ID
+from relay.model.delivery import MAX_ID
 from relay.operator.jobs.search.cursor import Cursor, Order, Position, parse_cursor
 from relay.operator.jobs.search.executor import Budget, Search
 from relay.operator.jobs.search.facts import load_facts
@@ -17,16 +17,16 @@ from relay.operator.jobs.search.listing import JobPage, list_jobs
 from relay.operator.jobs.search.plan import Facts, IndexScan, Scan, has_tenant_index, plan, status_scans
 from relay.operator.jobs.search.query import JobQuery
 from relay.operator.jobs.selection import Selection, resolve_range
-from relay.operator.progress import Progress, estimated_jobs
+from relay.operator.progress import ProgressCallback, estimate_job_count
 
-#: The number of recent jobs that `look_up` scans for its first page.
-RECENT = 2_000
+#: The number of recent jobs that `list_by_key` scans for its first page.
+RECENT_JOBS = 2_000
 # The number of ids that one page passes to a statement, even if a producer reuses one key for every job. The cursor
 # continues with the remaining ids.
-_MAX_LIKELY = RECENT + 1_000
+_MAX_LIKELY = RECENT_JOBS + 1_000
 
 
-async def look_up(
+async def list_by_key(
     database: Database,
     query: JobQuery,
     *,
@@ -44,12 +44,12 @@ async def look_up(
         return await read_page(query)
     [likely], [history] = _plan_likely(query, Facts()), _plan_history(query, Facts())
     # 1.13.0 marked a position in the history with this boundary.
-    if cursor and (cursor.scan == history.name or cursor.boundary_id == LARGEST_ID):
+    if cursor and (cursor.scan == history.name or cursor.boundary_id == MAX_ID):
         return await read_page(query, planner=_plan_history)
 
     by_key = JobQuery(Selection(idempotency_key=query.selection.idempotency_key))
-    recent = Search(database, plan(by_key, Facts()), Budget(RECENT, max_batches=1))
-    ids = set(await recent.take(RECENT))
+    recent = Search(database, plan(by_key, Facts()), Budget(RECENT_JOBS, max_batches=1))
+    ids = set(await recent.take(RECENT_JOBS))
     # The history is everything below this id. Deleting recent jobs lowers it, which would hide finished jobs that the
     # cursor has already passed, so the cursor carries the highest value so far.
     history_id = max(recent.cursor.position.id if recent.cursor else 0, (cursor and cursor.boundary_id) or 0)
@@ -66,7 +66,7 @@ async def look_up(
         following = parse_cursor(page.cursor)._replace(boundary_id=history_id or None)
     elif len(remaining) > len(candidates):
         following = Cursor(Position(candidates[-1]), likely.name, history_id or None)
-    elif history_id and to_end and not (query.is_of_open_jobs or query.due):
+    elif history_id and to_end and not (query.only_open_jobs or query.due):
         following = Cursor(Position(history_id), history.name)
     complete = page.complete and not history_id and (following is None or len(page.jobs) == limit)
     return replace(page, cursor=following.encode() if following else None, complete=complete)
@@ -80,15 +80,15 @@ def _plan_history(query: JobQuery, _facts: Facts) -> list[Scan]:
     return [IndexScan(replace(query, status=query.status or "finished"), Order.NEWEST, "scan_all", part="history")]
 
 
-async def copies(
-    database: Database, key: str, progress: Progress, *, in_id_order: bool = False
+async def find_ids_by_key(
+    database: Database, key: str, progress: ProgressCallback, *, in_id_order: bool = False
 ) -> AsyncIterator[list[int]]:
     """Yields the ids of all jobs with this key as it finds them: recent and open jobs first, unless `in_id_order`.
 
     Late routing or a backfill can create a copy far from its original, so the search cannot end at the first match.
     """
     query = JobQuery(Selection(idempotency_key=key), sort="oldest" if in_id_order else "newest")
-    search = Search(database, plan(query, Facts()), Budget(), progress, await estimated_jobs(database))
+    search = Search(database, plan(query, Facts()), Budget(), progress, await estimate_job_count(database))
     batches = search.batches()
     first = set(await anext(batches))
     if search.can_continue and not in_id_order:

@@ -5,7 +5,7 @@ from dataclasses import dataclass, field, replace
 from datetime import datetime
 
 from relay.database.connection.pool import Database
-from relay.endpoints.labels import labelled
+from relay.endpoints.labels import add_endpoint_labels
 from relay.model.delivery import JobStatus
 from relay.model.discard import DiscardReason
 from relay.model.endpoints import EndpointLabel
@@ -25,7 +25,7 @@ from relay.operator.jobs.search.plan import (
 )
 from relay.operator.jobs.search.query import STATUSES, WAITING, JobQuery
 from relay.operator.jobs.selection import Selection, resolve_range
-from relay.operator.progress import Progress, estimated_jobs, unobserved
+from relay.operator.progress import ProgressCallback, estimate_job_count, no_progress
 from relay.text.times import TimeRange
 
 BATCH_SIZE = 10_000
@@ -33,11 +33,11 @@ BATCH_SIZE = 10_000
 SMALL_BATCH_SIZE = 2_500
 PAYLOAD_BATCH_SIZE = 1_000
 # The number of jobs that a count scans per status.
-COUNTED = 500
+COUNT_CAP = 500
 # The number of batches in which the dashboard looks for an entity's dead letters.
 DEAD_BATCHES = 2
 #: The maximum length of `JobPage.open_jobs`.
-MOST_OPEN = 100
+MAX_OPEN_JOBS = 100
 _NEWEST_BATCHES = 100
 
 
@@ -100,7 +100,7 @@ async def list_jobs(
     cursor: Cursor | None = None,
     max_batches: int | None = 1,
     planner: Callable[[JobQuery, Facts], list[Scan]] = plan,
-    progress: Progress = unobserved,
+    progress: ProgressCallback = no_progress,
     on_partial_page: Callable[[JobPage], None] = lambda _: None,
 ) -> JobPage:
     """Returns up to `limit` jobs after the cursor. With `max_batches=None`, it searches until the page is full.
@@ -112,8 +112,8 @@ async def list_jobs(
     query = replace(query, selection=selection)
     facts = await load_list_facts(database, query, cursor)
     scans = planner(query, facts)
-    is_narrowed = cursor or time_range or query.is_of_open_jobs or has_tenant_index(query, facts)
-    expected_rows = None if is_narrowed else await estimated_jobs(database)
+    is_narrowed = cursor or time_range or query.only_open_jobs or has_tenant_index(query, facts)
+    expected_rows = None if is_narrowed else await estimate_job_count(database)
     search = Search(database, resume(scans, cursor), _budget(query, facts, max_batches), progress, expected_rows)
     jobs = list[ListedJob]()
     while True:
@@ -144,17 +144,17 @@ def _budget(query: JobQuery, facts: Facts, max_batches: int | None) -> Budget:
 async def _load(database: Database, query: JobQuery, ids: list[int]) -> list[ListedJob]:
     """Returns the jobs in the given order, except for any that have stopped matching since the scan."""
     rows = await database.fetch("listed_jobs", query.with_ids(ids).parameters) if ids else []
-    return await labelled(database, [row.into(ListedJob) for row in rows])
+    return await add_endpoint_labels(database, [row.into(ListedJob) for row in rows])
 
 
-async def with_open_jobs(database: Database, selection: Selection, page: JobPage, *, to_end: bool = False) -> JobPage:
+async def add_open_jobs(database: Database, selection: Selection, page: JobPage, *, to_end: bool = False) -> JobPage:
     """Adds `open_jobs` to the first page of an entity's jobs, so that newer jobs cannot hide a stuck one.
 
     The search for dead letters stops after DEAD_BATCHES, unless `to_end` is set.
     """
     selection, _ = await resolve_range(database, selection)
     query, facts = JobQuery(selection), await load_facts(database, JobQuery(selection, WAITING))
-    limit = len(page.jobs) + MOST_OPEN
+    limit = len(page.jobs) + MAX_OPEN_JOBS
     unfinished = SortScan(query, Order.NEWEST, tuple(entity_unfinished_scans(query, Order.NEWEST, facts)))
     ids = await Search(database, [unfinished], Budget(BATCH_SIZE, max_batches=1)).take(limit)
     dead = Search(database, [dead_scan(query, facts)], Budget(max_batches=None if to_end else DEAD_BATCHES))
@@ -162,7 +162,7 @@ async def with_open_jobs(database: Database, selection: Selection, page: JobPage
         ids = sorted({*ids, *found}, reverse=True)[:limit]
     listed = {job.id for job in page.jobs}
     unlisted = [job_id for job_id in ids if job_id not in listed]
-    return replace(page, open_jobs=await _load(database, query, unlisted[:MOST_OPEN]))
+    return replace(page, open_jobs=await _load(database, query, unlisted[:MAX_OPEN_JOBS]))
 
 
 async def count_jobs(database: Database, selection: Selection) -> dict[str, JobCount]:
@@ -172,13 +172,13 @@ async def count_jobs(database: Database, selection: Selection) -> dict[str, JobC
     facts = await load_list_facts(database, JobQuery(selection, WAITING, sort="newest"))
 
     async def count(query: JobQuery) -> JobCount:
-        budget = Budget(COUNTED, max_batches=1)
+        budget = Budget(COUNT_CAP, max_batches=1)
         if has_entity_index(query, facts):
             query = replace(query, sort="newest")  # in this order, only the entity's own jobs are scanned
         elif selection.entity_key is not None and query.status == "dead":
             budget = Budget(max_batches=DEAD_BATCHES)
         search = Search(database, plan(query, facts), budget)
-        return JobCount(len(await search.take(COUNTED)), more=search.cursor is not None)
+        return JobCount(len(await search.take(COUNT_CAP)), more=search.cursor is not None)
 
     counts: dict[str, JobCount] = {status: await count(JobQuery(selection, status)) for status in STATUSES}
     pending, blocked = counts["pending"], counts["blocked"]

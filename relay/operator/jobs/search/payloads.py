@@ -2,7 +2,7 @@
 
 from collections.abc import Sequence
 
-from relay.database.connection.faults import INVALID_VALUES, UNKNOWN_VARIABLE
+from relay.database.connection.errors import INVALID_VALUE_ERRORS, UNKNOWN_VARIABLE_ERROR
 from relay.database.connection.pool import Database
 
 
@@ -10,7 +10,7 @@ async def matching_payloads(database: Database, ids: Sequence[int], path: str) -
     """Returns the ids whose payload matches the path, in the given order. Raises ValueError for an invalid path."""
     try:
         await database.transact(("json_path", {"path": path}))
-    except INVALID_VALUES as error:
+    except INVALID_VALUE_ERRORS as error:
         why = str(error).splitlines()[0]
         raise ValueError(f"payload: not a JSON path such as $.customer.id == 42: {why}") from error
     found, batches = set[int](), [ids] if ids else []
@@ -19,11 +19,11 @@ async def matching_payloads(database: Database, ids: Sequence[int], path: str) -
         try:
             [rows] = await database.transact(("payload_matches", {"ids": list(batch), "path": path}))
             found.update(job_id for (job_id,) in rows)
-        except UNKNOWN_VARIABLE as error:
+        except UNKNOWN_VARIABLE_ERROR as error:
             raise ValueError(
                 'payload: variables such as $x are not supported; write $.x for a field, or "$x" for a string'
             ) from error
-        except INVALID_VALUES:
+        except INVALID_VALUE_ERRORS:
             # PostgreSQL cannot search some JSON, such as text with \u0000. Such a payload does not match.
             middle = len(batch) // 2
             batches += [batch[:middle], batch[middle:]] if middle else []

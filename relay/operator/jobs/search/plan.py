@@ -6,7 +6,7 @@ a plan only has to cover each possible match once.
 
 from dataclasses import KW_ONLY, dataclass, replace
 
-from relay.model.delivery import LARGEST_ID
+from relay.model.delivery import MAX_ID
 from relay.operator.jobs.search.cursor import Cursor, CursorMismatchError, Order, Position
 from relay.operator.jobs.search.query import JobQuery
 
@@ -44,7 +44,7 @@ class _BaseScan:
     @property
     def start(self) -> Position:
         """The position before the scan's first row."""
-        first_id = LARGEST_ID if self.order is Order.NEWEST else 0
+        first_id = MAX_ID if self.order is Order.NEWEST else 0
         return self.after or Position(first_id, self.query.selection.first_destination)
 
 
@@ -91,7 +91,7 @@ def id_order(query: JobQuery, facts: Facts) -> Order | None:
     """Returns the direction if the results are sorted by id, or None if they follow the index for their status."""
     if query.sort:
         return Order(query.sort)
-    if not query.is_of_open_jobs:
+    if not query.only_open_jobs:
         return Order.NEWEST
     if query.status in _QUEUED and has_tenant_index(query, facts) and not query.selection.one_destination:
         return Order.NEWEST
@@ -185,13 +185,13 @@ def _scan_by_id(query: JobQuery, order: Order, facts: Facts) -> Scan:
         inputs = entity_unfinished_scans(query, order, facts)
         if query.status is None:
             inputs.append(dead_scan(query, facts))
-        if not query.is_of_open_jobs:
+        if not query.only_open_jobs:
             inputs.append(IndexScan(query, order, "scan_entity_finished"))
         return SortScan(query, order, tuple(inputs))
     if has_tenant_index(query, facts):
         return IndexScan(query, order, "scan_tenant")
     all_jobs = IndexScan(query, order, "scan_all")
-    if query.is_of_open_jobs:
+    if query.only_open_jobs:
         # A payload search takes many small batches, and each would sort the inputs again.
         return SortScan(query, order, status_scans(query, facts), all_jobs, may_sort_all=not query.payload)
     return all_jobs
@@ -200,7 +200,7 @@ def _scan_by_id(query: JobQuery, order: Order, facts: Facts) -> Scan:
 def _tenant_view_scan(query: JobQuery, order: Order, facts: Facts) -> Scan:
     """Reads only the tenant's own index ranges, so that other tenants do not affect the cost or the cursor."""
     all_jobs = IndexScan(query, order, "scan_tenant")
-    if not query.is_of_open_jobs:
+    if not query.only_open_jobs:
         return all_jobs
     if query.status == "dead":
         return replace(dead_scan(query, facts), order=order)

@@ -52,7 +52,7 @@ class JobQuery:
         return self.selection.filters | {each.name: getattr(self, each.name) for each in fields(self)}
 
     @property
-    def is_of_open_jobs(self) -> bool:
+    def only_open_jobs(self) -> bool:
         """Whether only open (unfinished or dead) jobs can match. Partial indexes separate them from the history."""
         return self.status not in {None, "done", "discarded", "finished"}
 

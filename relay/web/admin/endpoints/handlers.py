@@ -7,29 +7,29 @@ from typing import Annotated, Any
 from starlette.exceptions import HTTPException
 
 from relay.endpoints import erasure
-from relay.endpoints.scope import Scope, check_text
+from relay.endpoints.scope import TenantScope, check_text
 from relay.operator.endpoints import (
-    catalogue,
+    administration,
+    catalog,
     changes,
     history,
     outcomes,
-    oversight,
     resending,
     retrying,
-    rotation,
+    secret_rotation,
     trial,
     viewing,
 )
+from relay.operator.endpoints.editor import ChangedEndpoint, EndpointEditor
 from relay.operator.endpoints.history import EndpointJob
 from relay.operator.endpoints.portal_links import PortalLink, PortalRevocation
-from relay.operator.endpoints.saving import ChangedEndpoint, Saving
 from relay.operator.endpoints.viewing import Endpoint
 from relay.text.json_text import read_json
-from relay.web.admin.current import InDatabase
+from relay.web.admin.current import DatabaseHandlers
 from relay.web.admin.endpoints import inputs
-from relay.web.admin.endpoints.inputs import Audit, ByName, OfEndpoint, OfJob, OfTenant
-from relay.web.admin.inputs import documented
-from relay.web.admin.operation import Caller, Unnamed, delete, get, patch, post
+from relay.web.admin.endpoints.inputs import AuditBody, EndpointParams, JobParams, NameParams, TenantParams
+from relay.web.admin.inputs import schema_doc
+from relay.web.admin.operation import Caller, InlineSchema, delete, get, patch, post
 
 TAG = {
     "name": "tenants",
@@ -47,96 +47,98 @@ _TESTS_AT_ONCE = 16
 
 
 @dataclass(frozen=True)
-class _Topic(Unnamed):
+class _Topic(InlineSchema):
     name: str
     description: str
-    example: Annotated[Any, documented("A payload or null.")]
+    example: Annotated[Any, schema_doc("A payload or null.")]
 
 
 @dataclass(frozen=True)
-class _Topics(Unnamed):
+class _Topics(InlineSchema):
     topics: list[_Topic]
 
 
 @dataclass(frozen=True)
-class _Endpoints(Unnamed):
+class _Endpoints(InlineSchema):
     endpoints: list[Endpoint]
 
 
-class TenantApi(InDatabase):
+class TenantApi(DatabaseHandlers):
     """The routes for the application that owns the tenants."""
 
     def __init__(self) -> None:
-        self._saving = Saving()
+        self._saving = EndpointEditor()
         self._tests = asyncio.Semaphore(_TESTS_AT_ONCE)
 
-    def _scope(self, parameters: OfTenant, caller: Caller) -> Scope:
+    def _scope(self, parameters: TenantParams, caller: Caller) -> TenantScope:
         return self._service.tenants.scope(parameters.tenant, caller.actor, caller.why)
 
     @get("/v1/topics", "listTopics")
     async def topics(self) -> _Topics:
         """The catalogue, which has the only topics that endpoints can receive."""
-        topics = await catalogue.topics(self._service.tenants.database)
+        topics = await catalog.list_topics(self._service.tenants.database)
         return _Topics([_Topic(each.name, each.description, read_json(each.example or "null")) for each in topics])
 
     @get(f"{_TENANT}/endpoints", "listEndpoints")
-    async def endpoints(self, parameters: OfTenant, caller: Caller) -> _Endpoints:
+    async def endpoints(self, parameters: TenantParams, caller: Caller) -> _Endpoints:
         """All endpoints of a tenant, oldest first."""
         scope = self._scope(parameters, caller)
         return _Endpoints(await viewing.list_endpoints(scope, with_url=caller.role != "viewer"))
 
     @post(f"{_TENANT}/endpoints", "addEndpoint")
-    async def add(self, parameters: OfTenant, body: inputs.Add, caller: Caller) -> changes.Added:
+    async def add(self, parameters: TenantParams, body: inputs.AddBody, caller: Caller) -> changes.Added:
         """Add an endpoint."""
         scope = self._scope(parameters, caller)
-        return await self._saving.add(scope, body.settings(), secret=body.secret, idempotency_key=body.idempotency_key)
+        return await self._saving.add(scope, body.to_fields(), secret=body.secret, idempotency_key=body.idempotency_key)
 
     @get(_ENDPOINT, "showEndpoint")
-    async def show(self, parameters: OfEndpoint, caller: Caller) -> Endpoint:
+    async def show(self, parameters: EndpointParams, caller: Caller) -> Endpoint:
         """One endpoint, and why its deliveries wait."""
         return await viewing.show(self._scope(parameters, caller), parameters.name, with_url=caller.role != "viewer")
 
     @patch(_ENDPOINT, "changeEndpoint")
-    async def change(self, parameters: OfEndpoint, body: inputs.Change, caller: Caller) -> ChangedEndpoint:
+    async def change(self, parameters: EndpointParams, body: inputs.UpdateBody, caller: Caller) -> ChangedEndpoint:
         """Change the given fields of an endpoint, also for its waiting jobs.
 
         A `url` with another scheme, host or port removes the headers, unless `headers` is given too.
         """
-        return await self._saving.change(self._scope(parameters, caller), parameters.name, body.settings())
+        return await self._saving.change(self._scope(parameters, caller), parameters.name, body.to_fields())
 
-    @delete(_ENDPOINT, "deleteEndpoint", body=Audit)
-    async def remove(self, parameters: OfEndpoint, caller: Caller) -> changes.Deleted:
+    @delete(_ENDPOINT, "deleteEndpoint", body=AuditBody)
+    async def remove(self, parameters: EndpointParams, caller: Caller) -> changes.Deleted:
         """Delete an endpoint, and discard its waiting jobs."""
         return await changes.delete(self._scope(parameters, caller), parameters.name)
 
-    @post(f"{_ENDPOINT}/pause", "pauseEndpoint", body=Audit)
-    async def pause(self, parameters: OfEndpoint, caller: Caller) -> Endpoint:
+    @post(f"{_ENDPOINT}/pause", "pauseEndpoint", body=AuditBody)
+    async def pause(self, parameters: EndpointParams, caller: Caller) -> Endpoint:
         """Keep the jobs of an endpoint, also new ones."""
         return await changes.pause(self._scope(parameters, caller), parameters.name)
 
-    @post(f"{_ENDPOINT}/resume", "resumeEndpoint", body=Audit)
-    async def resume(self, parameters: OfEndpoint, caller: Caller) -> Endpoint:
+    @post(f"{_ENDPOINT}/resume", "resumeEndpoint", body=AuditBody)
+    async def resume(self, parameters: EndpointParams, caller: Caller) -> Endpoint:
         """Make a paused or disabled endpoint active, unless the operator has disabled it."""
         return await changes.resume(self._scope(parameters, caller), parameters.name)
 
     @get(f"{_ENDPOINT}/secret", "showSecret")
-    async def secret(self, parameters: OfEndpoint, caller: Caller) -> rotation.CurrentSecret:
+    async def secret(self, parameters: EndpointParams, caller: Caller) -> secret_rotation.CurrentSecret:
         """The signing secret of an endpoint; not for the viewer token."""
         if caller.role == "viewer":
             raise HTTPException(403, "the viewer token does not show secrets")
-        return await rotation.show_secret(self._scope(parameters, caller), parameters.name)
+        return await secret_rotation.show_secret(self._scope(parameters, caller), parameters.name)
 
     @post(f"{_ENDPOINT}/rotate", "rotateSecret")
-    async def rotate(self, parameters: OfEndpoint, body: inputs.Rotate, caller: Caller) -> rotation.CurrentSecret:
+    async def rotate(
+        self, parameters: EndpointParams, body: inputs.RotateBody, caller: Caller
+    ) -> secret_rotation.CurrentSecret:
         """Give an endpoint a new signing secret.
 
         At most four earlier secrets sign beside it. Importing the current secret again changes nothing.
         """
         scope = self._scope(parameters, caller)
-        return await rotation.rotate(scope, parameters.name, secret=body.secret, overlap_s=body.overlap_s)
+        return await secret_rotation.rotate(scope, parameters.name, secret=body.secret, overlap_s=body.overlap_s)
 
     @post(f"{_ENDPOINT}/test", "testEndpoint")
-    async def test(self, parameters: OfEndpoint, body: inputs.Test, caller: Caller) -> trial.Trial:
+    async def test(self, parameters: EndpointParams, body: inputs.SendTestBody, caller: Caller) -> trial.Trial:
         """Send the catalogue's example of a topic, and wait for the answer.
 
         The request has the header `Relay-Test: true`. See `endpoints.tests_per_hour`. The status is 503 while
@@ -146,16 +148,18 @@ class TenantApi(InDatabase):
             return await trial.send_test(self._scope(parameters, caller), parameters.name, topic=body.topic)
 
     @post(f"{_ENDPOINT}/resend", "resendDead")
-    async def resend_dead(self, parameters: OfEndpoint, body: inputs.Resend, caller: Caller) -> resending.Resent:
+    async def resend_dead(
+        self, parameters: EndpointParams, body: inputs.ResendBody, caller: Caller
+    ) -> resending.Resent:
         """Send the dead jobs of an endpoint again, in order.
 
         One request takes at most 500 jobs. Continue until `cursor` is null. See `endpoints.resends_per_hour`.
         """
-        since, scope = inputs.time("since", body.since), self._scope(parameters, caller)
+        since, scope = inputs.parse_time_field("since", body.since), self._scope(parameters, caller)
         return await resending.resend_dead(scope, parameters.name, since=since, cursor=body.cursor)
 
-    @post(f"{_ENDPOINT}/retry", "retryEndpoint", body=Audit)
-    async def retry(self, parameters: OfEndpoint, caller: Caller) -> retrying.Retried:
+    @post(f"{_ENDPOINT}/retry", "retryEndpoint", body=AuditBody)
+    async def retry(self, parameters: EndpointParams, caller: Caller) -> retrying.Retried:
         """Retry the jobs of an endpoint now that wait after a failure.
 
         It also ends a Retry-After. If it ends any wait, it counts against `endpoints.tests_per_hour`.
@@ -163,12 +167,12 @@ class TenantApi(InDatabase):
         return await retrying.retry_endpoint(self._scope(parameters, caller), parameters.name)
 
     @get(f"{_TENANT}/outcomes", "listOutcomes")
-    async def recent_outcomes(self, parameters: OfTenant, caller: Caller) -> outcomes.TenantOutcomes:
+    async def recent_outcomes(self, parameters: TenantParams, caller: Caller) -> outcomes.TenantOutcomes:
         """The recent successes and failures of each endpoint of a tenant."""
-        return await outcomes.recent(self._scope(parameters, caller))
+        return await outcomes.recent_outcomes(self._scope(parameters, caller))
 
     @get(f"{_TENANT}/jobs", "listEndpointJobs")
-    async def jobs(self, parameters: inputs.Jobs, caller: Caller) -> history.EndpointJobPage:
+    async def jobs(self, parameters: inputs.JobListParams, caller: Caller) -> history.EndpointJobPage:
         """The jobs of a tenant's endpoints, newest first.
 
         One request scans at most 5,000 jobs, or twice as many with a time range, so a page can be short or empty.
@@ -176,16 +180,16 @@ class TenantApi(InDatabase):
         `open_jobs`.
         """
         check_text(entity=parameters.entity, key=parameters.key)  # the filter has other names for these two
-        since = inputs.time("since", parameters.since) if parameters.since else None
-        until = inputs.time("until", parameters.until) if parameters.until else None
+        since = inputs.parse_time_field("since", parameters.since) if parameters.since else None
+        until = inputs.parse_time_field("until", parameters.until) if parameters.until else None
         wanted = history.JobFilter(
             parameters.endpoint, parameters.topic, parameters.entity, parameters.status, parameters.key, since, until
         )
         scope = self._scope(parameters, caller)
-        return await history.list_jobs(scope, wanted, most=parameters.limit, cursor=parameters.cursor or None)
+        return await history.list_jobs(scope, wanted, limit=parameters.limit, cursor=parameters.cursor or None)
 
     @get(_JOB, "showEndpointJob")
-    async def job(self, parameters: OfJob, caller: Caller) -> history.EndpointJobDetails:
+    async def job(self, parameters: JobParams, caller: Caller) -> history.EndpointJobDetails:
         """One job with its payload, its failed attempts and its earlier deliveries."""
         shown = await history.show_job(self._scope(parameters, caller), parameters.id)
         if self._service.shows_payloads(caller.role):
@@ -193,34 +197,34 @@ class TenantApi(InDatabase):
         attempts = [replace(each, response="") for each in shown.attempts]
         return replace(shown, payload=None, payload_base64=None, attempts=attempts)
 
-    @post(f"{_JOB}/resend", "resendJob", body=Audit)
-    async def resend_job(self, parameters: OfJob, caller: Caller) -> EndpointJob:
+    @post(f"{_JOB}/resend", "resendJob", body=AuditBody)
+    async def resend_job(self, parameters: JobParams, caller: Caller) -> EndpointJob:
         """Send a dead, delivered, filtered or expired job again.
 
         It has `Relay-Redrive: true` if it may arrive twice or out of order. See `endpoints.resends_per_hour`.
         """
         return await resending.resend(self._scope(parameters, caller), parameters.id)
 
-    @post(f"{_JOB}/retry", "retryEndpointJob", body=Audit)
-    async def retry_job(self, parameters: OfJob, caller: Caller) -> EndpointJob:
+    @post(f"{_JOB}/retry", "retryEndpointJob", body=AuditBody)
+    async def retry_job(self, parameters: JobParams, caller: Caller) -> EndpointJob:
         """Retry a waiting job now, after the earlier jobs of its entity.
 
         If it ends any wait, it counts against `endpoints.tests_per_hour`.
         """
         return await retrying.retry_job(self._scope(parameters, caller), parameters.id)
 
-    @post(f"{_JOB}/skip", "skipJob", body=Audit)
-    async def skip_job(self, parameters: OfJob, caller: Caller) -> EndpointJob:
+    @post(f"{_JOB}/skip", "skipJob", body=AuditBody)
+    async def skip_job(self, parameters: JobParams, caller: Caller) -> EndpointJob:
         """Discard a failed job that blocks its entity."""
         return await resending.skip(self._scope(parameters, caller), parameters.id)
 
     @post(f"{_TENANT}/portal/link", "linkToPortal")
-    async def link(self, parameters: OfTenant, body: inputs.Link) -> PortalLink:
+    async def link(self, parameters: TenantParams, body: inputs.LinkBody) -> PortalLink:
         """A link that opens the portal for a tenant.
 
         It works once, for `portal.link_s`. Redirect the customer's browser to it, or show it in an iframe.
         """
-        return await self._service.tenants.portal.link(
+        return await self._service.tenants.portal.create_link(
             parameters.tenant,
             read_only=body.read_only,
             by=body.by or None,
@@ -230,13 +234,13 @@ class TenantApi(InDatabase):
             hide_header=body.hide_header,
         )
 
-    @post(f"{_TENANT}/portal/revoke", "revokePortal", body=Audit)
-    async def revoke(self, parameters: OfTenant, caller: Caller) -> PortalRevocation:
+    @post(f"{_TENANT}/portal/revoke", "revokePortal", body=AuditBody)
+    async def revoke(self, parameters: TenantParams, caller: Caller) -> PortalRevocation:
         """End all links and sessions of a tenant in the portal."""
         return await self._service.tenants.portal.revoke(parameters.tenant, actor=caller.actor, why=caller.why)
 
     @post(f"{_TENANT}/erase", "eraseTenant")
-    async def erase(self, parameters: OfTenant, body: inputs.Erase, caller: Caller) -> erasure.ErasedTenant:
+    async def erase(self, parameters: TenantParams, body: inputs.EraseBody, caller: Caller) -> erasure.ErasedTenant:
         """Delete a tenant's endpoints with their jobs, and erase its finished jobs of configured destinations.
 
         Its timers are deleted too. One request handles at most 2,000 jobs. Continue until `cursor` is null.
@@ -244,29 +248,31 @@ class TenantApi(InDatabase):
         return await erasure.erase_tenant(self._scope(parameters, caller), cursor=body.cursor, dry_run=body.dry_run)
 
 
-class OversightApi(InDatabase):
+class OperatorApi(DatabaseHandlers):
     """The operator's routes for the endpoints of all tenants."""
 
     @get("/v1/endpoints", "findEndpoints")
-    async def find(self, parameters: inputs.Search) -> oversight.FoundEndpoints:
+    async def find(self, parameters: inputs.SearchParams) -> administration.FoundEndpoints:
         """The endpoints of all tenants, by tenant.
 
         One request scans at most 20,000 endpoints. Continue until `cursor` is null.
         """
         database, most, cursor = self._service.tenants.database, parameters.limit, parameters.cursor or None
-        return await oversight.find(database, parameters.search, condition=parameters.state, most=most, cursor=cursor)
+        return await administration.find(
+            database, parameters.search, condition=parameters.state, limit=most, cursor=cursor
+        )
 
-    @post("/v1/endpoints/{name}/disable", "disableEndpoint", body=Audit)
-    async def disable(self, parameters: ByName, caller: Caller) -> Endpoint:
+    @post("/v1/endpoints/{name}/disable", "disableEndpoint", body=AuditBody)
+    async def disable(self, parameters: NameParams, caller: Caller) -> Endpoint:
         """Disable an endpoint until the operator enables it.
 
         The tenant can read `why`.
         """
-        owner = await self._service.tenants.owner(parameters.name, caller.actor, caller.why)
-        return await oversight.disable(owner, parameters.name)
+        owner = await self._service.tenants.owner_scope(parameters.name, caller.actor, caller.why)
+        return await administration.disable(owner, parameters.name)
 
-    @post("/v1/endpoints/{name}/enable", "enableEndpoint", body=Audit)
-    async def enable(self, parameters: ByName, caller: Caller) -> Endpoint:
+    @post("/v1/endpoints/{name}/enable", "enableEndpoint", body=AuditBody)
+    async def enable(self, parameters: NameParams, caller: Caller) -> Endpoint:
         """Make an endpoint active, whoever has paused or disabled it."""
-        owner = await self._service.tenants.owner(parameters.name, caller.actor, caller.why)
-        return await oversight.enable(owner, parameters.name)
+        owner = await self._service.tenants.owner_scope(parameters.name, caller.actor, caller.why)
+        return await administration.enable(owner, parameters.name)

@@ -7,15 +7,15 @@ from urllib.parse import unquote
 from pydantic import AfterValidator, BeforeValidator, Field, InstanceOf, WithJsonSchema
 
 from relay.errors import InvalidFieldError
-from relay.operator.endpoints import history, oversight
-from relay.operator.endpoints.changes import Fields
+from relay.operator.endpoints import administration, history
+from relay.operator.endpoints.changes import EndpointFields
 from relay.text.json_text import write_json
 from relay.text.times import parse_time
 from relay.web.admin import inputs
-from relay.web.admin.inputs import DIGITS, TOPIC, By, DryRun, Input, Omissible, Why, choices, documented
+from relay.web.admin.inputs import DIGITS, TOPIC, By, DryRun, Input, Omissible, Why, choices, schema_doc
 
 
-def time(name: str, text: str) -> datetime | timedelta:
+def parse_time_field(name: str, text: str) -> datetime | timedelta:
     """Returns the time or the age in the field `since` or `until`."""
     try:
         return parse_time(text, end=name == "until")
@@ -38,33 +38,33 @@ def _printable(name: str) -> str:
 
 # A path that names a tenant is still percent-encoded.
 _DECODED = BeforeValidator(_decoded)
-_NAME = documented(pattern=r"^ep\.[0-9a-f]{20}$")
+_NAME = schema_doc(pattern=r"^ep\.[0-9a-f]{20}$")
 _By = Annotated[By, AfterValidator(_printable)]
-_Limit = Annotated[int, Field(ge=1, le=history.MOST), DIGITS]
-_Pattern = Annotated[str, documented(examples=["*"])]
-_Url = Annotated[str, documented(maxLength=2048, examples=["https://acme.example/hooks"])]
-_Secret = Annotated[Omissible[str], documented("A signing secret to import. By default the relay makes one.")]
-_Next = Annotated[str | None, documented("`cursor` of the previous response.")]
+_Limit = Annotated[int, Field(ge=1, le=history.MAX_PAGE_SIZE), DIGITS]
+_Pattern = Annotated[str, schema_doc(examples=["*"])]
+_Url = Annotated[str, schema_doc(maxLength=2048, examples=["https://acme.example/hooks"])]
+_Secret = Annotated[Omissible[str], schema_doc("A signing secret to import. By default the relay makes one.")]
+_Next = Annotated[str | None, schema_doc("`cursor` of the previous response.")]
 
 
-class OfTenant(Input):
-    tenant: Annotated[str, _DECODED, documented(minLength=1, maxLength=255)]
+class TenantParams(Input):
+    tenant: Annotated[str, _DECODED, schema_doc(minLength=1, maxLength=255)]
     """1 to 255 bytes of UTF-8, percent-encoded. A slash is `%2F`."""
 
 
-class OfEndpoint(OfTenant):
+class EndpointParams(TenantParams):
     name: Annotated[str, _DECODED, _NAME]
 
 
-class OfJob(OfTenant):
-    id: Annotated[int, DIGITS, _DECODED, documented(minimum=1)]
+class JobParams(TenantParams):
+    id: Annotated[int, DIGITS, _DECODED, schema_doc(minimum=1)]
 
 
-class ByName(Input):
+class NameParams(Input):
     name: Annotated[str, _NAME]
 
 
-class Jobs(OfTenant, inputs.Filters):
+class JobListParams(TenantParams, inputs.FilterParams):
     endpoint: Omissible[str] = None
     topic: Annotated[Omissible[str], TOPIC] = None
     entity: Omissible[str] = None
@@ -79,81 +79,81 @@ class Jobs(OfTenant, inputs.Filters):
     idempotency_key: inputs.IdempotencyKey = ""
 
 
-class Search(Input):
+class SearchParams(Input):
     search: str = ""
     """Part of the tenant, origin or name."""
-    state: Annotated[Omissible[str], choices(oversight.CONDITIONS)] = None
+    state: Annotated[Omissible[str], choices(administration.CONDITIONS)] = None
     """`failing` finds every endpoint whose last attempt has failed, whatever its state is."""
     limit: _Limit = 50
     cursor: inputs.Cursor = ""
 
 
-class Audit(Input):
+class AuditBody(Input):
     why: Why = ""
     by: _By = ""
 
 
-class Change(Audit):
+class UpdateBody(AuditBody):
     url: Omissible[_Url] = None
-    topics: Annotated[Omissible[list[_Pattern]], documented(minItems=1, maxItems=100)] = None
+    topics: Annotated[Omissible[list[_Pattern]], schema_doc(minItems=1, maxItems=100)] = None
     """Topics of the catalogue, or patterns such as `order.*`. A new endpoint has `*` by default."""
-    description: Annotated[Omissible[str], documented(maxLength=1024)] = None
-    headers: Annotated[Omissible[dict[str, str]], documented(maxProperties=20)] = None
+    description: Annotated[Omissible[str], schema_doc(maxLength=1024)] = None
+    headers: Annotated[Omissible[dict[str, str]], schema_doc(maxProperties=20)] = None
     """Sent with each request. They replace all earlier ones, and their values are never shown."""
     # Validation as a dict would make a copy without the repeated keys, which the syntax of filters must see to refuse.
     filter: Annotated[InstanceOf[dict[str, Any]] | None, WithJsonSchema({"type": ["object", "null"]})] = None
     """Only payloads that pass it are sent, such as `{"path": "$.total", "gte": 100}`. Null removes it."""
-    on_dead: Annotated[Omissible[str], documented(enum=["skip", "block"])] = None
+    on_dead: Annotated[Omissible[str], schema_doc(enum=["skip", "block"])] = None
     """Whether a dead job blocks the later jobs of its entity. A new endpoint has `skip` by default."""
 
-    def settings(self) -> Fields:
+    def to_fields(self) -> EndpointFields:
         """Returns what the body sets."""
         try:
             written = write_json(self.filter) if "filter" in self.model_fields_set else None
         except RecursionError:
             raise InvalidFieldError("filter", "is nested too deeply") from None
-        return Fields(self.url, self.topics, self.description, self.headers, written, self.on_dead)
+        return EndpointFields(self.url, self.topics, self.description, self.headers, written, self.on_dead)
 
 
-class Add(Change):
+class AddBody(UpdateBody):
     url: _Url
     secret: _Secret = None
-    idempotency_key: Annotated[Omissible[str], documented(minLength=1, maxLength=255)] = None
+    idempotency_key: Annotated[Omissible[str], schema_doc(minLength=1, maxLength=255)] = None
     """If an endpoint of the tenant has this key, it is returned unchanged, `created` is false, and `differs` names the
     fields in which it is not what this request asks for."""
 
 
-class Rotate(Audit):
+class RotateBody(AuditBody):
     secret: _Secret = None
     overlap_s: Annotated[Omissible[int | float], WithJsonSchema({"type": "number", "minimum": 0})] = None
     """How long the earlier secrets sign too; by default and at most `endpoints.rotation_overlap_s`."""
 
 
-class Test(Audit):
+class SendTestBody(AuditBody):
     topic: Omissible[str] = None
     """By default the first topic to which the endpoint subscribes."""
 
 
-class Resend(Audit):
-    since: Annotated[str, documented(examples=["2h"])]
+class ResendBody(AuditBody):
+    since: Annotated[str, schema_doc(examples=["2h"])]
     """Died since: ISO 8601, or an age such as 30m, 2h, 7d."""
     cursor: _Next = None
 
 
-class Link(Input):
+class LinkBody(Input):
     read_only: bool = False
     """The session changes nothing and sees no secret."""
-    by: Annotated[_By, documented("Who uses the session, for the audit log.", maxLength=80)] = ""
-    label: Annotated[str, documented(maxLength=80)] = ""
+    by: Annotated[_By, schema_doc("Who uses the session, for the audit log.", maxLength=80)] = ""
+    label: Annotated[str, schema_doc(maxLength=80)] = ""
     """The tenant's name, which every page shows."""
     return_url: Omissible[str] = None
     """Replaces `portal.return_url` for this session."""
-    theme: Annotated[str, documented(enum=["auto", "light", "dark"])] = "auto"
+    theme: Annotated[str, schema_doc(enum=["auto", "light", "dark"])] = "auto"
     """`auto` follows the browser."""
     hide_header: bool = False
     """Hides the logo, the name, the label and the link back."""
 
 
-class Erase(Audit):
+class EraseBody(AuditBody):
     cursor: _Next = None
     dry_run: DryRun = False

@@ -8,10 +8,10 @@ from starlette.requests import Request
 from starlette.responses import Response
 from starlette.routing import Route
 
-from relay.operator.endpoints import oversight, viewing
+from relay.operator.endpoints import administration, viewing
 from relay.web.admin.access import Session
 from relay.web.admin.guard import Guard
-from relay.web.admin.params import filters_in
+from relay.web.admin.params import get_filters
 from relay.web.admin.templating import Pages, Templating
 
 Verb = Literal["disable", "enable"]
@@ -40,65 +40,67 @@ class EndpointPages(Pages):
 
     async def find(self, request: Request, session: Session) -> Response:
         """Shows a page of the endpoints that match."""
-        filters = filters_in(request.query_params, _FILTERS)
-        found = await oversight.find(
+        filters = get_filters(request.query_params, _FILTERS)
+        found = await administration.find(
             self._service.tenants.database,
             filters.get("search", ""),
             condition=filters.get("state"),
             exact=True,
-            most=_SHOWN,
+            limit=_SHOWN,
             cursor=request.query_params.get("cursor") or None,
         )
         return self._templating.page(
             session,
             "endpoints.html",
             filters=filters,
-            conditions=oversight.CONDITIONS,
+            conditions=administration.CONDITIONS,
             endpoints=found.endpoints,
-            following=found.cursor and urlencode({**filters, "cursor": found.cursor}),
+            next_query=found.cursor and urlencode({**filters, "cursor": found.cursor}),
         )
 
     async def endpoint(self, request: Request, session: Session) -> Response:
         """Shows one endpoint, and all endpoints of its tenant with what they wait for."""
         name = request.path_params["name"]
-        scope = await self._service.tenants.owner(name)
+        scope = await self._service.tenants.owner_scope(name)
         filters = {"destination": name, "tenant": scope.tenant}
         recent = await self._service.jobs(filters, session.role, limit=_RECENT_JOBS)
         return self._templating.page(
             session,
             "endpoint.html",
             endpoint=await viewing.show(scope, name, with_url=False),
-            all_of_tenant=await viewing.list_endpoints(scope, with_url=False),
+            tenant_endpoints=await viewing.list_endpoints(scope, with_url=False),
             cap=viewing.COUNT_CAP,
             recent=recent,
             results=await self._service.results([job.id for job in recent.jobs], session.role),
             has_portal=self._service.tenants.has_portal,
-            operations=await self._service.operations(name),
+            operations=await self._service.audit_entries(name),
         )
 
     async def preview(self, verb: Verb, request: Request, session: Session) -> Response:
         """Shows what disabling or enabling would do, with the form that does it."""
         name = request.path_params["name"]
-        shown = await viewing.show(await self._service.tenants.owner(name), name, with_url=False)
+        shown = await viewing.show(await self._service.tenants.owner_scope(name), name, with_url=False)
         return self._templating.page(session, "endpoint_state.html", verb=verb, endpoint=shown, cap=viewing.COUNT_CAP)
 
     async def change(self, verb: Verb, request: Request, session: Session) -> Response:
         """Disables or enables an endpoint."""
-        name, given = request.path_params["name"], await self._guard.form(request, session)
-        scope = await self._service.tenants.owner(name, session.actor, given.get("why") or None)
-        await (oversight.disable if verb == "disable" else oversight.enable)(scope, name)
+        name, given = request.path_params["name"], await self._guard.read_form(request, session)
+        scope = await self._service.tenants.owner_scope(name, session.actor, given.get("why") or None)
+        await (administration.disable if verb == "disable" else administration.enable)(scope, name)
         return self._guard.redirect(f"/endpoints/{name}")
 
     async def preview_portal(self, request: Request, session: Session) -> Response:
         """Shows the form that opens the portal of an endpoint's tenant."""
         name = request.path_params["name"]
-        tenant = await oversight.tenant_of(self._service.tenants.database, name)
+        tenant = await administration.find_tenant(self._service.tenants.database, name)
         return self._templating.page(session, "endpoint_portal.html", name=name, tenant=tenant, link=None)
 
     async def open_portal(self, request: Request, session: Session) -> Response:
         """Shows a read-only link to that portal. `form-action` would forbid a redirect to another origin."""
-        name, given = request.path_params["name"], await self._guard.form(request, session)
+        name, given = request.path_params["name"], await self._guard.read_form(request, session)
         tenants = self._service.tenants
-        tenant = await oversight.tenant_of(tenants.database, name)
-        link = await tenants.portal.link_for_operator(tenant, name, actor=session.actor, why=given.get("why") or None)
+        tenant = await administration.find_tenant(tenants.database, name)
+        link = await tenants.portal.create_operator_link(
+            tenant, name, actor=session.actor, why=given.get("why") or None
+        )
         return self._templating.page(session, "endpoint_portal.html", name=name, tenant=tenant, link=link)

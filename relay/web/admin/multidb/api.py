@@ -2,9 +2,9 @@
 
 from typing import Annotated
 
-from relay.web.admin.databases.services import Services
-from relay.web.admin.databases.summary import DatabaseList
-from relay.web.admin.inputs import Input, documented
+from relay.web.admin.inputs import Input, schema_doc
+from relay.web.admin.multidb.services import DatabaseServices
+from relay.web.admin.multidb.summary import DatabaseList
 from relay.web.admin.operation import get
 
 DESCRIPTION = (
@@ -13,17 +13,17 @@ DESCRIPTION = (
 )
 
 
-class ByDatabase(Input):
-    """Describes the parameter that each path gains. `Services.named_by` checks it."""
+class DatabaseParams(Input):
+    """Describes the parameter that each path gains. `DatabaseServices.for_request` checks it."""
 
-    database: Annotated[str, documented(pattern="^[a-z0-9][a-z0-9_-]{0,62}$")]
+    database: Annotated[str, schema_doc(pattern="^[a-z0-9][a-z0-9_-]{0,62}$")]
     """The name of a database. An unknown one is answered with 404, and a path without it with 400."""
 
 
 class DatabasesApi:
     """The API's route for all databases."""
 
-    def __init__(self, services: Services) -> None:
+    def __init__(self, services: DatabaseServices) -> None:
         self._services = services
 
     @get("/v1/databases", "listDatabases")
@@ -35,4 +35,4 @@ class DatabasesApi:
         not asked. It has `asleep`, the counts of its last sample and the findings of a recent visit, and its state
         is `asleep` unless it is troubled.
         """
-        return await self._services.listed()
+        return await self._services.list_databases()

@@ -8,23 +8,30 @@ from starlette.exceptions import HTTPException
 from starlette.requests import Request
 
 from relay.config.sections import DatabaseSection
-from relay.database.connection.faults import SCHEMA_MISSING
+from relay.database.connection.errors import SCHEMA_ERRORS
 from relay.database.connection.pool import Database
-from relay.database.schema.migrate import compare
-from relay.databases.directory import Directory
-from relay.databases.fan_out import Duplicate, FanOut, Missed, Outcome
-from relay.databases.findings import copies
-from relay.databases.pools import Pools
-from relay.databases.sleep_view import SleepView, asleep
+from relay.database.schema.migrate import compare_schema_version
 from relay.errors import DatabaseUnavailableError, SchemaError
-from relay.text.commands import on_database
-from relay.web.admin.databases.summary import DatabaseList, DatabaseSummary, listed, of_outcome, of_sleeping, summary
-from relay.web.admin.databases.survey import Survey
+from relay.multidb.directory import Directory
+from relay.multidb.fan_out import Duplicate, Failed, FanOut, Outcome
+from relay.multidb.findings import copy_findings
+from relay.multidb.pools import DatabasePools
+from relay.multidb.sleep_view import SleepView, visit_times
+from relay.text.commands import scope_to_database
+from relay.web.admin.multidb.summary import (
+    DatabaseList,
+    DatabaseSummary,
+    build_database_list,
+    summarize,
+    summarize_outcome,
+    summarize_sleeping,
+)
+from relay.web.admin.multidb.summary_cache import SummaryCache
 from relay.web.admin.service import AdminService
-from relay.web.databases.paths import PARAMETER, in_database
+from relay.web.multidb.paths import DATABASE_PARAM, database_path
 
 
-class Services:
+class DatabaseServices:
     """The databases of `directory`. `pool` returns a pool that is not open yet, and connects only when it is used.
 
     `create` returns the service for a pool and its name; a service keeps no state. The list of all databases waits
@@ -41,50 +48,50 @@ class Services:
         *,
         replica: str,
         has_endpoints: bool,
-        several: bool = True,
-        sleeper: SleepView | None = None,
-        wait_s: float = 4.0,
-        change_s: float = 25.0,
+        multidb: bool = True,
+        sleep_view: SleepView | None = None,
+        list_timeout_s: float = 4.0,
+        change_timeout_s: float = 25.0,
     ) -> None:
         self.replica = replica
         self.has_endpoints = has_endpoints
-        self.several = several
-        self.sleeper = sleeper
+        self.multidb = multidb
+        self.sleep_view = sleep_view
         self._directory = directory
         self._pool = pool
         self._create = create
-        self._change_s = change_s
-        self._pools = Pools(directory, pool)
-        self._survey = Survey(directory, self._summary, wait_s)
+        self._change_s = change_timeout_s
+        self._pools = DatabasePools(directory, pool)
+        self._survey = SummaryCache(directory, self._summary, list_timeout_s)
         self._sampled_jobs: dict[str, frozenset[int]] = {}
 
     @contextlib.asynccontextmanager
-    async def opened(self) -> AsyncIterator[None]:
+    async def lifespan(self) -> AsyncIterator[None]:
         """A context that closes all connections to the databases at its end."""
-        async with self._pools.opened():
+        async with self._pools.open():
             try:
                 yield
             finally:
-                await self._survey.forget()
+                await self._survey.clear()
 
-    async def named_by(self, base: str, request: Request) -> AdminService:
+    async def for_request(self, base: str, request: Request) -> AdminService:
         """Returns the service for a request below `base`. Raises HTTPException 400 or NotFoundError."""
-        if (name := request.path_params.get(PARAMETER) if self.several else "") is None:
-            wanted = base + in_database(request.scope["path"].removeprefix(base), "NAME")
+        if (name := request.path_params.get(DATABASE_PARAM) if self.multidb else "") is None:
+            wanted = base + database_path(request.scope["path"].removeprefix(base), "NAME")
             raise HTTPException(400, f"this relay has several databases, so the path must name one: {wanted}")
         return self._create(await self._pools.get(name), name)
 
-    async def listed(self) -> DatabaseList:
+    async def list_databases(self) -> DatabaseList:
         """Returns the state of all databases."""
         databases = await self._survey.summaries(self._sleeping())
         members = self._directory.members
         self._sampled_jobs = {name: jobs for name, jobs in self._sampled_jobs.items() if name in members}
         jobs = {each.name: self._jobs_of(each) for each in databases if each.state != "unavailable"}
-        return listed(self.replica, self._directory, databases, copies(jobs))
+        return build_database_list(self.replica, self._directory, databases, copy_findings(jobs))
 
     def _jobs_of(self, database: DatabaseSummary) -> frozenset[int]:
-        if self.sleeper and database.asleep:
-            return self.sleeper.cached_findings(database.name).sampled_jobs
+        if self.sleep_view and database.asleep:
+            return self.sleep_view.cached_findings(database.name).sampled_jobs
         return self._sampled_jobs.get(database.name, frozenset())
 
     async def change_all(self, act: Callable[[AdminService], Awaitable[object]]) -> dict[str, str | None]:
@@ -97,44 +104,44 @@ class Services:
                 async with self._briefly(section) as service:
                     return await act(service)
             finally:
-                if self.sleeper:
-                    self.sleeper.wake(section.name)
+                if self.sleep_view:
+                    self.sleep_view.wake(section.name)
 
         def ended(name: str, outcome: Outcome[object]) -> None:
             if isinstance(outcome, Duplicate):
                 del faults[name]
             else:
-                faults[name] = on_database(str(outcome.error), name) if isinstance(outcome, Missed) else None
+                faults[name] = scope_to_database(str(outcome.error), name) if isinstance(outcome, Failed) else None
 
         with contextlib.suppress(TimeoutError):
             async with asyncio.timeout(self._change_s):
-                await FanOut(members, change, ended=ended).run()
-        await self._survey.forget()
+                await FanOut(members, change, on_outcome=ended).run()
+        await self._survey.clear()
         return faults
 
     def _sleeping(self) -> dict[str, DatabaseSummary]:
-        if self.sleeper is None:
+        if self.sleep_view is None:
             return {}
         known = {}
         for name, each in self._directory.members.items():
-            if found := asleep(self.sleeper, name):
-                known[name] = of_sleeping(name, found, self.sleeper, overdue_s=2 * each.visit_s + 30)
-            elif duplicate_of := self.sleeper.cached_findings(name).duplicate_of:
+            if found := visit_times(self.sleep_view, name):
+                known[name] = summarize_sleeping(name, found, self.sleep_view, overdue_s=2 * each.visit_s + 30)
+            elif duplicate_of := self.sleep_view.cached_findings(name).duplicate_of:
                 # The survey could not tell, since it does not ask the twin while that sleeps.
-                known[name] = of_outcome(name, Duplicate(duplicate_of))
+                known[name] = summarize_outcome(name, Duplicate(duplicate_of))
         return known
 
     async def _summary(self, section: DatabaseSection) -> DatabaseSummary:
         async with self._briefly(section) as service:
             try:
                 overview = await service.overview()
-            except SCHEMA_MISSING:
+            except SCHEMA_ERRORS:
                 await _refuse_unusable_schema(section)
                 raise
             if not overview.is_served:
                 await _refuse_unusable_schema(section)
             self._sampled_jobs[section.name] = await service.sampled_jobs()
-            return summary(section.name, overview)
+            return summarize(section.name, overview)
 
     @contextlib.asynccontextmanager
     async def _briefly(self, section: DatabaseSection) -> AsyncIterator[AdminService]:
@@ -149,5 +156,7 @@ class Services:
 
 async def _refuse_unusable_schema(section: DatabaseSection) -> None:
     """Raises SchemaError if that is why no replica serves the database."""
-    if not (schema := await compare(section.current_dsn(), connect_timeout_s=section.connect_timeout_s)).usable:
-        raise SchemaError(schema.sentence)
+    if not (
+        schema := await compare_schema_version(section.current_dsn(), connect_timeout_s=section.connect_timeout_s)
+    ).usable:
+        raise SchemaError(schema.message)

@@ -5,14 +5,14 @@ from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from typing import Literal, get_args
 
-from relay.databases import findings as of_databases
-from relay.databases.directory import Directory
-from relay.databases.fan_out import Done, Outcome
-from relay.databases.sleep_view import Resting, SleepView
 from relay.model.endpoints import ALL_ENDPOINTS
-from relay.model.finding import OF_REPLICAS, Finding, worst_first
+from relay.model.finding import REPLICA_CODES, Finding, sort_by_severity
+from relay.multidb import findings as of_databases
+from relay.multidb.directory import Directory
+from relay.multidb.fan_out import Done, Outcome
+from relay.multidb.sleep_view import Resting, SleepView
 from relay.operator.status.snapshot import DestinationStatus
-from relay.text.commands import on_database
+from relay.text.commands import scope_to_database
 from relay.web.admin.findings import finding_path
 from relay.web.admin.service import Overview
 
@@ -105,7 +105,7 @@ class DatabaseList:
 
 
 @dataclass(frozen=True, slots=True)
-class Everywhere:
+class DestinationTotals:
     """A destination in the `databases` that have answered and know it. It is `paused` in so many of them."""
 
     name: str
@@ -114,7 +114,7 @@ class Everywhere:
     backlog: Backlog
 
 
-def summary(name: str, overview: Overview) -> DatabaseSummary:
+def summarize(name: str, overview: Overview) -> DatabaseSummary:
     """Returns the summary of a database that has answered."""
     destinations = [
         DestinationSummary(each.name, each.paused_why is not None, _backlog(each))
@@ -125,19 +125,19 @@ def summary(name: str, overview: Overview) -> DatabaseSummary:
     return _with(found, overview.findings)
 
 
-def of_sleeping(name: str, asleep: Resting, sleeper: SleepView, *, overdue_s: float) -> DatabaseSummary:
+def summarize_sleeping(name: str, asleep: Resting, sleeper: SleepView, *, overdue_s: float) -> DatabaseSummary:
     """Returns the summary of a sleeping database, as the replica last saw it. After `overdue_s` it is unavailable."""
     if asleep.seen_age_s is None:
         return DatabaseSummary(name, "awaited", asleep=asleep)
     if asleep.seen_age_s > overdue_s:
-        return replace(unavailable(name, _UNSEEN), asleep=asleep)
+        return replace(summarize_unavailable(name, _UNSEEN), asleep=asleep)
     gauges = sleeper.gauges(name)
     sample = defaultdict[str, Counter[str]](Counter, {each: Counter() for each in sleeper.configured})
     for gauge in gauges:
         if gauge.destination and gauge.destination != ALL_ENDPOINTS:
             is_mark = gauge.name == "relay.count.capped"
             sample[gauge.destination][f"capped {gauge.state}" if is_mark else gauge.name] += round(gauge.value)
-    cap = sleeper.cap_of_each(len(sample))
+    cap = sleeper.cap_per_destination(len(sample))
     destinations = [_sampled(each, values, cap) for each, values in sorted(sample.items())]
     backlog = _total([each.backlog for each in destinations]) if gauges else None
     found = DatabaseSummary(name, "asleep", backlog=backlog, destinations=destinations, asleep=asleep)
@@ -157,54 +157,58 @@ def _sampled(name: str, values: Counter[str], cap: int) -> DestinationSummary:
 
 def _with(database: DatabaseSummary, more: Iterable[Finding]) -> DatabaseSummary:
     """Returns the summary with further findings. Those about the replicas concern all databases, and mark none."""
-    findings = worst_first([*database.findings, *more])
+    findings = sort_by_severity([*database.findings, *more])
     remarks = [
-        Remark(each.destination, each.sentence, finding_path(each)) for each in findings if each.code not in OF_REPLICAS
+        Remark(each.destination, each.message, finding_path(each))
+        for each in findings
+        if each.code not in REPLICA_CODES
     ]
     state = "attention" if remarks and database.state in {"ok", "asleep"} else database.state
     return replace(database, state=state, remarks=remarks, findings=findings)
 
 
-def of_outcome(name: str, outcome: Outcome[DatabaseSummary]) -> DatabaseSummary:
+def summarize_outcome(name: str, outcome: Outcome[DatabaseSummary]) -> DatabaseSummary:
     """Returns the summary that was read, or one that says why there is none."""
-    return outcome.result if isinstance(outcome, Done) else _unread(of_databases.of_unread(name, outcome))
+    return outcome.result if isinstance(outcome, Done) else _unread(of_databases.unreadable_finding(name, outcome))
 
 
-def unavailable(name: str, why: str) -> DatabaseSummary:
+def summarize_unavailable(name: str, why: str) -> DatabaseSummary:
     """Returns the summary of a database that did not answer, or cannot be used."""
-    return _unread(of_databases.unavailable(name, why))
+    return _unread(of_databases.unavailable_finding(name, why))
 
 
 def _unread(why: Finding) -> DatabaseSummary:
     name = why.subject
-    return _with(DatabaseSummary(name, "unavailable"), [replace(why, cause=on_database(why.cause, name))])
+    return _with(DatabaseSummary(name, "unavailable"), [replace(why, cause=scope_to_database(why.cause, name))])
 
 
-def listed(
+def build_database_list(
     here: str, directory: Directory, databases: Iterable[DatabaseSummary], copies: Mapping[str, Finding]
 ) -> DatabaseList:
     """Returns the list, with the findings that no single database shows."""
     databases = [_with(each, [copies[each.name]]) if each.name in copies else each for each in databases]
-    own = of_databases.of_list(directory)
-    reported = {found.code: found for each in databases for found in each.findings if found.code in OF_REPLICAS}
+    own = of_databases.list_findings(directory)
+    reported = {found.code: found for each in databases for found in each.findings if found.code in REPLICA_CODES}
     # This replica knows more about its list than it reports.
-    findings = worst_first([*own, *(each for each in reported.values() if not own or each.code != own[0].code)])
-    return DatabaseList(here, directory.faults, troubled_first(databases), findings)
+    findings = sort_by_severity([*own, *(each for each in reported.values() if not own or each.code != own[0].code)])
+    return DatabaseList(here, directory.faults, sort_by_state(databases), findings)
 
 
-def troubled_first(databases: Iterable[DatabaseSummary]) -> list[DatabaseSummary]:
+def sort_by_state(databases: Iterable[DatabaseSummary]) -> list[DatabaseSummary]:
     """Returns the databases by state, and then by name."""
     return sorted(databases, key=lambda each: (STATES.index(each.state), each.name))
 
 
-def everywhere(databases: Iterable[DatabaseSummary]) -> list[Everywhere]:
+def sum_by_destination(databases: Iterable[DatabaseSummary]) -> list[DestinationTotals]:
     """Returns the sums of each destination, by name."""
     found = defaultdict[str, list[DestinationSummary]](list)
     for database in databases:
         for each in database.destinations:
             found[each.name].append(each)
     return [
-        Everywhere(name, len(parts), sum(each.paused for each in parts), _total([each.backlog for each in parts]))
+        DestinationTotals(
+            name, len(parts), sum(each.paused for each in parts), _total([each.backlog for each in parts])
+        )
         for name, parts in sorted(found.items())
     ]
 

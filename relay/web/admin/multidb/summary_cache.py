@@ -8,13 +8,13 @@ from collections.abc import Awaitable, Callable, Mapping
 from dataclasses import replace
 
 from relay.config.sections import DatabaseSection
-from relay.database.connection.faults import PRIVILEGE_MISSING, SCHEMA_MISSING, UNAVAILABLE
-from relay.databases.directory import Directory
-from relay.databases.fan_out import FanOut, Outcome
+from relay.database.connection.errors import PRIVILEGE_ERRORS, SCHEMA_ERRORS, UNAVAILABLE_ERRORS
 from relay.errors import RelayError
+from relay.multidb.directory import Directory
+from relay.multidb.fan_out import FanOut, Outcome
 from relay.tasks import cancel
 from relay.telemetry import event
-from relay.web.admin.databases.summary import DatabaseSummary, of_outcome, troubled_first, unavailable
+from relay.web.admin.multidb.summary import DatabaseSummary, sort_by_state, summarize_outcome, summarize_unavailable
 
 # Reading a database takes time of the event loop, which deliveries need. So the pause between two rounds is a second
 # for each so many databases, however many browsers refresh the page.
@@ -25,7 +25,7 @@ _STALE_S = 60.0
 Read = Callable[[DatabaseSection], Awaitable[DatabaseSummary]]
 
 
-class Survey:
+class SummaryCache:
     """Reads all databases in rounds, one round at a time, and only when it is asked."""
 
     def __init__(self, directory: Directory, read: Read, wait_s: float) -> None:
@@ -54,12 +54,14 @@ class Survey:
         has_all = members.keys() <= self._last.keys()
         if self._round is None or (self._round.done() and (not has_all or now_s >= self._answered_s + pause_s)):
             self._began_s, self._unanswered = now_s, set(members)
-            self._round = asyncio.create_task(FanOut(members, self._guarded, ended=self._keep).run(), name="survey")
+            self._round = asyncio.create_task(
+                FanOut(members, self._guarded, on_outcome=self._keep).run(), name="survey"
+            )
         # A request that finds an answer of each database waits no longer than the one that began the round.
         await asyncio.wait([self._round], timeout=self._wait_s - (now_s - self._began_s if has_all else 0))
-        return troubled_first([*known.values(), *(self._shown(name, overdue_s) for name in members)])
+        return sort_by_state([*known.values(), *(self._shown(name, overdue_s) for name in members)])
 
-    async def forget(self) -> None:
+    async def clear(self) -> None:
         """Ends the round, and drops all answers."""
         ending, self._round, self._last = self._round, None, {}
         if ending is not None:
@@ -68,15 +70,17 @@ class Survey:
     async def _guarded(self, section: DatabaseSection) -> DatabaseSummary:
         try:
             return await self._read(section)
-        except (RelayError, *UNAVAILABLE, *SCHEMA_MISSING, *PRIVILEGE_MISSING):
+        except (RelayError, *UNAVAILABLE_ERRORS, *SCHEMA_ERRORS, *PRIVILEGE_ERRORS):
             raise
         except Exception as bug:  # noqa: BLE001 - a bug fails one row, and not the round
-            event(logging.ERROR, "page_crashed", database=section.name, fault=bug)
-            return unavailable(section.name, f"{type(bug).__name__} in the relay; see its log for the traceback")
+            event(logging.ERROR, "page_crashed", database=section.name, exc_info=bug)
+            return summarize_unavailable(
+                section.name, f"{type(bug).__name__} in the relay; see its log for the traceback"
+            )
 
     def _keep(self, name: str, outcome: Outcome[DatabaseSummary]) -> None:
         self._answered_s = time.monotonic()
-        self._last[name] = self._answered_s, of_outcome(name, outcome)
+        self._last[name] = self._answered_s, summarize_outcome(name, outcome)
         self._unanswered.discard(name)
 
     def _shown(self, name: str, overdue_s: float) -> DatabaseSummary:

@@ -8,7 +8,7 @@ import psycopg
 import pytest
 
 from relay.engine.claim.loops import Claimer
-from relay.engine.claim.search import WIDEST
+from relay.engine.claim.search import MAX_BATCH_SIZE
 from relay.model.delivery import Job, Settlement
 from tests.support.engine.policy import MAIL, SHOP, Surroundings
 from tests.support.engine.stage import MIB, insert, insert_retries, statuses
@@ -119,7 +119,7 @@ async def test_a_burst_of_one_entity_is_blocked_in_a_few_claims(claim_loop: Clai
         assert await claim_loop.claimer.step() == 0.0 or not claim_loop.free
         steps += 1
     assert [each.entity_key for each in claim_loop.jobs] == ["hot", *(f"fresh-{n}" for n in range(1, 8))]
-    assert steps <= math.log2(WIDEST / 8) + burst / WIDEST + 1
+    assert steps <= math.log2(MAX_BATCH_SIZE / 8) + burst / MAX_BATCH_SIZE + 1
     # From now on the burst costs nothing.
     claim_loop.free = 8
     assert [each.entity_key for each in await claim_loop.claim()] == ["fresh-8"]

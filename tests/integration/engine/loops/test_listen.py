@@ -93,7 +93,7 @@ async def test_a_notify_is_reported_with_its_destination(
     await connection.execute("NOTIFY outbox, 'shop'")
     async with asyncio.timeout(30):
         assert await reports.notifies.get() == "shop"
-    assert listener.hears
+    assert listener.is_listening
 
 
 @pytest.mark.usefixtures("listener")
@@ -135,7 +135,7 @@ async def test_a_new_connection_reports_a_gap(listener: Listener, reports: Repor
     )
     async with asyncio.timeout(30):
         await reports.gaps.get()
-    assert (listener.hears, listener.failures) == (True, 1)
+    assert (listener.is_listening, listener.failures) == (True, 1)
 
 
 async def test_an_old_connection_is_replaced_without_a_pause(database: str, reports: Reports) -> None:
@@ -175,5 +175,5 @@ async def test_a_listener_in_another_database_warns_that_it_hears_nothing(
         await reports.gaps.get()
     task.cancel()
     await asyncio.wait([task])
-    assert not listener.hears
+    assert not listener.is_listening
     assert "listen_hears_nothing" in [each.msg for each in caplog.records]

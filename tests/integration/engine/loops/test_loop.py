@@ -81,7 +81,7 @@ async def test_pauses_grow_while_the_database_is_unreachable() -> None:
     ],
 )
 async def test_a_shortage_of_the_replica_is_told_from_one_of_the_server(caplog, monkeypatch, error, name):
-    monkeypatch.setattr("relay.telemetry.shortages._lacked_s", {})
+    monkeypatch.setattr("relay.telemetry.exhaustion._last_seen_s", {})
     monkeypatch.setattr("relay.engine.loops._SHORTAGE_PAUSE_S", 0.0)
     await run([error, error])
     assert logged(caplog) == [name]

@@ -6,7 +6,7 @@ import math
 import psycopg
 
 from relay.database.connection.pool import Database
-from relay.engine.claim.loops import Claimer, MarkedPoll, Poller
+from relay.engine.claim.loops import Claimer, Poller, WatermarkPoll
 from tests.support.engine.policy import Surroundings
 from tests.support.engine.stage import insert, insert_retries
 from tests.support.engine.store import Store
@@ -16,7 +16,10 @@ from tests.support.table import Connection, until
 def scout_of(store: Store, connections: Database, replica: Surroundings, *, unremovable_rows: int = 0) -> Poller:
     """The scout of a replica that serves `shop`, while vacuum is kept from removing so many dead rows."""
     return Poller(
-        store, replica.policy, marked_poll=MarkedPoll(connections, ["shop"]), unremovable_rows=lambda: unremovable_rows
+        store,
+        replica.policy,
+        watermark_poll=WatermarkPoll(connections, ["shop"]),
+        unremovable_rows=lambda: unremovable_rows,
     )
 
 

@@ -22,7 +22,7 @@ async def test_it_finds_only_new_due_jobs_of_destinations_that_are_not_paused(
         " SELECT 't', name, '{}', now() + CASE name WHEN 'later' THEN interval '1 h' ELSE '0' END"
         " FROM unnest('{old,shop,shop,later,paused}'::text[]) name"
     )
-    assert await store.newest_due(limit=4) == ["shop"]
+    assert await store.poll_recent(limit=4) == ["shop"]
 
 
 @pytest.mark.parametrize(
@@ -36,7 +36,7 @@ async def test_it_causes_a_claim_only_beside_a_crowd_and_without_a_notify(
     assert await Claimer(store, replica.policy, on_claimed=lambda _jobs, _since_s: None).step() == math.inf
     replica.hears = hears
     await insert(connection, 1)
-    await RecentPoller(store, replica.policy, crowded=lambda: crowded).step()
+    await RecentPoller(store, replica.policy, is_mass_failure=lambda: crowded).step()
     assert replica.policy.next_claim_in_s() == next_claim_s
 
 
@@ -48,5 +48,5 @@ async def test_it_ignores_the_jobs_of_a_destination_that_the_replica_does_not_ha
     await Claimer(store, replica.policy, on_claimed=lambda _jobs, _since_s: None).step()
     replica.hears = False
     await connection.execute("INSERT INTO outbox.job (topic, destination, payload) VALUES ('t', 'other', '{}')")
-    await RecentPoller(store, replica.policy, crowded=lambda: True).step()
+    await RecentPoller(store, replica.policy, is_mass_failure=lambda: True).step()
     assert replica.policy.next_claim_in_s() == math.inf

@@ -7,7 +7,7 @@ import time
 import psycopg
 import pytest
 
-from relay.database.clock import Clock
+from relay.database.clock import DatabaseClock
 from relay.engine.leases.keeper import LeaseKeeper
 from tests.support.clock import jump_an_hour
 from tests.support.engine.jobs import Jobs
@@ -45,11 +45,11 @@ async def test_after_a_jump_of_the_clock_a_lease_counts_only_when_it_was_renewed
 ) -> None:
     """The reply to the claim is read only after the jump, so the time at which a lease is added decides nothing."""
     await insert(connection, 1)
-    clock, since_s = Clock(), time.monotonic()
-    leases = LeaseKeeper(store, LEASE_S, being_settled=set, jumped_s=clock.jumped_s)
+    clock, since_s = DatabaseClock(), time.monotonic()
+    leases = LeaseKeeper(store, LEASE_S, being_settled=set, jumped_s=clock.last_jump_s)
     [job] = await claim(store, 1)
     jump_an_hour(monkeypatch)
-    await clock.compare(await open_database())
+    await clock.synchronize(await open_database())
     leases.add([job], since_s)
     before_s = leases.remaining_s(job)
     await leases.step()

@@ -8,10 +8,10 @@ from dataclasses import dataclass, field
 import psycopg
 import pytest
 
-from relay.database.connection.faults import UNAVAILABLE
+from relay.database.connection.errors import UNAVAILABLE_ERRORS
 from relay.engine.loops import Loop
 from relay.engine.settle.settler import Settler
-from relay.model.claim import Settled
+from relay.model.claim import SettleResult
 from relay.model.delivery import Settlement
 from tests.support.engine.gate import Gate
 from tests.support.engine.jobs import settled_ids
@@ -34,7 +34,7 @@ class SettleLoop:
     def __post_init__(self) -> None:
         self.settler = Settler(self.store, on_settled=self._on_settled)
 
-    def _on_settled(self, batch: Sequence[Settlement], settled: Settled, _since_s: float) -> None:
+    def _on_settled(self, batch: Sequence[Settlement], settled: SettleResult, _since_s: float) -> None:
         self.batches += 1
         self.written |= {each.job.id: each.job.id in settled_ids(settled) for each in batch}
         self.started += [each.id for each in settled.started]
@@ -67,9 +67,9 @@ async def test_one_batch_writes_all_queued_outcomes(settle_loop: SettleLoop, con
     await insert(connection, 20)
     for each in await claim(settle_loop.store, 20):
         settle_loop.settler.put(Settlement(each, "done"))
-    assert not settle_loop.settler.empty
+    assert not settle_loop.settler.is_empty
     assert await settle_loop.settler.step() == float("inf")
-    assert (settle_loop.batches, settle_loop.settler.empty) == (1, True)
+    assert (settle_loop.batches, settle_loop.settler.is_empty) == (1, True)
     assert settle_loop.written == dict.fromkeys(range(1, 21), True)
     assert await statuses(connection) == ["done"] * 20
     assert await settle_loop.settler.step() == float("inf")
@@ -81,7 +81,7 @@ async def test_outcomes_that_may_linger_share_the_batch_of_the_next_one_that_may
     *early, last = await claim(settle_loop.store, 3)
     assert [settle_loop.settler.put(Settlement(each, "done", linger_s=600)) for each in early] == [True, False]
     assert 0 < await settle_loop.settler.step() <= 600
-    assert (settle_loop.batches, settle_loop.settler.empty) == (0, False)
+    assert (settle_loop.batches, settle_loop.settler.is_empty) == (0, False)
     assert settle_loop.settler.put(Settlement(last, "done"))
     assert await settle_loop.settler.step() == float("inf")
     assert (settle_loop.batches, list(settle_loop.written)) == (1, [each.id for each in (*early, last)])
@@ -104,7 +104,7 @@ async def test_claims_wait_while_more_than_two_batches_are_queued(settle_loop: S
     for number in range(1, 1002):
         settle_loop.settler.put(Settlement(job(number), "done"))
     async with asyncio.timeout(30):
-        claiming = asyncio.ensure_future(settle_loop.settler.hold_back(claim_nothing)())
+        claiming = asyncio.ensure_future(settle_loop.settler.apply_backpressure(claim_nothing)())
         await asyncio.sleep(0)
         assert not claiming.done()
         await settle_loop.settler.step()
@@ -117,8 +117,8 @@ async def test_the_jobs_of_an_unread_claim_are_released_uncharged_and_in_order(s
     unread = await claim(settle_loop.store, 8)
     await insert(connection, 1)
     await claim(settle_loop.store, 8)
-    settle_loop.settler.put_unread(unread[0].locked_by)
-    assert not settle_loop.settler.empty
+    settle_loop.settler.put_unacked_claim(unread[0].locked_by)
+    assert not settle_loop.settler.is_empty
     await run_beside(settle_loop, lambda: settle_loop.until(lambda: len(settle_loop.written) == 2))
     assert await statuses(connection) == ["pending", "blocked", "pending", "running"]
     assert sorted((each.id, each.attempts) for each in await claim(settle_loop.store, 8)) == [(1, 1), (3, 1)]
@@ -166,7 +166,7 @@ async def test_a_locked_row_is_postponed_and_the_others_are_written(
     assert await settle_loop.settler.step() <= 0.5
     assert settle_loop.written == {1: True, 2: True}
     assert await statuses(connection) == ["done", "done", "running"]
-    assert not settle_loop.settler.empty
+    assert not settle_loop.settler.is_empty
     await other.commit()
 
     async def story() -> None:
@@ -174,7 +174,7 @@ async def test_a_locked_row_is_postponed_and_the_others_are_written(
 
     await run_beside(settle_loop, story)
     assert await statuses(connection) == ["done"] * 3
-    assert settle_loop.settler.empty
+    assert settle_loop.settler.is_empty
 
 
 async def test_a_row_that_stays_locked_is_tried_alone(
@@ -240,9 +240,9 @@ async def test_outcomes_are_kept_while_the_database_is_unreachable(
     try:
         for each in jobs:
             settle_loop.settler.put(Settlement(each, "done"))
-        with pytest.raises(UNAVAILABLE):
+        with pytest.raises(UNAVAILABLE_ERRORS):
             await settle_loop.settler.step()
-        assert not settle_loop.settler.empty
+        assert not settle_loop.settler.is_empty
         assert settle_loop.batches == 0
     finally:
         await asyncio.to_thread(postgres.start)

@@ -17,7 +17,7 @@ from relay.engine.leases import sweep as sweep_module
 from relay.engine.leases.sweep import Sweeper
 from relay.engine.loops import Loop
 from relay.engine.settle.settler import Settler
-from relay.model.claim import Reclaimed, Settled
+from relay.model.claim import ReclaimedJob, SettleResult
 from relay.model.delivery import Job
 from tests.support.engine.jobs import Jobs, claim, dead, done, settled_ids, webhook
 from tests.support.engine.lane import EXPIRED
@@ -45,7 +45,7 @@ class SweepLoop(SweepRecorder):
             rng=random.Random(1),
         )
 
-    def on_reclaimed(self, reclaimed: Sequence[Reclaimed]) -> None:
+    def on_reclaimed(self, reclaimed: Sequence[ReclaimedJob]) -> None:
         super().on_reclaimed(reclaimed)
         if reclaimed:
             self.when_reclaimed()
@@ -59,13 +59,13 @@ def _log_everything(caplog: pytest.LogCaptureFixture) -> None:
 @pytest.fixture
 def at_once(monkeypatch: pytest.MonkeyPatch) -> None:
     """The first step that finds an expired lease reclaims its job."""
-    monkeypatch.setattr(sweep_module, "_EXPIRED_FOR_S", 0.0)
+    monkeypatch.setattr(sweep_module, "_RECLAIM_GRACE_S", 0.0)
 
 
 @pytest.fixture
 def at_the_second_step(monkeypatch: pytest.MonkeyPatch) -> None:
     """The second step that finds an expired lease reclaims its job, however soon it follows."""
-    monkeypatch.setattr(sweep_module, "_EXPIRED_FOR_S", 1e-9)
+    monkeypatch.setattr(sweep_module, "_RECLAIM_GRACE_S", 1e-9)
 
 
 @pytest.fixture
@@ -94,7 +94,7 @@ async def test_a_reclaimed_job_is_logged_and_claimed_at_once(
 async def test_a_full_batch_of_expired_leases_is_followed_by_the_next_without_a_pause(
     store: Store, jobs: Jobs, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(sweep_module, "_FOUND_AT_ONCE", 2)
+    monkeypatch.setattr(sweep_module, "_MAX_EXPIRED_LEASES", 2)
     running = await expired(store, jobs, "a", lanes=3)
     sweep_loop = SweepLoop(store, "a")
     assert await sweep_loop.sweeper.reclaim() == 0.0
@@ -151,7 +151,7 @@ async def test_after_an_outage_a_reclaim_waits_longer(
     """The job's replica may have the outcome, and be waiting for its next try to write it."""
     [job] = await expired(store, jobs, "a")
     sweep_loop = SweepLoop(store, "a")
-    monkeypatch.setattr(sweep_module, "_AFTER_OUTAGE_S", 3_600)
+    monkeypatch.setattr(sweep_module, "_OUTAGE_GRACE_S", 3_600)
     with monkeypatch.context() as outage:
         outage.setattr(store, "expired_leases", AsyncMock(side_effect=psycopg.OperationalError))
         with pytest.raises(psycopg.OperationalError):
@@ -167,7 +167,7 @@ async def test_after_an_outage_a_reclaim_waits_longer(
 async def test_an_outcome_delayed_by_a_lock_precedes_the_reclaim(store: Store, jobs: Jobs, database: str) -> None:
     """The job was delivered, but its row stays locked until its lease has expired."""
     [job] = await expired(store, jobs, "a")
-    written: asyncio.Queue[Settled] = asyncio.Queue()
+    written: asyncio.Queue[SettleResult] = asyncio.Queue()
     settler = Settler(store, on_settled=lambda _, settled, __: written.put_nowait(settled))
     sweep_loop = SweepLoop(store, "a")
     async with await psycopg.AsyncConnection.connect(database) as other:
@@ -186,7 +186,7 @@ async def test_an_outcome_delayed_by_a_lock_precedes_the_reclaim(store: Store, j
 
 @pytest.mark.usefixtures("at_once")
 async def test_one_step_reclaims_many_jobs(store: Store, jobs: Jobs, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(sweep_module, "_RECLAIMED_AT_ONCE", 2)
+    monkeypatch.setattr(sweep_module, "_RECLAIM_BATCH_SIZE", 2)
     ids = [job.id for job in await expired(store, jobs, "a", lanes=5)]
     sweep_loop = SweepLoop(store, "a")
     await sweep_loop.sweeper.reclaim()
@@ -200,7 +200,7 @@ async def test_a_stranded_lane_is_logged_as_error_and_claimed_at_once(
     sweep_loop = SweepLoop(store, "a")
     assert await sweep_loop.sweeper.repair_stranded() >= 0.8 * 6 * SWEEP_S
     assert await jobs.statuses() == ["pending", "blocked"]
-    assert (logged(caplog), sweep_loop.woken, sweep_loop.sweeper.repaired) == (
+    assert (logged(caplog), sweep_loop.woken, sweep_loop.sweeper.repaired_count) == (
         [("lane_healed", logging.ERROR)],
         ["a"],
         1,
@@ -252,7 +252,7 @@ async def test_a_locked_stranded_job_keeps_no_other_lane_stranded(store: Store, 
         await other.execute(ROW_LOCK, [locked])
         await sweep_loop.sweeper.repair_stranded()
         assert await jobs.statuses() == ["blocked", "blocked", *["pending", "blocked"] * 4]
-    assert sweep_loop.sweeper.repaired == 4
+    assert sweep_loop.sweeper.repaired_count == 4
 
 
 @pytest.mark.usefixtures("at_once")

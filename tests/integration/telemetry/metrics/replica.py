@@ -2,17 +2,17 @@
 
 from collections.abc import Mapping, Sequence
 
-from relay.telemetry.sources import Connections, OutboxSources, Slots, Sources
-from relay.telemetry.tally import Gauge, Tally
+from relay.telemetry.counters import Counters, Gauge
+from relay.telemetry.sources import ConnectionStats, MetricSources, OutboxSources, SlotStats
 
 
 def outbox_at_rest(*names: str, sample: Sequence[Gauge] = ()) -> OutboxSources:
     """Returns the sources of a database with these destinations, in which nothing was done yet."""
     return OutboxSources(
-        tally=Tally(names or ["shop"]),
+        counters=Counters(names or ["shop"]),
         leases_lost=lambda: 0,
         lanes_healed=lambda: 0,
-        behind_s=list,
+        loop_lag_s=list,
         pool=lambda: dict.fromkeys(("pool_size", "pool_max", "pool_available", "requests_waiting"), 0),
         sample=lambda: sample,
         sample_age_s=float,
@@ -22,18 +22,18 @@ def outbox_at_rest(*names: str, sample: Sequence[Gauge] = ()) -> OutboxSources:
     )
 
 
-def serving(outboxes: Mapping[str, OutboxSources | None], slots: Sequence[Slots] = ()) -> Sources:
+def serving(outboxes: Mapping[str, OutboxSources | None], slots: Sequence[SlotStats] = ()) -> MetricSources:
     """Returns the sources of a replica with these databases, which the caller may change later."""
-    return Sources(
+    return MetricSources(
         outboxes=lambda: outboxes,
         slots=lambda: slots,
-        connections=lambda: Connections(8, 0, 0, 0, 0, 0, 0),
-        behind_s=list,
-        outdated=bool,
+        connections=lambda: ConnectionStats(8, 0, 0, 0, 0, 0, 0),
+        loop_lag_s=list,
+        config_outdated=bool,
         events_lost=int,
     )
 
 
-def at_rest(*names: str, slots: Sequence[Slots] = (), sample: Sequence[Gauge] = ()) -> Sources:
+def at_rest(*names: str, slots: Sequence[SlotStats] = (), sample: Sequence[Gauge] = ()) -> MetricSources:
     """Returns the sources of a replica with a single database that has done nothing yet."""
     return serving({"": outbox_at_rest(*names, sample=sample)}, slots)

@@ -1,11 +1,11 @@
 """The names of the metrics, and their values in a scrape."""
 
 from relay.telemetry import prometheus
-from relay.telemetry.instruments import DISTRIBUTIONS, INSTRUMENTS
-from relay.telemetry.series import Series
+from relay.telemetry.instruments import HISTOGRAMS, INSTRUMENTS
+from relay.telemetry.series import SeriesCollector
 from tests.support.telemetry.scrape import Scrape
 
-OF_ONE_DATABASE = [each for each in (*INSTRUMENTS, *DISTRIBUTIONS) if not each.name.startswith("relay.database")]
+OF_ONE_DATABASE = [each for each in (*INSTRUMENTS, *HISTOGRAMS) if not each.name.startswith("relay.database")]
 
 
 def prometheus_name(name: str, unit: str, kind: str) -> str:
@@ -14,8 +14,8 @@ def prometheus_name(name: str, unit: str, kind: str) -> str:
     return name.replace(".", "_") + seconds + ("_total" if kind == "counter" else "")
 
 
-def scraped(series: Series) -> Scrape:
-    return Scrape(prometheus.text(series).decode())
+def scraped(series: SeriesCollector) -> Scrape:
+    return Scrape(prometheus.render(series).decode())
 
 
 ASLEEP, SEEN = "relay_database_asleep", "relay_database_seen_age_seconds"

@@ -14,9 +14,9 @@ from pathlib import Path
 import pytest
 from aiohttp import web as http
 
-from relay.endpoints.counts import outage
+from relay.endpoints.counts import detect_outage
 from relay.telemetry.instruments import INSTRUMENTS
-from relay.telemetry.prometheus import name_of
+from relay.telemetry.prometheus import metric_name
 from tests.integration.telemetry.metrics.promtool import (
     MINUTES,
     RELAY,
@@ -162,7 +162,7 @@ async def test_endpoints_raise_an_alert_only_if_many_fail_at_once(
     counts = replace(
         EMPTY_CENSUS, total=active + failing, failing=failing, failing_tenants=tenants, newly_failing_tenants=newly
     )
-    assert (outage(counts, 60 * delivered_per_min) is not None) == fires
+    assert (detect_outage(counts, 60 * delivered_per_min) is not None) == fires
 
 
 @pytest.fixture
@@ -332,7 +332,7 @@ async def test_each_relay_in_trouble_has_its_own_alerts(tmp_path: Path, troubled
 
 
 async def test_each_alert_names_its_database_and_no_other_hides_it(tmp_path: Path, troubled: Course) -> None:
-    labelled = tuple(name_of(each) + "{" for each in INSTRUMENTS if "database" in each.labels)
+    labelled = tuple(metric_name(each) + "{" for each in INSTRUMENTS if "database" in each.labels)
     north, south = ({**RELAY, "database": name} for name in ("north", "south"))
     series = [each for each in troubled.series(lambda _: True) if not each["series"].startswith(labelled)]
     of_databases = troubled.series(lambda _: True, north) + troubled.at_rest(south)

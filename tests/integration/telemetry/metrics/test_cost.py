@@ -7,26 +7,26 @@ import pytest
 from opentelemetry.sdk.metrics import MeterProvider
 from opentelemetry.sdk.metrics.export import InMemoryMetricReader
 
-from relay.model.claim import Settled
+from relay.model.claim import SettleResult
 from relay.model.delivery import Job, Settlement
-from relay.telemetry.tally import Tally
+from relay.telemetry.counters import Counters
 from tests.support.calls import calls, cpu_us
 
 BATCH, ROUNDS = 50, 200
 
 
-def counting(tally: Tally) -> Callable[[], None]:
+def counting(tally: Counters) -> Callable[[], None]:
     """Returns a function that counts the claim, the attempts and the settle of a batch."""
     jobs = [Job(n, "shop", "t", None, "k", "", b"", {}, 1, 1) for n in range(BATCH)]
     batch = [Settlement(job, "done", duration_s=0.01) for job in jobs]
-    settled = Settled(frozenset(job.token for job in jobs), [], [])
+    settled = SettleResult(frozenset(job.token for job in jobs), [], [])
 
     def deliver() -> None:
         now_s = time.monotonic()
-        tally.claim(jobs, now_s)
+        tally.record_claim(jobs, now_s)
         for settlement in batch:
-            tally.ended(settlement)
-        tally.settle(batch, settled, now_s)
+            tally.record_attempt(settlement)
+        tally.record_settle(batch, settled, now_s)
 
     return deliver
 
@@ -38,16 +38,16 @@ def recording() -> Callable[[], None]:
 
 
 def test_counting_a_delivery_makes_fewer_calls_than_one_instrument_call() -> None:
-    tally = Tally(["shop"])
+    tally = Counters(["shop"])
     assert calls(counting(tally)) / BATCH < calls(recording())
-    assert tally.of["shop"].delivered == tally.of["shop"].claimed > 0
+    assert tally.by_destination["shop"].delivered == tally.by_destination["shop"].claimed > 0
 
 
 @pytest.mark.timed
 def test_counting_a_delivery_is_faster_than_one_instrument_call() -> None:
-    tally = Tally(["shop"])
+    tally = Counters(["shop"])
     ours_us = cpu_us(counting(tally), ROUNDS) / BATCH
     theirs_us = cpu_us(recording(), 20 * ROUNDS)
     print(f"counting: {ours_us:.2f} µs a delivery; one OpenTelemetry histogram: {theirs_us:.2f} µs a call")  # noqa: T201
-    assert tally.of["shop"].delivered == tally.of["shop"].claimed
+    assert tally.by_destination["shop"].delivered == tally.by_destination["shop"].claimed
     assert ours_us < theirs_us

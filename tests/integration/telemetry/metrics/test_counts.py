@@ -8,7 +8,7 @@ import pytest
 from aiohttp import web as http
 
 from relay.telemetry import prometheus
-from relay.telemetry.series import Series
+from relay.telemetry.series import SeriesCollector
 from tests.integration.telemetry.metrics.replica import at_rest
 from tests.integration.telemetry.metrics.series import OF_ONE_DATABASE, prometheus_name
 from tests.support.installation import Installation
@@ -192,8 +192,8 @@ async def test_promtool_accepts_the_page_and_it_has_every_metric(
 
 
 def test_concurrent_scrapes_have_each_series_once() -> None:
-    series = Series(at_rest(), 500)
+    series = SeriesCollector(at_rest(), 500)
     with ThreadPoolExecutor(8) as threads:
-        scrapes = [Scrape(text.decode()) for text in threads.map(lambda _: prometheus.text(series), range(64))]
+        scrapes = [Scrape(text.decode()) for text in threads.map(lambda _: prometheus.render(series), range(64))]
     assert {len(scrape.series) for scrape in scrapes} == {len(scrapes[0].series)}
     assert scrapes[0].value("relay_jobs_delivered_total", destination="shop") == 0

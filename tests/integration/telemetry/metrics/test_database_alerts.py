@@ -6,7 +6,7 @@ from pathlib import Path
 import pytest
 
 from relay.telemetry.instruments import INSTRUMENTS
-from relay.telemetry.prometheus import name_of
+from relay.telemetry.prometheus import metric_name
 from tests.integration.telemetry.metrics.promtool import (
     MINUTES,
     NEVER,
@@ -23,7 +23,7 @@ pytestmark = pytest.mark.needs("promtool")
 
 LOOKED = "relay_database_looked_age_seconds"
 GROWING, FRESH = f"0+60x{MINUTES}", f"3x{MINUTES}"
-OF_A_DATABASE = {name_of(each) for each in INSTRUMENTS if "database" in each.labels}
+OF_A_DATABASE = {metric_name(each) for each in INSTRUMENTS if "database" in each.labels}
 
 
 def of(name: str, database: str, values: str, **labels: str) -> dict[str, str]:
@@ -109,7 +109,7 @@ def test_the_variable_applies_to_exactly_the_metrics_that_have_the_label() -> No
 
 
 async def test_panels_add_up_the_databases_and_not_the_replicas(tmp_path: Path) -> None:
-    counts = {name_of(each) for each in INSTRUMENTS if each.kind == "gauge" and each.unit in ("{job}", "{tenant}")}
+    counts = {metric_name(each) for each in INSTRUMENTS if each.kind == "gauge" and each.unit in ("{job}", "{tenant}")}
     series = [
         of(name, database, f"{jobs}x{MINUTES}", instance=replica, destination="shop")
         for name in counts

@@ -5,7 +5,7 @@ import pytest
 from relay.database.connection.pool import Database
 from relay.maintenance.failing_topics import TopicGauges
 from relay.maintenance.findings import FindingsReader
-from relay.telemetry.tally import Gauge
+from relay.telemetry.counters import Gauge
 from tests.support.installation import UNTIL_DUE
 from tests.support.receiver import accept, status
 from tests.support.web.story import record_incident

@@ -7,11 +7,11 @@ from opentelemetry.sdk.metrics.export import MetricExporter, MetricExportResult
 
 from relay.config.sections import WebSection
 from relay.telemetry import prometheus
-from relay.telemetry.databases import most_labelled
+from relay.telemetry.counters import Gauge
 from relay.telemetry.metrics import Metrics
-from relay.telemetry.series import Series
-from relay.telemetry.sources import Slots
-from relay.telemetry.tally import Gauge
+from relay.telemetry.multidb import max_labeled_databases
+from relay.telemetry.series import SeriesCollector
+from relay.telemetry.sources import SlotStats
 from tests.integration.telemetry.metrics.replica import outbox_at_rest, serving
 from tests.support.telemetry.scrape import Scrape
 
@@ -50,15 +50,17 @@ def test_a_collector_gets_the_series_of_a_scrape(destinations, databases):
     names = [f"d{number}" for number in range(destinations + 1)]
     blocked = [Gauge("relay.lanes.blocked", names[-2], "dead", 1)]
     outboxes = {f"db{number}": outbox_at_rest(*names, sample=blocked) for number in range(databases)}
-    sources = serving(outboxes, [Slots(name, 1, 64, "open") for name in names])
-    series = Series(sources, LIMITS.metrics_destinations, most_labelled(LIMITS.metrics_databases, destinations))
+    sources = serving(outboxes, [SlotStats(name, 1, 64, "open") for name in names])
+    series = SeriesCollector(
+        sources, LIMITS.metrics_destinations, max_labeled_databases(LIMITS.metrics_databases, destinations)
+    )
     exporter = Exporter()
     # `close` would give up after 2 s, which a busy machine may need.
     Metrics(series, exporter, replica="one")._provider.shutdown()
 
     scraped = Counter(
         (frozenset(labels), value)
-        for (name, labels), value in Scrape(prometheus.text(series).decode()).series.items()
+        for (name, labels), value in Scrape(prometheus.render(series).decode()).series.items()
         if name.startswith("relay_") and not name.endswith(("_bucket", "_sum"))
     )
     assert max(map(len, exporter.points.values())) > SDK_SERIES

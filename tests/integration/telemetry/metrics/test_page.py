@@ -1,6 +1,6 @@
 """docs/reference/metrics.md matches the code."""
 
-from relay.telemetry.instruments import DISTRIBUTIONS, INSTRUMENTS
+from relay.telemetry.instruments import HISTOGRAMS, INSTRUMENTS
 from tests.integration.telemetry.metrics.series import prometheus_name
 from tests.support.pages import inline_code, table
 
@@ -17,16 +17,16 @@ def test_the_page_lists_exactly_the_metrics_of_the_code() -> None:
             [each.unit] if each.unit else "–",
             [*each.labels] or "–",
         ]
-        for each in (*INSTRUMENTS, *DISTRIBUTIONS)
+        for each in (*INSTRUMENTS, *HISTOGRAMS)
     ]
 
 
 def test_the_page_has_the_descriptions_of_the_code() -> None:
-    assert [row[-1] for row in table(PAGE, "metric")] == [each.meaning for each in (*INSTRUMENTS, *DISTRIBUTIONS)]
+    assert [row[-1] for row in table(PAGE, "metric")] == [each.description for each in (*INSTRUMENTS, *HISTOGRAMS)]
 
 
 def test_no_label_is_an_id_a_key_or_a_url() -> None:
-    labels = {label for each in (*INSTRUMENTS, *DISTRIBUTIONS) for label in each.labels}
+    labels = {label for each in (*INSTRUMENTS, *HISTOGRAMS) for label in each.labels}
     assert labels == {
         "database", "destination", "error_class", "holder", "loop", "outcome", "reason", "state", "topic", "version"
     }  # fmt: skip

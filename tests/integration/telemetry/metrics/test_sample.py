@@ -11,15 +11,15 @@ import psycopg
 import pytest
 from psycopg.conninfo import make_conninfo
 
-from relay.database.clock import Clock
+from relay.database.clock import DatabaseClock
 from relay.database.connection.pool import Database
 from relay.database.schema.migrate import migrate
 from relay.database.statements import SQL
 from relay.local.sandbox import Sandbox
 from relay.maintenance import gauges as sample
 from relay.maintenance.gauges import Sampler
-from relay.telemetry.instruments import REASONS
-from relay.telemetry.tally import Tally
+from relay.telemetry.counters import Counters
+from relay.telemetry.instruments import LANE_BLOCK_REASONS
 from tests.support.installation import Installation
 from tests.support.ports import free_port
 from tests.support.receiver import Receiver
@@ -42,7 +42,9 @@ async def connections(database: str) -> AsyncIterator[list[Database]]:
 
 def sampler(database: Database, every_s: float = 3600.0) -> Sampler:
     """Returns a sampler whose samples are valid for an hour."""
-    return Sampler(database, Tally([]), locked_by="first", clock=Clock(), every_s=lambda: every_s, rng=random.Random(1))
+    return Sampler(
+        database, Counters([]), locked_by="first", clock=DatabaseClock(), every_s=lambda: every_s, rng=random.Random(1)
+    )
 
 
 async def taken(database: Database) -> Taken:
@@ -90,10 +92,10 @@ async def test_a_late_job_stays_late_and_failing_while_its_request_is_open(
     await insert(connection, f"('a', 't', '{{}}', 1, 1, NULL, 'pending', true, {TOMORROW}, NULL, {AN_HOUR_AGO})")
     one, found = sampler(connections[0], every_s=0.0), []
     for _ in range(2):
-        await one.renew()
+        await one.force_sample()
     await connection.execute("UPDATE outbox.job SET status = 'running', locked_by = 'r', locked_until = run_at")
     for _ in range(2):
-        await one.renew()
+        await one.force_sample()
         gauges = Counter({each.name: each.value for each in one.gauges})
         found.append((gauges["relay.backlog.lateness"] >= 3600, gauges["relay.destination.failing"]))
     assert found == [(True, 1), (True, 1)]
@@ -160,7 +162,7 @@ async def test_a_lane_whose_holder_is_due_is_not_blocked(connection: Connection,
            ('a', 't', '{}', 0, 0, 'e', 'blocked', true, now(), NULL, now())""",
     )
     gauges = await taken(connections[0])
-    assert [gauges["relay.lanes.blocked", "a", reason] for reason in REASONS] == [0, 0, 0, 0]
+    assert [gauges["relay.lanes.blocked", "a", reason] for reason in LANE_BLOCK_REASONS] == [0, 0, 0, 0]
 
 
 async def test_unrouted_and_orphaned_jobs_are_counted(connection: Connection, connections: list[Database]) -> None:
@@ -201,7 +203,7 @@ async def test_idle_destinations_are_not_in_the_sample(connection: Connection, c
 
 @pytest.mark.parametrize(("registered", "cap"), [(0, 5_000), (8, 5_000), (9, 4_444), (400, 100), (4_000, 100)])
 def test_the_limit_of_counted_jobs_depends_on_the_destinations(registered: int, cap: int) -> None:
-    assert sample.cap_of_each(registered) == cap
+    assert sample.cap_per_destination(registered) == cap
 
 
 async def test_dead_rows_of_the_job_table_are_counted(connection: Connection, connections: list[Database]) -> None:
@@ -289,13 +291,15 @@ async def test_concurrent_replicas_share_one_sample(connection: Connection, conn
 
 
 async def test_a_sample_is_read_again_only_after_a_settle(connection: Connection, connections: list[Database]) -> None:
-    tally = Tally([])
-    one = Sampler(connections[0], tally, locked_by="first", clock=Clock(), every_s=lambda: 3600.0, rng=random.Random(1))
+    tally = Counters([])
+    one = Sampler(
+        connections[0], tally, locked_by="first", clock=DatabaseClock(), every_s=lambda: 3600.0, rng=random.Random(1)
+    )
     await one.step()
     await connection.execute("UPDATE outbox.sample SET gauges = '[]'")
     await one.step()
     assert one.gauges
-    tally.settled_s = time.monotonic()
+    tally.last_settle_s = time.monotonic()
     await one.step()
     assert not one.gauges
 
@@ -377,7 +381,7 @@ async def test_an_obstacle_makes_the_schema_unusable_until_removed(
         try:
             await one.step()
             assert one.schema is not None
-            assert (one.schema.usable, says in one.schema.sentence) == (False, True)
+            assert (one.schema.usable, says in one.schema.message) == (False, True)
         finally:
             await connection.execute(undo.format("outbox.job").encode())
         await one.step()

@@ -3,9 +3,9 @@
 import pytest
 
 from relay.telemetry import prometheus
-from relay.telemetry.series import Series
-from relay.telemetry.sources import Slots, Sources
-from relay.telemetry.tally import Gauge
+from relay.telemetry.counters import Gauge
+from relay.telemetry.series import SeriesCollector
+from relay.telemetry.sources import MetricSources, SlotStats
 from tests.integration.telemetry.metrics.replica import at_rest, outbox_at_rest, serving
 from tests.support.calls import calls, cpu_us
 from tests.support.telemetry.scrape import Scrape
@@ -26,14 +26,14 @@ SAMPLE = [
 def scraped(most: int) -> Scrape:
     """Returns the page for three destinations with open breakers, of which `most` have series of their own."""
     outbox = outbox_at_rest(*NAMES, sample=SAMPLE)
-    sources = serving({"": outbox}, [Slots(name, 1, 64, "open") for name in NAMES])
+    sources = serving({"": outbox}, [SlotStats(name, 1, 64, "open") for name in NAMES])
     for number, name in enumerate(NAMES, 1):
-        counts = outbox.tally.of[name]
+        counts = outbox.counters.by_destination[name]
         counts.delivered = number
         counts.failed["status"] = number
         for _ in range(number):
             counts.attempt_s.add(0.2)
-    return Scrape(prometheus.text(Series(sources, most)).decode())
+    return Scrape(prometheus.render(SeriesCollector(sources, most)).decode())
 
 
 def test_destinations_beyond_the_limit_are_added_up() -> None:
@@ -70,32 +70,32 @@ def test_within_the_limit_each_destination_has_its_own_series() -> None:
 
 
 def test_sampled_gauges_are_absent_before_the_first_sample() -> None:
-    scrape = Scrape(prometheus.text(Series(at_rest(), 500)).decode())
+    scrape = Scrape(prometheus.render(SeriesCollector(at_rest(), 500)).decode())
     assert "relay_backlog_due" not in scrape.names
     assert scrape.value("relay_jobs_delivered_total", destination="shop") == 0
 
 
 def test_the_length_of_the_page_is_bounded() -> None:
-    lines = [prometheus.text(Series(many(number), 500)).count(b"\n") for number in (501, 5_000)]
+    lines = [prometheus.render(SeriesCollector(many(number), 500)).count(b"\n") for number in (501, 5_000)]
     assert lines[0] == lines[1]
 
 
 def test_the_calls_for_the_page_grow_linearly() -> None:
-    few, all_of_them = (Series(many(number), 10_000) for number in (200, 2_000))
-    assert calls(lambda: prometheus.text(all_of_them)) < 12 * calls(lambda: prometheus.text(few))
+    few, all_of_them = (SeriesCollector(many(number), 10_000) for number in (200, 2_000))
+    assert calls(lambda: prometheus.render(all_of_them)) < 12 * calls(lambda: prometheus.render(few))
 
 
 @pytest.mark.timed
 def test_the_cost_of_the_page_grows_linearly() -> None:
-    few, all_of_them = (Series(many(number), 10_000) for number in (200, 2_000))
-    few_us, many_us = cpu_us(lambda: prometheus.text(few), 2), cpu_us(lambda: prometheus.text(all_of_them), 2)
+    few, all_of_them = (SeriesCollector(many(number), 10_000) for number in (200, 2_000))
+    few_us, many_us = cpu_us(lambda: prometheus.render(few), 2), cpu_us(lambda: prometheus.render(all_of_them), 2)
     print(f"a page of 200 destinations: {few_us / 1000:.0f} ms; of 2,000: {many_us / 1000:.0f} ms")  # noqa: T201
     # Ten times the destinations. A quadratic cost would be a hundred times as high.
     assert many_us < 30 * few_us
 
 
-def many(number: int) -> Sources:
+def many(number: int) -> MetricSources:
     """Returns the sources for this number of destinations, each with a backlog."""
     names = [f"d-{place}" for place in range(number)]
     sample = [Gauge("relay.backlog.due", name, "", 1) for name in names]
-    return at_rest(*names, slots=[Slots(name, 1, 64, "closed") for name in names], sample=sample)
+    return at_rest(*names, slots=[SlotStats(name, 1, 64, "closed") for name in names], sample=sample)

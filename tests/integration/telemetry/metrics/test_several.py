@@ -11,7 +11,7 @@ import pytest
 from psycopg.conninfo import make_conninfo
 
 from relay.telemetry.instruments import INSTRUMENTS
-from relay.telemetry.prometheus import name_of
+from relay.telemetry.prometheus import metric_name
 from tests.integration.telemetry.metrics.promtool import Course, alerting, all_panels, finds
 from tests.support.configuration import named
 from tests.support.databases import dbname, insert, run
@@ -67,7 +67,7 @@ async def test_each_database_has_its_own_values_and_one_that_is_never_served_its
     assert scrape.value("relay_slots_limit", destination="shop") == 64
     assert scrape.value(LOOKED, database="away") == math.inf
     assert PASSWORD not in scrape.text
-    assert {name_of(each) for each in INSTRUMENTS} - scrape.names - {
+    assert {metric_name(each) for each in INSTRUMENTS} - scrape.names - {
         "relay_vacuum_holder",
         "relay_count_capped",
         "relay_topic_failing",

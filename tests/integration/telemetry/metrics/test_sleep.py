@@ -7,10 +7,10 @@ from pathlib import Path
 
 import pytest
 
-from relay.model.databases import Rest
-from relay.telemetry.series import Series
+from relay.model.multidb import SleepState
+from relay.telemetry.counters import Gauge
+from relay.telemetry.series import SeriesCollector
 from relay.telemetry.sources import OutboxSources
-from relay.telemetry.tally import Gauge
 from tests.integration.telemetry.metrics.promtool import (
     MINUTES,
     RELAY,
@@ -25,7 +25,10 @@ from tests.integration.telemetry.metrics.replica import outbox_at_rest, serving
 from tests.integration.telemetry.metrics.series import ASLEEP, LOOKED, SAMPLED, SEEN, by_database, scraped
 from tests.support.telemetry.scrape import Scrape
 
-SLEEPS, WORKS = Rest(asleep=True, seen_age_s=200, next_visit_s=100), Rest(asleep=False, seen_age_s=1, next_visit_s=300)
+SLEEPS, WORKS = (
+    SleepState(asleep=True, seen_age_s=200, next_visit_s=100),
+    SleepState(asleep=False, seen_age_s=1, next_visit_s=300),
+)
 ALWAYS, ZERO = f"1x{MINUTES}", f"0x{MINUTES}"
 PASSING = (
     Gauge("relay.vacuum.held", "", "", 1_000),
@@ -39,12 +42,12 @@ def sleeping(*sample: Gauge) -> OutboxSources:
     return replace(outbox_at_rest(sample=sample), pool=dict, listening=lambda: None)
 
 
-def page(outboxes: Mapping[str, OutboxSources | None], rests: Mapping[str, Rest], most: int = 100) -> Scrape:
-    return scraped(Series(replace(serving(outboxes), rests=lambda: rests), 500, most))
+def page(outboxes: Mapping[str, OutboxSources | None], rests: Mapping[str, SleepState], most: int = 100) -> Scrape:
+    return scraped(SeriesCollector(replace(serving(outboxes), sleep_states=lambda: rests), 500, most))
 
 
 def test_without_sleep_both_gauges_are_absent() -> None:
-    assert not {ASLEEP, SEEN} & scraped(Series(serving({"a": outbox_at_rest()}), 500, 100)).names
+    assert not {ASLEEP, SEEN} & scraped(SeriesCollector(serving({"a": outbox_at_rest()}), 500, 100)).names
 
 
 def test_a_single_database_has_both_gauges_without_a_label() -> None:

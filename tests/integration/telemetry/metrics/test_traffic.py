@@ -5,19 +5,19 @@ from contextlib import closing
 
 import pytest
 
-from relay.database.clock import Clock
+from relay.database.clock import DatabaseClock
 from relay.database.connection.pool import Database
 from relay.maintenance.gauges import Sampler
-from relay.operator.status.snapshot import status
-from relay.operator.status.traffic import percentile, traffic
-from relay.telemetry.tally import ATTEMPT_S, Tally
+from relay.operator.status.snapshot import load_status
+from relay.operator.status.traffic import load_traffic, percentile
+from relay.telemetry.counters import ATTEMPT_BUCKETS_S, Counters
 from tests.support.engine.plan import Planner, indexes, scanned
 from tests.support.table import Connection
 
 
-def attempts(tally: Tally, delivered: int, failed: int, duration_s: float) -> None:
+def attempts(tally: Counters, delivered: int, failed: int, duration_s: float) -> None:
     """Counts attempts for billing."""
-    counts = tally.of["billing"]
+    counts = tally.by_destination["billing"]
     counts.delivered += delivered
     counts.failed["status"] += failed
     for _ in range(delivered + failed):
@@ -28,9 +28,9 @@ async def test_replicas_add_up_what_they_deliver(database: str, connection: Conn
     await connection.execute("INSERT INTO outbox.destination (name) VALUES ('billing')")
     await connection.execute("INSERT INTO outbox.job (destination, topic, payload) VALUES ('billing', 'a', '{}')")
     async with Database(database, name="relay") as pool:
-        tallies = [Tally(["billing", "idle"]) for _ in range(2)]
+        tallies = [Counters(["billing", "idle"]) for _ in range(2)]
         samplers = [
-            Sampler(pool, tally, locked_by="first", clock=Clock(), every_s=lambda: 3600.0, rng=random.Random(1))
+            Sampler(pool, tally, locked_by="first", clock=DatabaseClock(), every_s=lambda: 3600.0, rng=random.Random(1))
             for tally in tallies
         ]
         for duration_s in (0.02, 0.02, 3.0):
@@ -41,14 +41,14 @@ async def test_replicas_add_up_what_they_deliver(database: str, connection: Conn
         for each in samplers:
             await each.step()
         for period, steps in (("1h", 60), ("24h", 24), ("7d", 168)):
-            found = await traffic(pool, period, "billing")
+            found = await load_traffic(pool, period, "billing")
             assert len(found) == steps
             assert sum(each.delivered for each in found) == 90
             assert sum(each.failed for each in found) == 6
             # The only sample was taken before the job could be delivered.
             assert max(each.backlog for each in found) == 1
-        assert sum(each.delivered for each in await traffic(pool, "1h", "idle")) == 0
-        [billing] = (await status(pool, 1)).destinations
+        assert sum(each.delivered for each in await load_traffic(pool, "1h", "idle")) == 0
+        [billing] = (await load_status(pool, 1)).destinations
     assert billing.last_hour is not None
     assert billing.last_hour == billing.last_5_min
     assert (billing.last_hour.attempts, billing.last_hour.success_ratio) == (96, 90 / 96)
@@ -84,7 +84,9 @@ async def test_old_traffic_is_deleted_with_a_sample(database: str, connection: C
         " FROM (VALUES ('minute', '1 h'), ('minute', '3 h'), ('hour', '7 d'), ('hour', '9 d')) AS t (step, age)"
     )
     async with Database(database, name="relay") as pool:
-        await Sampler(pool, Tally([]), locked_by="a", clock=Clock(), every_s=lambda: 0.0, rng=random.Random(1)).step()
+        await Sampler(
+            pool, Counters([]), locked_by="a", clock=DatabaseClock(), every_s=lambda: 0.0, rng=random.Random(1)
+        ).step()
     left = await connection.execute("SELECT step, at > now() - interval '8 d' FROM outbox.traffic ORDER BY at")
     assert await left.fetchall() == [("hour", True), ("minute", True)]
 
@@ -107,11 +109,11 @@ def test_traffic_is_read_by_its_index(migrated: str, statement: str, parameters:
 
 @pytest.mark.parametrize(("share", "low", "high"), [(0.5, 0.01, 0.025), (0.95, 2.5, 5.0)])
 def test_percentiles_lie_in_the_right_bucket(share: float, low: float, high: float) -> None:
-    buckets = [0] * (len(ATTEMPT_S) + 1)
+    buckets = [0] * (len(ATTEMPT_BUCKETS_S) + 1)
     buckets[2], buckets[9] = 90, 10
     assert low < (percentile(buckets, share) or 0.0) <= high
 
 
 def test_durations_above_every_bucket_count_as_the_last_bound() -> None:
-    assert percentile([None] * len(ATTEMPT_S) + [1], 0.95) == 30.0
+    assert percentile([None] * len(ATTEMPT_BUCKETS_S) + [1], 0.95) == 30.0
     assert percentile([None] * 14, 0.5) is None

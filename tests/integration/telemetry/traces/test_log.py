@@ -13,7 +13,7 @@ from opentelemetry.sdk.trace.export.in_memory_span_exporter import InMemorySpanE
 from relay.model.delivery import Job
 from relay.model.destination import Destination
 from relay.telemetry import LogFormat, configure_logging, event, otlp
-from relay.telemetry.log import DATABASE
+from relay.telemetry.log import CURRENT_DATABASE
 from relay.telemetry.traces import Traces
 from tests.support.engine.standalone import new_deliverer
 from tests.support.installation import Installation
@@ -77,7 +77,7 @@ def test_an_event_is_always_one_line(monkeypatch: pytest.MonkeyPatch, form: LogF
 @pytest.mark.parametrize("form", ["json", "text"])
 def test_neither_a_field_nor_a_traceback_has_raw_controls(monkeypatch: pytest.MonkeyPatch, form: LogFormat) -> None:
     lines = printed(monkeypatch, io.StringIO(), form)
-    event(logging.ERROR, "loop_crashed", fault=ValueError("Grüße\x9b\u202e"), why="Grüße\x9b\u202e")
+    event(logging.ERROR, "loop_crashed", exc_info=ValueError("Grüße\x9b\u202e"), why="Grüße\x9b\u202e")
     assert lines.getvalue().count("Grüße") == 2
     assert lines.getvalue().replace("\n", "").isprintable()
 
@@ -92,7 +92,7 @@ def test_library_messages_are_logged_without_credentials(monkeypatch: pytest.Mon
 
 def test_a_library_message_names_the_database_of_its_task(monkeypatch: pytest.MonkeyPatch) -> None:
     lines, context = printed(monkeypatch, io.StringIO()), contextvars.copy_context()
-    context.run(DATABASE.set, "north")
+    context.run(CURRENT_DATABASE.set, "north")
     context.run(logging.getLogger("some.library").warning, "of one database")
     logging.getLogger("some.library").warning("of the process")
     assert [json.loads(line).get("database") for line in lines.getvalue().splitlines()] == ["north", None]
@@ -102,7 +102,7 @@ async def test_an_invalid_collector_header_is_logged_without_its_value(monkeypat
     lines = printed(monkeypatch, io.StringIO())
     monkeypatch.setenv("OTEL_EXPORTER_OTLP_HEADERS", "authorization: Bearer the-token")
     monkeypatch.setenv("OTEL_EXPORTER_OTLP_ENDPOINT", "http://127.0.0.1:9")
-    await otlp.traces("one").close()
+    await otlp.start_traces("one").close()
     assert "Header format invalid" in lines.getvalue()
     assert "the-token" not in lines.getvalue()
 
@@ -118,7 +118,7 @@ async def test_a_traceback_does_not_contain_the_failing_row(
         except psycopg.Error as refused:
             raise RuntimeError("a settle failed") from refused
     except RuntimeError as bug:
-        event(logging.ERROR, "loop_crashed", fault=bug)
+        event(logging.ERROR, "loop_crashed", exc_info=bug)
     found = lines.getvalue()
     assert "test_log.py" in found
     assert "job_topic_is_dotted_words" in found

@@ -10,7 +10,7 @@ from opentelemetry.sdk.trace.export.in_memory_span_exporter import InMemorySpanE
 from opentelemetry.trace import NonRecordingSpan, SpanContext
 
 from relay.errors import ConfigError
-from relay.model.delivery import Answer, Job
+from relay.model.delivery import Job, Response
 from relay.model.destination import Destination
 from relay.telemetry import otlp
 from relay.telemetry.traces import Traces
@@ -53,8 +53,8 @@ def made() -> Iterator[list[str]]:
         each.stop()  # type: ignore[attr-defined]
 
 
-async def accept(_destination: Destination, _headers: list[tuple[str, str]], *_: object) -> Answer:
-    return Answer(204, {}, b"")
+async def accept(_destination: Destination, _headers: list[tuple[str, str]], *_: object) -> Response:
+    return Response(204, {}, b"")
 
 
 async def deliver(traces: Traces | None) -> None:
@@ -66,7 +66,7 @@ async def deliver(traces: Traces | None) -> None:
 
 
 async def test_without_tracing_no_span_objects_are_created(made: list[str]) -> None:
-    traces = otlp.traces("one")
+    traces = otlp.start_traces("one")
     await deliver(traces)
     assert made == []
     # With tracing, the same counter finds one span for each attempt.
@@ -79,12 +79,12 @@ async def test_without_tracing_no_span_objects_are_created(made: list[str]) -> N
 async def test_without_tracing_the_producers_context_is_passed_on() -> None:
     sent: dict[str, str] = {}
 
-    async def keep(_destination: Destination, headers: list[tuple[str, str]], *_: object) -> Answer:
+    async def keep(_destination: Destination, headers: list[tuple[str, str]], *_: object) -> Response:
         sent.update(headers)
-        return Answer(204, {}, b"")
+        return Response(204, {}, b"")
 
     job = Job(7, "shop", "t", None, "key", "application/json", b"{}", {}, 1, 1, None, TRACEPARENT, "congo=t61rcWkgMzE")
-    await new_deliverer(keep, otlp.traces("one")).deliver(job, SHOP)
+    await new_deliverer(keep, otlp.start_traces("one")).deliver(job, SHOP)
     assert (sent["traceparent"], sent["tracestate"]) == (TRACEPARENT, "congo=t61rcWkgMzE")
 
 
@@ -117,7 +117,7 @@ async def test_the_standard_variables_turn_tracing_on_and_off(
 ) -> None:
     for name, value in variables.items():
         monkeypatch.setenv(name, value)
-    traces = otlp.traces("one")
+    traces = otlp.start_traces("one")
     assert (traces is not None) is on
     if traces is not None:
         await traces.close()
@@ -128,4 +128,4 @@ def test_a_missing_extra_is_a_configuration_error(monkeypatch: pytest.MonkeyPatc
     monkeypatch.setenv("OTEL_EXPORTER_OTLP_PROTOCOL", "grpc")
     monkeypatch.setitem(sys.modules, "opentelemetry.exporter.otlp.proto.grpc", None)
     with pytest.raises(ConfigError, match=r"pip install '\.\[grpc\]' in a clone"):
-        otlp.traces("one")
+        otlp.start_traces("one")

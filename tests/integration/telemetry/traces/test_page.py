@@ -8,10 +8,10 @@ import pytest
 from opentelemetry.sdk.trace import ReadableSpan
 from opentelemetry.sdk.trace.export.in_memory_span_exporter import InMemorySpanExporter
 
-from relay.model.delivery import Answer, ErrorClass, Failure, Job, Settlement
+from relay.model.delivery import AttemptError, ErrorClass, Job, Response, Settlement
 from relay.model.destination import Destination
-from relay.model.discard import Discarded
-from relay.telemetry.log import DATABASE
+from relay.model.discard import DiscardedJob
+from relay.telemetry.log import CURRENT_DATABASE
 from relay.telemetry.traces import Traces
 from tests.support.pages import snippet, table
 from tests.support.table import Connection
@@ -19,25 +19,25 @@ from tests.support.table import Connection
 PAGE = "docs/operate/tracing.md"
 TRACEPARENT = "00-4bf92f3577b34da6a3ce929d0e0e4736-00f067aa0ba902b7-01"
 JOB = Job(7, "shop", "t", "customer@secret.example", "key", "application/json", b"payload", {"X": "y"}, 1, 1,
-          traceparent=TRACEPARENT, tracestate="congo=t61rcWkgMzE", tenant="acme", source="north")  # fmt: skip
+          traceparent=TRACEPARENT, tracestate="congo=t61rcWkgMzE", tenant="acme", database_name="north")  # fmt: skip
 SHOP = Destination("shop", "https://user:password@shop.example/path-token?query-token")
-FAILED = Failure(ErrorClass.STATUS, "500 Internal Server Error", 0.1, 500)
+FAILED = AttemptError(ErrorClass.STATUS, "500 Internal Server Error", 0.1, 500)
 
 
 async def spans(*, keys: bool = True) -> list[ReadableSpan]:
     """Returns spans of every kind with all their attributes."""
     exported = InMemorySpanExporter()
-    traces = Traces(exported, replica="one", keys=keys)
+    traces = Traces(exported, replica="one", include_keys=keys)
     now_s = time.monotonic()
-    token = DATABASE.set("north")
-    traces.claimed(0, now_s)
-    traces.claimed(3, now_s)
-    traces.settled(2, now_s)
-    traces.discarded([Discarded(7, "shop", "t", "superseded", 8, TRACEPARENT, None, JOB.entity_key, "key")])
-    DATABASE.reset(token)
-    with traces.attempt(JOB, SHOP) as attempt:
-        attempt.record(Answer(500, {}, b"no"), Settlement(JOB, "pending", failure=FAILED))
-    with pytest.raises(asyncio.CancelledError), traces.attempt(JOB, SHOP):
+    token = CURRENT_DATABASE.set("north")
+    traces.record_claim(0, now_s)
+    traces.record_claim(3, now_s)
+    traces.record_settle(2, now_s)
+    traces.record_discarded([DiscardedJob(7, "shop", "t", "superseded", 8, TRACEPARENT, None, JOB.entity_key, "key")])
+    CURRENT_DATABASE.reset(token)
+    with traces.start_attempt(JOB, SHOP) as attempt:
+        attempt.record(Response(500, {}, b"no"), Settlement(JOB, "pending", failure=FAILED))
+    with pytest.raises(asyncio.CancelledError), traces.start_attempt(JOB, SHOP):
         raise asyncio.CancelledError
     await traces.close()
     return list(exported.get_finished_spans())

@@ -13,8 +13,8 @@ from opentelemetry.trace.propagation.tracecontext import TraceContextTextMapProp
 
 from relay.engine.deliver.attempt import Send
 from relay.http.sender import Sender
-from relay.model.delivery import Answer, Job, Settlement
-from relay.model.destination import Destination, OAuth2, RequestForm
+from relay.model.delivery import Job, Response, Settlement
+from relay.model.destination import Destination, OAuth2, RequestTemplate
 from relay.rules.matching.filter_syntax import parse_filter
 from relay.rules.requests.headers import valid_traceparent
 from relay.telemetry.traces import Traces
@@ -60,9 +60,9 @@ class Lab:
         await self._traces.close()
         return list(self._exported.get_finished_spans())
 
-    async def _send(self, _destination: Destination, headers: list[tuple[str, str]], *_: object) -> Answer:
+    async def _send(self, _destination: Destination, headers: list[tuple[str, str]], *_: object) -> Response:
         self.sent.append(dict(headers))
-        return Answer(self.status, {}, b"")
+        return Response(self.status, {}, b"")
 
 
 Sampling = Callable[..., Lab]
@@ -77,7 +77,7 @@ async def sampling(monkeypatch: pytest.MonkeyPatch) -> AsyncIterator[Sampling]:
         for name, value in (("OTEL_TRACES_SAMPLER", sampler), ("OTEL_TRACES_SAMPLER_ARG", argument)):
             monkeypatch.setenv(name, value) if value else monkeypatch.delenv(name, raising=False)
         exported = InMemorySpanExporter()
-        labs.append(Lab(Traces(exported, replica="one", continued=continued), exported))
+        labs.append(Lab(Traces(exported, replica="one", continue_trace=continued), exported))
         return labs[-1]
 
     yield make
@@ -204,16 +204,16 @@ async def test_an_attempt_that_a_stop_keeps_from_being_sent_has_the_outcome_rele
         guarded = provider.destination(auth=OAuth2(provider.url("/token"), "id", "secret"))
         [settlement] = await lab.deliver(SAMPLED, send=lambda _shop, *request: sender.send(guarded, *request))
     [span] = await lab.spans()
-    assert (settlement.charged, (span.attributes or {})["outbox.outcome"]) == (False, "released")
+    assert (settlement.counts_as_attempt, (span.attributes or {})["outbox.outcome"]) == (False, "released")
 
 
 async def test_a_cancelled_attempt_has_the_outcome_released(sampling: Sampling) -> None:
     lab, begun = sampling(), asyncio.Event()
 
-    async def hang(*_: object) -> Answer:
+    async def hang(*_: object) -> Response:
         begun.set()
         await asyncio.Event().wait()
-        return Answer(204, {}, b"")
+        return Response(204, {}, b"")
 
     attempt = asyncio.create_task(lab.deliver(SAMPLED, send=hang))
     await begun.wait()
@@ -251,11 +251,13 @@ async def test_a_replica_counts_each_job_with_an_invalid_context_once(
 async def test_the_span_has_the_method_of_its_job() -> None:
     exported = InMemorySpanExporter()
     traces = Traces(exported, replica="one")
-    hidden = RequestForm("hidden", when=parse_filter({"path": "$", "eq": 1}), otherwise=RequestForm("hidden", "PUT"))
-    shop = Destination("shop", "https://shop.example/", requests=(RequestForm("gone", "DELETE"), hidden))
+    hidden = RequestTemplate(
+        "hidden", when=parse_filter({"path": "$", "eq": 1}), otherwise=RequestTemplate("hidden", "PUT")
+    )
+    shop = Destination("shop", "https://shop.example/", requests=(RequestTemplate("gone", "DELETE"), hidden))
 
-    async def accept(*_: object) -> Answer:
-        return Answer(204, {}, b"")
+    async def accept(*_: object) -> Response:
+        return Response(204, {}, b"")
 
     for topic in ("gone", "other", "hidden"):
         await new_deliverer(accept, traces).deliver(Job(1, "shop", topic, None, "k", "a/b", b"0", {}, 1, 1), shop)

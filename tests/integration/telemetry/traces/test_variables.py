@@ -9,7 +9,7 @@ import pytest
 from opentelemetry.sdk import environment_variables
 
 from relay.errors import ConfigError
-from relay.telemetry import otlp, variables
+from relay.telemetry import otel_env, otlp
 from tests.support.telemetry.collector import Collector
 
 Start = Callable[[Mapping[str, str]], Awaitable[list[tuple[str, str]]]]
@@ -29,10 +29,10 @@ async def start(collector: Collector, caplog: pytest.LogCaptureFixture) -> Async
     async def start(given: Mapping[str, str]) -> list[tuple[str, str]]:
         os.environ.update({"OTEL_EXPORTER_OTLP_ENDPOINT": collector.endpoint, **given})
         with caplog.at_level(logging.WARNING, "relay"):
-            traces = otlp.traces("one")
+            traces = otlp.start_traces("one")
         if traces is not None:
-            if variables.option("traces", "PROTOCOL") != "grpc":
-                traces.settled(1, 0.0)
+            if otel_env.exporter_option("traces", "PROTOCOL") != "grpc":
+                traces.record_settle(1, 0.0)
             await traces.close()
         ignored = [each.fields for each in caplog.records if each.message == "otel_value_ignored"]
         return [(each["variable"], each["value"]) for each in ignored]
@@ -45,7 +45,7 @@ async def start(collector: Collector, caplog: pytest.LogCaptureFixture) -> Async
 @pytest.mark.parametrize("value", ["", " ", "x", "-1", "0", "1.5", "5s", "nan", "inf", "9" * 30, "none", "NONE"])
 async def test_no_value_of_any_variable_of_the_sdk_prevents_the_start(start: Start, protocol: str, value: str) -> None:
     await start(dict.fromkeys(STANDARD, value) | {"OTEL_EXPORTER_OTLP_PROTOCOL": protocol})
-    assert variables.exports("traces")
+    assert otel_env.is_exported("traces")
 
 
 @pytest.mark.parametrize(

@@ -7,7 +7,7 @@ import pytest
 
 from relay.database.connection.pool import Database
 from relay.database.schema.migrate import migrate
-from relay.operator.endpoints.catalogue import sync_catalogue
+from relay.operator.endpoints.catalog import sync_catalog
 from tests.support.beats import beating
 from tests.support.databases import connected
 from tests.support.endpoints.policy import POLICY
@@ -33,7 +33,7 @@ async def twins(pair: dict[str, str]) -> AsyncIterator[dict[str, str]]:
         async with connected(dsn) as connection, Database(dsn, name="test", pool_size=1) as pool:
             await connection.execute(re.sub(rb"DROP INDEX.*", b"", EMPTY))
             await seed(connection)
-            await sync_catalogue(pool, POLICY, generation=0, actor=f"only-in-{name}")
+            await sync_catalog(pool, POLICY, generation=0, actor=f"only-in-{name}")
             for statement in (
                 "UPDATE outbox.attempt SET detail = %s",
                 "UPDATE outbox.replay SET actor = %s",

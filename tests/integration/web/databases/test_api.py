@@ -59,7 +59,7 @@ async def test_the_same_tenant_in_two_databases_is_two_tenants(
 async def test_a_link_to_the_portal_names_its_database(dashboard: ServedDashboard) -> None:
     async with dashboard.program(ENDPOINTS_TOKEN) as program:
         links = [(await program.post(f"{each}/tenants/acme/portal/link")).json()["url"] for each in (NORTH, SOUTH)]
-    assert [PortalKeys(POLICY.keys).database_of(link.split("#")[1]) for link in links] == ["north", "south"]
+    assert [PortalKeys(POLICY.keys).token_database(link.split("#")[1]) for link in links] == ["north", "south"]
 
 
 async def test_a_path_without_a_database_is_answered_with_the_right_form() -> None:

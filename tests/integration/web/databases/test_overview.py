@@ -8,8 +8,8 @@ import pytest
 from jsonschema import Draft202012Validator  # type: ignore[import-untyped]
 from psycopg.conninfo import conninfo_to_dict, make_conninfo
 
-from relay.web.admin.databases.summary import DatabaseSummary
-from relay.web.admin.databases.survey import Survey
+from relay.web.admin.multidb.summary import DatabaseSummary
+from relay.web.admin.multidb.summary_cache import SummaryCache
 from relay.web.admin.openapi import document
 from tests.integration.web.databases.outboxes import listed, well
 from tests.integration.web.documents import closed
@@ -39,7 +39,7 @@ async def test_troubled_databases_come_first_each_with_its_cause(
         answer = await program.get("/admin/api/v1/databases")
         await log_in(viewer, TOKENS["viewer"])
         page = (await viewer.get("/admin/")).text
-    schema = {"$ref": "#/components/schemas/DatabaseList", "components": closed(document(several=True))["components"]}
+    schema = {"$ref": "#/components/schemas/DatabaseList", "components": closed(document(multidb=True))["components"]}
     Draft202012Validator(schema).validate(answer.json())
     found = answer.json()["databases"]
     states = [("x-gone", "unavailable"), ("y-new", "unavailable"), ("north", "attention"), ("a-well", "ok")]
@@ -88,13 +88,13 @@ async def test_a_second_name_of_a_database_is_reported_and_not_counted(twins: di
 async def test_a_database_that_stops_answering_keeps_its_counts_and_does_not_look_well(database: str) -> None:
     answers = asyncio.Queue[DatabaseSummary]()
     answers.put_nowait(DatabaseSummary("north", "ok", replicas=2))
-    survey = Survey(await directory_of({"north": database}), lambda _: answers.get(), wait_s=0.05)
+    survey = SummaryCache(await directory_of({"north": database}), lambda _: answers.get(), wait_s=0.05)
 
     async def has_the_last_answer() -> bool:
         return [(each.state, each.replicas) for each in await survey.summaries()] == [("awaited", 2)]
 
     await eventually(has_the_last_answer)
-    await survey.forget()
+    await survey.clear()
 
 
 async def test_the_list_keeps_no_connection(

@@ -54,7 +54,7 @@ async def test_an_endpoint_has_its_page_and_its_portal_in_its_own_database(
     page = await admin.get(f"/admin/databases/south/endpoints/{name}")
     opened = await admin.post(f"{page.url}/portal", data={"form_token": form_token(page)})
     [token] = set(re.findall(r"/open#([\w-]+)", opened.text))
-    assert PortalKeys(POLICY.keys).database_of(token) == "south"
+    assert PortalKeys(POLICY.keys).token_database(token) == "south"
 
 
 async def test_suggested_commands_name_the_database(admin: httpx.AsyncClient) -> None:

@@ -7,13 +7,13 @@ from functools import partial
 import pytest
 from jsonschema import Draft202012Validator  # type: ignore[import-untyped]
 
-from relay.databases.pools import Pools
-from relay.model.databases import CachedFindings, Rest
-from relay.model.finding import finding
-from relay.runtime.startup import open_pool
-from relay.telemetry.tally import Gauge
+from relay.model.finding import make_finding
+from relay.model.multidb import CachedFindings, SleepState
+from relay.multidb.pools import DatabasePools
+from relay.runtime.startup import create_pool
+from relay.telemetry.counters import Gauge
 from relay.web.admin.openapi import document
-from relay.web.admin.templating import REFRESH
+from relay.web.admin.templating import REFRESH_HEADER
 from tests.integration.web.databases.outboxes import listed, well
 from tests.integration.web.documents import closed
 from tests.support.databases import silent_server
@@ -47,7 +47,7 @@ async def test_the_list_shows_a_thousand_sleeping_databases_and_asks_only_the_aw
     assert (silent.connections, known.woken) == ([], [])
     assert [each["state"] for each in answer["databases"]] == ["ok", *["asleep"] * 1_000]
     assert [each["asleep"] for each in answer["databases"][:2]] == [None, {"seen_age_s": 120, "next_visit_s": 180}]
-    schema = {"$ref": "#/components/schemas/DatabaseList", "components": closed(document(several=True))["components"]}
+    schema = {"$ref": "#/components/schemas/DatabaseList", "components": closed(document(multidb=True))["components"]}
     Draft202012Validator(schema).validate({**answer, "databases": answer["databases"][:2]})
     assert "Nothing needs attention in 1,001 databases" in page
     assert "1,000 of 1,001 databases are sleeping" in page
@@ -59,10 +59,10 @@ async def test_a_sleeping_database_is_troubled_only_by_its_findings_or_by_missin
         "dead": [Gauge("relay.dead.letters", "billing", "", 5_000), Gauge("relay.backlog.blocked", "billing", "", 7)],
         "later": [Gauge("relay.backlog.scheduled", "billing", "", 3)],
     }
-    dead = finding("dead_letters", "billing", "5,000+ dead letters", "run `relay dead list`")
+    dead = make_finding("dead_letters", "billing", "5,000+ dead letters", "run `relay dead list`")
     unseen = {
-        "lost": Rest(asleep=True, seen_age_s=631, next_visit_s=0),
-        "new": Rest(asleep=True, seen_age_s=math.inf, next_visit_s=0),
+        "lost": SleepState(asleep=True, seen_age_s=631, next_visit_s=0),
+        "new": SleepState(asleep=True, seen_age_s=math.inf, next_visit_s=0),
     }
     known = Known(dict.fromkeys(samples, ASLEEP) | unseen, samples, {"dead": CachedFindings([dead])})
     async with (
@@ -89,10 +89,10 @@ async def test_a_refresh_gets_a_notice_and_does_not_connect(name: str, base: str
         site_of({name: silent.dsn}, sleeper=Known({name: ASLEEP}).sleeper(), timeout_s=1) as site,
         site.browser() as viewer,
     ):
-        assert (await viewer.get(f"{base}/", headers={REFRESH: "1"})).status_code == 303
+        assert (await viewer.get(f"{base}/", headers={REFRESH_HEADER: "1"})).status_code == 303
         await log_in(viewer, TOKENS["viewer"])
         for path in ("/", "/attempts"):
-            answer = await viewer.get(base + path, headers={REFRESH: "1"})
+            answer = await viewer.get(base + path, headers={REFRESH_HEADER: "1"})
             assert "This database is sleeping: last seen 2 min ago, next visit in 3 min" in answer.text
     assert silent.connections == []
 
@@ -109,7 +109,7 @@ async def test_a_page_that_a_person_opens_reads_a_sleeping_database_and_lets_go(
         async with site.program(TOKENS["viewer"]) as program:
             status = (await program.get("/admin/api/v1/status")).json()
         known.rests[""] = AWAKE
-        refreshed = (await viewer.get("/admin/", headers={REFRESH: "1"})).text
+        refreshed = (await viewer.get("/admin/", headers={REFRESH_HEADER: "1"})).text
     assert [
         each for each in ("Nothing needs attention", "This database is sleeping", "by relay-7") if each not in page
     ] == []
@@ -141,14 +141,14 @@ async def test_a_change_wakes_its_database(twins: dict[str, str]) -> None:
 async def test_a_pool_stays_open_for_a_slow_request_while_that_of_an_ended_one_closes(
     database: str, connection: Connection
 ) -> None:
-    create = partial(open_pool, on_warning=print, stays_connected=False)
+    create = partial(create_pool, on_warning=print, stay_connected=False)
     directory = await directory_of({"slow": database, "quick": database}, sleeps=True)
-    pools = Pools(directory, lambda section: create(section, section.name))
+    pools = DatabasePools(directory, lambda section: create(section, section.name))
 
     async def quick() -> None:
         await (await pools.get("quick")).transact(("replicas", {}))
 
-    async with pools.opened():
+    async with pools.open():
         held = await pools.get("slow")
         await asyncio.create_task(quick())
         await until(connection, _CONNECTED, 0, "quick")

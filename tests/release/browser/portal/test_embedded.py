@@ -32,7 +32,7 @@ async def application(scope, folder, *, target="", directives=""):
     async def answer(arrival):
         if arrival.path not in {"/frame", "/redirect"}:
             return web.Response(text="<title>Shop</title><h1>Settings</h1>", content_type="text/html", headers=ISOLATED)
-        link = (await portal.sessions.link("acme")).url
+        link = (await portal.sessions.create_link("acme")).url
         if arrival.path == "/redirect":
             return web.Response(status=303, headers={"Location": link})
         return web.Response(text=IFRAME.replace("LINK", link), content_type="text/html")

@@ -27,7 +27,7 @@ async def test_the_next_order_is_kept_until_the_customer_enables_the_endpoint(
     await insert(connection, "next")
 
     async with tab(chromium) as page:
-        await enter(page, (await PortalSessions(acme.database, policy(url=url), KEYS).link("acme")).url)
+        await enter(page, (await PortalSessions(acme.database, policy(url=url), KEYS).create_link("acme")).url)
         await follow(page, "ERP")
         await expect(page.locator("#why")).to_contain_text("because it returned 410")
         await expect(page.locator("#why")).to_contain_text("Enable it by then to avoid missing events")

@@ -5,7 +5,7 @@ import contextlib
 import pytest
 from playwright.async_api import expect
 
-from relay.operator.endpoints import rotation, viewing
+from relay.operator.endpoints import secret_rotation, viewing
 from tests.support.endpoints.rows import DEAD, URL, added, job
 from tests.support.ports import free_port
 from tests.support.table import rows
@@ -28,7 +28,7 @@ async def opened(browser, scope, path):
     port = free_port()
     async with site(scope, port=port, url=f"http://127.0.0.1:{port}") as portal, tab(browser) as page:
         await page.add_init_script(NOTE_RESTORING)
-        home = await enter(page, (await portal.sessions.link("acme")).url)
+        home = await enter(page, (await portal.sessions.create_link("acme")).url)
         await page.goto(home + path)
         yield page
 
@@ -66,7 +66,7 @@ async def test_back_after_a_rotation_shows_the_current_secret(caching, acme):
         await page.get_by_text("Rotate…").click()
         await press(page, "Rotate secret", "was rotated")
         await page.goto(page.url.replace("/secret", "/test"))
-        current = await rotation.rotate(acme, name)
+        current = await secret_rotation.rotate(acme, name)
         await page.go_back(wait_until="commit")
         await expect(page.locator("#secret")).to_have_text(current.secret)
         assert await page.evaluate("sessionStorage.restored") == "yes"

@@ -29,7 +29,7 @@ async def page(chromium, installation, acme):
     retry = {**SECTION["retry"], "max_attempts": 2}
     installation.configure({}, endpoints={**SECTION, "retry": retry}, portal={"url": url, "port": port})
     await installation.start()
-    link = await PortalSessions(acme.database, policy(url=url), KEYS).link("acme")
+    link = await PortalSessions(acme.database, policy(url=url), KEYS).create_link("acme")
     async with tab(chromium) as found:
         await enter(found, link.url)
         yield found

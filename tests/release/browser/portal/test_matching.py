@@ -69,7 +69,7 @@ async def test_without_scripts_the_pages_work_in_utc_and_say_so(chromium, histor
 )
 async def test_the_look_of_a_link_holds_from_its_first_page_to_its_end(chromium, history, theme, preferred, shown):
     sessions = history.site.sessions
-    link = await sessions.link("acme", theme=theme, hide_header=True)
+    link = await sessions.create_link("acme", theme=theme, hide_header=True)
 
     async def check():
         await page.wait_for_load_state()

@@ -29,7 +29,7 @@ async def page(chromium, installation, acme, receiver):
     )
     await installation.start()
     await added(acme, receiver.url(), description="ERP")
-    link = await PortalSessions(acme.database, policy(url=url), KEYS).link("acme")
+    link = await PortalSessions(acme.database, policy(url=url), KEYS).create_link("acme")
     async with tab(chromium) as found:
         await enter(found, link.url)
         await follow(found, "ERP")
