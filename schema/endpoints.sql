@@ -3,7 +3,7 @@
 -- This file shows the current schema for reading. The relay never applies it: `relay migrate` applies migrations/.
 --
 -- These tables stay empty without the section `endpoints` in the configuration. With it, `relay migrate` also builds two
--- indexes of outbox.job and creates the role outbox_endpoints; see relay/endpoints/sql/setup.
+-- indexes of outbox.job and creates the role outbox_endpoints; see relay/database/sql/endpoints.
 
 
 -- What `relay sync` copies from the configuration

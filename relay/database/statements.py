@@ -17,7 +17,7 @@ Statement = tuple[str, Parameters]
 _PACKAGE = Path(__file__).parents[1]
 _FOLDERS = (
     "database/sql", "engine", "discards", "endpoints", "multidb", "captures", "replay", "timers", "operator",
-    "maintenance",
+    "maintenance", "runtime",
 )  # fmt: skip
 _INCLUDE = re.compile(rb"\\ir (\w+)\.sql")
 _FILES = {file.stem: file.read_bytes() for folder in _FOLDERS for file in (_PACKAGE / folder).rglob("*.sql")}

@@ -2,11 +2,9 @@
 
 from collections.abc import Collection, Sequence
 
+from relay.model.delivery import CANCELLABLE
 from relay.operator.bulk.report import Report, filter_jobs
 from relay.operator.bulk.summary import JobSummary
-
-# The statuses in which many jobs can be cancelled at once.
-CANCELLABLE = ["pending", "blocked", "unrouted"]
 
 
 def filter_cancellable(

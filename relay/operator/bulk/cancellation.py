@@ -4,8 +4,9 @@ from dataclasses import replace
 from functools import partial
 from typing import Unpack
 
+from relay.model.delivery import CANCELLABLE
 from relay.operator.bulk.batches import BulkOperation, BulkOptions, discard_jobs
-from relay.operator.bulk.cancel_rules import CANCELLABLE, filter_cancellable
+from relay.operator.bulk.cancel_rules import filter_cancellable
 from relay.operator.bulk.report import Report
 from relay.operator.bulk.summary import JobSummary
 from relay.operator.jobs.search.executor import Budget, Search

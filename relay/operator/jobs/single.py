@@ -13,12 +13,11 @@ from relay.endpoints.explanation import EndpointCondition
 from relay.endpoints.rows import fetch_endpoint_rows
 from relay.engine.lanes import locking as lanes
 from relay.errors import RelayError
-from relay.model.delivery import MAX_ID, JobStatus
+from relay.model.delivery import CANCELLABLE, MAX_ID, JobStatus
 from relay.model.destination import Destination
 from relay.model.endpoints import PREFIX, is_endpoint
 from relay.model.job_state import DisabledEndpoint, EarlierDelivery, FailedAttempt, Holder, JobState, LastOperation
 from relay.multidb.sleep_status import fallback_condition, sleep_status
-from relay.operator.bulk.cancel_rules import CANCELLABLE
 from relay.operator.jobs.explanation import explain_endpoint_job, explain_job
 from relay.operator.jobs.request import Content, JobRequest, preview_request
 from relay.operator.jobs.search.keys import find_ids_by_key

@@ -14,9 +14,9 @@ _PACKAGE = Path(relay.__file__).parent
 #: By the path of a folder or a file below `relay`, without the suffix.
 NOT_RUN = {
     "database/sql/migrate": "Migrations are exempt.",
-    "endpoints/sql/setup/endpoint_indexes": "It reads only the catalog.",
-    "endpoints/sql/setup/index_job_endpoint_due": "Migrations are exempt.",
-    "endpoints/sql/setup/index_job_tenant": "Migrations are exempt.",
+    "database/sql/endpoints/endpoint_indexes": "It reads only the catalog.",
+    "database/sql/endpoints/index_job_endpoint_due": "Migrations are exempt.",
+    "database/sql/endpoints/index_job_tenant": "Migrations are exempt.",
     "testing/sql": "The pytest plugin runs them in the database of an application's tests.",
 }
 

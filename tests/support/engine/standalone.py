@@ -57,6 +57,8 @@ def new_deliverer(send, traces=None, *, remaining_s=lambda _job: math.inf, tally
         traces,
         clock=SimpleNamespace(epoch_s=time.time, has_jumped=lambda: False),
         leases=SimpleNamespace(remaining_s=remaining_s),
-        retries=SimpleNamespace(observed=lambda _job: NO_RECENT_RESULTS, scheduled=lambda settlement, _: settlement),
+        retries=SimpleNamespace(
+            recent_results=lambda _job: NO_RECENT_RESULTS, schedule_early_try=lambda settlement, _: settlement
+        ),
         counters=tally,
     )

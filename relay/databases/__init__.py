@@ -1,0 +1,1 @@
+"""Compatibility alias for Helm chart scripts. The code is in `relay.multidb`."""
