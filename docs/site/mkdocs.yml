@@ -30,6 +30,7 @@ plugins:
   # Errors, alert rules and examples of earlier releases name these pages.
   - redirects:
       redirect_maps:
+        RECIPES.md: DEVELOPMENT.md
         docs/admin.md: docs/operate/dashboard.md
         docs/cli.md: docs/reference/cli.md
         docs/configuration.md: docs/reference/configuration.md
@@ -171,6 +172,6 @@ nav:
   - Design and contributing:
       - ARCHITECTURE.md
       - CONTRIBUTING.md
-      - RECIPES.md
+      - DEVELOPMENT.md
       - tests/README.md
       - docs/design/

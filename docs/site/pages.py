@@ -18,7 +18,7 @@ STOP_WORDS = ("a", "an", "and", "are", "as", "at", "be", "being", "by", "can", "
               "if", "in", "is", "it", "my", "no", "not", "of", "on", "or", "the", "to", "what", "with")  # fmt: skip
 # Background material ranks below the guides, except for the pages that help readers evaluate the relay.
 BACKGROUND = ("docs/design/", "docs/deploy/older-releases.md", "docs/reference/measurements.md", "tests/",
-              "ARCHITECTURE.md", "CHANGELOG.md", "CONTRIBUTING.md", "RECIPES.md")  # fmt: skip
+              "ARCHITECTURE.md", "CHANGELOG.md", "CONTRIBUTING.md", "DEVELOPMENT.md")  # fmt: skip
 EVALUATION = ("docs/design/compare.md", "docs/design/performance.md")
 # The language and framework examples have nearly identical titles, and would fill the results for "send" or "webhook".
 EXAMPLES = ("asyncpg", "django", "express", "fastapi", "flask", "go", "java", "node", "php", "psql", "psycopg", "rails",
