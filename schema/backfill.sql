@@ -1,51 +1,55 @@
--- Backfills, which give a destination the past jobs of another one, the source. docs/operate/backfill.md describes them
+-- Backfills, which copy past jobs from one destination (the source) to another. docs/operate/backfill.md describes them
 -- for operators.
 --
--- This file shows the current schema for reading. The relay never applies it: `relay migrate` applies migrations/.
+-- This file documents the current schema and is never applied. `relay migrate` applies the files in migrations/.
 --
--- A lane is delivered in the order of ids, so the copies need lower ids than the jobs that producers insert meanwhile.
--- A backfill therefore reserves a range of ids, and keeps the destination paused until all copies are made. There are
--- two kinds: one registers a new destination, and a merge adds the missing jobs to a registered one.
+-- An entity's jobs are delivered in id order, so the copies need lower ids than the jobs that producers insert during
+-- the backfill. A backfill therefore reserves a range of ids, and keeps the destination paused until all jobs are
+-- copied. There are two kinds of backfill: one registers a new destination, and the other, a merge, adds the missing
+-- jobs to a destination that is already registered.
 --
--- The functions run as their owner, because the relay's role may neither insert jobs nor choose their ids.
+-- The functions are SECURITY DEFINER, because the relay's role may neither insert jobs nor set their ids.
 
 CREATE TABLE outbox.backfill (
-    -- The request.
+    -- The backfill's parameters.
     destination   text        NOT NULL,
     source        text        NOT NULL,
     topic         text,
     since         timestamptz,
     started_at    timestamptz NOT NULL DEFAULT now(), -- also the `created_at` of the copies
 
-    -- The reserved ids. A merge keeps `next_id` at the first of them, and counts in `numbered`.
+    -- The range of job ids reserved for the copies. A merge leaves `next_id` at the start of the range, and counts the
+    -- ids that it has assigned in `numbered`.
     next_id       bigint      NOT NULL,
     last_id       bigint      NOT NULL,
 
-    -- The progress.
+    -- The backfill's progress.
     registered_at timestamptz,
-    cut_id        bigint,                             -- the source's later jobs were routed to the destination too
-    copied_up_to  bigint      NOT NULL DEFAULT 0,     -- the id after which the scan of outbox.job continues
+    cut_id        bigint,                             -- cutoff: later source jobs were also routed to the destination
+    copied_up_to  bigint      NOT NULL DEFAULT 0,     -- cursor: the scan of outbox.job resumes after this id
     copied        bigint      NOT NULL DEFAULT 0,
     ended_at      timestamptz,
     aborted_at    timestamptz,
 
-    -- An operator's pause is kept here while the backfill's own pause is in outbox.destination.
+    -- An operator's pause of the destination, saved here while the backfill's own pause replaces it in
+    -- outbox.destination.
     pause_why     text,
     pause_until   timestamptz,
 
-    -- Only a merge uses these.
+    -- Used only by a merge (a backfill of a destination that is already registered).
     phase         text,
     numbered      bigint      NOT NULL DEFAULT 0,
     late          bigint      NOT NULL DEFAULT 0,
 
+    -- The number of selected jobs that were not copied because a rule had discarded them at the source.
     lacking       bigint      NOT NULL DEFAULT 0,
 
     CONSTRAINT backfill_pkey PRIMARY KEY (destination)
 );
 
--- Compatibility: `relay backfill` of an earlier release knows no merge. It would copy jobs twice, or remove the
--- destination, and this constraint makes it fail instead. NOT VALID only means that the rows which existed before the
--- constraint were not checked; none of them has a phase.
+-- Compatibility: `relay backfill` of earlier releases does not support merges. If it processed a merge, it would copy
+-- jobs twice or remove the destination, so this constraint makes it fail instead. NOT VALID is harmless: rows that
+-- predate the constraint have no phase, and so satisfy it.
 ALTER TABLE outbox.backfill ADD CONSTRAINT backfill_merge_has_its_own_steps CHECK (
     phase IS NULL
     OR (phase IN ('check', 'copy', 'move', 'undo') AND cut_id IS NULL
@@ -62,11 +66,13 @@ COMMENT ON COLUMN outbox.backfill.late IS
 COMMENT ON COLUMN outbox.backfill.lacking IS
     'Selected jobs that were not copied, since a rule had discarded them at the source.';
 
--- Reserves as many job ids as there may be jobs, and returns the first and the last. Producers that draw an id between
--- the read and setval get one of the million before them.
+-- Reserves a range of job ids that is large enough to copy every job, and returns its first and last id. The range
+-- starts a million above the sequence's current value, so that ids allocated by producers between the read and setval
+-- fall below it.
 --
--- After outbox.advance_ids (maintenance.sql), the range of ids says nothing about the number of jobs. The size of the
--- primary key limits that number without a scan: each id takes 20 bytes of it.
+-- The number of jobs is estimated without a scan, as the smaller of two upper bounds: the span of existing ids, and the
+-- size of the primary key index at 20 bytes per entry. The second is needed because outbox.advance_ids
+-- (maintenance.sql) leaves large gaps in the ids.
 CREATE FUNCTION outbox.reserve_ids(OUT first_id bigint, OUT last_id bigint)
     LANGUAGE plpgsql
     SECURITY DEFINER
@@ -96,19 +102,20 @@ $$;
 COMMENT ON FUNCTION outbox.reserve_ids IS 'Reserves ids for the copies of a backfill.';
 
 
--- A new destination
+-- Backfill of a new destination
 
--- Copies the next jobs of the source in the order of their ids. It scans `width` jobs of all destinations, and fewer
--- after 32 MB of content, since it must end within the statement timeout.
+-- Copies the next batch of the source's jobs in id order, and returns the numbers of jobs scanned and copied. A batch
+-- scans up to `width` jobs of any destination, and ends early after 32 MB of content to stay within the statement
+-- timeout.
 --
--- Some of the source's jobs have a duplicate (`twin` in the query): the job of the same event that was routed to the
--- new destination. The copy replaces the duplicate, so that all jobs up to `cut_id` are in the source's order. A job
--- and its duplicate are equal in topic, entity key, idempotency key and the start of their transaction. If several jobs
--- match, the nearest one by id is the duplicate, because routing draws the ids of an event in the order of its
--- destinations' names. The search goes by `run_at`, which for a timer's job is later than its `scheduled_at`.
+-- A source job may have a duplicate (`twin` in the query): a job for the same event that was routed directly to the new
+-- destination. The copy replaces the duplicate, so that all jobs up to `cut_id` keep the source's order. A duplicate
+-- has the same topic, entity key, idempotency key and `created_at`. If several jobs match, the one with the nearest id
+-- is chosen, because routing allocates an event's ids in the order of the destination names. Duplicates are looked up
+-- by `run_at`, which for a timer's job is later than `scheduled_at`.
 --
--- A job that was discarded at the source is copied only if it has a duplicate, from which the copy then gets its
--- content. The others are counted as `lacking` if a rule has discarded them.
+-- A job that was discarded at the source is copied only if it has a duplicate, which then supplies the content. If it
+-- has no duplicate and was discarded by a rule, it is counted in `lacking`.
 CREATE FUNCTION outbox.copy_jobs(destination text, width integer) RETURNS TABLE (scanned bigint, copied bigint)
     LANGUAGE plpgsql
     SECURITY DEFINER
@@ -222,11 +229,11 @@ $$;
 
 COMMENT ON FUNCTION outbox.copy_jobs IS 'Copies the next jobs of a backfill.';
 
--- Removes at most `width` jobs of an aborted backfill, and returns their number. It deletes the copies, since their
--- originals remain. It discards the jobs that were routed to the destination, and records that. Once no job is left, it
--- removes the destination and the backfill.
+-- Undoes an aborted backfill in batches. Processes up to `width` jobs and returns their number. Copies are deleted,
+-- because their originals still exist. Jobs that were routed directly to the destination are discarded and recorded in
+-- the audit log. When no jobs are left, the function deletes the destination and the backfill.
 --
--- The destination is paused, so no replica has claimed these jobs, and their lanes have no holder to lock.
+-- No lane locks are needed: the destination is paused, so no replica has claimed any of these jobs.
 CREATE FUNCTION outbox.undo_backfill(destination text, width integer, actor text, why text) RETURNS bigint
     LANGUAGE plpgsql
     SECURITY DEFINER
@@ -287,12 +294,14 @@ COMMENT ON FUNCTION outbox.undo_backfill IS
     'Removes the next jobs of an aborted backfill, and in the end its destination.';
 
 
--- A merge
+-- Merge: backfill of a destination that is already registered
 --
--- The phase `check` notes the destination's own jobs, `copy` adds the events that it lacks, and `move` puts its own
--- jobs in order with the copies. After an abort, `undo` deletes the copies.
+-- A merge has three phases. `check` records the destination's existing jobs, `copy` adds the missing events, and `move`
+-- renumbers the existing jobs so that they are in order with the copies. After an abort, the phase `undo` deletes the
+-- copies.
 
--- outbox.job has no index for the look-ups of a merge, since every delivery would pay for it.
+-- The destination's existing jobs, recorded for the duration of a merge. The merge needs indexes for its lookups, and
+-- adding them to outbox.job would slow down every delivery.
 CREATE TABLE outbox.backfill_job (
     job_id          bigint      NOT NULL,
     destination     text        NOT NULL,
@@ -300,21 +309,24 @@ CREATE TABLE outbox.backfill_job (
     entity_key      text,
     idempotency_key text        NOT NULL,
     created_at      timestamptz NOT NULL,
-    sent            boolean     NOT NULL, -- the receiver may have processed the job
-    new_id          bigint,               -- the id that the job gets if it has to be moved
+    sent            boolean     NOT NULL, -- whether the receiver may have processed the job
+    new_id          bigint,               -- the job's new id, if it has to be renumbered
     CONSTRAINT backfill_job_pkey PRIMARY KEY (job_id)
 );
 
--- A merge asks whether the destination has an event, and whether it was sent a later job of an entity.
+-- A merge uses these indexes to check whether the destination already has an event, and whether a later job of the same
+-- entity has already been sent.
 CREATE INDEX backfill_job_key ON outbox.backfill_job (idempotency_key);
 CREATE INDEX backfill_job_sent ON outbox.backfill_job (destination, entity_key, job_id) WHERE sent;
 
 COMMENT ON TABLE outbox.backfill_job IS
     'The jobs that a destination has of its own, while a backfill merges others with them.';
 
--- Assigns the next reserved ids to the jobs `scanned_ids`, in their order. The source's jobs `ids` among them are
--- copied under these ids, and those in `late_ids` are marked as a redrive. For the destination's own jobs, the new id
--- is only noted. `IS TRUE` keeps the planner from using an index for a condition, so rows are found by their ids.
+-- Copies one batch of a merge. Assigns the next reserved ids to the jobs in `scanned_ids`, in array order. `ids` lists
+-- the source jobs among them, which are copied under their new ids. The copies of the jobs in `late_ids` are marked as
+-- redrives. For the destination's existing jobs, the new id is only recorded in outbox.backfill_job.
+--
+-- Wrapping a condition in `IS TRUE` stops the planner from using an index for it, so rows are always looked up by id.
 CREATE FUNCTION outbox.copy_missing_jobs(destination text, scanned_ids bigint[], ids bigint[], late_ids bigint[])
     RETURNS void
     LANGUAGE sql
@@ -359,10 +371,11 @@ $$;
 
 COMMENT ON FUNCTION outbox.copy_missing_jobs IS 'Copies jobs to a registered destination that is being backfilled.';
 
--- Gives the destination's own jobs `ids` their position among the copies. A job keeps its state, its content and its
--- history. If it was ever claimed, logs and receivers know its old id, so the audit log records the move.
+-- Renumbers the destination's existing jobs listed in `ids`, so that they are in order with a merge's copies. Each job
+-- keeps its state, content and history. If a job was ever claimed, its old id may appear in logs and at receivers, so
+-- the change is recorded in the audit log.
 --
--- The destination is paused and none of its jobs runs, so no replica has these ids.
+-- This is safe because the destination is paused and has no running jobs, so no replica is using the old ids.
 CREATE FUNCTION outbox.move_jobs(destination text, ids bigint[], actor text) RETURNS void
     LANGUAGE sql
     SECURITY DEFINER

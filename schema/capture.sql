@@ -1,27 +1,55 @@
--- Events from a table. docs/produce/triggers.md states the same for users.
+-- Change data capture: triggers that turn a table's row changes into jobs. See docs/produce/triggers.md for usage.
 --
--- This file shows the current schema for reading. The relay never applies it: `relay migrate` applies migrations/.
+-- This file documents the current schema and is never applied. `relay migrate` applies the files in migrations/.
 --
--- A captured table has five triggers, and nothing else records its definition. They name columns by name, since a
--- restore changes OIDs and column numbers.
+-- A captured table has five triggers, which are the only record of the capture's definition. They refer to columns by
+-- name, because a restore changes OIDs and column numbers.
 --
---   outbox_capture_insert, _update, _delete   Their WHEN clause inserts the job and returns false. PostgreSQL evaluates
---       it just after it has written the row and its index entries, and before any AFTER trigger. So the jobs are in the
---       order of the writes, even if the application's triggers write the row again, and no trigger event is queued.
---   outbox_capture   Never fires. Its arguments are the topic, and the definition as JSON. Only a producer can create
---       it, and partitions do not inherit it.
---   outbox_capture_truncate   Records a TRUNCATE; see truncation.sql. Partitions do not inherit statement triggers, so
---       outbox.capture creates one on each existing partition. Captures defined before release 1.14 lack it.
+--   outbox_capture_insert, _update, _delete
+--       The WHEN clause inserts the job and returns false, so no trigger event is queued. PostgreSQL evaluates the
+--       clause right after writing the row and its index entries, and before any AFTER trigger. Jobs are therefore in
+--       the order of the writes, even if the application's triggers write the row again.
+--   outbox_capture
+--       Never fires. Its arguments store the topic and the JSON definition. Only a producer can create this trigger,
+--       and partitions do not inherit it.
+--   outbox_capture_truncate
+--       Records a TRUNCATE; see truncation.sql. Partitions do not inherit statement triggers, so outbox.capture creates
+--       one on each existing partition. Captures defined before release 1.14 lack this trigger.
 --
--- A WHEN clause runs as the writer, so PUBLIC may execute its functions. Their own schema, outbox_capture, protects them:
--- PostgreSQL checks USAGE when it looks a name up, and not when a stored clause runs. Members of pg_read_all_data have
--- USAGE on every schema, so outbox_capture.write also checks that the session has written a table with the topic.
+-- A WHEN clause runs with the writer's privileges, so PUBLIC needs EXECUTE on the functions that it calls. To prevent
+-- direct calls, those functions are in a separate schema, outbox_capture, on which PUBLIC has no USAGE. PostgreSQL
+-- checks USAGE when it resolves a name, but not when it evaluates a stored clause. Members of pg_read_all_data have
+-- USAGE on every schema, so outbox_capture.write also verifies that the session has written to a table captured with
+-- the given topic.
 
 
 -- The schema outbox_capture
 
--- Creates the schema, or renews its functions and grants. No migration does, because the owner of the outbox may lack
--- CREATE on the database. A migration that changes this function must call it if the schema exists.
+-- Creates the schema outbox_capture, or updates its functions and grants. Migrations do not create this schema, because
+-- the outbox's owner may lack CREATE on the database. A migration that changes this function must call it if the schema
+-- exists.
+--
+-- The body defines these functions in outbox_capture:
+--
+-- read        Converts a row change to events: none, one, or a delete and a create if the key or tenant changed. It
+--             runs with the writer's privileges, because to_jsonb can call the application's casts. The writer cannot
+--             resolve names in the relay's schemas, so the function cannot use helpers. Its SET clauses fix the text
+--             format of values, and override two settings that any user can change: debug_print_plan would reveal
+--             column values, and exit_on_error would end the session on a handled error. In its variables, `o` and `n`
+--             are the old and new row, and `_lost` means that a selected column could not be converted to JSON. An
+--             event with `fault` set cannot be delivered, for example because its key or tenant is unusable.
+-- write       Inserts the jobs and returns false. It is SECURITY DEFINER, and receives only text and JSON, so it never
+--             runs application code. Events with `fault` set go to the destination capture-fault, which no replica
+--             serves, so that they stay visible. The nested setval calls restore the session's lastval(), which
+--             inserting a job would otherwise change, without leaving the value readable by other sessions.
+-- judge       Authorizes a call of `write` that fails the fast-path test. Returns 'send', 'skip' (after
+--             outbox.skip_capture) or 'hold' (send the jobs to capture-fault). The result is 'hold' if the session has
+--             not written to a table captured with this topic, which may be a forged call, or if another table has
+--             replaced the captured table, whose deletes would then remove live rows at the receivers. A forged call by
+--             a member of pg_read_all_data that is not a producer raises an error instead.
+-- truncated   Records a TRUNCATE in outbox.truncation. Errors become warnings, so that the TRUNCATE never fails.
+-- never       Placeholder function of the three row triggers. It is never called.
+-- definition  Placeholder function of the trigger outbox_capture. EXECUTE on it controls who can define a capture.
 CREATE FUNCTION outbox.prepare_capture() RETURNS void
     LANGUAGE plpgsql
     SECURITY DEFINER
@@ -557,10 +585,12 @@ $prepare$;
 COMMENT ON FUNCTION outbox.prepare_capture IS 'Creates or renews the schema outbox_capture; outbox.capture calls it.';
 
 
--- Reading the definitions
+-- Reading capture definitions
 
--- Returns the definition of a table's capture, or null. Its keys are the parameters of outbox_capture.read, `topic`,
--- and `partition`, which says whether the table was one. Compatibility: definitions of schema 51 lack that key.
+-- Returns a table's capture definition, or null if the table is not captured. The keys are the options passed to
+-- outbox_capture.read, plus `topic` and `partition` (whether the table was a partition when it was captured).
+--
+-- Compatibility: definitions created by schema version 51 lack `partition`.
 CREATE FUNCTION outbox.capture_definition(tbl regclass) RETURNS jsonb
     LANGUAGE plpgsql STABLE
     SET search_path = pg_catalog, pg_temp
@@ -576,8 +606,8 @@ BEGIN
 END
 $$;
 
--- Returns the columns of a table's primary key in their order, or null if it has none or a deferrable one. With a
--- deferrable key two rows can have the same value for a while, and so their events would mix in one lane.
+-- Returns a table's primary key columns in order, or null if the primary key is missing or deferrable. A deferrable key
+-- lets two rows temporarily have the same value, so their events would be mixed under one entity key.
 CREATE FUNCTION outbox.capture_key(tbl regclass) RETURNS text[]
     LANGUAGE plpgsql STABLE
     SET search_path = pg_catalog, pg_temp
@@ -591,10 +621,12 @@ BEGIN
 END
 $$;
 
--- Returns the table that has taken the place of a captured one, or null: it has the name that the captured table had at
--- the definition, or has since made it one of its partitions under another name. Triggers stay with their table, so a tool
--- that swaps two tables leaves the capture on the retired one. A table that has been renamed to its topic is the new one
--- of such a swap.
+-- Returns the table that has replaced the captured table `tbl`, or null. Triggers stay with their table, so a tool that
+-- swaps two tables leaves the capture on the retired table. Another table counts as the replacement in two cases:
+--
+--   * It has the name that `tbl` had when it was captured. This does not apply if `tbl` is now named after its topic,
+--     because `tbl` is then the new table of the swap.
+--   * It is a partitioned table to which `tbl` has since been attached under a different name.
 CREATE FUNCTION outbox.capture_successor(tbl regclass) RETURNS regclass
     LANGUAGE plpgsql STABLE
     SET search_path = pg_catalog, pg_temp
@@ -614,10 +646,12 @@ BEGIN
 END
 $$;
 
--- Returns a warning if a capture with `columns` pays for large values that it may not send; otherwise null. Only a
--- clause that names the columns would keep PostgreSQL from reading the others, and it would block their migrations.
+-- Returns a warning if a capture with a `columns` list may be reading large (TOASTed) values that it does not send, and
+-- otherwise null. The triggers pass the whole row, so PostgreSQL reads every column. Naming individual columns in the
+-- WHEN clause would avoid that, but would block migrations that alter those columns.
 --
--- The limit is about 100 kB for each row. Only a rewrite of the table makes the function wait.
+-- The threshold is a TOAST size of 1,000 times the table size, or about 100 kB per row. The function waits only for an
+-- exclusive lock, as during a table rewrite, and returns null if that wait times out.
 CREATE FUNCTION outbox.capture_size_warning(tbl regclass) RETURNS text
     LANGUAGE plpgsql
     SET search_path = pg_catalog, pg_temp
@@ -646,7 +680,8 @@ EXCEPTION WHEN lock_not_available THEN
 END
 $$;
 
--- Returns who gets the events of a topic; 'ep.*' stands for the endpoints. A table's owner cannot read the registry.
+-- Returns the destinations that subscribe to a capture's events, with 'ep.*' representing customer endpoints. The
+-- function is SECURITY DEFINER, because a captured table's owner cannot read outbox.destination.
 CREATE FUNCTION outbox.capture_subscribers(topic text, with_tenant boolean) RETURNS text[]
     LANGUAGE plpgsql STABLE
     SECURITY DEFINER
@@ -662,13 +697,14 @@ BEGIN
 END
 $$;
 
--- Returns a row for each captured table, in the order of topics. It reads only the catalog, and locks no table.
+-- Returns one row per captured table, ordered by topic. It reads only the system catalog, and locks no captured table.
 --
---   key             the columns of the primary key, as they were at the definition
---   enabled         all three row triggers exist and fire in a usual session, on the table and on each partition.
---                   None has another function: CREATE OR REPLACE TRIGGER needs only the privilege TRIGGER
---   missing         the columns that the definition names and the table no longer has
---   key_is_primary  `key` is still the table's primary key
+--   key             the primary key columns at the time when the capture was defined
+--   enabled         whether all three row triggers exist and fire in a normal session, on the table and every
+--                   partition. Their function is checked too, because the TRIGGER privilege is enough to replace a
+--                   trigger
+--   missing         the columns in the definition that no longer exist in the table
+--   key_is_primary  whether `key` is still the table's primary key
 CREATE FUNCTION outbox.captures()
     RETURNS TABLE (tbl regclass, topic text, key text[], columns text[], changed text[], tenant text, shape text,
                    as_text text[], enabled boolean, missing text[], key_is_primary boolean)
@@ -707,10 +743,12 @@ $$;
 COMMENT ON FUNCTION outbox.captures IS 'The captured tables, with their definitions and faults.';
 
 
--- Starting and stopping
+-- Starting and stopping a capture
 --
--- These functions run as their caller, who must own the table.
+-- These functions run with the caller's privileges, and the caller must own the table.
 
+-- Validates the options, and creates or replaces the five triggers described at the top of this file. Triggers that
+-- were set to ENABLE ALWAYS keep that mode.
 CREATE FUNCTION outbox.capture(
     tbl regclass, topic text DEFAULT NULL, columns text[] DEFAULT NULL, changed text[] DEFAULT NULL,
     tenant text DEFAULT NULL, shape text DEFAULT 'change', as_text text[] DEFAULT NULL
@@ -879,7 +917,7 @@ $$;
 
 COMMENT ON FUNCTION outbox.capture IS 'Makes a table insert a job for each change of a row. Replaces an earlier definition.';
 
--- Returns whether the table was captured.
+-- Drops a table's capture triggers, and returns whether the table was captured.
 CREATE FUNCTION outbox.stop_capture(tbl regclass) RETURNS boolean
     LANGUAGE plpgsql STRICT
     SET search_path = pg_catalog, pg_temp
@@ -917,7 +955,9 @@ $$;
 
 COMMENT ON FUNCTION outbox.stop_capture IS 'Removes the triggers of outbox.capture from a table.';
 
--- The setting names the transaction, so that it has no effect on a later one even if it is set for the session.
+-- Suppresses a captured table's events for the rest of the transaction, through the setting outbox.skip_capture. The
+-- value includes the transaction id, so it cannot affect later transactions even if it is set for the whole session.
+-- Anyone can change the setting, so outbox_capture.judge repeats the ownership check.
 CREATE FUNCTION outbox.skip_capture(tbl regclass) RETURNS void
     LANGUAGE plpgsql
     SET search_path = pg_catalog, pg_temp
@@ -939,14 +979,14 @@ $$;
 COMMENT ON FUNCTION outbox.skip_capture IS 'Lets the rest of this transaction change a captured table without events.';
 
 
--- Rows that exist already
+-- Events for existing rows
 --
--- Both functions take a whole row of the captured table, and not of one of its partitions. Write `t.*`, since `t` may
--- be the name of a column. Their caller needs outbox_producer.
+-- outbox.capture_snapshot and outbox.capture_example take a whole row of the captured table itself, not of a partition.
+-- Pass `t.*`, because `t` alone could be a column name. The caller needs the role outbox_producer.
 
--- Inserts the job of a row, with the topic <topic>.created; in the shape `change` its `op` is "snapshot". It goes to the
--- subscribers, or only to `destination`, which cannot be an endpoint. The caller must have locked the row, or the event
--- could follow that of a newer change:
+-- Inserts a job for an existing row, with the topic <topic>.created. In the payload shape `change`, its `op` is
+-- "snapshot". The job goes to all subscribers or, if `destination` is given, only to that destination, which cannot be
+-- an endpoint. The caller must lock the row first, or this event could be delivered after the event for a newer change:
 --
 --   WITH batch AS MATERIALIZED (SELECT t.*::orders AS r FROM orders t WHERE id > 0 ORDER BY id LIMIT 500 FOR SHARE)
 --   SELECT count(outbox.capture_snapshot(r, 'search')) FROM batch;
@@ -968,7 +1008,7 @@ $$;
 
 COMMENT ON FUNCTION outbox.capture_snapshot IS 'Inserts the job for an existing row of a captured table, and returns true.';
 
--- Returns the payload that an INSERT of the row would have, and writes nothing:
+-- Returns the payload that inserting this row would produce, without writing anything:
 --
 --   SELECT outbox.capture_example(t.*) FROM orders t LIMIT 1;
 --   SELECT outbox.capture_example(jsonb_populate_record(NULL::orders, '{}')); -- for an empty table
@@ -986,7 +1026,7 @@ $$;
 
 COMMENT ON FUNCTION outbox.capture_example IS 'The payload that an INSERT of this row into its captured table would have.';
 
--- Returns the definition for the table with this row type, or raises an error.
+-- Returns the capture definition of the table with this row type. Raises an error if that table is not captured.
 CREATE FUNCTION outbox.capture_of_type(
     row_type regtype, OUT topic text, OUT source text[], OUT key text[], OUT columns text[], OUT changed text[],
     OUT tenant text, OUT shape text, OUT as_text text[]

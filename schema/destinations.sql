@@ -1,18 +1,18 @@
--- The destinations: who subscribes to which topics, and which of them are paused or failing.
+-- The destination registry: each destination's topic subscriptions, and whether it is paused or failing.
 --
--- This file shows the current schema for reading. The relay never applies it: `relay migrate` applies migrations/.
+-- This file documents the current schema and is never applied. `relay migrate` applies the files in migrations/.
 
--- Routing happens in the producer's transaction, so the database must know the subscriptions. URLs and secrets are only
--- in the replicas' configuration. A job has no foreign key to this table, since it may name a destination that a later
--- deploy registers.
+-- Jobs are routed in the producer's transaction, so subscriptions must be stored in the database. URLs and secrets
+-- exist only in the replicas' configuration. outbox.job has no foreign key to this table, because a job may name a
+-- destination that a later deployment registers.
 CREATE TABLE outbox.destination (
-    -- `relay sync` copies these from the configuration.
+    -- `relay sync` copies these columns from the configuration.
     name          text        NOT NULL,
     topics        text[]      NOT NULL DEFAULT '{}',    -- exact topics, prefixes such as 'order.*', or '*'
-    on_dead       text        NOT NULL DEFAULT 'block', -- whether a dead letter stops its lane
-    generation    bigint      NOT NULL DEFAULT 0,       -- the rollout; a lower one never overwrites a higher one
-    registered_at timestamptz NOT NULL DEFAULT now(),   -- when a sync last changed them
-    retired_at    timestamptz,                          -- no new job is routed to it, and its jobs stay
+    on_dead       text        NOT NULL DEFAULT 'block', -- whether a dead letter blocks later jobs of its entity
+    generation    bigint      NOT NULL DEFAULT 0,       -- rollout number; a lower one never overwrites a higher one
+    registered_at timestamptz NOT NULL DEFAULT now(),   -- when `relay sync` last changed these columns
+    retired_at    timestamptz,                          -- once set, no new jobs are routed here; existing jobs are kept
 
     -- No replica sends to a paused destination, but jobs are still routed to it.
     paused_at     timestamptz,
@@ -20,7 +20,7 @@ CREATE TABLE outbox.destination (
     resumed_at    timestamptz,
     paused_until  timestamptz,
 
-    -- All replicas share these, so that a failure causes one event (events.sql).
+    -- Failure state. It is shared by all replicas, so that an outage produces only one event (events.sql).
     failing_since timestamptz,
     failing_why   text,
     failing       boolean     NOT NULL DEFAULT false,
@@ -31,8 +31,8 @@ CREATE TABLE outbox.destination (
     CONSTRAINT destination_paused_says_why CHECK ((paused_at IS NULL) = (paused_why IS NULL))
 );
 
--- outbox.subscribers (insert.sql) looks up a topic's patterns here. Without `fastupdate`, the index has no list of
--- pending entries that each look-up would have to read.
+-- outbox.subscribers (insert.sql) uses this index to look up the patterns that match a topic. `fastupdate` is off so
+-- that lookups do not have to scan a GIN pending list.
 CREATE INDEX destination_topics ON outbox.destination USING gin (topics) WITH (fastupdate = off);
 
 COMMENT ON TABLE outbox.destination IS 'Written by `relay sync`, and by pause and resume; nobody else.';
@@ -45,18 +45,21 @@ COMMENT ON COLUMN outbox.destination.failing_why IS 'Why an attempt failed at th
 COMMENT ON COLUMN outbox.destination.failing IS
     'Whether attempts have failed for failing_after_s; true until the next delivery.';
 
--- Heartbeats write a row here whenever its destination has taken a job. That is no column of outbox.destination, which
--- every INSERT and every claim reads: while vacuum is held back, they would have to pass all its versions.
+-- Each destination's latest successful delivery, which replicas record with their heartbeats. This is not a column of
+-- outbox.destination, because every job INSERT and every claim reads that table. While a long transaction prevents
+-- vacuuming, those reads would have to skip all the dead row versions left by the frequent updates.
 CREATE TABLE outbox.last_delivery (
     destination text        NOT NULL,
-    sent_at     timestamptz NOT NULL, -- the start of the request
-    bad_jobs    bigint[]    NOT NULL, -- up to two that have failed since; see relay/engine/fleet/health_decision.py
+    sent_at     timestamptz NOT NULL, -- when the request started
+    bad_jobs    bigint[]    NOT NULL, -- up to two poison jobs since then; see relay/engine/fleet/health_decision.py
     CONSTRAINT last_delivery_pkey PRIMARY KEY (destination)
 );
 
 COMMENT ON TABLE outbox.last_delivery IS 'When any replica last sent each destination a job that it took.';
 
--- A finding compares the two rows of a destination, to say that its successes have turned into web pages.
+-- Up to two rows per destination: its latest 2xx response that was a web page, and its latest ordinary 2xx response.
+-- The finding answers_are_web_pages compares them to detect that a destination has started to return web pages, such as
+-- a login page.
 CREATE TABLE outbox.last_success (
     destination text        NOT NULL,
     is_web_page boolean     NOT NULL,
@@ -67,8 +70,9 @@ CREATE TABLE outbox.last_success (
 COMMENT ON TABLE outbox.last_success IS
     'When each destination was last sent a job that it took with a web page, and one that it took with a plain answer.';
 
--- A claim calls this only for a retry. As a subquery it would cost every claim its set-up. Times are in seconds from
--- now, and `Failing` in relay/model/delivery.py explains the values.
+-- Returns the retry state of a claimed job as a JSON array; `RetryState` in relay/model/delivery.py describes the
+-- values. Times are in seconds relative to now. This is a function so that only retries pay for it: a subquery would
+-- add its startup cost to every claim.
 CREATE FUNCTION outbox.failure_state(
     destination text, planned_at timestamptz, failure_since timestamptz, failure_kind text, not_before timestamptz
 ) RETURNS json

@@ -1,18 +1,21 @@
--- How an application adds, changes and deletes endpoints in its own transaction. docs/produce/endpoints.md shows them.
+-- Functions with which an application adds, changes and deletes endpoints in its own transaction.
+-- docs/produce/endpoints.md has examples.
 --
--- This file shows the current schema for reading. The relay never applies it: `relay migrate` applies migrations/.
+-- This file documents the current schema and is never applied. `relay migrate` applies the files in migrations/.
 --
--- The API and the command line call these functions too, so the limits and the audit log are the same everywhere. They
--- pass only the origin of the URL, and write the sealed credentials in the same transaction.
+-- The API and the CLI call these functions too, so the same limits and audit logging apply everywhere. Those two
+-- callers pass only the URL's origin, and write the encrypted credentials separately in the same transaction.
 --
--- Each function takes the tenant, and finds no endpoint of another one. An invalid argument raises check_violation,
--- with the argument's name as the column. No message repeats a URL, a header or a secret.
+-- Each public function takes a tenant, and can access only that tenant's endpoints. An invalid argument raises
+-- check_violation, with the argument's name in the error's column field. Error messages never include a URL, header or
+-- secret.
 --
--- Their plans are kept for the session, so they avoid sequential scans. A scan of a small table is then estimated to cost
--- so much that PostgreSQL would compile it for each call, which takes a hundred times as long as the call.
+-- The functions disable sequential scans, because their plans are cached for the session while the tables grow. They
+-- also disable JIT: an unavoidable sequential scan of a small table then gets such a high estimated cost that
+-- PostgreSQL would compile the query on every call, which takes 100 times as long as the call itself.
 
--- Raises an error for the first invalid argument. NULL is valid. A replica checks the URL, the headers, the filter and
--- the secret in full when it seals them.
+-- Raises an error for the first invalid argument. NULL arguments are accepted. These are only basic checks: a replica
+-- fully validates the URL, headers, filter and secret when it encrypts the credentials.
 CREATE FUNCTION outbox.check_endpoint(
     url text, topics text[], description text, headers jsonb, filter json, on_dead text
 ) RETURNS void
@@ -56,6 +59,7 @@ BEGIN
 END
 $$;
 
+-- Raises check_violation for an invalid argument, with `rule` as the constraint name and `sentence` as the message.
 CREATE FUNCTION outbox.refuse_argument(argument text, rule text, sentence text) RETURNS void
     LANGUAGE plpgsql
     STABLE
@@ -67,7 +71,9 @@ BEGIN
 END
 $$;
 
--- With an `idempotency_key` that an endpoint of the tenant has, it returns that endpoint and changes nothing.
+-- Adds an endpoint and returns its generated name. If the tenant already has an endpoint with this `idempotency_key`,
+-- returns that endpoint's name and changes nothing. Concurrent calls for one tenant are serialized through
+-- outbox.mutex.
 CREATE FUNCTION outbox.add_endpoint(
     tenant          text,
     url             text,
@@ -145,8 +151,9 @@ $$;
 
 COMMENT ON FUNCTION outbox.add_endpoint IS 'Adds an endpoint for a tenant. Returns its name.';
 
--- NULL leaves a value as it is, and the JSON value null removes the filter. Raises no_data_found for an endpoint that
--- the tenant does not have.
+-- Updates an endpoint. A NULL argument leaves the value unchanged, and the JSON value null removes the filter. Changing
+-- the URL's origin clears the headers, unless new headers are passed. Raises no_data_found if the tenant has no such
+-- endpoint.
 CREATE FUNCTION outbox.change_endpoint(
     tenant      text,
     name        text,

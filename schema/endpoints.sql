@@ -1,15 +1,16 @@
--- The endpoints of tenants: destinations whose URL, topics and secrets are rows. docs/design/endpoints.md explains them.
+-- Customer endpoints: destinations that belong to a tenant, and whose URL, topics and secrets are stored in the
+-- database instead of the configuration. See docs/design/endpoints.md.
 --
--- This file shows the current schema for reading. The relay never applies it: `relay migrate` applies migrations/.
+-- This file documents the current schema and is never applied. `relay migrate` applies the files in migrations/.
 --
--- These tables stay empty without the section `endpoints` in the configuration. With it, `relay migrate` also builds two
--- indexes of outbox.job and creates the role outbox_endpoints; see relay/database/sql/endpoints.
+-- These tables stay empty unless the configuration has an `endpoints` section. If it does, `relay migrate` also builds
+-- two indexes on outbox.job and creates the role outbox_endpoints; see relay/database/sql/endpoints.
 
 
--- What `relay sync` copies from the configuration
+-- Settings that `relay sync` copies from the configuration
 
 CREATE TABLE outbox.endpoint_setting (
-    latest         boolean NOT NULL DEFAULT true, -- the key has only one value, so the table has at most one row
+    latest         boolean NOT NULL DEFAULT true, -- constant primary key, which limits the table to one row
     enabled        boolean NOT NULL,
     max_per_tenant integer NOT NULL,
     insecure_http  boolean NOT NULL,
@@ -21,13 +22,14 @@ CREATE TABLE outbox.endpoint_setting (
 
 COMMENT ON TABLE outbox.endpoint_setting IS 'The settings that the functions for endpoints need. Written by `relay sync`.';
 
--- Replicas read the catalogue here and not in their files, which differ during a rollout.
+-- The topic catalog: the topics that endpoints can subscribe to. Replicas read it from this table, because their
+-- configuration files can differ during a rollout.
 CREATE TABLE outbox.topic (
     name        text    NOT NULL,
     description text    NOT NULL,
     example     json,
-    patterns    text[]  NOT NULL, -- all that match it: for order.paid these are order.paid, order.* and *
-    routed      boolean NOT NULL, -- a copy of endpoint_setting.enabled, so that an INSERT reads one table less
+    patterns    text[]  NOT NULL, -- every pattern that matches the topic; for order.paid: order.paid, order.* and *
+    routed      boolean NOT NULL, -- a copy of endpoint_setting.enabled, which saves job INSERTs a table lookup
     CONSTRAINT topic_pkey PRIMARY KEY (name),
     CONSTRAINT topic_is_not_the_relays CHECK (NOT starts_with(name, 'relay.'))
 );
@@ -37,21 +39,23 @@ COMMENT ON TABLE outbox.topic IS 'The catalogue: the only topics that endpoints 
 
 -- Endpoints
 
--- These are not rows of outbox.destination, whose subscriptions apply to the jobs of all tenants.
+-- Endpoints are separate from outbox.destination, because an endpoint receives only its own tenant's jobs, whereas a
+-- destination's subscriptions apply to all tenants.
 CREATE TABLE outbox.endpoint (
     name            text             NOT NULL,
     tenant          text             NOT NULL,
     slot            integer          NOT NULL,                -- 1 to max_per_tenant
-    idempotency_key text,                                     -- the caller's own key for adding it
+    idempotency_key text,                                     -- deduplicates calls of outbox.add_endpoint
     created_at      timestamptz      NOT NULL DEFAULT now(),
     description     text             NOT NULL DEFAULT '',
     topics          text[]           NOT NULL,
     filter          json,
     on_dead         text             NOT NULL DEFAULT 'skip',
 
-    -- The URL, the headers and the signing secrets are encrypted in `sealed`, with the key `key_id`. The functions below
-    -- cannot encrypt, so they leave a change in `unsealed` for a replica. Nothing is sent meanwhile, and neither if the
-    -- replica then finds a `fault` in it.
+    -- `sealed` contains the URL, headers and signing secrets, encrypted with the key `key_id`. The SQL functions in
+    -- endpoint_functions.sql cannot encrypt, so they store new values in `unsealed` for a replica to validate and
+    -- encrypt. Nothing is sent to the endpoint until then. If validation fails, the replica stores the error in
+    -- `fault`, and delivery stays suspended.
     origin          text             NOT NULL,                -- the scheme, host and port of the URL
     key_id          text,
     sealed          bytea,
@@ -62,35 +66,38 @@ CREATE TABLE outbox.endpoint (
     state_since     timestamptz      NOT NULL DEFAULT now(),
     state_by        text             NOT NULL DEFAULT 'tenant',
     state_why       text,
-    missed_from     timestamptz,                              -- the last period in which it got no new jobs
+    missed_from     timestamptz,                              -- the last period when it missed jobs while disabled
     missed_until    timestamptz,
 
-    -- A replica sends a job only if the claim has returned the version that the replica has cached.
+    -- Invalidates replicas' caches: a replica sends a job only if its cached copy of the endpoint has the version that
+    -- the claim returned.
     version         bigint           NOT NULL DEFAULT 1,
-    changed         boolean          NOT NULL DEFAULT false,  -- a replica has to seal it, or to look for due jobs
+    changed         boolean          NOT NULL DEFAULT false,  -- a replica must encrypt `unsealed` or check for due jobs
 
-    -- Settles write these columns (endpoint_outcomes.sql).
-    failures        integer          NOT NULL DEFAULT 0,      -- in a row
-    failing_since   timestamptz,                              -- the first failed attempt after the last delivery
+    -- Health state, updated when a replica records the outcome of an attempt (endpoint_outcomes.sql).
+    failures        integer          NOT NULL DEFAULT 0,      -- consecutive failed attempts
+    failing_since   timestamptz,                              -- time of the first failure since the last delivery
     failing_why     text,
     failed_at       timestamptz,
-    retry_at        timestamptz,                              -- when the next attempt was planned
-    failed_for_s    double precision NOT NULL DEFAULT 0,      -- without the time by which attempts were late
-    failing         boolean          NOT NULL DEFAULT false,  -- relay.endpoint.failing has been written
-    probing         boolean          NOT NULL DEFAULT false,  -- it gets one request at a time, at `probe_at`
-    probe_at        timestamptz,                              -- NULL while probing: as soon as a job is due
+    retry_at        timestamptz,                              -- the planned time of the next attempt
+    failed_for_s    double precision NOT NULL DEFAULT 0,      -- time spent failing, excluding the relay's own delays
+    failing         boolean          NOT NULL DEFAULT false,  -- whether the event relay.endpoint.failing was written
+    probing         boolean          NOT NULL DEFAULT false,  -- breaker is open: one request at a time, at `probe_at`
+    probe_at        timestamptz,                              -- if NULL while `probing`, probe as soon as a job is due
 
-    -- An endpoint that the relay has disabled still gets new jobs until this time. They wait, as in a pause.
+    -- If the relay has disabled the endpoint, new jobs are still queued for it until this time, as if it were paused.
     collects_until  timestamptz,
 
-    -- Settles write these columns too.
-    sifts_until     timestamptz,                              -- while probing, it also gets first attempts until then
-    learned_at_once integer,                                  -- the limit that one replica had learned at `learned_at`
+    -- Flow control state, also written by endpoint_outcomes.sql. `learned_at_once` and `learned_per_s` are the adaptive
+    -- concurrency and rate limits of one replica, as of `learned_at`.
+    sifts_until     timestamptz,                              -- until then, first attempts are also sent between probes
+    learned_at_once integer,                                  -- maximum number of concurrent requests
     learned_per_s   double precision,
     learned_at      timestamptz,
 
     CONSTRAINT endpoint_pkey PRIMARY KEY (name),
-    -- Routing reads this index. It also keeps the limit against two additions that do not see each other.
+    -- Routing uses this index to find a tenant's endpoints. It also enforces `max_per_tenant` when two concurrent
+    -- transactions add endpoints without seeing each other's rows.
     CONSTRAINT endpoint_slot UNIQUE (tenant, slot),
     CONSTRAINT endpoint_name_is_generated CHECK (name ~ '^ep[.][0-9a-f]{20}$'),
     CONSTRAINT endpoint_on_dead_is_block_or_skip CHECK (on_dead IN ('block', 'skip')),
@@ -100,27 +107,28 @@ CREATE TABLE outbox.endpoint (
     autovacuum_vacuum_scale_factor = 0.02
 );
 
--- The loops of a replica read only these indexes, so their cost does not depend on the number of endpoints. The gauges
--- count the rows, up to a limit (endpoint_counts.sql).
+-- A replica's background loops read only these partial indexes, so their cost does not depend on the total number of
+-- endpoints. The gauges do count the table's rows, but only up to a cap (endpoint_counts.sql).
 CREATE INDEX endpoint_changed ON outbox.endpoint (name) WHERE changed;
 CREATE INDEX endpoint_probe ON outbox.endpoint (probe_at) WHERE probe_at IS NOT NULL;
 CREATE INDEX endpoint_paused ON outbox.endpoint (state_since) WHERE state = 'paused';
 
 COMMENT ON TABLE outbox.endpoint IS 'A destination that a tenant owns. Applications change it through functions.';
 
--- Each row is a maintenance task for one endpoint. A replica discards the endpoint's jobs if it is deleted, and
--- otherwise unblocks their lanes if its `on_dead` is `skip`. The time is part of the key, so that two transactions
--- which add a row do not wait for each other.
+-- Each row is a pending maintenance task for one endpoint. If the endpoint has been deleted, a replica discards its
+-- jobs. Otherwise, if its `on_dead` is `skip`, the replica unblocks the jobs that wait behind dead letters. The primary
+-- key includes the time, so that concurrent inserts for the same endpoint do not wait for each other.
 CREATE TABLE outbox.endpoint_chore (
     name     text        NOT NULL,
     added_at timestamptz NOT NULL DEFAULT clock_timestamp(),
-    retry    boolean     NOT NULL DEFAULT false, -- it also makes the jobs due that had failed by `added_at`
+    retry    boolean     NOT NULL DEFAULT false, -- also retry the jobs that failed before `added_at` immediately
     CONSTRAINT endpoint_chore_pkey PRIMARY KEY (name, added_at)
 );
 
 COMMENT ON TABLE outbox.endpoint_chore IS 'The endpoints whose waiting jobs a replica has to look after. Usually empty.';
 
--- All replicas count here, so that a tenant cannot aim the relay at a third party.
+-- Each tenant's quota usage for test requests and resends, counted across all replicas. The quota prevents a tenant
+-- from using the relay to flood a third party.
 CREATE TABLE outbox.tenant_allowance (
     tenant  text        NOT NULL,
     kind    text        NOT NULL, -- such as 'test' or 'resend'
@@ -133,12 +141,13 @@ CREATE INDEX tenant_allowance_end ON outbox.tenant_allowance (ends_at);
 
 COMMENT ON TABLE outbox.tenant_allowance IS 'How many tests and resends a tenant has started in the current period.';
 
--- An erasure cannot see the jobs of open transactions, and cannot delete running ones. So it leaves this row, which hides
--- them from a later tenant of the same name. A replica erases them when those transactions have ended.
+-- Records the erasure of a tenant's data. An erasure cannot see jobs in uncommitted transactions, and cannot delete
+-- running jobs. This row hides those leftover jobs from any new tenant with the same name, and a replica erases them
+-- once the open transactions have ended.
 CREATE TABLE outbox.erasure (
     tenant    text        NOT NULL,
     erased_at timestamptz NOT NULL, -- every transaction that could see the tenant's endpoints began before this time
-    awaited   text[],               -- the transactions that were open then; NULL when no job is left to erase
+    awaited   text[],               -- the transactions open at `erased_at`; NULL once all jobs are erased
     CONSTRAINT erasure_pkey PRIMARY KEY (tenant)
 );
 
@@ -147,10 +156,11 @@ CREATE INDEX erasure_unfinished ON outbox.erasure (tenant) WHERE awaited IS NOT 
 COMMENT ON TABLE outbox.erasure IS 'When a tenant was last erased. Its earlier jobs belong to no later tenant.';
 
 
--- What routing and replicas ask
+-- Lookup functions for routing and for replicas
 
--- Returns NULL unless the topic is in the catalogue. It takes no lock on a row, so a producer never waits for a change.
--- The settings have the reasons of those in outbox.subscribers and outbox.awaits_routing.
+-- Returns the names of a tenant's endpoints that subscribe to a topic, or NULL if the topic is not in the catalog or
+-- endpoints are disabled. It locks no rows, so a producer never waits for a transaction that changes an endpoint. See
+-- outbox.subscribers and outbox.awaits_routing (insert.sql) for the reasons behind the SET clauses.
 CREATE FUNCTION outbox.endpoints_of(tenant text, topic text) RETURNS text[]
     LANGUAGE plpgsql
     STABLE
@@ -172,7 +182,8 @@ $$;
 
 COMMENT ON FUNCTION outbox.endpoints_of IS 'The endpoints of a tenant that subscribe to a topic of the catalogue.';
 
--- For a job that is routed after its INSERT. If its tenant was erased in between, the endpoints are another customer's.
+-- Like outbox.endpoints_of, but for a job that is routed some time after its INSERT at `created_at`. Returns no
+-- endpoints if the tenant has been erased since then, because the current endpoints belong to a different customer.
 CREATE FUNCTION outbox.endpoints_since(tenant text, topic text, created_at timestamptz) RETURNS text[]
     LANGUAGE plpgsql
     STABLE
@@ -190,7 +201,8 @@ BEGIN
 END
 $$;
 
--- Claims call this function for each job of an endpoint. It returns 0 if the job must never be sent there, and NULL if
+-- Returns an endpoint's current version. Claims call this function for each job of an endpoint. Returns 0 if the job
+-- must never be sent to the endpoint, because the tenant differs or the topic is not in the catalog. Returns NULL if
 -- the endpoint is deleted or not active.
 CREATE FUNCTION outbox.endpoint_version(name text, tenant text, topic text) RETURNS bigint
     LANGUAGE plpgsql
@@ -227,9 +239,10 @@ BEGIN
 END
 $$;
 
--- Returns where a walk through an index of destinations continues when it has met an endpoint, to skip all of them.
--- Their names sort before 'eq' in every collation. But one that ignores the dot sorts a destination such as `epay`
--- between them.
+-- Lets a scan of an index on destination names skip the endpoints. Given an endpoint's name, returns the name at which
+-- the scan resumes. Endpoint names start with 'ep.', and sort before 'eq' in every collation. However, a collation that
+-- ignores punctuation can sort a destination such as `epay` among them, so the scan resumes at the next registered
+-- destination if that comes first.
 CREATE FUNCTION outbox.after_endpoints(name text) RETURNS text
     LANGUAGE plpgsql
     STABLE
@@ -241,8 +254,11 @@ END
 $$;
 
 
--- What follows from a change
+-- Triggers on endpoint changes
 
+-- Rejects changes to an endpoint's name or tenant. When `state` changes, increments the version and resets the probe
+-- schedule and the time spent failing, so that a reactivated endpoint is probed immediately and gets the full period
+-- before it is disabled again. Also maintains `collects_until`, `missed_from` and `missed_until`.
 CREATE FUNCTION outbox.keep_endpoint() RETURNS trigger
     LANGUAGE plpgsql
     SET search_path = pg_catalog, pg_temp
@@ -279,7 +295,8 @@ CREATE TRIGGER endpoint_keep BEFORE UPDATE OF name, tenant, state ON outbox.endp
     FOR EACH ROW
     EXECUTE FUNCTION outbox.keep_endpoint();
 
--- Wakes idle replicas, as the trigger of outbox.job does. Those that are not idle poll for the change.
+-- Sends a NOTIFY to wake idle replicas, as the insert trigger on outbox.job does. Busy replicas find the change by
+-- polling.
 CREATE FUNCTION outbox.announce_endpoint() RETURNS trigger
     LANGUAGE plpgsql
     SET search_path = pg_catalog, pg_temp

@@ -1,24 +1,25 @@
--- Events about the relay itself, such as a paused destination. docs/operate/events.md has their topics and payloads.
+-- Events about the relay itself, such as a paused destination. docs/operate/events.md lists their topics and payloads.
 --
--- This file shows the current schema for reading. The relay never applies it: `relay migrate` applies migrations/.
+-- This file documents the current schema and is never applied. `relay migrate` applies the files in migrations/.
 --
--- An event is an ordinary job with a reserved topic (insert.sql), written in the transaction of the change that it
--- reports. The triggers below write most events, so it does not matter which replica or command makes the change. The
--- statements in relay/engine write those about dead letters, because a trigger on outbox.job would slow
--- down every claim and settle.
+-- A relay event is an ordinary job with a reserved topic (see insert.sql), inserted in the same transaction as the
+-- change that it reports. The triggers below write most events, so an event is written whichever replica or command
+-- makes the change. Events about dead letters are written by statements in relay/engine instead, because a trigger on
+-- outbox.job would slow down every claim and settle.
 --
--- An inserted row that is older than its transaction causes no event. It is being restored, and the event would take
--- the id of a job that is restored too.
+-- Inserting a row whose timestamp predates the transaction produces no event. Such a row is being restored, and the
+-- event's job could take the id of a job that is being restored too.
 
--- Writes an event about a destination for all subscribers except that destination. The destination is the entity key,
--- so the events about it arrive in order. The function runs as its owner: the relay's role may write these events, and
--- no other jobs. An endpoint has only events of its own, so that a customer's outage pages nobody. An event names its
--- priority, since the setting outbox.priority of a role or a database is meant for the application's jobs.
+-- Inserts a relay event about `destination`, as one job for each subscriber other than that destination. The function
+-- is SECURITY DEFINER, so that the relay's role can insert these events but no other jobs.
 --
--- An event without a destination uses the `subject` in its data as the entity key, if there is one.
+-- The entity key is the destination's name, so events about one destination arrive in order. If `destination` is null,
+-- the entity key is the `subject` in `data`, if any. For a customer endpoint, only the relay.endpoint.* events are
+-- written, so that a customer's outage does not page an operator. The priority is set explicitly, because a role-level
+-- or database-level outbox.priority setting is meant for the application's jobs.
 --
--- If the event cannot be written, the transaction goes on without it, and the client gets a warning with the SQLSTATE
--- 01R00. The transaction fails instead if the setting `outbox.events` is `required`, as in the first try of a settle.
+-- If the event cannot be written, the transaction continues without it, and the client receives a warning with SQLSTATE
+-- 01R00. If the setting `outbox.events` is `required`, as it is on a settle's first try, the transaction fails instead.
 CREATE FUNCTION outbox.write_event(event text, destination text, data json) RETURNS void
     LANGUAGE plpgsql
     SECURITY DEFINER
@@ -55,13 +56,14 @@ COMMENT ON FUNCTION outbox.write_event IS
 
 -- relay.job.delayed and relay.job.recovered
 --
--- Replicas derive these events from findings, and write them in the statement that replaces this row.
+-- Replicas derive these events from findings (diagnosed problems), and write them in the same statement that updates
+-- the single row of outbox.incident_state.
 
 CREATE TABLE outbox.incident_state (
-    latest        boolean     NOT NULL DEFAULT true, -- the key has only one value, so the table has at most one row
+    latest        boolean     NOT NULL DEFAULT true, -- constant primary key, which limits the table to one row
     checked_at    timestamptz NOT NULL,              -- also the row's version, for compare-and-swap
-    next_check_at timestamptz,                       -- null if there is nothing to follow up
-    incidents     jsonb       NOT NULL,              -- by subject; see relay/rules/diagnosis/incidents.py
+    next_check_at timestamptz,                       -- null if no incident needs another check
+    incidents     jsonb       NOT NULL,              -- keyed by subject; see relay/rules/diagnosis/incidents.py
     CONSTRAINT incident_state_pkey PRIMARY KEY (latest),
     CONSTRAINT incident_state_is_one_row CHECK (latest)
 );
@@ -164,8 +166,9 @@ CREATE TRIGGER endpoint_tell AFTER UPDATE ON outbox.endpoint
 
 -- relay.operation
 
--- One event reports all equal operations of a statement, which may be about many jobs. An operation on an event causes
--- no further event.
+-- Writes relay.operation events for new audit log entries. A statement can affect many jobs, so its entries with the
+-- same destination, actor, verb and reason are combined into one event. An operation on a job that is itself a relay
+-- event produces no further event.
 CREATE FUNCTION outbox.tell_operations() RETURNS trigger
     LANGUAGE plpgsql
     SECURITY DEFINER

@@ -1,30 +1,32 @@
--- What the replicas share: who is alive, and the figures for metrics, the dashboard and autoscalers.
+-- State shared by all replicas (relay processes): membership, and statistics for metrics, the dashboard and
+-- autoscalers.
 --
--- This file shows the current schema for reading. The relay never applies it: `relay migrate` applies migrations/.
+-- This file documents the current schema and is never applied. `relay migrate` applies the files in migrations/.
 
 
 -- Replicas
 --
--- Replicas never connect to each other. Through these rows they divide the limits that hold for all of them together,
--- and learn of a Retry-After that another one has received. docs/design/fleet.md explains how.
+-- Replicas never connect to each other. They use this table to divide fleet-wide limits among themselves, and to share
+-- the Retry-After delays that they receive. See docs/design/fleet.md.
 
 CREATE TABLE outbox.replica (
     name         text        NOT NULL,
     version      text        NOT NULL,
     started_at   timestamptz NOT NULL,
-    seen_at      timestamptz NOT NULL DEFAULT now(), -- its last heartbeat
-    -- Its first heartbeat after the row was committed. A replica that was seen later has read this row.
+    seen_at      timestamptz NOT NULL DEFAULT now(), -- time of the last heartbeat
+    -- Time of the first heartbeat after this row was committed. Any replica with a later `seen_at` has read this row.
     joined_at    timestamptz,
     destinations text[]      NOT NULL,
     rate_totals  jsonb       NOT NULL DEFAULT '{}',
     state        jsonb       NOT NULL DEFAULT '{}',
-    -- These reveal replicas that use one name for different receivers, which would split a destination's jobs.
+    -- Hashes of the destinations' URLs and secrets. They detect replicas that configure different receivers under the
+    -- same destination name, which would split the destination's jobs between those receivers.
     fingerprint  text,
     fingerprints jsonb       NOT NULL DEFAULT '{}',
     knows_rules  boolean     NOT NULL DEFAULT false,
-    -- False for a replica of an earlier release, which would take the jobs of endpoints for orphans.
+    -- False for a replica whose release predates endpoints. It would treat their jobs as having an unknown destination.
     knows_endpoints boolean  NOT NULL DEFAULT false,
-    -- False for a replica that does not know outbox.job.planned_at, and so charges every due retry.
+    -- False for a replica whose release predates outbox.job.planned_at. It counts every retry toward `max_attempts`.
     knows_planned boolean    NOT NULL DEFAULT false,
     CONSTRAINT replica_pkey PRIMARY KEY (name)
 );
@@ -45,7 +47,9 @@ COMMENT ON COLUMN outbox.replica.fingerprints IS
 COMMENT ON COLUMN outbox.replica.knows_rules IS
     'False for a replica of an earlier release, which sends expired, superseded and filtered jobs too.';
 
--- A settle calls this only for a failed job. As a subquery it would cost every settle its set-up.
+-- Returns whether a live replica of an earlier release serves this destination. Such a replica would count early tries
+-- (retries that should use no attempt) toward `max_attempts`. This is a function so that only failed jobs pay for it: a
+-- subquery would add its startup cost to every settle.
 CREATE FUNCTION outbox.has_older_replica(destination text, alive interval) RETURNS boolean
     LANGUAGE plpgsql STABLE
     SET search_path = pg_catalog, pg_temp
@@ -62,11 +66,12 @@ COMMENT ON FUNCTION outbox.has_older_replica IS
     'Whether a live replica may claim for this destination that would count an early try as an attempt.';
 
 
--- Figures
+-- Statistics
 
--- Some gauges cost a query. The first replica in each interval runs it, and the others read its result here.
+-- A cache for the gauges that require a query. In each interval, the first replica runs the query and stores the result
+-- here, and the other replicas read it.
 CREATE TABLE outbox.sample (
-    latest   boolean     NOT NULL DEFAULT true, -- the key has only one value, so the table has at most one row
+    latest   boolean     NOT NULL DEFAULT true, -- constant primary key, which limits the table to one row
     taken_at timestamptz NOT NULL DEFAULT now(),
     taken_by text        NOT NULL,
     gauges   jsonb       NOT NULL,
@@ -80,21 +85,23 @@ COMMENT ON TABLE outbox.sample IS
 COMMENT ON COLUMN outbox.sample.mark IS
     'While vacuum is held back: the ids of the unfinished jobs, the last id drawn, and the open transactions.';
 
--- The gauges and `relay status` count only up to a cap. For the numbers beyond it, one replica counts all jobs.
+-- The latest full count of the backlog. The gauges and `relay status` stop counting at a cap, so one replica counts all
+-- jobs to provide the numbers beyond that cap.
 CREATE TABLE outbox.backlog (
-    latest     boolean          NOT NULL DEFAULT true, -- the key has only one value, so the table has at most one row
+    latest     boolean          NOT NULL DEFAULT true, -- constant primary key, which limits the table to one row
     counted_at timestamptz      NOT NULL,
-    took_s     double precision NOT NULL,              -- the next count waits 50 times the shorter of the last two
-    complete   boolean          NOT NULL,              -- false if it was cut short
+    took_s     double precision NOT NULL,              -- duration; the next count waits 50 * min(this, previous)
+    complete   boolean          NOT NULL,              -- false if the count was stopped early
     counts     jsonb            NOT NULL,
-    earlier    jsonb            NOT NULL,              -- the sizes of the last minute, which give the trend
+    earlier    jsonb            NOT NULL,              -- backlog sizes over the last minute, for computing the trend
     CONSTRAINT backlog_pkey PRIMARY KEY (latest),
     CONSTRAINT backlog_is_one_row CHECK (latest)
 );
 
 COMMENT ON TABLE outbox.backlog IS 'The latest count of all unfinished jobs and dead letters, by destination.';
 
--- A replica's own counters end with its process, so every replica adds its attempts to these rows.
+-- Delivery statistics per destination, by minute and by hour. Every replica adds its counts to these rows, because its
+-- in-memory counters are lost when it exits.
 CREATE TABLE outbox.traffic (
     step        text        NOT NULL,
     at          timestamptz NOT NULL,
@@ -104,7 +111,7 @@ CREATE TABLE outbox.traffic (
     backlog     integer     NOT NULL DEFAULT 0,
     dead        integer     NOT NULL DEFAULT 0,
     durations   integer[]   NOT NULL DEFAULT '{}',
-    -- The jobs that each rule has discarded.
+    -- The number of jobs discarded by each kind of rule.
     expired     integer     NOT NULL DEFAULT 0,
     superseded  integer     NOT NULL DEFAULT 0,
     filtered    integer     NOT NULL DEFAULT 0,
@@ -128,9 +135,12 @@ COMMENT ON COLUMN outbox.traffic.dead IS 'The largest sampled number of dead let
 COMMENT ON COLUMN outbox.traffic.durations IS
     'The number of attempts in each bucket of the metric relay.attempt.duration.';
 
--- Autoscalers call this function. It leaves out the jobs that more replicas would not deliver either: their destination
--- is paused, no replica sends to it, or a circuit breaker or a limit for all replicas holds it back. The recursion
--- reads only the first row of each range of job_due, so a backlog does not make it slower. It skips the endpoints.
+-- Returns how many seconds the oldest due job has been waiting, as a metric for autoscalers. Jobs that additional
+-- replicas could not deliver are ignored: those whose destination is paused, is not served by any replica, or is
+-- throttled by a circuit breaker or a fleet-wide limit. Jobs of endpoints are ignored too.
+--
+-- The recursive query is a loose index scan that reads only the first row of each range of job_due, so a backlog does
+-- not slow it down.
 CREATE FUNCTION outbox.longest_wait_s() RETURNS double precision
     LANGUAGE sql
     STABLE
@@ -174,16 +184,17 @@ $$;
 COMMENT ON FUNCTION outbox.longest_wait_s IS
     'For how many seconds the oldest due job has been due that another replica could deliver; 0 if there is none.';
 
--- A replica has no row in outbox.replica while the database sleeps. The database counts as served until two visits
--- have been missed.
+-- The latest visit to this database. A replica that lets an idle database sleep has no row in outbox.replica, and
+-- instead connects periodically to check for work, which is called a visit. The database counts as served until two
+-- visits have been missed.
 CREATE TABLE outbox.visit (
-    latest       boolean          NOT NULL DEFAULT true, -- the key has only one value, so the table has at most one row
+    latest       boolean          NOT NULL DEFAULT true, -- constant primary key, which limits the table to one row
     seen_at      timestamptz      NOT NULL DEFAULT now(),
     seen_by      text             NOT NULL,
     version      text             NOT NULL,
-    every_s      double precision NOT NULL,              -- that replica's `database.visit_s`
-    destinations text[]           NOT NULL,              -- those that it serves
-    endpoints    boolean          NOT NULL,              -- whether it serves endpoints
+    every_s      double precision NOT NULL,              -- the visiting replica's `database.visit_s`
+    destinations text[]           NOT NULL,              -- the destinations that the replica serves
+    endpoints    boolean          NOT NULL,              -- whether the replica serves endpoints
     findings     jsonb            NOT NULL DEFAULT '{}',
     CONSTRAINT visit_pkey PRIMARY KEY (latest),
     CONSTRAINT visit_is_one_row CHECK (latest)

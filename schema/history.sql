@@ -1,43 +1,45 @@
--- What has happened to jobs and destinations: failed attempts, earlier deliveries, responses, and the audit log.
+-- The history of jobs and destinations: failed attempts, earlier deliveries, stored responses, and the audit log.
 --
--- This file shows the current schema for reading. The relay never applies it: `relay migrate` applies migrations/.
+-- This file documents the current schema and is never applied. `relay migrate` applies the files in migrations/.
 
 
 -- Failed attempts
 --
--- They say why a job is not delivered. A successful attempt writes no row here; see `locked_by` in job.sql.
+-- These rows explain why a job has not been delivered. A successful attempt is recorded in the job's own row instead;
+-- see `locked_by` in job.sql.
 
--- `job_id` is no foreign key, because that would lock the job's row for each failure.
+-- `job_id` is not a foreign key, because the foreign key check would lock the job's row on every failure.
 CREATE TABLE outbox.attempt (
     job_id      bigint           NOT NULL,
-    claim       integer          NOT NULL,            -- the job's `claims`, which never repeats
-    attempt     integer          NOT NULL,            -- the job's `attempts`, which a redrive resets
+    claim       integer          NOT NULL,            -- the job's `claims` counter, which is never reset
+    attempt     integer          NOT NULL,            -- the job's `attempts` counter, which a redrive resets
     failed_at   timestamptz      NOT NULL DEFAULT now(),
     replica     text             NOT NULL,
     error_class text             NOT NULL,
     detail      text             NOT NULL,
     status      integer,                              -- the HTTP status, if there was a response
     duration_s  double precision NOT NULL,
-    response    bytea            NOT NULL DEFAULT '', -- the start of the response's body
+    response    bytea            NOT NULL DEFAULT '', -- the first 4 KiB of the response body
     trace_id    text,
-    -- The wait that the receiver has asked of the whole destination.
+    -- The response's Retry-After delay, if it applied to the whole destination.
     retry_after_s      double precision,
-    -- Compatibility: only releases 1.10 and 1.11 write and read this, to tell a bad job from an outage.
+    -- Compatibility: used only by releases 1.10 and 1.11, to distinguish a poison job from an outage.
     other_delivered_at timestamptz,
     CONSTRAINT attempt_pkey PRIMARY KEY (job_id, claim),
     CONSTRAINT attempt_response_is_at_most_4_kib CHECK (octet_length(response) <= 4096),
     CONSTRAINT attempt_trace_id_is_32_hex_digits CHECK (trace_id ~ '^[0-9a-f]{32}$')
 );
 
--- Retention reads attempts by their age.
+-- Retention uses this index to scan attempts by age.
 CREATE INDEX attempt_failed_at ON outbox.attempt (failed_at);
 
 COMMENT ON TABLE outbox.attempt IS
     'One row for each failed attempt, at most 50 of a job, until their age deletes them.';
 
--- Keeps 50 attempts of a job, since a job can be redriven any number of times. It first deletes the oldest of those that
--- were not charged, whose number the next attempt has too, and then the oldest of all. It skips locked rows, so that a
--- settle never waits for retention.
+-- Limits a job's history to 50 attempts, because a job can be redriven any number of times. Attempts that did not count
+-- toward `max_attempts` are deleted first, oldest first; they are recognized by having the same number as the next
+-- attempt. After that, the oldest remaining attempts are deleted. Locked rows are skipped, so that a settle never waits
+-- for retention.
 CREATE FUNCTION outbox.forget_attempts() RETURNS trigger
     LANGUAGE plpgsql
     SET search_path = pg_catalog, pg_temp
@@ -67,10 +69,12 @@ CREATE TRIGGER attempt_forget AFTER INSERT ON outbox.attempt
 
 -- Error responses of deleted jobs
 --
--- An error response can repeat the payload, and once its job is deleted, nothing links it to an entity or tenant. Such
--- an orphaned response is therefore cleared by the DELETE itself, whichever release or user runs it.
+-- An error response can echo the payload, and once its job is deleted, nothing links the response to an entity or
+-- tenant for erasure. A trigger therefore clears such orphaned responses as part of the DELETE, whichever release or
+-- user runs it.
 
--- The key includes the time so that an INSERT never waits for another one or conflicts with a replicated row.
+-- Deleted jobs whose error responses still have to be cleared. The primary key includes the time, so that an INSERT
+-- never waits for a concurrent INSERT or conflicts with a replicated row.
 CREATE TABLE outbox.orphan_queue (
     job_id    bigint      NOT NULL,
     queued_at timestamptz NOT NULL DEFAULT clock_timestamp(),
@@ -81,9 +85,9 @@ COMMENT ON TABLE outbox.orphan_queue IS
     'Deleted jobs whose error responses could not be cleared immediately. Retention and erasure clear them later.';
 
 CREATE TABLE outbox.orphan_scan (
-    latest      boolean NOT NULL DEFAULT true, -- the key has only one value, so the table has at most one row
-    fingerprint text    NOT NULL,              -- changes if jobs may have bypassed the trigger; see orphan_scan_read.sql
-    job_id      bigint  NOT NULL,              -- the primary key of the last attempt scanned
+    latest      boolean NOT NULL DEFAULT true, -- constant primary key, which limits the table to one row
+    fingerprint text    NOT NULL,              -- changes if the trigger may have been bypassed (orphan_scan_read.sql)
+    job_id      bigint  NOT NULL,              -- with `claim`, the primary key of the last attempt scanned
     claim       integer NOT NULL,
     finished    boolean NOT NULL,
     CONSTRAINT orphan_scan_pkey PRIMARY KEY (latest),
@@ -93,8 +97,9 @@ CREATE TABLE outbox.orphan_scan (
 COMMENT ON TABLE outbox.orphan_scan IS
     'The progress of erasure''s one-time scan for the error responses of deleted jobs. Delete the row to repeat the scan.';
 
--- Skips locked attempts, so that deleting a job never waits for them. After one second it only queues the job, because
--- each job can have 50 responses and a large DELETE could otherwise reach its statement timeout on every try.
+-- Clears the stored error responses of a deleted job. Locked attempts are skipped, so that the DELETE never waits, and
+-- the job is added to outbox.orphan_queue instead. Once the statement has run for one second, all further jobs are only
+-- queued: each job can have 50 responses, so a large DELETE could otherwise time out on every try.
 CREATE FUNCTION outbox.clear_error_responses() RETURNS trigger
     LANGUAGE plpgsql
     SECURITY DEFINER
@@ -118,8 +123,9 @@ BEGIN
 END
 $$;
 
--- Only a job with an unsuccessful claim can have failed attempts. With `retention.done_s: 0`, a delivered job is still
--- `running` when it is deleted.
+-- The WHEN clause skips jobs that cannot have failed attempts, because they were never claimed or succeeded on their
+-- only claim. `running` counts as a success, because with `retention.done_s: 0` a delivered job is deleted in that
+-- status.
 CREATE TRIGGER job_clear_error_responses AFTER DELETE ON outbox.job
     FOR EACH ROW
     WHEN (OLD.claims > (OLD.status = 'done' OR OLD.status = 'running')::integer)
@@ -131,8 +137,8 @@ ALTER TABLE outbox.job ENABLE ALWAYS TRIGGER job_clear_error_responses;
 
 -- Earlier deliveries
 --
--- A job's own row has its latest delivery. A statement that makes a delivered job pending copies that here first, so a
--- job that is sent once writes no row.
+-- A job's latest delivery is stored in the job's own row. Any statement that makes a delivered job pending again first
+-- copies that delivery to this table, so jobs that are sent only once have no row here.
 
 CREATE TABLE outbox.delivery (
     job_id       bigint      NOT NULL,
@@ -146,8 +152,8 @@ CREATE TABLE outbox.delivery (
 COMMENT ON TABLE outbox.delivery IS
     'The earlier deliveries of jobs that were resent, redriven or replayed. They are deleted with their job.';
 
--- A foreign key would search this table for every deleted job. The trigger does so only for one that was sent again,
--- whoever deletes it.
+-- Deletes the earlier deliveries of a deleted job. A cascading foreign key would search outbox.delivery for every
+-- deleted job, whereas the trigger fires only for jobs that were sent again.
 CREATE FUNCTION outbox.forget_deliveries() RETURNS trigger
     LANGUAGE plpgsql
     SECURITY DEFINER
@@ -169,7 +175,7 @@ CREATE TRIGGER job_forget AFTER DELETE ON outbox.job
 
 -- Successful responses
 --
--- They have their own table because every row of outbox.attempt counts as a failure.
+-- Successful responses have their own table, because every row of outbox.attempt counts as a failure.
 
 -- `job_id` is not a foreign key, because `relay disarm-copy` of earlier releases truncates outbox.job without this table.
 CREATE TABLE outbox.response (
@@ -183,8 +189,8 @@ CREATE TABLE outbox.response (
 COMMENT ON TABLE outbox.response IS
     'The start of the latest successful response to a job, if its destination sets store_responses.';
 
--- A response can repeat the payload, so it must not outlive the job's content. Triggers also cover earlier releases,
--- which do not know this table, and manual statements.
+-- Deletes a job's stored response when the job or its content is deleted, because a response can echo the payload.
+-- Using triggers also covers manual statements, and earlier releases that predate this table.
 CREATE FUNCTION outbox.forget_response() RETURNS trigger
     LANGUAGE plpgsql
     SECURITY DEFINER
@@ -203,8 +209,8 @@ BEGIN
 END
 $$;
 
--- Erasure sets `body`. Only a delivered or resent job can have a response, and the size check avoids the call in a
--- database that stores none.
+-- The trigger also fires on updates of `body`, because erasure overwrites that column. Only a delivered or resent job
+-- can have a stored response, and the size check skips the call in databases that store no responses.
 CREATE TRIGGER job_forget_response AFTER DELETE OR UPDATE OF body ON outbox.job
     FOR EACH ROW
     WHEN ((OLD.status = 'done' OR OLD.redrive) AND pg_catalog.pg_relation_size('outbox.response') > 0)
@@ -217,7 +223,8 @@ CREATE TRIGGER job_forget_all_responses AFTER TRUNCATE ON outbox.job
 
 -- The audit log
 --
--- An operation is written in the transaction of its change. The relay's role can neither update nor delete one.
+-- Each audit entry (an operation) is written in the same transaction as the change that it records. The relay's role
+-- can neither update nor delete entries.
 
 CREATE TABLE outbox.operation (
     id          bigint      GENERATED ALWAYS AS IDENTITY,
@@ -226,12 +233,12 @@ CREATE TABLE outbox.operation (
     verb        text        NOT NULL,              -- such as 'redrive' or 'pause'
     job_id      bigint,                            -- NULL for an operation on a destination
     destination text,
-    detail      jsonb       NOT NULL DEFAULT '{}', -- depends on the verb; the key `why` has the actor's reason
+    detail      jsonb       NOT NULL DEFAULT '{}', -- depends on the verb; the key `why` contains the actor's reason
     CONSTRAINT operation_pkey PRIMARY KEY (id),
     CONSTRAINT operation_names_an_actor CHECK (actor <> '')
 );
 
--- `relay job show` and `relay operations` read what was done to a job, or to a destination and its jobs.
+-- `relay job show` and `relay operations` use these indexes to list the audit entries of a job or a destination.
 CREATE INDEX operation_job ON outbox.operation (job_id, id) WHERE job_id IS NOT NULL;
 CREATE INDEX operation_destination ON outbox.operation (destination, id);
 

@@ -1,29 +1,40 @@
--- What happens inside a producer's INSERT. docs/produce/contract.md states the same for producers.
+-- The code that runs when a producer inserts a job. docs/produce/contract.md describes the same behavior for producers.
 --
--- This file shows the current schema for reading. The relay never applies it: `relay migrate` applies migrations/.
+-- This file documents the current schema and is never applied. `relay migrate` applies the files in migrations/.
 --
--- This code runs in the application's transaction, so it is written to be cheap, and a fault in routing never fails the
--- INSERT. One trigger takes six steps for each row:
+-- This code runs in the application's transaction, so it is written to be cheap, and a routing error never fails the
+-- INSERT. A single trigger performs six steps for each row:
 --
---   1. It refuses a value in a column that belongs to the relay.
---   2. It fills in the defaults.
---   3. It checks the input.
---   4. It routes a job without a destination to the subscribers of its topic, and to the endpoints of its tenant.
---   5. It checks the row's state, with the rules of job.sql.
---   6. It wakes the replicas if they are idle.
+--   1. Reject values in columns that only the relay may set.
+--   2. Fill in the defaults.
+--   3. Validate the input.
+--   4. If the job has no destination, route it to its topic's subscribers and its tenant's endpoints.
+--   5. Validate the row's state against the rules in job.sql.
+--   6. Send a NOTIFY if a replica is idle.
 
 
--- The trigger
+-- The insert trigger
 
--- The function runs as its owner, since a producer may neither read outbox.destination and the sequence of ids nor
--- write a status.
+-- Performs the six steps listed at the top of this file. The function is SECURITY DEFINER, because a producer may not
+-- read outbox.destination or the id sequence, or set a job's status.
 --
--- The steps share one function, because each further trigger or call costs every INSERT CPU time. PL/pgSQL prepares an
--- expression once in each transaction that reaches it, at a cost for each operator in it. So a usual row takes one test
--- instead of the first three steps, and what few rows need stands behind an IF of its own.
+-- All steps are in one function, because each additional trigger or call adds CPU time to every INSERT. PL/pgSQL
+-- initializes an expression once per transaction that evaluates it, at a cost proportional to its number of operators.
+-- A typical row therefore passes a single fast-path test instead of steps 1 to 3, and rarely needed checks are nested
+-- in separate IF statements. The fast path must never accept a row that those steps would change or reject.
 --
--- Compatibility: programs match on the names in the errors, so each rule is reported as a constraint of its own, and
--- keeps its name. job_topic_does_not_begin_with_relay refuses only the topics of outbox.is_event_topic.
+-- Step 1 detects an explicit id by comparing it with the session's currval. A role with table-level INSERT, such as the
+-- owner during a restore or backfill, may set any column. The main variables are:
+--
+--   drawn      the last id that this session obtained from the sequence
+--   chosen     the first relay-only column that has a non-default value
+--   broken     the name of the first violated input rule
+--   doubtful   whether the row needs the validation in step 5
+--   fault      the error message, if routing failed
+--
+-- Compatibility: clients match on the constraint names in errors, so each rule is reported as a separate constraint and
+-- keeps its name. Despite its name, job_topic_does_not_begin_with_relay rejects only the topics that
+-- outbox.is_event_topic matches.
 CREATE FUNCTION outbox.route() RETURNS trigger
     LANGUAGE plpgsql
     SECURITY DEFINER
@@ -309,23 +320,27 @@ BEGIN
 END
 $$;
 
--- A function that runs as its owner cannot see who inserts. The WHEN clause is always true, and tells it: PostgreSQL
--- evaluates the clause as the inserting role just before each call, so that role cannot put another name in between.
+-- A SECURITY DEFINER function cannot see which role called it, so the WHEN clause, which is always true, passes that
+-- role in the setting outbox.inserter. PostgreSQL evaluates the clause as the inserting role immediately before each
+-- call, so a producer cannot forge the value.
 --
--- Compatibility: the trigger and its function are named after step 4 alone, because `relay check` of earlier releases
--- recognises them by these names.
+-- Compatibility: the trigger and its function are named after the routing step alone, because `relay check` of earlier
+-- releases looks for these names.
 CREATE TRIGGER job_route BEFORE INSERT ON outbox.job
     FOR EACH ROW
     WHEN (pg_catalog.set_config('outbox.inserter', current_user, true) IS NOT NULL)
     EXECUTE FUNCTION outbox.route();
 
--- Tools that load data set session_replication_role to `replica`, in which job_route does not fire. This trigger gives
--- their new jobs the same six steps. Every other row stays as it is, if it keeps the rules of job.sql: logical
--- replication brings the rows of an earlier time together with their copies. A replica routes those without a
--- destination later (route_skipped.sql), so they pass as if they had one. An empty name is neither routed nor listed.
+-- Bulk loaders and logical replication set session_replication_role to `replica`, in which job_route does not fire.
+-- This trigger handles their rows. The branches of the WHEN clause are:
 --
--- ALTER TABLE … ENABLE TRIGGER can make both triggers fire for one row. The first condition covers a usual session. The
--- last one lets a row pass that job_route has just given to an endpoint, which the function would refuse.
+-- 1. In a normal session, do nothing, even if ALTER TABLE … ENABLE TRIGGER has enabled this trigger there.
+-- 2. Run outbox.route for a new job. The exception is a job that job_route has just assigned to an endpoint, which a
+--    second call would reject. That can happen if both triggers have been enabled in `replica` mode.
+-- 3. Only validate any other row against the rules in job.sql, because logical replication delivers existing jobs
+--    together with their fan-out copies. A pending job without a destination is accepted, because a replica routes it
+--    later (route_skipped.sql). An empty destination name is rejected, because that job would never be routed or
+--    listed.
 CREATE TRIGGER job_route_loaded BEFORE INSERT ON outbox.job
     FOR EACH ROW
     WHEN (CASE WHEN pg_catalog.current_setting('session_replication_role') <> 'replica' THEN false
@@ -346,7 +361,7 @@ ALTER TABLE outbox.job ENABLE REPLICA TRIGGER job_route_loaded;
 
 -- Subscribers
 
--- relay/rules/matching/topics.py has the same rule.
+-- Returns whether a topic is reserved for the relay's own events. Keep in sync with relay/rules/matching/topics.py.
 CREATE FUNCTION outbox.is_event_topic(topic text) RETURNS boolean
     LANGUAGE plpgsql IMMUTABLE
     SET search_path = pg_catalog, pg_temp
@@ -358,18 +373,18 @@ $$;
 
 COMMENT ON FUNCTION outbox.is_event_topic IS 'Whether a topic is reserved for events of the relay.';
 
--- Returns the names in order. `*` does not include the relay's events. The function lists every pattern that would
--- match the topic, and looks these up in the index destination_topics, so it need not try the patterns of each
--- destination.
+-- Returns the sorted names of the destinations that subscribe to a topic. The pattern `*` does not match the relay's
+-- own events. Instead of testing each destination's patterns, the function generates every pattern that could match the
+-- topic, and looks those up in the index destination_topics.
 CREATE FUNCTION outbox.subscribers(topic text) RETURNS text[]
     LANGUAGE plpgsql
     STABLE
     STRICT
     SET search_path = pg_catalog, pg_temp
-    -- A lock on the registry, as of an ALTER TABLE, must not hold up the producer: after this timeout the job is
-    -- unrouted.
+    -- A lock on outbox.destination, such as from ALTER TABLE, must not stall the producer. After this timeout, the job
+    -- is inserted as `unrouted` and is routed later.
     SET lock_timeout = '250ms'
-    -- The relay's sessions switch bitmap scans off, and destination_topics has no other kind.
+    -- The relay's sessions disable bitmap scans, but the GIN index destination_topics supports no other scan type.
     SET enable_bitmapscan = on
     -- PostgreSQL would otherwise plan the query again for each topic.
     SET plan_cache_mode = force_generic_plan
@@ -407,20 +422,23 @@ $$;
 COMMENT ON FUNCTION outbox.subscribers IS 'The registered destinations that subscribe to a topic.';
 
 
--- Jobs that expire
+-- Job expiry
 --
--- A claim finds out that a job has expired. But no claim may reach a job that is paused, blocked or in backoff, so the
--- trigger notes when to check each job that has an `expires_at`. A row is only a reminder: the job's own columns
--- decide, and a delivery leaves the row alone. It is due within an hour, so that it does not outlast its job by long.
+-- An expired job is normally detected when it is claimed. However, a job that is paused, blocked or in backoff may not
+-- be claimed for a long time, so the insert trigger schedules a check in outbox.expiry for every job with an
+-- `expires_at`. These rows are only reminders: the job's own columns determine whether it has expired, and delivering
+-- the job does not delete the reminder. Each check is due within an hour, so that a reminder does not outlive its job
+-- for long.
 
--- This is a table and not an index of outbox.job, which every INSERT would pay for and no migration could build without
--- blocking the producers.
+-- This is a separate table, because an index on outbox.job would slow down every INSERT, and a migration could not
+-- build that index without blocking producers.
 CREATE TABLE outbox.expiry (
     check_at timestamptz NOT NULL,
     job_id   bigint      NOT NULL,
     CONSTRAINT expiry_pkey PRIMARY KEY (check_at, job_id)
 ) WITH (
-    -- Every row is deleted, and each check would pass those at the front of the index.
+    -- Vacuum early: every row is eventually deleted, and each check has to skip the dead tuples at the start of the
+    -- index.
     autovacuum_vacuum_scale_factor = 0.01,
     autovacuum_vacuum_threshold = 1000
 );
@@ -428,11 +446,12 @@ CREATE TABLE outbox.expiry (
 COMMENT ON TABLE outbox.expiry IS 'When a replica checks whether a job with an expires_at still waits and has expired.';
 
 
--- Jobs that are routed later
+-- Deferred routing
 --
--- A job waits as `unrouted` for one of two reasons. If nobody subscribes to its topic, it waits for `relay route`. If
--- the look-up of its subscribers failed, it has a row in outbox.routing_failure, and a replica routes it. Later jobs of
--- its entity then wait too, so that they do not overtake it.
+-- A job has the status `unrouted` for one of two reasons. If its topic has no subscriber, the job waits until an
+-- operator runs `relay route`. If the subscriber lookup failed, the job has a row in outbox.routing_failure, and a
+-- replica routes it automatically. In that case, later jobs of the same entity are deferred too, so that they stay in
+-- order.
 
 -- Compatibility: this is a table and not an indexed column of outbox.job, because building an index on that table in a
 -- migration would block the producers.
@@ -441,7 +460,7 @@ CREATE TABLE outbox.routing_failure (
     entity_key text,
     CONSTRAINT routing_failure_pkey PRIMARY KEY (job_id)
 ) WITH (
-    -- Vacuum shrinks the empty table to no pages, after which an INSERT of a job does not read it.
+    -- Vacuum promptly, so that the empty table shrinks to zero pages and job INSERTs can skip reading it.
     autovacuum_vacuum_threshold = 0,
     autovacuum_vacuum_scale_factor = 0
 );
@@ -452,9 +471,9 @@ COMMENT ON TABLE outbox.routing_failure IS
     'The unrouted jobs that a replica will route: their routing failed, or that of an earlier job of their entity. '
     'Usually empty.';
 
--- Returns whether an earlier job of the entity still has to be routed. A row stays behind if an operator routes or
--- cancels its job, so the job's status decides. The plan is kept for the session, and is usually made while the table
--- is empty, so the settings force it to use the index.
+-- Returns whether an earlier job of the entity is still waiting to be routed. The job's status is checked too, because
+-- its row in outbox.routing_failure remains if an operator routes or cancels the job. The settings force an index scan,
+-- because the plan is cached for the session and is usually made while the table is empty.
 CREATE FUNCTION outbox.awaits_routing(entity_key text) RETURNS boolean
     LANGUAGE plpgsql
     STABLE
@@ -470,13 +489,14 @@ BEGIN
 END
 $$;
 
--- Routes unrouted jobs as the trigger does: the row becomes the first subscriber's job and keeps its id, and the others
--- get copies with new ids. A job without a subscriber stays as it is, unless the trigger would discard it. `run_at` is
--- kept, so a job takes the position in the queue that it would have had. The function runs as its owner, because the
--- relay's role may not insert jobs.
+-- Routes unrouted jobs in the same way as the insert trigger: the existing row goes to the first subscriber and keeps
+-- its id, and each additional subscriber gets a copy with a new id. A job that still has no subscriber stays unrouted,
+-- unless the trigger would discard it (a tenant's job whose topic is in the endpoint catalog). `run_at` is preserved,
+-- so each job keeps its original position in the queue. The function is SECURITY DEFINER, because the relay's role may
+-- not insert jobs.
 --
--- It waits for locked rows. Two calls at once lock in the order of ids before they draw any, so the copies of a lane
--- are in the order of its jobs, whichever call makes them.
+-- The function waits for locked rows. Concurrent calls lock the jobs in id order before they allocate new ids, so an
+-- entity's copies are in the same order as the originals, whichever call creates them.
 CREATE FUNCTION outbox.route_unrouted(ids bigint[]) RETURNS TABLE (id bigint, destinations text[])
     LANGUAGE sql
     VOLATILE
@@ -534,20 +554,24 @@ COMMENT ON FUNCTION outbox.route_unrouted IS 'Sends unrouted jobs on to those wh
 
 -- The idle flag
 
--- A transaction with a NOTIFY holds a server-wide lock while it commits, so producers send one only while a replica
--- asks for it. This flag has the second in which one last did, or 0. It counts for 15 s, so the flag of a killed
--- replica expires. It is a sequence, because a sequence is read and written outside of transactions: its value is always
--- current, and nobody waits for a row lock.
+-- The idle flag controls whether producers send a NOTIFY. A transaction that has sent a NOTIFY holds a server-wide lock
+-- while it commits, so producers send one only while an idle replica has set this flag. The value is the Unix time at
+-- which a replica last set the flag, or 0 if it is cleared. The value expires after 15 s, in case the replica was
+-- killed.
 --
--- Compatibility: replicas of schema 9 write 1, which counts without a time limit.
+-- The flag is a sequence because sequences are not transactional: readers always see the current value, and nobody
+-- waits for a row lock.
+--
+-- Compatibility: replicas of schema version 9 write the value 1, which never expires.
 CREATE SEQUENCE outbox.idle MINVALUE 0 START 0 CACHE 1;
 
 
--- Order without a row to lock
+-- Per-entity ordering without a row lock
 
--- An id is drawn at the INSERT, so two transactions can commit in the opposite order of their ids. A producer prevents
--- that by locking the entity's business row first. Without such a row it calls this function, which locks the entity
--- key until the transaction ends. The function runs with the caller's privileges.
+-- Inserts a job while holding an advisory lock on its entity key until the transaction ends. Ids are allocated at
+-- INSERT time, so two transactions can commit in the opposite order of their ids. A producer normally prevents that by
+-- first locking the entity's row in its own table, and calls this function if there is no such row. The function runs
+-- with the caller's privileges.
 CREATE FUNCTION outbox.enqueue_ordered(
     topic           text,
     entity_key      text,

@@ -1,11 +1,11 @@
--- The jobs: their table, the states that a row can have, and the indexes.
+-- The job table, the rules that define a valid job row, and the table's indexes.
 --
--- This file shows the current schema for reading. The relay never applies it: `relay migrate` applies migrations/.
+-- This file documents the current schema and is never applied. `relay migrate` applies the files in migrations/.
 
 CREATE SCHEMA outbox;
 
--- Returns the priority of a job that names none: that of the setting outbox.priority, or 1. A copy of a job names the
--- priority of its original, and so does not depend on the setting.
+-- Returns the default job priority: the value of the setting outbox.priority, or 1 if it is not set. Statements that
+-- copy a job pass the original's priority explicitly, so the setting does not affect copies.
 CREATE FUNCTION outbox.default_priority() RETURNS smallint
     LANGUAGE plpgsql STABLE
     SET search_path = pg_catalog, pg_temp
@@ -23,30 +23,38 @@ BEGIN
 END
 $$;
 
--- One row is one event for one destination. A producer inserts it (insert.sql), a replica claims it and settles it, and
--- retention deletes it. The jobs with the same destination and entity key are a lane, which is delivered in the order
--- of ids. ARCHITECTURE.md lists every change of `status`.
+-- Each row is one event to deliver to one destination. A producer (the application) inserts the row; see insert.sql. A
+-- replica (a relay process) claims the job, sends it, and settles it, that is, records the outcome. Retention
+-- eventually deletes the row.
+--
+-- Jobs with the same destination and entity key form a lane, and are delivered in id order. ARCHITECTURE.md lists every
+-- `status` transition.
 CREATE TABLE outbox.job (
-    -- Without a cache, all sessions draw their ids in one order.
+    -- CACHE 1 keeps ids in allocation order across sessions. With a larger cache, each session would use its own range.
     id              bigint      GENERATED ALWAYS AS IDENTITY (CACHE 1),
 
-    -- The state. These columns are stored together and before the content, so that an UPDATE that stays on its page
-    -- logs only their bytes, and not the payload again.
+    -- Delivery state. These columns are adjacent and precede the content, so that an UPDATE that stays on the same page
+    -- writes only their bytes to the WAL, and not the payload again.
     status          text        NOT NULL DEFAULT 'pending',
-    holds_lane      boolean     NOT NULL DEFAULT true,  -- the job counts for the order of its lane
-    redrive         boolean     NOT NULL DEFAULT false, -- the request has the header Relay-Redrive
+    holds_lane      boolean     NOT NULL DEFAULT true,  -- whether later jobs of the same lane must wait for this job
+    redrive         boolean     NOT NULL DEFAULT false, -- whether requests carry the Relay-Redrive header
     attempts        integer     NOT NULL DEFAULT 0,
-    claims          integer     NOT NULL DEFAULT 0,     -- never decreases, unlike `attempts`
+    claims          integer     NOT NULL DEFAULT 0,     -- number of claims; unlike `attempts`, it never decreases
     run_at          timestamptz NOT NULL DEFAULT now(),
-    locked_until    timestamptz,                        -- the end of the lease
+    locked_until    timestamptz,                        -- when a running job's lease expires
     finished_at     timestamptz,
-    -- Compatibility: a delivered job has the HTTP status of the response here, such as '200', or NULL if its replica
-    -- did not record one. `run_at` is then the start of the last attempt. New columns for them would be stored behind
-    -- the payload, which each delivery would log again, and reordering the columns would rewrite every user's table.
+    -- While a job is running, this column identifies the replica and the statement that claimed it.
+    --
+    -- Compatibility: for a delivered job, the column is reused for the HTTP status, such as '200' (NULL if the replica
+    -- did not record it), and `run_at` is reused for the start of the last attempt. Dedicated columns would be stored
+    -- after the payload, so each delivery would write the payload to the WAL again. Reordering the columns would
+    -- rewrite the table in every installation.
     locked_by       text,
 
-    -- The event and how to send it. docs/produce/contract.md explains the columns that a producer writes.
-    -- The trigger could not tell a default of 1 from an explicit 1. The CASE spares most INSERTs the call.
+    -- The event and its delivery options. docs/produce/contract.md describes the columns that a producer writes.
+    --
+    -- The setting outbox.priority is applied in the column default, because the insert trigger could not distinguish a
+    -- default of 1 from an explicit 1. The CASE avoids the function call when the setting is absent.
     priority        smallint    NOT NULL DEFAULT CASE WHEN pg_catalog.current_setting('outbox.priority', true) <> ''
                                                       THEN outbox.default_priority() ELSE 1::smallint END,
     max_attempts    integer,
@@ -60,24 +68,26 @@ CREATE TABLE outbox.job (
     traceparent     text,
     tracestate      text,
     headers         jsonb,
-    payload         json,                               -- not jsonb, which would change the bytes that are signed
+    payload         json,                               -- not jsonb, which would alter the bytes that are signed
     body            bytea,
 
-    -- Compatibility: this column is state too, but PostgreSQL can add a column only at the end. It is rarely written.
+    -- When a relay event reported that this dead job blocks later jobs. Compatibility: this column belongs with the
+    -- delivery state above, but PostgreSQL can only append columns. It is rarely written, so the extra WAL is small.
     reported_at     timestamptz,
 
-    -- The rules that discard a job unsent (docs/operate/rules.md). A producer writes `expires_at`, and the relay the
-    -- others. All are NULL where no rule is used, and so take no space.
+    -- Columns for the rules that discard a job without sending it: expiry, coalescing and filters
+    -- (docs/operate/rules.md). The producer writes `expires_at`, and the relay writes the other three. If no rule is
+    -- used, all four are NULL and take no space.
     expires_at      timestamptz,
     discard_reason  text,
     superseded_by   bigint,
     revived         boolean,
 
-    -- The customer whose endpoints get the job (endpoints.sql).
+    -- The customer whose webhook endpoints receive the job; see endpoints.sql.
     tenant          text,
 
-    -- A job that has failed (docs/reference/retries.md). These count only while `attempts` is above 0 and `run_at` is
-    -- not after `planned_at`, since an earlier release changes those two without them.
+    -- Retry state of a failed job (docs/reference/retries.md). These columns are valid only while `attempts` > 0 and
+    -- `run_at` <= `planned_at`, because earlier releases update `attempts` and `run_at` without maintaining them.
     planned_at      timestamptz,
     failure_since   timestamptz,
     failure_kind    text,
@@ -85,9 +95,9 @@ CREATE TABLE outbox.job (
 
     CONSTRAINT job_pkey PRIMARY KEY (id)
 ) WITH (
-    -- Each page has room for the new versions of its rows that the claim and the settle write.
+    -- Leaves room on each page for the new row versions that claiming and settling a job write.
     fillfactor = 50,
-    -- Every job leaves dead rows, and by default vacuum would wait until they are a fifth of the table.
+    -- Every job leaves dead tuples, and by default autovacuum would wait until they reach 20% of the table.
     autovacuum_vacuum_scale_factor = 0.01,
     autovacuum_vacuum_threshold = 1000,
     autovacuum_vacuum_insert_scale_factor = 0.05,
@@ -95,7 +105,7 @@ CREATE TABLE outbox.job (
     autovacuum_vacuum_cost_delay = 0
 );
 
--- The content is not compressed, so that a claim need not decompress it.
+-- Payloads are stored uncompressed, so that claiming a job does not have to decompress them.
 ALTER TABLE outbox.job
     ALTER COLUMN payload SET STORAGE EXTERNAL,
     ALTER COLUMN body SET STORAGE EXTERNAL;
@@ -129,16 +139,22 @@ COMMENT ON COLUMN outbox.job.not_before IS
     'No early try comes sooner. Null once the job was made due because one had arrived that had failed like it.';
 
 
--- Rules for every row
+-- Row validation
 --
--- One function has all rules that must hold after an UPDATE too. A trigger calls it for each UPDATE, and insert.sql for
--- each new row that could break one. They are not CHECKs, because PostgreSQL parses every CHECK of a table again for
--- each statement, and the producers' INSERTs would pay for that.
+-- outbox.check_job contains all the rules that must hold after both INSERT and UPDATE. A trigger calls it for every
+-- updated row, and insert.sql calls it for new rows that could violate a rule. The rules are not CHECK constraints,
+-- because PostgreSQL parses all of a table's CHECK constraints again for each statement, which would slow down
+-- producers' INSERTs.
 
--- Returns true, or raises check_violation with the name of the first broken rule. As in a CHECK, NULL breaks no rule.
--- It takes columns and not the row, since PostgreSQL would copy the row together with its payload.
+-- Validates a job row. Returns true, or raises check_violation with the name of the first violated rule. As in a CHECK
+-- constraint, a condition that is NULL passes. `payloads` is the number of non-null values among `payload` and `body`.
+-- The function takes individual columns, because passing the row would copy its payload.
 --
--- Compatibility: programs match on the names in these errors, so each rule is reported as a constraint of its own.
+-- The first IF is a fast path for the two most frequent states, `running` and `done`. It must never accept a row that
+-- the full rules reject.
+--
+-- Compatibility: clients match on the constraint names in these errors, so each rule is reported as a separate
+-- constraint.
 CREATE FUNCTION outbox.check_job(
     status text, holds_lane boolean, attempts integer, claims integer, run_at timestamptz, locked_until timestamptz,
     finished_at timestamptz, locked_by text, priority smallint, max_attempts integer, created_at timestamptz,
@@ -200,7 +216,8 @@ BEGIN
 END
 $$;
 
--- Is never reached while outbox.check_job raises its own errors.
+-- The function of the trigger job_is_valid. It never runs in practice, because outbox.check_job raises its own error in
+-- the trigger's WHEN clause instead of returning false.
 CREATE FUNCTION outbox.refuse_update() RETURNS trigger
     LANGUAGE plpgsql
     SET search_path = pg_catalog, pg_temp
@@ -211,8 +228,9 @@ BEGIN
 END
 $$;
 
--- The WHEN clause does the work, as soon as a row is written, so PostgreSQL queues no event for a valid row. A trigger
--- BEFORE UPDATE would lock each row first, and write that lock to the log.
+-- Validates every updated job. The check is in the WHEN clause, which PostgreSQL evaluates as soon as the row is
+-- written, so no trigger event is queued for a valid row. A BEFORE UPDATE trigger would first lock each row, and write
+-- that lock to the WAL.
 CREATE TRIGGER job_is_valid AFTER UPDATE ON outbox.job
     FOR EACH ROW
     WHEN (NOT outbox.check_job(
@@ -224,32 +242,33 @@ CREATE TRIGGER job_is_valid AFTER UPDATE ON outbox.job
 
 -- Indexes
 --
--- Each one is partial, so a delivered job is only in the primary key and in job_finished.
+-- All of these indexes are partial, so a delivered job appears only in the primary key and in job_finished.
 
--- Claims read the due jobs here. For each destination and priority, first attempts and retries are separate ranges, so
--- that a claim finds a new job behind any number of due retries.
+-- The queue index, in which claims find due jobs. For each destination and priority, first attempts and retries form
+-- separate ranges, so that a claim can find a new job without scanning a backlog of due retries.
 CREATE INDEX job_due ON outbox.job (destination, priority, (attempts > 0), run_at, id) WHERE status = 'pending';
 
--- At most one job of a lane runs, whatever a replica does. Unordered jobs do not conflict, because their key is NULL.
--- The sweep reads this index for expired leases.
+-- Guarantees that at most one job per lane (destination and entity key) is running, even if a replica misbehaves.
+-- Unordered jobs never conflict, because their entity key is NULL. The sweep for expired leases also uses this index.
 CREATE UNIQUE INDEX job_running ON outbox.job (destination, entity_key) WHERE status = 'running';
 
--- The lowest id of a lane is its next job.
+-- Finds the next job of a lane (destination and entity key), which is the one with the lowest id.
 --
--- Compatibility: running jobs are in this index too. Leaving them out would save some write-ahead log, but replicas of
--- earlier releases could not find a lane's next job.
+-- Compatibility: the index includes running jobs. Excluding them would save some WAL, but replicas of earlier releases
+-- could then not find a lane's next job.
 CREATE INDEX job_lane ON outbox.job (destination, entity_key, id) WHERE holds_lane AND entity_key IS NOT NULL;
 
--- Retention and replays read finished jobs by their age.
+-- Retention and replays use this index to scan finished jobs by age.
 CREATE INDEX job_finished ON outbox.job (finished_at) WHERE status IN ('done', 'discarded');
 
--- Operators list the dead letters and the unrouted jobs.
+-- These indexes let operators list dead letters and unrouted jobs.
 CREATE INDEX job_dead ON outbox.job (destination, id) WHERE status = 'dead';
 CREATE INDEX job_unrouted ON outbox.job (id) WHERE status = 'unrouted';
 
--- Retention reads dead letters by their age. Every dead letter has a `finished_at`: the second condition only keeps the
--- index out of the plans of statements that do not ask for that time.
+-- Retention uses this index to scan dead letters by age. Every dead letter has a `finished_at`, so the second condition
+-- excludes no row. It only stops the planner from choosing this index for queries that do not filter on `finished_at`.
 CREATE INDEX job_died ON outbox.job (finished_at) WHERE status = 'dead' AND finished_at IS NOT NULL;
 
--- The dead letters that stop their lanes, for reports, and for a destination that changes to `on_dead: skip`.
+-- Finds the dead letters that block later jobs of their entity, in order to report them, or to unblock those jobs when
+-- a destination changes to `on_dead: skip`.
 CREATE INDEX job_standing ON outbox.job (destination, id) WHERE status = 'dead' AND holds_lane;

@@ -1,17 +1,19 @@
--- The locks that no producer can take. Every role may take any advisory lock, and keep it.
+-- Locks that producers cannot interfere with. Plain advisory locks are not enough, because any role can acquire any
+-- advisory lock and hold it indefinitely.
 --
--- This file shows the current schema for reading. The relay never applies it: `relay migrate` applies migrations/.
+-- This file documents the current schema and is never applied. `relay migrate` applies the files in migrations/.
 
 CREATE TABLE outbox.mutex (
-    kind text NOT NULL, -- 'destination' for total_locks.sql, 'tenant' for outbox.add_endpoint, or 'capture'
+    kind text NOT NULL, -- 'destination' (total_locks.sql), 'tenant' (outbox.add_endpoint) or 'capture' (capture.sql)
     name text NOT NULL,
     CONSTRAINT mutex_pkey PRIMARY KEY (kind, name)
 );
 
 COMMENT ON TABLE outbox.mutex IS 'Rows that exist only to be locked.';
 
--- Takes an advisory lock until the end of the transaction, without waiting. Returns false if a replica has the lock. It
--- returns true without the lock if a session has it that may not change jobs, so such a session holds up nothing.
+-- Tries to acquire a transaction-level advisory lock without waiting, and returns whether the caller may proceed.
+-- Returns false if another replica holds the lock. If the lock is held by a prepared transaction, or by a session that
+-- may not update jobs, returns true without acquiring it, so that unprivileged sessions cannot stall the relay.
 CREATE FUNCTION outbox.try_lock(key bigint) RETURNS boolean
     LANGUAGE plpgsql
     SET search_path = pg_catalog, pg_temp

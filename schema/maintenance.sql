@@ -1,16 +1,16 @@
--- What upgrades, retention and restores need.
+-- Database objects that support upgrades, retention and restores.
 --
--- This file shows the current schema for reading. The relay never applies it: `relay migrate` applies migrations/.
+-- This file documents the current schema and is never applied. `relay migrate` applies the files in migrations/.
 
 
 -- Upgrades
 
--- One row for each applied file of migrations/. `relay migrate` creates this table before the first of them.
+-- One row per applied file in migrations/. `relay migrate` creates this table before it applies the first migration.
 CREATE TABLE outbox.migration (
     version              integer     NOT NULL,
     name                 text        NOT NULL,
     checksum             text        NOT NULL, -- SHA-256 of the file, which reveals an edited migration
-    old_replicas_may_run boolean     NOT NULL, -- whether a replica that does not know the migration may still run
+    old_replicas_may_run boolean     NOT NULL, -- whether replicas that predate this migration may keep running
     applied_at           timestamptz NOT NULL DEFAULT now(),
     CONSTRAINT migration_pkey PRIMARY KEY (version)
 );
@@ -18,8 +18,9 @@ CREATE TABLE outbox.migration (
 
 -- Retention
 
--- A replay sends jobs that were delivered since the start of its range, and a backfill copies jobs of any age. Settles
--- call this function too, where `retention.done_s` is 0.
+-- Returns the earliest `finished_at` from which finished jobs must be kept, or 'infinity' if none are needed. A running
+-- replay needs the jobs delivered since the start of its time range, and a running backfill needs jobs of any age. If
+-- `retention.done_s` is 0, settles also call this function before they delete a delivered job.
 CREATE FUNCTION outbox.needed_since() RETURNS timestamptz
     LANGUAGE plpgsql STABLE
     SET search_path = pg_catalog, pg_temp
@@ -38,18 +39,24 @@ COMMENT ON FUNCTION outbox.needed_since IS
 
 -- Restores
 
--- A receiver that compares Relay-Sequence drops a job whose id is lower than one that it has seen, and a restored
--- database does not know which ids it gave after the backup. But no job id is higher than the microseconds since 1970:
--- producers draw fewer than a million ids a second, and outbox.reserve_ids does not pass that number. So this function
--- moves the sequence of jobs to the clock, which stays below 2^53 until the year 2255.
+-- Advances the job id sequence after a restore or failover, so that no id is reused. Returns the sequence's old and new
+-- values as `from_id` and `to_id`.
 --
--- Ids that were set above the clock by hand are passed if the database knows them, or if `past` names the highest.
--- `ahead` says that there are such ids, so that the clock proves nothing.
+-- A receiver that checks Relay-Sequence drops any job whose id is lower than one it has already seen, and a restored
+-- database has no record of the ids allocated after the backup. However, job ids never exceed the current time in
+-- microseconds since 1970: producers allocate fewer than a million ids per second, and outbox.reserve_ids enforces the
+-- same bound. The function therefore advances the sequence to that clock value, which stays below 2^53 until the year
+-- 2255. If the new value is slightly ahead of the clock, the function sleeps until the clock catches up.
 --
--- setval cannot compare, and a lock on the sequence would stop the producers. So a sequence always moves by a million
--- or more: sessions that draw an id between the read and setval get one of that million.
+-- Ids that were manually set above the clock value are also skipped, provided that they appear in the database or that
+-- `past` is the highest of them. `ahead` is true if such ids exist, in which case the clock is not a reliable upper
+-- bound.
 --
--- Only this database knows the ids of operations and replays, so their sequences move only if they are behind.
+-- setval has no compare-and-set form, and locking the sequence would block producers. A sequence therefore always
+-- advances by at least a million, so that ids allocated between the read and setval fall within that margin.
+--
+-- Operation and replay ids are never used outside this database, so their sequences advance only if they are behind
+-- their tables.
 CREATE FUNCTION outbox.advance_ids(past bigint, OUT from_id bigint, OUT to_id bigint, OUT ahead boolean)
     LANGUAGE plpgsql
     SECURITY DEFINER

@@ -1,18 +1,19 @@
--- The links to the customers' portal, and the sessions that they open. docs/produce/portal.md explains them.
+-- Login links for the customer portal, and the sessions created from them. See docs/produce/portal.md.
 --
--- This file shows the current schema for reading. The relay never applies it: `relay migrate` applies migrations/.
+-- This file documents the current schema and is never applied. `relay migrate` applies the files in migrations/.
 
--- A link becomes a session by an UPDATE of its row. So two uses of a link, or a use and a revocation, take turns.
--- Only the SHA-256 of a token is stored: whoever reads this table or a dump cannot enter the portal.
+-- Using a link updates its row, which turns it into a session. The row lock therefore serializes two uses of the same
+-- link, or a use and a revocation. Only SHA-256 hashes of the tokens are stored, so reading this table or a dump does
+-- not give access to the portal.
 CREATE TABLE outbox.portal_session (
     link_hash    bytea       NOT NULL,
     session_hash bytea,                -- NULL until the link is used
     tenant       text        NOT NULL,
     read_only    boolean     NOT NULL,
-    actor        text        NOT NULL, -- for the audit log
-    label        text,                 -- the tenant's name, as the portal shows it
+    actor        text        NOT NULL, -- the user to record in the audit log
+    label        text,                 -- the tenant's display name in the portal
     return_url   text,
-    expires_at   timestamptz NOT NULL, -- of the link, and then of the session
+    expires_at   timestamptz NOT NULL, -- when the link expires or, once it is used, when the session expires
     CONSTRAINT portal_session_pkey PRIMARY KEY (link_hash),
     CONSTRAINT portal_session_hash UNIQUE (session_hash)
 );

@@ -1,12 +1,12 @@
--- Who may do what. docs/deploy/database.md says how to grant these roles to the users of applications and replicas.
+-- Roles and privileges. docs/deploy/database.md explains how to grant these roles to application and relay users.
 --
--- This file shows the current schema for reading. The relay never applies it: `relay migrate` applies migrations/.
+-- This file documents the current schema and is never applied. `relay migrate` applies the files in migrations/.
 --
--- The owner of the schema owns every object. Each function sets its own search_path, so that a caller cannot replace
--- the operators and functions that it uses.
+-- The schema owner owns every object. Each function sets its own search_path, so that a caller cannot substitute the
+-- operators and functions that it uses.
 --
--- An installation with one login has none of the three roles and their grants. It has the empty table outbox.one_login
--- instead, so that no later migration grants anything to a stranger's roles of these names.
+-- A single-login installation has none of the three roles or their grants. It is marked by the empty table
+-- outbox.one_login, so that later migrations do not grant privileges to unrelated roles that have the same names.
 
 -- Roles belong to the cluster, so `relay migrate` creates only those that are missing.
 CREATE ROLE outbox_producer NOLOGIN;
@@ -15,20 +15,21 @@ CREATE ROLE outbox_reader NOLOGIN;
 
 GRANT USAGE ON SCHEMA outbox TO outbox_producer, outbox_relay, outbox_reader;
 
--- By default, PostgreSQL lets everybody execute a function. A trigger fires without that privilege.
+-- PostgreSQL grants EXECUTE on new functions to PUBLIC by default. Triggers still fire without that privilege.
 REVOKE EXECUTE ON ALL FUNCTIONS IN SCHEMA outbox FROM PUBLIC;
 
 
--- Everybody who writes a job
+-- Privileges for every role that writes jobs
 
--- The trigger job_is_valid calls this function with the writer's own privileges. It reads only its arguments. The
--- two roles are named too, so that they keep working if an administrator revokes all functions from PUBLIC.
+-- The trigger job_is_valid calls this function with the writer's privileges. The function reads only its arguments. The
+-- two roles are also listed explicitly, so that they keep working if an administrator revokes EXECUTE from PUBLIC.
 GRANT EXECUTE ON FUNCTION outbox.check_job TO PUBLIC, outbox_producer, outbox_relay;
 
--- The default of job.priority calls this one, likewise. It reads only a setting.
+-- The default of outbox.job.priority calls this function with the writer's privileges. It reads only a setting.
 GRANT EXECUTE ON FUNCTION outbox.default_priority TO PUBLIC, outbox_producer;
 
--- Compatibility: only the relay's role needs these two, since the trigger runs as its owner. They reveal no secret.
+-- Compatibility: only outbox_relay needs these two privileges, because the insert trigger is SECURITY DEFINER. The
+-- wider grants are harmless, since neither object exposes sensitive data.
 GRANT EXECUTE ON FUNCTION outbox.is_event_topic TO PUBLIC, outbox_producer, outbox_relay;
 GRANT SELECT ON SEQUENCE outbox.idle TO PUBLIC;
 
@@ -42,8 +43,9 @@ GRANT INSERT (topic, destination, entity_key, payload, body, content_type, heade
       SELECT (id)
    ON outbox.job TO outbox_producer;
 
--- ORMs name every column, and PostgreSQL demands the privilege even if the value is DEFAULT. insert.sql refuses any
--- other value in these columns. The grant must name columns, since a role with INSERT on the whole table may set them.
+-- Some ORMs list every column in an INSERT, and PostgreSQL requires the privilege even if the value is DEFAULT. The
+-- insert trigger (insert.sql) rejects any other value in these columns. This must be a column-level grant, because the
+-- trigger lets a role with table-level INSERT set them to any value.
 GRANT INSERT (id, status, holds_lane, redrive, attempts, claims, locked_until, finished_at, locked_by, created_at,
               scheduled_at, reported_at, discard_reason, superseded_by, revived, planned_at, failure_since, failure_kind,
               not_before)
@@ -51,8 +53,8 @@ GRANT INSERT (id, status, holds_lane, redrive, attempts, claims, locked_until, f
 
 GRANT EXECUTE ON FUNCTION outbox.enqueue_ordered, outbox.schedule, outbox.unschedule TO outbox_producer;
 
--- It captures the tables that it owns. Every role may list the captures, which the catalog shows to everybody anyway.
--- outbox.prepare_capture has the grants for the schema outbox_capture.
+-- A producer can capture changes to the tables that it owns. All three roles may list the captures, which are visible
+-- in the system catalog anyway. outbox.prepare_capture grants the privileges on the schema outbox_capture.
 GRANT EXECUTE ON FUNCTION
     outbox.capture, outbox.stop_capture, outbox.skip_capture, outbox.prepare_capture, outbox.capture_snapshot,
     outbox.capture_example, outbox.capture_of_type, outbox.capture_subscribers
@@ -102,7 +104,7 @@ GRANT SELECT                         ON outbox.truncation      TO outbox_relay;
 GRANT SELECT                         ON outbox.migration       TO outbox_relay;
 
 GRANT SELECT, UPDATE ON SEQUENCE outbox.idle TO outbox_relay;
--- `relay check` and a starting replica test that these sequences are not behind their tables.
+-- `relay check` and starting replicas read these sequences to verify that they are not behind their tables' ids.
 GRANT SELECT ON SEQUENCE outbox.job_id_seq, outbox.operation_id_seq TO outbox_relay;
 
 GRANT EXECUTE ON FUNCTION
@@ -112,7 +114,7 @@ GRANT EXECUTE ON FUNCTION
     outbox.failure_state, outbox.has_older_replica
    TO outbox_relay;
 
--- It adds and deletes endpoints only through the functions that applications use.
+-- The relay's role adds and deletes endpoints only through the same functions that applications use.
 GRANT SELECT, INSERT, UPDATE         ON outbox.endpoint_setting TO outbox_relay;
 GRANT SELECT, INSERT, UPDATE, DELETE ON outbox.topic            TO outbox_relay;
 GRANT SELECT,         UPDATE         ON outbox.endpoint         TO outbox_relay;
@@ -129,7 +131,7 @@ GRANT EXECUTE ON FUNCTION
 
 -- outbox_reader: support staff and autoscalers
 --
--- The role reads every table, and so also the payloads, but not the credentials of endpoints.
+-- This role can read every table, including job payloads, but cannot read endpoint credentials.
 
 GRANT SELECT ON ALL TABLES IN SCHEMA outbox TO outbox_reader;
 REVOKE SELECT ON outbox.endpoint FROM outbox_reader;

@@ -1,17 +1,18 @@
--- What `relay capture` needs beyond capture.sql: snapshots, which send the existing rows of a captured table, and an
--- example of its payload. docs/operate/captures.md describes both for users.
+-- Functions that `relay capture` uses in addition to those in capture.sql: snapshots, which send the existing rows of a
+-- captured table, and example payloads. docs/operate/captures.md describes both for users.
 --
--- This file shows the current schema for reading. The relay never applies it: `relay migrate` applies migrations/.
+-- This file documents the current schema and is never applied. `relay migrate` applies the files in migrations/.
 --
--- The table's owner calls these functions, and has only outbox_producer. So those that touch a table of the outbox run
--- as the outbox's owner, and never read a row of the application.
+-- The caller is the captured table's owner, who has only the role outbox_producer. Functions that access the outbox's
+-- tables are therefore SECURITY DEFINER, and those functions never read the application's rows.
 
--- A step writes its row in the transaction that inserts its jobs, so a killed command neither repeats nor misses one.
+-- The progress of each snapshot. Each step (batch) updates its row in the same transaction that inserts its jobs, so an
+-- interrupted snapshot resumes without repeating or skipping rows.
 CREATE TABLE outbox.snapshot (
-    topic       text        NOT NULL,               -- of the capture
+    topic       text        NOT NULL,               -- the capture's topic
     destination text        NOT NULL,               -- '' for all subscribers
-    progress    jsonb       NOT NULL DEFAULT '{}',  -- see outbox.snapshot_step; empty before the first and after the last
-    sent        bigint      NOT NULL DEFAULT 0,     -- rows
+    progress    jsonb       NOT NULL DEFAULT '{}',  -- see outbox.snapshot_step; empty at the start and when finished
+    sent        bigint      NOT NULL DEFAULT 0,     -- number of rows sent
     started_at  timestamptz NOT NULL DEFAULT now(),
     stepped_at  timestamptz NOT NULL DEFAULT now(),
     finished_at timestamptz,
@@ -20,7 +21,9 @@ CREATE TABLE outbox.snapshot (
 
 COMMENT ON TABLE outbox.snapshot IS 'How far the last snapshot of each captured table has come, for each destination.';
 
--- Returns the topic of a table that the session's role owns, or raises an error.
+-- Returns the topic of a captured table. Raises an error if the table is not captured, if the session's role does not
+-- own it, or if another table has the same topic. The last check stops a producer from forging a definition in order to
+-- read another table's snapshot progress, which contains primary keys.
 CREATE FUNCTION outbox.snapshot_topic(tbl regclass) RETURNS text
     LANGUAGE plpgsql STABLE
     SET search_path = pg_catalog, pg_temp
@@ -49,7 +52,8 @@ BEGIN
 END
 $$;
 
--- Locks and returns the row of a snapshot, if there is one. With `start`, it begins one unless one is unfinished.
+-- Locks and returns a snapshot's progress row, if it exists. If `start` is true, first starts a new snapshot, unless
+-- one is already in progress.
 CREATE FUNCTION outbox.snapshot_lock(tbl regclass, destination text, start boolean) RETURNS SETOF outbox.snapshot
     LANGUAGE plpgsql
     SECURITY DEFINER
@@ -75,8 +79,8 @@ BEGIN
 END
 $$;
 
--- Records a step. An empty `progress` finishes the snapshot, and a null gives it up. Returns false unless it was
--- unfinished.
+-- Saves a snapshot's progress after a step. An empty `progress` object marks the snapshot as finished, and a null
+-- `progress` cancels it. Returns false if no snapshot was in progress.
 CREATE FUNCTION outbox.snapshot_save(tbl regclass, destination text, progress jsonb, sent bigint) RETURNS boolean
     LANGUAGE plpgsql
     SECURITY DEFINER
@@ -99,12 +103,12 @@ BEGIN
 END
 $$;
 
--- Returns the receiver of a snapshot for which most jobs wait, and their number up to `cap`; no row if it has no
--- receiver. It counts the jobs that are due or wait for a retry, whatever their topic, of the priority that this session
--- gives to the snapshot's own.
+-- Measures the backlog so that a snapshot can apply backpressure. Returns the snapshot's receiver with the most waiting
+-- jobs, and their number, capped at `cap`. Returns no row if the snapshot has no receiver. The count includes jobs of
+-- any topic that are due or waiting for a retry, but only at the priority that this session gives the snapshot's jobs.
 --
--- The endpoints count as one receiver, 'ep.*', without their retries and without those that are paused or fail: one
--- customer must not stop the snapshot for all.
+-- All endpoints count as a single receiver, 'ep.*'. Their retries are excluded, as are paused and failing endpoints, so
+-- that one customer cannot stall the snapshot for everyone.
 --
 -- locks   none.
 -- index   job_due: two ranges for each destination, and one for each endpoint.
@@ -157,38 +161,43 @@ BEGIN
 END
 $$;
 
--- Sends up to `most` rows of a snapshot that outbox.snapshot_lock has begun. Commit after each call: the application
--- cannot change these rows until then, and so no event of a newer change can precede theirs.
+-- Sends up to `most` rows of a snapshot that was started with outbox.snapshot_lock. Commit after each call, because the
+-- sent rows stay locked until then. The locks ensure that the event for a newer change cannot precede a row's snapshot
+-- event.
 --
--- It never waits for a row, and so takes part in no deadlock. It stops sending after 100 ms, since rows can be large.
+-- The function skips locked rows instead of waiting, so it cannot deadlock on them. It stops sending after 100 ms,
+-- because rows can be large. The output parameters are:
 --
---   sent        the rows of all steps so far; null if the snapshot has been given up
---   sent_now    those of this step
---   locked      the rows that this step has passed over, and to which a later one returns
---   restarted   the capture or the type of its key has changed, so the snapshot has begun again
+--   sent        total rows sent by all steps; null if the snapshot was canceled
+--   sent_now    rows sent by this step
+--   locked      rows that this step skipped because they were locked; a later step retries them
+--   restarted   whether the snapshot started over, because the capture or the type of its key changed
 --
--- In `progress` a key is an array with the text of each column, and the settings below fix that text.
+-- outbox.snapshot.progress has the fields below. A primary key is stored as an array of its columns' text values, and
+-- the function's SET clauses keep their format stable.
 --
---   of      what the keys and the rows that were sent depend on
---   last    the highest key at the start, or null when all keys up to it have been read. Later rows have their own events
---   after   the highest key that has been read
---   queue   up to 1,000 keys that have been read and not sent
+--   of      the capture's definition, key types and trigger OID; the snapshot restarts if they change
+--   last    the highest key when the snapshot started, or null once it has been reached; later rows produce normal
+--           events
+--   after   the highest key read so far
+--   queue   up to 1,000 keys that have been read but not yet sent
 --
--- locks   ROW SHARE on the table, and FOR SHARE on the rows that it sends.
--- index   the table's primary key. If that is no B-tree, as with WITHOUT OVERLAPS, a B-tree on the same columns.
+-- locks   ROW SHARE on the table, and FOR SHARE on the rows that are sent.
+-- index   the table's primary key. If that is not a B-tree, as with WITHOUT OVERLAPS, a B-tree on the same columns.
 CREATE FUNCTION outbox.snapshot_step(
     tbl regclass, destination text, most integer,
     OUT sent bigint, OUT sent_now bigint, OUT locked bigint, OUT restarted boolean, OUT finished boolean
 )
     LANGUAGE plpgsql
     SET search_path = pg_catalog, pg_temp
-    -- A policy that hides rows then raises an error.
+    -- Raise an error instead of silently omitting rows that a row-level security policy hides.
     SET row_security = off
-    -- Below deadlock_timeout, so that a migration of the application is not the one to fail.
+    -- Shorter than deadlock_timeout, so that in a deadlock with an application's migration, this function is the one to
+    -- fail.
     SET lock_timeout = '250ms'
     SET enable_seqscan = off SET enable_bitmapscan = off SET enable_sort = off SET jit = off
-    -- PostgreSQL 18.6 crashes if a subquery that prunes partitions runs again after it has locked a row that had just
-    -- been updated. So each key is looked up in every partition.
+    -- Works around a crash in PostgreSQL 18.6, which occurs when a subquery with partition pruning is executed again
+    -- after locking a concurrently updated row. As a result, each key is looked up in every partition.
     SET enable_partition_pruning = off
     SET datestyle = 'ISO' SET intervalstyle = 'iso_8601' SET extra_float_digits = 1 SET lc_monetary = 'C'
 AS $$
@@ -318,8 +327,8 @@ BEGIN
 END
 $$;
 
--- Returns the payload for one of the table's rows, and writes nothing. For an empty table every column is null, or the
--- result if a domain forbids that.
+-- Returns an example payload built from an arbitrary row of the table, without writing anything. For an empty table, it
+-- uses a row of nulls, or returns null if a domain constraint rejects that row.
 CREATE FUNCTION outbox.capture_any_example(tbl regclass) RETURNS json
     LANGUAGE plpgsql
     SET search_path = pg_catalog, pg_temp

@@ -1,10 +1,13 @@
--- Timers: events that an application schedules, and can move or take back. docs/produce/timers.md is their manual.
+-- Timers: events that an application schedules for later, and can reschedule or cancel. See docs/produce/timers.md.
 --
--- This file shows the current schema for reading. The relay never applies it: `relay migrate` applies migrations/.
+-- This file documents the current schema and is never applied. `relay migrate` applies the files in migrations/.
 --
--- A timer is not yet a job, so it is in no lane, and producers change no row that a claim uses. The lock on its row
--- decides every race. A firing skips a timer that a producer has locked. A producer waits for a firing that has locked
--- it, and then finds the timer gone and its job committed, so the producer's later jobs get higher ids.
+-- A timer becomes a job only when it fires. Until then, it does not affect per-entity ordering, and producers can
+-- change it without touching any row that claims use.
+--
+-- The timer's row lock resolves all races. A replica that fires timers skips any timer that a producer has locked. If
+-- the replica locks the timer first, the producer waits, and then finds the timer deleted and its job committed, so the
+-- producer's later jobs get higher ids.
 
 CREATE TABLE outbox.timer (
     -- Empty for a timer without a tenant. Logical replication needs a primary key, in which no column can be NULL.
@@ -12,14 +15,14 @@ CREATE TABLE outbox.timer (
     topic           text        NOT NULL,
     name            text        NOT NULL,
     run_at          timestamptz NOT NULL,
-    created_at      timestamptz NOT NULL, -- when the transaction began that last scheduled it
+    created_at      timestamptz NOT NULL, -- start of the transaction that last scheduled the timer
 
-    -- A timer whose job was refused is set aside: it stays, and fires only after these columns are cleared.
+    -- Set if inserting the timer's job failed. The timer is kept, but does not fire until these columns are cleared.
     failed_at       timestamptz,
     error           text,
 
-    -- The columns of its job. The key is drawn when the timer is scheduled, so a timer that fires again after a restore
-    -- or a failover is a duplicate that receivers recognise.
+    -- Columns of the job to insert. The idempotency key is generated when the timer is scheduled, so if the timer fires
+    -- again after a restore or failover, receivers can recognize the duplicate.
     priority        smallint    NOT NULL,
     max_attempts    integer,
     expires_at      timestamptz,
@@ -35,7 +38,8 @@ CREATE TABLE outbox.timer (
 
     CONSTRAINT timer_pkey PRIMARY KEY (tenant, topic, name)
 ) WITH (
-    -- Every row is deleted, and each heartbeat would pass those at the front of timer_due.
+    -- Vacuum early: every row is eventually deleted, and each heartbeat has to skip the dead tuples at the start of the
+    -- index timer_due.
     autovacuum_vacuum_scale_factor = 0.01,
     autovacuum_vacuum_threshold = 1000
 );
@@ -48,15 +52,18 @@ COMMENT ON COLUMN outbox.timer.tenant IS 'Empty for a timer without a tenant.';
 COMMENT ON COLUMN outbox.timer.failed_at IS 'When the timer was set aside, because its job was refused.';
 
 
--- What applications call
+-- Functions for applications
 --
--- Both functions run as their owner, since a producer has no privilege on the table.
+-- Both functions are SECURITY DEFINER, because producers have no privileges on outbox.timer.
 
--- The job is inserted as the owner too, whom outbox.route allows more than a producer. So this function refuses what
--- that trigger refuses a producer, with the same errors. The rules are a copy of its steps 2, 3 and 5, because a shared
--- function would cost every INSERT a call. tests/integration/schema/test_timer_rules.py compares the two.
+-- Creates or replaces a timer, and returns the time at which it will fire.
 --
--- `priority` is an integer, so that a caller needs no cast.
+-- The timer's job will be inserted by the schema owner, for whom outbox.route is less strict than for a producer. This
+-- function therefore validates the arguments as that trigger would for a producer, and raises the same errors. It
+-- duplicates the trigger's steps 2, 3 and 5, because a shared function would add a call to every INSERT.
+-- tests/integration/schema/test_timer_rules.py verifies that the two copies agree.
+--
+-- `priority` is an integer instead of a smallint, so that callers need no cast.
 CREATE FUNCTION outbox.schedule(
     topic           text,
     name            text,
@@ -178,12 +185,13 @@ $$;
 COMMENT ON FUNCTION outbox.schedule IS
     'Sets the timer with this topic, tenant and name, or replaces it. Returns the time at which it fires.';
 
--- An argument that no timer can have is an error, because false would tell the caller that the event was sent.
+-- Cancels a timer, and returns whether it existed. A null or empty topic or name, or an empty tenant, raises an error,
+-- because returning false would suggest that the timer had already fired.
 CREATE FUNCTION outbox.unschedule(topic text, name text, tenant text DEFAULT NULL) RETURNS boolean
     LANGUAGE plpgsql
     SECURITY DEFINER
     SET search_path = pg_catalog, pg_temp
-    -- The plan is kept for the session, and may be made while the table is empty.
+    -- Force an index scan, because the plan is cached for the session and may be made while the table is empty.
     SET enable_seqscan = off
     SET jit = off
 AS $$
@@ -203,14 +211,15 @@ COMMENT ON FUNCTION outbox.unschedule IS 'Takes a timer back. Returns false if t
 
 -- Firing
 --
--- These functions run as their owner, because the relay's role may not insert jobs.
+-- These functions are SECURITY DEFINER, because the relay's role may not insert jobs.
 
--- Turns these timers into jobs, whether they are due or not, and returns their number. The caller has locked the rows,
--- so their addresses are stable. A timer from before its tenant's erasure gets no job, which a later tenant of the same
--- name would receive.
+-- Converts the timers with the given ctids into jobs, whether or not they are due, and returns the number of jobs. The
+-- caller must have locked the rows, which keeps their ctids stable. A timer that was scheduled before its tenant was
+-- erased is deleted without a job, because a new tenant with the same name would receive that job.
 --
--- `scheduled_at` lets the job's age count from the timer's time, however late it fires. With `keep_time`, the content can
--- be newer than that time, and must not expire for it.
+-- `scheduled_at` is set so that the job's age is measured from the timer's due time, however late it fires. If the
+-- content is newer than the due time, which `keep_time` allows, the age is measured from the content's last update
+-- instead, so that fresh content does not expire.
 CREATE FUNCTION outbox.fire_timers(timers tid[]) RETURNS integer
     LANGUAGE plpgsql
     SECURITY DEFINER
@@ -239,10 +248,13 @@ $$;
 
 COMMENT ON FUNCTION outbox.fire_timers IS 'Turns the timers with these values of ctid into jobs.';
 
--- Fires due timers that nobody has locked, the earliest first. A producer may have to wait for it, so it stops at 100
--- timers or 4 MiB. Returns how many it has fired and set aside, and the seconds until the next timer is due.
+-- Fires the earliest due timers, skipping locked rows. A call stops after 100 timers or 4 MiB, because producers may be
+-- waiting for its row locks. If the batch fails, each timer is retried individually, and a timer whose job is rejected
+-- is marked as failed. Returns the numbers of fired and failed (`set_aside`) timers, and the seconds until the next
+-- timer is due.
 --
--- Only one replica fires at a time. Two would interleave their ids, and so swap the overdue timers of an entity.
+-- An advisory lock lets only one replica fire timers at a time. Concurrent calls would interleave their job ids, which
+-- could reorder an entity's overdue timers.
 CREATE FUNCTION outbox.fire_due_timers(OUT fired integer, OUT set_aside integer, OUT due_in_s float8)
     LANGUAGE plpgsql
     SECURITY DEFINER

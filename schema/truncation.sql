@@ -1,11 +1,13 @@
--- TRUNCATE removes a captured table's rows without events, so it is recorded for `relay capture` and the finding
--- capture_truncated. The trigger function that writes the record is outbox_capture.truncated, in capture.sql.
+-- Records each TRUNCATE of a captured table, because TRUNCATE removes rows without producing events. `relay capture`
+-- and the finding capture_truncated report these records. The trigger function outbox_capture.truncated, in
+-- capture.sql, writes them.
 --
--- This file shows the current schema for reading. The relay never applies it: `relay migrate` applies migrations/.
+-- This file documents the current schema and is never applied. `relay migrate` applies the files in migrations/.
 
 -- Only a topic's latest row matters. Each TRUNCATE inserts its own row, because updating a shared row could block or
--- cause a serialization failure. Rows are keyed by topic so that they survive a restore, a rename or a table swap.
--- They also outlive their capture: removing it and adding it again does not correct a receiver's copy.
+-- cause a serialization failure. Rows are keyed by topic so that they survive a restore, a rename or a table swap. They
+-- are also kept when a capture is removed, because recreating the capture does not correct a receiver's copy of the
+-- table.
 CREATE TABLE outbox.truncation (
     topic        text        NOT NULL,
     truncated_at timestamptz NOT NULL,
@@ -14,8 +16,8 @@ CREATE TABLE outbox.truncation (
 
 COMMENT ON TABLE outbox.truncation IS 'When captured tables were truncated. `relay capture dismiss` deletes the rows.';
 
--- Returns the time of a capture's latest TRUNCATE that has not been dismissed, or null. A table's owner cannot read
--- outbox.truncation directly.
+-- Returns the time of a capture's latest TRUNCATE that has not been dismissed, or null. The function is SECURITY
+-- DEFINER because a captured table's owner cannot read outbox.truncation.
 CREATE FUNCTION outbox.capture_truncated_at(topic text) RETURNS timestamptz
     LANGUAGE plpgsql STABLE
     SECURITY DEFINER
@@ -30,8 +32,9 @@ BEGIN
 END
 $$;
 
--- Deletes the records of a table that the session's role owns. Returns the time of the latest one, or null, and whether
--- a snapshot has started and finished since then. A TRUNCATE that commits later keeps its record.
+-- Deletes the TRUNCATE records of a captured table, which the session's role must own. `truncated_at` is the time of
+-- the latest deleted record, or null. `snapshot_sent` is whether a snapshot has started and finished since then. The
+-- record of a TRUNCATE that commits after this call is not deleted.
 CREATE FUNCTION outbox.capture_dismiss(tbl regclass, OUT truncated_at timestamptz, OUT snapshot_sent boolean)
     LANGUAGE plpgsql
     SECURITY DEFINER
