@@ -1,7 +1,7 @@
 """Prints the SQL that the Django app needs, as JSON. Requires a checkout of the relay, but no third-party package.
 
-The output contains the script of `relay migrate --sql --after N` for every N, with and without roles, so the app
-repeats none of the relay's upgrade logic. Each script is a list of indexes into `parts`.
+The output contains the script that `relay migrate --sql --after N` prints for every N, with and without roles, so that
+the Django app need not duplicate the relay's upgrade logic. Each script is stored as a list of indexes into `parts`.
 """
 
 import json

@@ -12,7 +12,7 @@ BUNDLE = "outbox_producer/django/bundle.json"
 
 
 class BundleHook(BuildHookInterface):
-    """Includes the output of export_schema.py."""
+    """Build hook that adds the output of export_schema.py to the package as bundle.json."""
 
     _folder: tempfile.TemporaryDirectory[str] | None = None
 

@@ -1,4 +1,4 @@
-"""A pytest plugin that runs a real relay beside the database of the application under test.
+"""A pytest plugin that runs a real relay against the database of the application under test.
 
 See docs/produce/testing.md.
 
@@ -15,7 +15,7 @@ from relay.errors import RelayError
 from relay.local.sandbox import Sandbox
 from relay.testing.database import Destinations, database_lock, libpq_dsn
 from relay.testing.endpoints import Endpoints
-from relay.testing.fixture import Outbox as Outbox  # for the annotations of tests
+from relay.testing.fixture import Outbox as Outbox  # re-exported for type annotations in tests
 
 
 @pytest.fixture(scope="session")
@@ -41,32 +41,32 @@ def _outbox(outbox_dsn: str, outbox_destinations: Destinations, outbox_endpoints
     if not hasattr(signal, "SIGKILL"):
         pytest.fail("the relay needs Linux or macOS: on Windows, run this test in WSL 2 or Docker", pytrace=False)
     with (
-        _explained(),
+        _fail_without_traceback(),
         Sandbox() as sandbox,
-        contextlib.closing(Outbox(libpq_dsn(outbox_dsn), sandbox, outbox_destinations, outbox_endpoints)) as started,
+        contextlib.closing(Outbox(libpq_dsn(outbox_dsn), sandbox, outbox_destinations, outbox_endpoints)) as instance,
     ):
-        yield started
+        yield instance
 
 
 @pytest.fixture
 def _outbox_turn(outbox_dsn: str) -> Iterator[None]:
-    """Waits until no other test process uses this database, since nothing tells their jobs apart."""
-    with _explained(), database_lock(libpq_dsn(outbox_dsn)):
+    """Holds the database lock for one test, because jobs from concurrent test processes cannot be told apart."""
+    with _fail_without_traceback(), database_lock(libpq_dsn(outbox_dsn)):
         yield
 
 
 @pytest.fixture(autouse=True)
 def _outbox_early_turn(request: pytest.FixtureRequest) -> None:
-    """Takes the turn before the test's other fixtures, which may insert jobs or truncate tables."""
-    parallel = hasattr(request.config, "workerinput")  # pytest-xdist
-    if ("outbox_dsn" if parallel else "_outbox") in request.fixturenames:
+    """Acquires the database lock before the test's other fixtures, which may insert jobs or truncate tables."""
+    is_parallel = hasattr(request.config, "workerinput")  # pytest-xdist
+    if ("outbox_dsn" if is_parallel else "_outbox") in request.fixturenames:
         request.getfixturevalue("_outbox_turn")
 
 
 @pytest.fixture
 def outbox(_outbox: Outbox, _outbox_turn: None) -> Iterator[Outbox]:
     """A running relay that delivers the jobs that the test commits."""
-    with _explained():
+    with _fail_without_traceback():
         try:
             _outbox.begin()
             yield _outbox
@@ -75,8 +75,8 @@ def outbox(_outbox: Outbox, _outbox_turn: None) -> Iterator[Outbox]:
 
 
 @contextlib.contextmanager
-def _explained() -> Iterator[None]:
-    """Fails with a sentence. A traceback of pytest would show the arguments of each call, the DSN among them."""
+def _fail_without_traceback() -> Iterator[None]:
+    """Turns a RelayError into a test failure without a traceback, which would print arguments such as the DSN."""
     try:
         yield
     except RelayError as error:

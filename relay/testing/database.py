@@ -1,4 +1,9 @@
-"""What the plugin does in the application's database, which tests truncate and test processes share."""
+"""The pytest plugin's queries against the application's test database.
+
+Tests may truncate the outbox tables at any time, and several test processes may share the database. An advisory lock
+(the *database lock*) lets only one process run a test at a time. At the start of each test, the newest job's id and
+creation time are recorded as a *watermark*, and jobs past the watermark belong to that test.
+"""
 
 import contextlib
 from collections.abc import Iterator, Mapping, Sequence
@@ -17,15 +22,15 @@ from relay.errors import RelayError
 from relay.rules.matching.topics import matching_patterns
 
 _SQL = {file.name.removesuffix(".sql"): file.read_bytes() for file in (files(__package__) / "sql").iterdir()}
-#: The databases in which this process has its turn.
-_TURNS: set[str] = set()
+#: The DSNs of the databases whose lock this process currently holds.
+_LOCKED_DSNS: set[str] = set()
 
-#: By name: a destination's topics, or its settings, such as `topics` and `filter`.
+#: Maps each destination name to a list of topics, or to settings such as `topics` and `filter`.
 Destinations = Mapping[str, Sequence[str] | Mapping[str, Any]]
 
 
 class Job(NamedTuple):
-    """A job of the test, why its last attempt failed, and the rule that has discarded it."""
+    """A job that the test committed. `detail` is the error message of its last failed attempt."""
 
     id: int
     topic: str
@@ -39,7 +44,7 @@ class Job(NamedTuple):
 
 
 class Timer(NamedTuple):
-    """A timer that has not fired. `payload` is parsed, and `error` says why the timer was set aside."""
+    """A timer that has not fired. `payload` is parsed JSON, and `error` is set if the timer failed to fire."""
 
     topic: str
     name: str
@@ -53,24 +58,24 @@ class Timer(NamedTuple):
 def normalize_destinations(destinations: Destinations) -> dict[str, dict[str, Any]]:
     """Returns each destination as a mapping of settings. A plain list of topics becomes `{"topics": [...]}`."""
     return {
-        name: {"topics": [], **each} if isinstance(each, Mapping) else {"topics": list(each)}
-        for name, each in destinations.items()
+        name: {"topics": [], **value} if isinstance(value, Mapping) else {"topics": list(value)}
+        for name, value in destinations.items()
     }
 
 
 def libpq_dsn(dsn: str) -> str:
-    """Returns the DSN without the driver that SQLAlchemy's URLs name. Raises RelayError if libpq cannot read it."""
+    """Strips a SQLAlchemy driver suffix such as `+psycopg` from the DSN. Raises RelayError if the DSN is invalid."""
     plain = strip_driver(dsn)
-    if fault := dsn_error(plain):
-        raise RelayError(f"outbox_dsn: {fault}")
+    if error := dsn_error(plain):
+        raise RelayError(f"outbox_dsn: {error}")
     return plain
 
 
 @contextlib.contextmanager
 def database_lock(dsn: str) -> Iterator[None]:
-    """Waits until no other test process has its turn in this database. Raises RelayError."""
-    # A test that asks for the fixture while it runs starts the replica within its own turn.
-    if dsn in _TURNS:
+    """Holds the advisory lock that serializes test processes on this database. May raise RelayError."""
+    # The lock is reentrant: a test that requests the fixture dynamically starts the relay while it holds the lock.
+    if dsn in _LOCKED_DSNS:
         yield
         return
     with contextlib.closing(_connect(dsn)) as connection:
@@ -80,39 +85,42 @@ def database_lock(dsn: str) -> Iterator[None]:
                 break
             except (errors.LockNotAvailable, errors.QueryCanceled):
                 connection.rollback()
-        _TURNS.add(dsn)
+        _LOCKED_DSNS.add(dsn)
         try:
             yield
         finally:
-            _TURNS.remove(dsn)
+            _LOCKED_DSNS.remove(dsn)
 
 
 def delete_orphaned_history(dsn: str) -> None:
-    """Deletes what an earlier test has left of the jobs that it truncated. Raises RelayError."""
+    """Deletes the history rows of jobs that an earlier test truncated. Raises RelayError if it cannot connect."""
     with _connect(dsn) as connection:
         connection.execute(_SQL["delete_orphaned_history"], {})
 
 
 class JobStore:
-    """The jobs and timers that are committed after `begin`. One thread at a time may use it.
+    """Reads and manages the current test's jobs and timers: those committed after `begin`. Not thread-safe.
 
-    Its methods raise psycopg's LockNotAvailable if a table stays locked for a second.
+    Methods raise psycopg's LockNotAvailable if a table stays locked for 1 second.
     """
 
     def __init__(self, dsn: str, destinations: Destinations, endpoints: Mapping[str, Any]) -> None:
         self._connection = _connect(dsn)
         self._destinations = destinations
         self._endpoints = endpoints
-        self._newest: dict[str, object] = {}
+        self._watermark: dict[str, object] = {}
         self._earlier_endpoints: list[str] = []
         self._owned: set[tuple[int | None, str | None]] = set()
 
     def begin(self) -> None:
-        """Deletes all timers, and registers the destinations anew. Raises UndefinedTable without a schema."""
+        """Starts a test: deletes all timers, resets the destinations, and records the existing jobs and endpoints.
+
+        Raises UndefinedTable if the outbox schema is not installed.
+        """
         self._run("delete_timers")
         self._register(reset=True)
         [(newest_id, newest_at)] = self._run("job_watermark")
-        self._newest = {"newest_id": newest_id, "newest_at": newest_at}
+        self._watermark = {"newest_id": newest_id, "newest_at": newest_at}
         if self._endpoints:
             self._earlier_endpoints = [name for (name,) in self._run("endpoints")]
 
@@ -125,45 +133,46 @@ class JobStore:
     def owns(self, job_id: int | None, key: str | None) -> bool:
         """Whether this job was committed after `begin`, and so belongs to the test."""
         if (job_id, key) not in self._owned:
-            # A request's job is running unless the replica has given it up. The jobs of the next requests are probably
-            # running too, so one query answers for all of them.
-            for each_id, each_key, for_endpoint in self._run("running"):
-                self._owned.add((each_id, each_key))
+            # The job of an incoming request is normally still running, and so are the jobs of the next few requests.
+            # Cache all running jobs, to avoid one query per request.
+            for running_id, running_key, for_endpoint in self._run("running"):
+                self._owned.add((running_id, running_key))
                 if for_endpoint:
-                    self._owned.add((None, each_key))
+                    self._owned.add((None, running_key))
         return (job_id, key) in self._owned or self._run("owns_job", id=job_id, key=key) == [(True,)]
 
     def read(self, *, discarded: str | None = None) -> list[Job]:
-        """Returns the test's jobs by id; with `discarded`, those of that topic that a rule has discarded."""
+        """Returns the test's jobs in id order. If `discarded` is a topic, returns only that topic's discarded jobs."""
         return [Job(*row) for row in self._run("jobs", discarded=discarded)]
 
     def timers(self, topic: str | None = None) -> list[Timer]:
-        """Returns the timers in the order in which they fire; with `topic`, those of that topic."""
+        """Returns the timers in firing order, optionally only those for `topic`."""
         return [Timer(*row) for row in self._run("timers", topic=topic)]
 
     def fire(self, topic: str, name: str | None, tenant: str | None) -> int:
-        """Fires the matching timers now, and returns their number. Raises psycopg's error if a job is refused."""
+        """Fires the matching timers now and returns the count. Raises a psycopg error if inserting a job fails."""
         self._register(reset=False)
         [(fired,)] = self._run("fire", topic=topic, name=name, tenant=tenant)
         return int(fired)
 
     def fire_due(self) -> bool:
-        """Fires due timers. Returns whether one is still due."""
+        """Fires due timers, and returns whether any due timers remain."""
         return self._run("fire_due") == [(True,)]
 
     def find_unfinished(self, from_id: int, tenant: str | None) -> int | None:
-        """Returns the id of a job that is neither delivered nor discarded; with `tenant`, one of its endpoints'.
+        """Returns the id of a job that is neither delivered nor discarded, or None if all of the test's jobs are.
 
-        The search begins at `from_id`, so a caller that passes the last result does not read the finished jobs again.
+        If `tenant` is given, only jobs for that tenant's endpoints are considered. The search starts at `from_id`, so a
+        caller can pass the previous result to avoid rescanning finished jobs.
         """
-        found = self._run("unfinished", from_id=from_id, tenant=tenant)
-        if not found and from_id:
+        rows = self._run("unfinished", from_id=from_id, tenant=tenant)
+        if not rows and from_id:
             # A lower id may have been committed or redriven meanwhile.
-            found = self._run("unfinished", from_id=0, tenant=tenant)
-        return next((job_id for (job_id,) in found), None)
+            rows = self._run("unfinished", from_id=0, tenant=tenant)
+        return next((job_id for (job_id,) in rows), None)
 
     def repair(self) -> None:
-        """Registers the destinations that the test has deleted, and routes the jobs that were inserted meanwhile."""
+        """Re-registers any destinations that the test deleted, and routes the jobs inserted while they were missing."""
         self._register(reset=False)
         self._run("route")
 
@@ -189,7 +198,7 @@ class JobStore:
     def _run(self, statement: str, /, **values: object) -> list[Any]:
         with self._connection.transaction():
             self._connection.execute(_SQL["settings"])
-            cursor = self._connection.execute(_SQL[statement], {**self._newest, **values})
+            cursor = self._connection.execute(_SQL[statement], {**self._watermark, **values})
             return cursor.fetchall() if cursor.description else []
 
 
@@ -203,6 +212,6 @@ def _connect(dsn: str) -> psycopg.Connection:
         raise RelayError(f"cannot connect to outbox_dsn: {' '.join(str(error).split())}") from None
     connection.autocommit = False
     connection.read_only = False
-    # A stricter level would keep a snapshot for the whole turn.
+    # A stricter isolation level would keep a snapshot open for as long as the database lock is held.
     connection.isolation_level = psycopg.IsolationLevel.READ_COMMITTED
     return connection

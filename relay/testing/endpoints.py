@@ -1,4 +1,4 @@
-"""The section `endpoints` of a test's relay, and the URLs at which the plugin receives for tenants."""
+"""Builds the test relay's `endpoints` configuration, and the URL paths at which tenants' requests are received."""
 
 from collections.abc import Mapping, Sequence
 from typing import Any
@@ -7,29 +7,34 @@ from urllib.parse import quote
 from relay.config.endpoints.section import EndpointsSection
 from relay.errors import RelayError
 
-#: The topics of the catalogue, or keys of the section `endpoints`. If it is empty, there are no endpoints.
+#: A list of the topics that endpoints can subscribe to, or a mapping of `endpoints` settings. An empty value disables
+#: endpoints.
 Endpoints = Sequence[str] | Mapping[str, Any]
 
 KEY_VARIABLE = "OUTBOX_TEST_KEY"
-#: The same in all test processes, because the replica of any of them may encrypt an endpoint, or deliver to it.
+#: The encryption key for endpoint secrets. All test processes use the same key, because one process's relay may encrypt
+#: a secret that another must decrypt.
 KEY = "00" * 32
-#: No destination's name begins with an underscore, so no configured destination has a path that begins like this.
+#: Destination names cannot start with an underscore, so this prefix cannot collide with a destination's path.
 TENANT_PATH_PREFIX = "/_tenants/"
 
 
 def build_endpoints_section(endpoints: Endpoints) -> dict[str, Any]:
-    """Returns the section, or an empty one. It allows only this machine, so that no test reaches a customer."""
+    """Returns the `endpoints` configuration section, or an empty dict if endpoints are disabled.
+
+    Egress is restricted to loopback addresses, so that a test cannot send requests to a real customer.
+    """
     if isinstance(endpoints, str):
         raise RelayError("outbox_endpoints: expected a list of topics, not a string")
     if not endpoints:
         return {}
-    stated: dict[str, Any] = dict(endpoints) if isinstance(endpoints, Mapping) else {"topics": endpoints}
-    topics = stated.get("topics", {})
+    overrides: dict[str, Any] = dict(endpoints) if isinstance(endpoints, Mapping) else {"topics": endpoints}
+    topics = overrides.get("topics", {})
     return {
         "retry": {"base_s": 0.1, "cap_s": 1},
         "probe_cap_s": 1,
         "max_per_tenant": EndpointsSection().max_per_tenant,
-        **stated,
+        **overrides,
         "topics": topics if isinstance(topics, Mapping) else {name: {} for name in topics},
         "keys": [{"env": KEY_VARIABLE}],
         "egress": ["127.0.0.0/8", "::1/128"],
@@ -38,5 +43,5 @@ def build_endpoints_section(endpoints: Endpoints) -> dict[str, Any]:
 
 
 def tenant_path(tenant: str) -> str:
-    """Returns the path of a tenant's endpoints."""
+    """Returns the URL path at which the test receiver accepts requests for a tenant's endpoints."""
     return f"{TENANT_PATH_PREFIX}{quote(tenant, safe='')}/hooks"

@@ -1,4 +1,4 @@
-"""The object that a test gets: it receives the test's deliveries, and explains those that are missing."""
+"""The object behind the `outbox` fixture: receives a test's deliveries, and reports why any are missing."""
 
 import base64
 import contextlib
@@ -31,10 +31,10 @@ from relay.testing.replica import Replica
 from relay.text.times import format_time
 
 POLL_S = 0.02
-# A poll keeps the receiver waiting, so the pause after it is at least so many times as long as the poll.
+# Polling the database blocks the receiver, so the pause after a poll is at least this multiple of the poll's duration.
 _PAUSE_FACTOR = 4
 
-_LOCKED = (
+_LOCKED_MESSAGE = (
     "an open transaction locks the outbox: check whether the test or a fixture truncates a table without committing"
 )
 _FINISHED = {"done", "discarded"}
@@ -43,40 +43,44 @@ _Result = TypeVar("_Result")
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class _Planned(Behavior):
-    """A test receiver's behaviour that refuses the next requests with `statuses`, one status each.
+class _TestBehavior(Behavior):
+    """Test receiver behavior that fails the next requests with the queued `statuses`, one status per request.
 
-    A job that the test does not own always gets 204, and uses up no status.
+    A request for a job that does not belong to the current test always gets 204, and does not consume a status.
     """
 
     owns: Callable[[int | None, str | None], bool]
     statuses: deque[int] = field(default_factory=deque)
 
     def respond(self, method: str, path: str, headers: Message, body: bytes, signature: str) -> Response:
-        """Returns the answer to a request."""
+        """Returns the response to a request."""
         if not self.owns(parse_int_header(headers.get("Relay-Sequence")), headers.get("Idempotency-Key")):
             return Response(204, {}, b"")
         if self.statuses:
             return error_response(self.statuses.popleft(), "planned by fail_next")
-        # An endpoint that the application has added has a secret of its own.
+        # Skip signature verification for endpoints, because an endpoint that the application added has its own secret.
         return Behavior.respond(
             self, method, path, headers, body, VALID if path.startswith(TENANT_PATH_PREFIX) else signature
         )
 
     def forward_path(self, url: SplitResult, path: str) -> str:
-        """`url` stands for the destination's URL, which ends with its name. So the path of `requests` follows it."""
+        """Returns the path to forward a request to.
+
+        `url` replaces the destination's URL, which ends with the destination's name. Anything after that name comes
+        from the `requests` setting, and is appended to `url`.
+        """
         target = Behavior.forward_path(self, url, path)
         if not url.path or path.startswith(TENANT_PATH_PREFIX):
             return target
-        path, mark, query = path.partition("?")
+        path, separator, query = path.partition("?")
         _, slash, rest = path.removeprefix("/").partition("/")
-        return append_path(target, slash + rest + mark + query)
+        return append_path(target, slash + rest + separator + query)
 
 
 class Outbox:
-    """The relay and its receiver, as a test sees them. Every method waits up to `timeout_s` seconds.
+    """A test's interface to the relay and the test receiver. Methods that wait for jobs time out after `timeout_s`.
 
-    The relay delivers only between `begin` and `end`, so that it takes no job of another test process.
+    The relay delivers only between `begin` and `end`, so that it never claims another test process's jobs.
     """
 
     def __init__(self, dsn: str, sandbox: Sandbox, destinations: Destinations, endpoints: Endpoints = ()) -> None:
@@ -87,15 +91,16 @@ class Outbox:
         self._dsn = dsn
         self._destinations = destinations
         self._endpoints = build_endpoints_section(endpoints)
-        # Its lock also guards `_jobs`, which the receiver's threads use.
+        # Notified when a request arrives. Its lock also guards `_jobs`, which the receiver's threads use.
         self._arrived = threading.Condition()
         self._jobs: JobStore | None = None
         self._deliveries = Deliveries()
-        # By topic, the discarded jobs that were read and that `discarded` has not returned; and the ids of all read.
+        # Discarded jobs that were fetched but not yet returned by `discarded`, by topic. `_seen_discard_ids` prevents a
+        # job from being queued twice.
         self._discarded: defaultdict[str, deque[Job]] = defaultdict(deque)
-        self._seen: set[int] = set()
+        self._seen_discard_ids: set[int] = set()
         self._next_poll_s = 0.0
-        self._planned: deque[int] = deque()
+        self._failure_statuses: deque[int] = deque()
         self._listener = Listener(0, Behavior(), self._record)
         try:
             self._replica = Replica(sandbox, dsn, self.secret, self._listener.url, destinations, self._endpoints)
@@ -105,88 +110,102 @@ class Outbox:
         threading.Thread(target=self._listener.run, daemon=True).start()
 
     def delivered(self, topic: str) -> Received:
-        """Waits for the next delivery with this topic that a destination has answered 2xx, and returns it.
+        """Waits for the next request to a destination that has this topic and got a 2xx response, and returns it.
 
         With `success_when`, the response body must pass that check too.
         """
 
         def take_done() -> Received | None:
-            return self._deliveries.take_done(topic, {job.id for job in self._current().read() if job.status == "done"})
+            return self._deliveries.take_done(
+                topic, {job.id for job in self._job_store().read() if job.status == "done"}
+            )
 
         with self._arrived:
-            # The built-in receiver returns 204, which is never checked.
+            # `success_when` only matters when forwarding: the built-in receiver returns 204, which has no body to
+            # check.
             if self._listener.behavior.forward and _checks_responses(self._destinations):
                 found = self._wait(polled=take_done)
             else:
                 found = self._wait(arrived=lambda: self._deliveries.take(topic))
             if found is not None:
                 return found
-            others = ", ".join(self._deliveries.remaining_topics()) or "nothing"
+            other_topics = ", ".join(self._deliveries.remaining_topics()) or "nothing"
             pytest.fail(
-                f"no {topic} within {self.timeout_s:.15g} s; delivered: {others}; {self._state()}", pytrace=False
+                f"no {topic} within {self.timeout_s:.15g} s; delivered: {other_topics}; {self._describe_state()}",
+                pytrace=False,
             )
 
     def discarded(self, topic: str) -> Job:
-        """Waits for the next job with this topic that a rule has discarded, and returns it."""
+        """Waits for the next job with this topic to be discarded (expired, filtered or superseded), and returns it."""
         unreported = self._discarded[topic]
 
         def find() -> Job | None:
             if not unreported:
-                unreported.extend(job for job in self._current().read(discarded=topic) if job.id not in self._seen)
-                self._seen.update(job.id for job in unreported)
+                unreported.extend(
+                    job for job in self._job_store().read(discarded=topic) if job.id not in self._seen_discard_ids
+                )
+                self._seen_discard_ids.update(job.id for job in unreported)
             return unreported.popleft() if unreported else None
 
         with self._arrived:
             if (found := self._wait(polled=find)) is None:
-                pytest.fail(f"no {topic} was discarded within {self.timeout_s:.15g} s; {self._state()}", pytrace=False)
+                pytest.fail(
+                    f"no {topic} was discarded within {self.timeout_s:.15g} s; {self._describe_state()}", pytrace=False
+                )
             return found
 
     def timers(self, topic: str | None = None) -> list[Timer]:
-        """Returns the committed timers that have not fired, the next first; with `topic`, those of that topic."""
+        """Returns the committed timers that have not fired, earliest first, optionally only those for `topic`."""
         with self._arrived:
-            return _patiently(lambda: self._current().timers(topic))
+            return _retry_on_lock_timeout(lambda: self._job_store().timers(topic))
 
     def fire(self, topic: str, name: str | None = None, *, tenant: str | None = None) -> int:
-        """Fires the timers of this topic now, or only those with this name or tenant. Returns their number."""
+        """Fires this topic's timers now, optionally only those with `name` or `tenant`. Returns how many fired."""
         with self._arrived:
-            if fired := _patiently(lambda: self._current().fire(topic, name, tenant)):
+            if fired := _retry_on_lock_timeout(lambda: self._job_store().fire(topic, name, tenant)):
                 return fired
-            wanted = _timer_name(topic, name, tenant)
-            pytest.fail(f"no timer {wanted} is scheduled; {self._state()}", pytrace=False)
+            timer_name = _timer_name(topic, name, tenant)
+            pytest.fail(f"no timer {timer_name} is scheduled; {self._describe_state()}", pytrace=False)
 
     def endpoint_url(self, tenant: str) -> str:
-        """Returns the URL for a tenant's endpoint that the application under test adds itself."""
-        self._need_endpoints()
+        """Returns the URL to use when the application under test creates an endpoint for `tenant` itself."""
+        self._require_endpoints()
         return self._listener.url + tenant_path(tenant)
 
     def add_endpoint(self, tenant: str, topics: Sequence[str] = ("*",)) -> str:
-        """Adds an endpoint that is signed with `secret`, until the end of the test. Returns its name."""
-        # At one path, the copies for two endpoints of a tenant would count as duplicates.
+        """Adds an endpoint for the rest of the test, and returns its name. Its requests are signed with `secret`."""
+        # Give each endpoint a unique path. Otherwise, the receiver would treat one job's deliveries to two endpoints of
+        # the same tenant as duplicates.
         url = f"{self.endpoint_url(tenant)}/{os.urandom(4).hex()}"
         with self._arrived:
             try:
-                return _patiently(lambda: self._current().add_endpoint(tenant, url, topics, self.secret))
+                return _retry_on_lock_timeout(lambda: self._job_store().add_endpoint(tenant, url, topics, self.secret))
             except errors.CheckViolation as error:
                 raise pytest.fail.Exception(str(error.diag.message_primary), pytrace=False) from None
 
     def received_by(self, tenant: str) -> list[Received]:
-        """Waits until no job of this test waits for an endpoint of the tenant. Returns what they have answered 2xx."""
-        self._need_endpoints()
+        """Waits until the test's jobs for the tenant's endpoints are finished. Returns the requests that got a 2xx."""
+        self._require_endpoints()
         with self._arrived:
             if not self._wait_until_finished(tenant):
                 pytest.fail(
-                    f"jobs for {tenant} are still waiting after {self.timeout_s:.15g} s; {self._state()}", pytrace=False
+                    f"jobs for {tenant} are still waiting after {self.timeout_s:.15g} s; {self._describe_state()}",
+                    pytrace=False,
                 )
             return self._deliveries.for_tenant(tenant)
 
     def fail_next(self, status: int = 500, *, times: int = 1) -> None:
-        """Answers the next requests with this status."""
-        self._planned.extend([status] * times)
+        """Makes the receiver respond to the next `times` requests with `status`."""
+        self._failure_statuses.extend([status] * times)
 
     def forward_to(self, url: str, *, duplicate: bool = False) -> None:
-        """Lets a receiver under test answer from now on. With `duplicate` it gets each request twice."""
-        self._listener.behavior = _Planned(
-            self._keys, forward=urlsplit(url), duplicate=float(duplicate), owns=self._owns, statuses=self._planned
+        """Forwards subsequent requests to the receiver under test at `url`, twice each if `duplicate` is true."""
+        self._listener.behavior = _TestBehavior(
+            self._keys,
+            forward=urlsplit(url),
+            duplicate=float(duplicate),
+            owns=self._owns,
+            statuses=self._failure_statuses,
         )
 
     def nothing_waits(self) -> None:
@@ -194,25 +213,26 @@ class Outbox:
         with self._arrived:
             if not self._wait_until_finished(None):
                 pytest.fail(
-                    f"some jobs are still undelivered after {self.timeout_s:.15g} s; {self._state()}", pytrace=False
+                    f"some jobs are still undelivered after {self.timeout_s:.15g} s; {self._describe_state()}",
+                    pytrace=False,
                 )
 
     def begin(self) -> None:
-        """Forgets the deliveries and jobs of earlier tests, and starts to deliver. Raises RelayError."""
+        """Clears the state of earlier tests and starts delivering. Raises RelayError on failure."""
         with contextlib.ExitStack() as cleanup:
             jobs = cleanup.enter_context(contextlib.closing(JobStore(self._dsn, self._destinations, self._endpoints)))
             try:
-                _patiently(jobs.begin)
+                _retry_on_lock_timeout(jobs.begin)
             except errors.UndefinedTable:
                 self._replica.migrate()
-                _patiently(jobs.begin)
-            self._planned.clear()
+                _retry_on_lock_timeout(jobs.begin)
+            self._failure_statuses.clear()
             self._deliveries = Deliveries()
             self._discarded.clear()
-            self._seen.clear()
+            self._seen_discard_ids.clear()
             self._next_poll_s = 0.0
             self._listener.reset()
-            self._listener.behavior = _Planned(self._keys, owns=self._owns, statuses=self._planned)
+            self._listener.behavior = _TestBehavior(self._keys, owns=self._owns, statuses=self._failure_statuses)
             self._jobs = jobs
             cleanup.pop_all()
         self._replica.serve(self._destinations)
@@ -224,19 +244,19 @@ class Outbox:
         if jobs is not None:
             with contextlib.closing(jobs):
                 self._replica.serve({})
-                _patiently(jobs.delete_undelivered)
+                _retry_on_lock_timeout(jobs.delete_undelivered)
 
     def close(self) -> None:
         """Stops the receiver."""
         self._listener.shutdown()
         self._listener.server_close()
 
-    def _current(self) -> JobStore:
+    def _job_store(self) -> JobStore:
         if self._jobs is None:
             raise RelayError("the test that requested this outbox has ended; request the fixture `outbox` again")
         return self._jobs
 
-    def _need_endpoints(self) -> None:
+    def _require_endpoints(self) -> None:
         if not self._endpoints:
             pytest.fail("define a session fixture outbox_endpoints that returns the customers' topics", pytrace=False)
 
@@ -245,11 +265,11 @@ class Outbox:
 
         def finished() -> bool:
             nonlocal from_id
-            if self._current().fire_due():
+            if self._job_store().fire_due():
                 return False
             if tenant is not None:
-                self._current().repair()  # an unrouted job may be one for the tenant's endpoints
-            unfinished = self._current().find_unfinished(from_id, tenant)
+                self._job_store().repair()  # routes unrouted jobs, which may be for the tenant's endpoints
+            unfinished = self._job_store().find_unfinished(from_id, tenant)
             from_id = unfinished or 0
             return unfinished is None
 
@@ -261,28 +281,29 @@ class Outbox:
         arrived: Callable[[], _Result | None] = lambda: None,
         polled: Callable[[], _Result | None] | None = None,
     ) -> _Result | None:
-        """Returns the first true result of either function, or None after `timeout_s`.
+        """Waits until either callback returns a truthy value, and returns that value, or None after `timeout_s`.
 
-        `arrived` is called after each request. `polled` reads the database, so no request makes it run sooner.
+        `arrived` is called after each incoming request. `polled` queries the database, so it is called only at the
+        polling interval.
         """
-        give_up_s = time.monotonic() + self.timeout_s
-        # A test may call `delivered` for each of many jobs. Without `polled`, a poll only repairs the registry and
-        # fires timers, so it need not run at the start of each call.
+        deadline_s = time.monotonic() + self.timeout_s
+        # Without `polled`, a poll only restores deleted destinations and fires timers. Keep the existing schedule in
+        # that case, because a test may call `delivered` many times in a row.
         poll_s = self._next_poll_s if polled is None else 0.0
         while not (found := arrived()):
             began_s = time.monotonic()
-            if began_s >= min(poll_s, give_up_s):
-                took_s = 0.0
+            if began_s >= min(poll_s, deadline_s):
+                elapsed_s = 0.0
                 with contextlib.suppress(errors.LockNotAvailable):
                     if polled is not None and (found := polled()):
                         break
-                    self._current().repair()
-                    self._current().fire_due()
-                    took_s = time.monotonic() - began_s
-                if began_s >= give_up_s:
+                    self._job_store().repair()
+                    self._job_store().fire_due()
+                    elapsed_s = time.monotonic() - began_s
+                if began_s >= deadline_s:
                     return None
-                poll_s = self._next_poll_s = time.monotonic() + max(POLL_S, _PAUSE_FACTOR * took_s)
-            self._arrived.wait(min(poll_s, give_up_s) - time.monotonic())
+                poll_s = self._next_poll_s = time.monotonic() + max(POLL_S, _PAUSE_FACTOR * elapsed_s)
+            self._arrived.wait(min(poll_s, deadline_s) - time.monotonic())
         return found
 
     def _owns(self, job_id: int | None, key: str | None) -> bool:
@@ -299,37 +320,37 @@ class Outbox:
         elif received.duplicate and _checks_responses(self._destinations):
             with self._arrived:
                 self._deliveries.add_retry(received)
-        # pytest shows it if the test fails.
+        # The listener prints this text, and pytest shows it if the test fails.
         return received.as_text()
 
-    def _state(self) -> str:
-        """Returns a description of this test's timers and unsent jobs, or of why there are none."""
+    def _describe_state(self) -> str:
+        """Describes the test's timers and undelivered jobs for a failure message, or explains why there are none."""
         try:
-            jobs, timers = self._current().read(), self._current().timers()
+            jobs, timers = self._job_store().read(), self._job_store().timers()
         except errors.LockNotAvailable:
-            return _LOCKED
+            return _LOCKED_MESSAGE
         if not (jobs or timers):
             return (
                 "no job was committed: check whether the test or a fixture rolls back the transaction or deletes the "
                 "job"
             )
         unsent = (job for job in jobs if job.status not in _FINISHED or job.discard_reason)
-        return "; ".join([*map(_described, unsent), *map(_described_timer, timers)]) or "no jobs are waiting"
+        return "; ".join([*map(_describe_job, unsent), *map(_describe_timer, timers)]) or "no jobs are waiting"
 
 
-def _described(job: Job) -> str:
+def _describe_job(job: Job) -> str:
     if job.destination is None:
         endpoints = "" if job.tenant is None else f", and no endpoint of {job.tenant} receives it"
         return f"job {job.id} ({job.topic}) is {job.status}: no topic in outbox_destinations matches{endpoints}"
-    why = f": {job.detail}" if job.detail else ""
+    reason = f": {job.detail}" if job.detail else ""
     if job.destination == ERROR_DESTINATION:
-        why = ": the captured row has no usable key or tenant, or cannot be sent with shape 'row'"
+        reason = ": the captured row has no usable key or tenant, or cannot be sent with shape 'row'"
     if job.discard_reason:
-        why = f" as {describe_discard(job.discard_reason, job.superseded_by)}"
-    return f"job {job.id} ({job.topic}) for {job.destination} is {job.status}{why}"
+        reason = f" as {describe_discard(job.discard_reason, job.superseded_by)}"
+    return f"job {job.id} ({job.topic}) for {job.destination} is {job.status}{reason}"
 
 
-def _described_timer(timer: Timer) -> str:
+def _describe_timer(timer: Timer) -> str:
     state = (
         f"is set aside: {timer.error}"
         if timer.error
@@ -342,12 +363,12 @@ def _timer_name(topic: str, name: str | None, tenant: str | None) -> str:
     return topic + ("" if name is None else f" {name!r}") + ("" if tenant is None else f" of {tenant}")
 
 
-def _patiently(step: Callable[[], _Result]) -> _Result:
-    """Tries for ten seconds to get the locks that `step` needs."""
+def _retry_on_lock_timeout(step: Callable[[], _Result]) -> _Result:
+    """Calls `step`, retrying on lock timeouts for about 10 seconds. Raises RelayError if a table stays locked."""
     for _ in range(10):
         with contextlib.suppress(errors.LockNotAvailable):
             return step()
-    raise RelayError(_LOCKED)
+    raise RelayError(_LOCKED_MESSAGE)
 
 
 def _checks_responses(settings: object) -> bool:

@@ -1,4 +1,4 @@
-"""The replica of one test process."""
+"""Manages the relay subprocess (replica) that belongs to one test process."""
 
 import json
 import signal
@@ -15,12 +15,12 @@ from relay.testing.endpoints import KEY, KEY_VARIABLE
 
 _TIMEOUT_S = 60.0
 _POLL_S = 0.005
-# A TRUNCATE of several tables can deadlock with the replica. The replica must give up first: after deadlock_timeout, a
-# second by default, PostgreSQL would end the test's statement.
+# A test's TRUNCATE of several tables can deadlock with the relay. The relay's statement must time out before
+# deadlock_timeout (1 second by default), or PostgreSQL would abort the test's statement.
 _STATEMENT_TIMEOUT_S = 0.5
-# The configuration accepts a password only by reference.
+# Secrets are passed in environment variables, because the configuration file does not accept inline passwords.
 _DSN_VARIABLE = "OUTBOX_TEST_DSN"
-_SECRET_VARIABLE = "OUTBOX_TEST_SECRET"  # noqa: S105 - a name
+_SECRET_VARIABLE = "OUTBOX_TEST_SECRET"  # noqa: S105 - a variable name, not a secret
 
 
 class Replica:
@@ -44,13 +44,14 @@ class Replica:
         self._log = sandbox.path / "relay.log"
         self._read_bytes = 0
         self._served: Destinations = {}
-        # `sync` refuses invalid destinations at once; a running replica would only log them.
+        # Validate the destinations with `relay sync`, which fails if one is invalid. A running relay would only log the
+        # error.
         self._configure(destinations)
         self.migrate()
         run_command(sandbox, self._environment, "sync")
         self._configure({})
         argv = [sys.executable, "-m", "relay", "run"]
-        # During the turn, no test of another process truncates the jobs again.
+        # Hold the database lock, so that another test process cannot truncate the jobs between cleanup and startup.
         with database_lock(dsn):
             delete_orphaned_history(dsn)
             self._process = sandbox.start(argv, log=self._log, env=self._environment, stop_signal=signal.SIGTERM)
@@ -61,11 +62,11 @@ class Replica:
         run_command(self._sandbox, self._environment, "migrate")
 
     def serve(self, destinations: Destinations) -> None:
-        """Returns when the replica delivers to these destinations, and claims no job of any other."""
+        """Reconfigures the relay to deliver to exactly these destinations, and waits until the change takes effect."""
         if destinations != self._served:
             self._configure(destinations)
             self._process.send_signal(signal.SIGHUP)
-            self._wait_for("did not load its destinations", _is_applied)
+            self._wait_for("did not load its destinations", _is_config_applied)
             self._served = destinations
 
     def _configure(self, destinations: Destinations) -> None:
@@ -78,16 +79,16 @@ class Replica:
             },
             **({"endpoints": self._endpoints} if self._endpoints else {}),
         }
-        # The replica also reads the file on its own, and must not find half of it.
-        written = self._sandbox.path / "next.yaml"
-        written.write_text(json.dumps(configuration))
-        written.replace(self._sandbox.path / "relay.yaml")
+        # Replace the file atomically, because the relay may reread it at any time.
+        temporary = self._sandbox.path / "next.yaml"
+        temporary.write_text(json.dumps(configuration))
+        temporary.replace(self._sandbox.path / "relay.yaml")
 
-    def _wait_for(self, otherwise: str, expected: Callable[[bytes], bool]) -> None:
-        give_up = time.monotonic() + _TIMEOUT_S
-        while not any(map(expected, self._new_lines())):
-            if self._process.poll() is not None or time.monotonic() > give_up:
-                raise RelayError(f"relay run {otherwise}: {log_tail(self._log)}")
+    def _wait_for(self, failure_text: str, is_expected: Callable[[bytes], bool]) -> None:
+        deadline_s = time.monotonic() + _TIMEOUT_S
+        while not any(map(is_expected, self._new_lines())):
+            if self._process.poll() is not None or time.monotonic() > deadline_s:
+                raise RelayError(f"relay run {failure_text}: {log_tail(self._log)}")
             time.sleep(_POLL_S)
 
     def _new_lines(self) -> list[bytes]:
@@ -98,5 +99,5 @@ class Replica:
         return complete.splitlines()
 
 
-def _is_applied(line: bytes) -> bool:
+def _is_config_applied(line: bytes) -> bool:
     return b'"configuration_read"' in line and bool(json.loads(line)["changed"])

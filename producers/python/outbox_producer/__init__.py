@@ -1,7 +1,7 @@
 """Builds the statements for outbox jobs and timers, for an application to run in its own transaction.
 
-This module opens no connection to the database, runs no statement and commits nothing. It needs only the standard
-library. `Waker` tells the relay of a commit to a database that may be asleep.
+This module never connects to the database, executes a statement or commits. It needs only the standard library. `Waker`
+notifies the relay over HTTP after a commit, for databases that the relay disconnects from while they are idle.
 
     import outbox_producer as outbox
 
@@ -11,7 +11,7 @@ library. `Waker` tells the relay of a commit to a database that may be asleep.
         connection.execute(*outbox.psycopg(job))
 """
 
-# All of it is one file, because the relay's wheel has a copy of this file as `relay.producer`.
+# Keep this module self-contained: the relay's wheel ships a copy of this file as `relay.producer`.
 
 import contextlib
 import http.client
@@ -34,8 +34,9 @@ from urllib.parse import urlsplit
 if TYPE_CHECKING:
     from sqlalchemy import TextClause
 
-# The parameters are one array for each field, in order, so a statement is the same for any number of jobs or timers.
-# The INSERT names a column of _ADDED only if a job has a value for it, so that it works before that column's migration.
+# Each field is passed as one array parameter, so the SQL text is the same for any number of jobs or timers. The INSERT
+# includes a column from _OPTIONAL_COLUMNS only if some job sets it, so that it also works on an older schema that lacks
+# the column.
 _INSERT: LiteralString = """
 INSERT INTO outbox.job (topic, payload, entity_key, destination, body, content_type, headers, idempotency_key,
                         run_at, priority, max_attempts, traceparent, tracestate{added})
@@ -80,9 +81,9 @@ _TYPES: dict[LiteralString, LiteralString] = {
     "name": "text",
     "keep_time": "boolean",
 }
-_ADDED: tuple[LiteralString, ...] = ("expires_at", "tenant")
-# psycopg's annotations demand a LiteralString, which the result of str() is not.
-_NUMBERS: list[LiteralString] = "1 2 3 4 5 6 7 8 9 10 11 12 13 14 15 16 17".split()  # noqa: SIM905
+_OPTIONAL_COLUMNS: tuple[LiteralString, ...] = ("expires_at", "tenant")
+# Placeholder numbers are spelled out because psycopg's type hints require a LiteralString, and str(n) is not one.
+_PLACEHOLDER_NUMBERS: list[LiteralString] = "1 2 3 4 5 6 7 8 9 10 11 12 13 14 15 16 17".split()  # noqa: SIM905
 
 _Columns = dict[str, list[object]]
 
@@ -112,7 +113,7 @@ class Job:
     tenant: str | None = None
 
     def __post_init__(self) -> None:
-        """Raises TypeError or ValueError for values that a driver would misread or refuse with a less clear error."""
+        """Rejects values that a database driver would misinterpret, or would reject with a less helpful error."""
         if self.payload is not None and not isinstance(self.payload, str):
             raise TypeError(
                 f"payload of {self.topic!r} must be JSON text, not {type(self.payload).__name__}; pass json.dumps(…)"
@@ -122,16 +123,17 @@ class Job:
             raise ValueError(f"{self.topic!r} has neither payload nor body; pass one")
         if self.payload is not None and self.body is not None:
             raise ValueError(f"{self.topic!r} has both payload and body; pass one")
-        for name, at in (("run_at", self.run_at), ("expires_at", self.expires_at)):
-            if at is not None and at.utcoffset() is None:
-                raise ValueError(f"{name} of {self.topic!r} has no time zone: {at}; pass datetime(…, tzinfo=…)")
+        for name, timestamp in (("run_at", self.run_at), ("expires_at", self.expires_at)):
+            if timestamp is not None and timestamp.utcoffset() is None:
+                raise ValueError(f"{name} of {self.topic!r} has no time zone: {timestamp}; pass datetime(…, tzinfo=…)")
 
 
 @dataclass(frozen=True, slots=True)
 class Schedule:
-    """Sets a timer, which inserts `job` at its `run_at`.
+    """Sets a timer that inserts `job` at `job.run_at`.
 
-    It replaces the pending timer with the same topic, tenant and name. With `keep_time`, that one's time remains.
+    It replaces any pending timer with the same topic, tenant and name. If `keep_time` is true, the existing timer's
+    time is kept.
     """
 
     name: str
@@ -139,7 +141,7 @@ class Schedule:
     keep_time: bool = field(default=False, kw_only=True)
 
     def __post_init__(self) -> None:
-        """Raises TypeError or ValueError, as `Job` does."""
+        """Raises TypeError or ValueError if a field is invalid."""
         if not isinstance(self.job, Job):
             raise TypeError(f"job must be a Job, not {type(self.job).__name__}; pass Schedule(name, Job(…))")
         _require_text(self.job.topic, name=self.name)
@@ -149,14 +151,14 @@ class Schedule:
 
 @dataclass(frozen=True, slots=True)
 class Unschedule:
-    """Takes back the timer with this topic, name and tenant."""
+    """Cancels the timer with this topic, name and tenant."""
 
     topic: str
     name: str
     tenant: str | None = field(default=None, kw_only=True)
 
     def __post_init__(self) -> None:
-        """Raises TypeError, as `Job` does."""
+        """Raises TypeError if `name` or `tenant` is not a string."""
         _require_text(self.topic, name=self.name, tenant=self.tenant)
 
 
@@ -169,68 +171,71 @@ def _require_text(topic: str, **values: object) -> None:
 def psycopg(*jobs: Job | Schedule | Unschedule) -> tuple[LiteralString, list[list[object]]]:
     """Returns the arguments for `execute` of a sync or async psycopg connection or cursor.
 
-    The statement returns one row for each argument, in order. For a job it has the id of its first row in `outbox.job`,
-    which has one for each subscriber. For a timer it has the result of `outbox.schedule` or `outbox.unschedule`.
-    Raises TypeError unless all arguments are of one class.
+    The statement returns one row per argument, in order. A job is stored as one `outbox.job` row per subscribed
+    destination, and the result is the id of the first of those rows. For a timer, the result is the return value of
+    `outbox.schedule` or `outbox.unschedule`. Raises TypeError unless all arguments are of the same class.
     """
-    statement, columns = _statement(jobs, "%s::{kind}[]")
+    statement, columns = _build_statement(jobs, "%s::{kind}[]")
     return statement, list(columns.values())
 
 
 def asyncpg(*jobs: Job | Schedule | Unschedule) -> tuple[object, ...]:
-    """Returns the arguments for asyncpg's `fetch`; the rows are those of `psycopg`."""
-    statement, columns = _statement(jobs, "${number}::{kind}[]")
+    """Returns the arguments for asyncpg's `fetch`. See `psycopg` for the rows that the statement returns."""
+    statement, columns = _build_statement(jobs, "${number}::{kind}[]")
     return statement, *columns.values()
 
 
 def sqlalchemy(*jobs: Job | Schedule | Unschedule) -> "tuple[TextClause, dict[str, list[object]]]":
-    """Returns the arguments for `execute` of SQLAlchemy, sync or async; the rows are those of `psycopg`."""
+    """Returns the arguments for SQLAlchemy's sync or async `execute`. See `psycopg` for the rows that it returns."""
     from sqlalchemy import text  # noqa: PLC0415 - only needed by callers of this function
 
-    statement, columns = _statement(jobs, "CAST(:{name} AS {kind}[])")
+    statement, columns = _build_statement(jobs, "CAST(:{name} AS {kind}[])")
     return text(statement), columns
 
 
-def _statement(items: Sequence[Job | Schedule | Unschedule], array: LiteralString) -> tuple[LiteralString, _Columns]:
-    """Returns the statement, with each parameter written as `array`, and the parameters in their order."""
-    template, columns = _template(items)
+def _build_statement(
+    items: Sequence[Job | Schedule | Unschedule], placeholder: LiteralString
+) -> tuple[LiteralString, _Columns]:
+    """Returns the SQL and its parameters, in order. `placeholder` is the driver's format for an array parameter."""
+    template, columns = _select_template(items)
     names: list[LiteralString] = [name for name in _TYPES if name in columns]
     arrays: list[LiteralString] = [
-        array.format(number=number, name=name, kind=_TYPES[name]) for number, name in zip(_NUMBERS, names, strict=False)
+        placeholder.format(number=number, name=name, kind=_TYPES[name])
+        for number, name in zip(_PLACEHOLDER_NUMBERS, names, strict=False)
     ]
-    added: list[LiteralString] = [", " + name for name in _ADDED if name in columns]
+    added: list[LiteralString] = [", " + name for name in _OPTIONAL_COLUMNS if name in columns]
     statement = template.format(arrays=", ".join(arrays), names=", ".join(names), added="".join(added))
     return statement, {name: columns[name] for name in names}
 
 
-def _template(items: Sequence[Job | Schedule | Unschedule]) -> tuple[LiteralString, _Columns]:
+def _select_template(items: Sequence[Job | Schedule | Unschedule]) -> tuple[LiteralString, _Columns]:
     if not items:
         raise ValueError("no job to insert: pass at least one")
-    if len(jobs := [each for each in items if isinstance(each, Job)]) == len(items):
-        unused = [name for name in _ADDED if all(getattr(job, name) is None for job in jobs)]
+    if len(jobs := [item for item in items if isinstance(item, Job)]) == len(items):
+        unused = [name for name in _OPTIONAL_COLUMNS if all(getattr(job, name) is None for job in jobs)]
         return _INSERT, {name: values for name, values in _job_columns(jobs).items() if name not in unused}
-    if len(timers := [each for each in items if isinstance(each, Schedule)]) == len(items):
-        return _SCHEDULE, _job_columns([each.job for each in timers]) | _columns(timers, ("name", "keep_time"))
-    if all(isinstance(each, Unschedule) for each in items):
+    if len(timers := [item for item in items if isinstance(item, Schedule)]) == len(items):
+        return _SCHEDULE, _job_columns([item.job for item in timers]) | _columns(timers, ("name", "keep_time"))
+    if all(isinstance(item, Unschedule) for item in items):
         return _UNSCHEDULE, _columns(items, Unschedule.__slots__)
-    kinds = " and ".join(sorted({type(each).__name__ for each in items}))
+    kinds = " and ".join(sorted({type(item).__name__ for item in items}))
     raise TypeError(
         f"cannot mix item types in one statement (got {kinds}); make separate calls for Job, Schedule and Unschedule"
     )
 
 
 def _job_columns(jobs: Sequence[Job]) -> _Columns:
-    columns = _columns(_traced(jobs), Job.__slots__)
+    columns = _columns(_with_trace_context(jobs), Job.__slots__)
     columns["headers"] = [None if job.headers is None else json.dumps(dict(job.headers)) for job in jobs]
     return columns
 
 
 def _columns(items: Sequence[object], names: Sequence[str]) -> _Columns:
-    return {name: [getattr(each, name) for each in items] for name in names}
+    return {name: [getattr(item, name) for item in items] for name in names}
 
 
-def _traced(jobs: Sequence[Job]) -> list[Job]:
-    # Not imported here: a program that has not imported OpenTelemetry has no current span.
+def _with_trace_context(jobs: Sequence[Job]) -> list[Job]:
+    # Avoid importing OpenTelemetry: if the application has not imported it, there is no current span.
     trace = sys.modules.get("opentelemetry.trace")
     span = trace.get_current_span().get_span_context() if trace else None
     if span is None or not span.is_valid:
@@ -246,7 +251,8 @@ def _traced(jobs: Sequence[Job]) -> list[Job]:
     ]
 
 
-# The pause after each round of requests, in which further calls merge. A busy process would else send one per commit.
+# The pause between batches of wake requests. Calls during the pause are coalesced, so that a busy process does not send
+# one request per commit.
 _PAUSE_S = 0.05
 _WARN_EVERY_S = 60.0
 _DATABASE_NAME = re.compile(r"[a-z0-9][a-z0-9_-]{0,62}")
@@ -257,8 +263,8 @@ _REMEDIES = {
 
 
 @dataclass(slots=True)
-class _Queue:
-    """The requests that one process has yet to send."""
+class _WakeQueue:
+    """The pending wake requests of one process. `names` contains the databases to wake."""
 
     pid: int = field(default_factory=os.getpid)
     changed: threading.Condition = field(default_factory=threading.Condition)
@@ -268,32 +274,33 @@ class _Queue:
 
 
 class Waker:
-    """Asks the relay to look at a sleeping database now, instead of at its next visit. Threads may share one.
+    """Asks the relay to check a sleeping database for jobs now, instead of at its next periodic check. Thread-safe.
 
-    `url` is that of the relay's `web.port`, such as `http://relay:8080`, and `token` its `web.wake_token`. `timeout_s`
-    limits the wait for the connection and for each read. Raises ValueError for an argument that can never work.
+    `url` is the address of the relay's `web.port`, such as `http://relay:8080`, and `token` is the relay's
+    `web.wake_token`. `timeout_s` applies to connecting and to each read. Raises ValueError if an argument is invalid.
 
-    A request that fails is not repeated, since the next visit finds the job. The logger `outbox_producer` gets at most
-    one warning a minute.
+    Failed requests are not retried, because the relay's next periodic check finds the job anyway. Failures are logged
+    as warnings to the `outbox_producer` logger, at most once per minute.
     """
 
     def __init__(self, url: str, token: str, *, timeout_s: float = 2.0) -> None:
-        self._is_https, self._host, self._port, self._path = _wake_address(url)
+        self._is_https, self._host, self._port, self._path = _parse_wake_url(url)
         if not isinstance(token, str) or not re.fullmatch(r"[ -~]+", token.strip()):
             raise ValueError("token must be one line of ASCII text; pass the value of the relay's web.wake_token")
         if not 0 < timeout_s < math.inf:
             raise ValueError(f"timeout_s is {timeout_s}; pass a positive number of seconds")
         self._headers = {"Authorization": f"Bearer {token.strip()}", "Accept": "*/*", "Connection": "close"}
         self._timeout_s = timeout_s
-        self._queue = _Queue()
+        self._queue = _WakeQueue()
         self._warned_s = -math.inf
 
     def wake(self, database: str = "") -> None:
-        """Has a thread send the request; call it after the commit. It neither waits nor raises, so it needs no `await`.
+        """Queues a wake request for a background thread. Call it after the commit.
 
-        `database` is the relay's name for one of several databases. Calls merge until their request is sent.
+        It never blocks or raises, so it is also safe in async code. If the relay serves several databases, `database`
+        is the name configured in the relay. Repeated calls for a database are coalesced until its request is sent.
         """
-        queue = self._own_queue()
+        queue = self._process_queue()
         with queue.changed:
             queue.names.add(str(database or ""))
             if queue.thread is None or not queue.thread.is_alive():
@@ -304,42 +311,44 @@ class Waker:
                     self._warn(database, str(error))
 
     def after_commit(self, session: Any, database: str = "") -> None:
-        """Calls `wake` when the transaction of a SQLAlchemy session has committed; not if it is rolled back.
+        """Calls `wake` after the SQLAlchemy session's current transaction commits, but not if it rolls back.
 
         Raises TypeError unless `session` is a `Session` or an `AsyncSession`, which may be scoped.
         """
         from sqlalchemy import event  # noqa: PLC0415 - only needed by callers of this method
         from sqlalchemy.orm import Session  # noqa: PLC0415
 
-        own = session.registry() if hasattr(session, "registry") else session
-        own = getattr(own, "sync_session", own)
-        if not isinstance(own, Session):
-            # The event `commit` of a Connection comes before the COMMIT, when the relay cannot see the job yet.
+        sync_session = session.registry() if hasattr(session, "registry") else session
+        sync_session = getattr(sync_session, "sync_session", sync_session)
+        if not isinstance(sync_session, Session):
+            # A Connection is not supported: its `commit` event fires before the COMMIT, when the job is not visible
+            # yet.
             raise TypeError(f"{type(session).__name__} is not a session; call wake() after its commit instead")
-        if __name__ not in own.info:
-            event.listen(own, "after_commit", _wake_committed)
-            event.listen(own, "after_transaction_end", _forget_wakes)
-        own.info.setdefault(__name__, set()).add((self, database))
+        if __name__ not in sync_session.info:
+            event.listen(sync_session, "after_commit", _wake_committed)
+            event.listen(sync_session, "after_transaction_end", _clear_pending_wakes)
+        sync_session.info.setdefault(__name__, set()).add((self, database))
 
     def flush(self, timeout_s: float = 2.0) -> bool:
-        """Waits until every request has been answered or has failed; returns False if `timeout_s` ends first.
+        """Waits until all pending requests have completed or failed. Returns False if `timeout_s` elapses first.
 
-        The thread does not keep a process alive, so call this before a script exits or a serverless function returns.
+        Requests are sent by a daemon thread, so call this before a script exits or a serverless function returns.
         """
-        queue = self._own_queue()
+        queue = self._process_queue()
         with queue.changed:
             return queue.changed.wait_for(lambda: not queue.names and not queue.is_sending, timeout_s)
 
-    def _own_queue(self) -> _Queue:
-        # A forked process does not inherit the thread, and may inherit the lock while it is held.
+    def _process_queue(self) -> _WakeQueue:
+        # Start with a new queue after a fork: the child does not inherit the thread, and may inherit a held lock.
         if self._queue.pid != os.getpid():
-            self._queue = _Queue()
+            self._queue = _WakeQueue()
         return self._queue
 
-    def _send_all(self, queue: _Queue) -> None:
+    def _send_all(self, queue: _WakeQueue) -> None:
         while True:
             with queue.changed:
-                # Taken before they are sent: the relay may act on a request before a commit that happens meanwhile.
+                # Clear the set before sending, so that a commit during a request triggers a new request. The relay may
+                # have handled the first request before that commit.
                 names, queue.names = queue.names, set()
                 queue.is_sending = bool(names)
                 if not names:
@@ -354,7 +363,7 @@ class Waker:
             time.sleep(_PAUSE_S)
 
     def _send(self, name: str) -> str | None:
-        """Returns what went wrong, or None. `http.client` follows no redirect and uses no proxy."""
+        """Sends one wake request, and returns an error message or None. Redirects and proxies are not supported."""
         if name and not _DATABASE_NAME.fullmatch(name):
             return (
                 "a database name must be 1 to 63 characters from a-z 0-9 _ -; pass the name that is configured in "
@@ -365,10 +374,11 @@ class Waker:
                 connection.request("POST", f"{self._path}/{name}" if name else self._path, headers=self._headers)
                 with connection.getresponse() as response:
                     status = response.status
-        except Exception as error:  # noqa: BLE001 - the thread must go on
-            # The text of other errors may repeat the response, and with it the token.
-            why = error if isinstance(error, OSError) else type(error).__name__
-            return f"{why}; check that the relay listens on {self._host}:{self._port}"
+        except Exception as error:  # noqa: BLE001 - no error may stop the sender thread
+            # Report only the type of errors other than OSError. Their message may quote a response that echoes the
+            # token.
+            reason = error if isinstance(error, OSError) else type(error).__name__
+            return f"{reason}; check that the relay listens on {self._host}:{self._port}"
         if status == http.client.ACCEPTED:
             return None
         return f"status {status}; {_REMEDIES.get(status, 'check that the URL points to web.port without a redirect')}"
@@ -381,45 +391,46 @@ class Waker:
     @cached_property
     def _tls(self) -> ssl.SSLContext:
         context = ssl.create_default_context()
-        # The defaults changed with Python 3.13, and each version refuses some authorities that the other accepts.
+        # Set the flags explicitly. Python 3.13 changed the defaults, and the old and new defaults each reject some CA
+        # certificates that the other accepts.
         context.verify_flags = ssl.VERIFY_X509_TRUSTED_FIRST | ssl.VERIFY_X509_PARTIAL_CHAIN
         return context
 
     def _warn(self, name: str, problem: str) -> None:
         if time.monotonic() - self._warned_s >= _WARN_EVERY_S:
             self._warned_s = time.monotonic()
-            which = f"database {name!r}" if name else "the database"
+            target = f"database {name!r}" if name else "the database"
             logging.getLogger("outbox_producer").warning(
-                "could not wake %s, so its jobs may be delayed until the next visit: %s", which, problem
+                "could not wake %s, so its jobs may be delayed until the next visit: %s", target, problem
             )
 
 
-def _wake_address(url: str) -> tuple[bool, str, int, str]:
-    """Returns whether the URL is https, its host and port, and the path of the request for a single database."""
+def _parse_wake_url(url: str) -> tuple[bool, str, int, str]:
+    """Parses the relay's URL into (is_https, host, port, wake path). The path does not include a database name."""
     # Neither this error nor its cause shows the URL, which might be the token or contain a password.
-    refusal = ValueError(
+    invalid_url = ValueError(
         "url must look like http://relay:8080, without a username or query string; pass the address of web.port"
     )
     if not isinstance(url, str) or not re.fullmatch(r"(?i:https?)://[!-~]+", url) or re.search(r"[@?#]", url):
-        raise refusal
+        raise invalid_url
     try:
         parts = urlsplit(url)
         port = parts.port
     except ValueError:
-        raise refusal from None
+        raise invalid_url from None
     if not parts.hostname or port == 0:
-        raise refusal
+        raise invalid_url
     is_https = parts.scheme == "https"
     return is_https, parts.hostname, port or (443 if is_https else 80), f"{parts.path.rstrip('/')}/wake"
 
 
 def _wake_committed(session: Any) -> None:
-    # The release of a savepoint causes this event too.
+    # SQLAlchemy also fires `after_commit` when a savepoint is released.
     if not session.in_nested_transaction():
         for waker, database in session.info.get(__name__, ()):
             waker.wake(database)
 
 
-def _forget_wakes(session: Any, transaction: Any) -> None:
+def _clear_pending_wakes(session: Any, transaction: Any) -> None:
     if transaction.parent is None:
         session.info[__name__] = set()

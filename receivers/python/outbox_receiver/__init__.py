@@ -1,6 +1,6 @@
-"""Verifies the deliveries of an outbox relay, and processes each job once, in the receiver's own transaction.
+"""Verifies webhook requests from an outbox relay, and deduplicates them in the receiver's own transaction.
 
-This module opens no connection, runs no statement and commits nothing. It needs only the standard library.
+This module never connects to the database, executes a statement or commits. It needs only the standard library.
 
     import outbox_receiver as outbox
 
@@ -23,7 +23,8 @@ if TYPE_CHECKING:
 
 TOLERANCE_S = 300
 
-#: Creates the inbox. `received_entity` is needed only with `drop_older`. For an event that names its database, its
+#: Creates the deduplication tables. `received` stores the keys of processed events. `received_entity` stores each
+#: entity's highest sequence number, and is needed only with `drop_older`. If an event has a database name, the stored
 #: `entity_key` is that name, the character U+001F, and the entity key.
 SCHEMA = """
 CREATE TABLE IF NOT EXISTS received (
@@ -38,7 +39,8 @@ CREATE TABLE IF NOT EXISTS received_entity (
 """
 
 _INSERT: LiteralString = "INSERT INTO received (key) VALUES ({0}) ON CONFLICT DO NOTHING RETURNING key"
-# The entity's row is locked until COMMIT, so no older event can take effect after a newer one.
+# The entity's row in `received_entity` stays locked until COMMIT, so an older event cannot take effect after a newer
+# one.
 _INSERT_NEWEST: LiteralString = """
 WITH first AS (
     INSERT INTO received (key) VALUES ({0}) ON CONFLICT DO NOTHING RETURNING key
@@ -53,18 +55,23 @@ SELECT key FROM first WHERE EXISTS (SELECT FROM newest)"""
 
 
 class SignatureError(ValueError):
-    """The request was not signed with one of the secrets, or not within the last 5 minutes. Answer 401."""
+    """The signature is missing or invalid, or its timestamp is off by more than 5 minutes. Respond with 401."""
 
 
 @dataclass(frozen=True, slots=True)
 class Event:
-    """A verified delivery. Only `key` and `body` are signed; the other fields are the relay's headers.
+    """A verified delivery. Only `key` and `body` are signed; the other fields come from unsigned headers.
 
-    `sequence` orders the events of one `entity_key` and `database`; it is None by default at a tenant's endpoint, and
-    if another program than the relay sent the request. `redrive` says that a person sent the job again, out of order.
-    `tenant` is the job's tenant, and `database` the name of its database if the relay serves several; only configured
-    destinations are told these. `test` says that a person sent an example to a tenant's endpoint: it has a real topic,
-    so answer 2xx without an effect.
+    `sequence` orders the events that share an `entity_key` and `database`. It is None if the sender is not the relay,
+    and by default also for a tenant's endpoint.
+
+    `redrive` is true if someone resent the job manually, so it may be out of order.
+
+    `tenant` is the job's tenant, and `database` is the name of the job's database if the relay serves several. Both are
+    sent only to configured destinations, not to tenants' endpoints.
+
+    `test` is true for a sample event that someone sent to a tenant's endpoint. It has a real topic, so respond with 2xx
+    but do not act on it.
     """
 
     key: str
@@ -79,33 +86,34 @@ class Event:
 
 
 def verify(headers: Mapping[str, str], body: bytes, secrets: Iterable[str]) -> Event:
-    """Returns the event if one of `secrets` (`whsec_…`) signed it; `body` is the raw body, before any parsing.
+    """Verifies the request's signature against `secrets` (`whsec_…`), and returns the event.
 
-    Raises SignatureError if not, and ValueError for a secret that cannot be used.
+    `body` must be the raw, unparsed request body. Raises SignatureError if verification fails, and ValueError if a
+    secret is malformed.
     """
-    keys = _keys(secrets)
-    sent = {name.lower(): value for name, value in headers.items()}
-    key, timestamp = sent.get("webhook-id", ""), _number(sent.get("webhook-timestamp"))
-    if "webhook-signature" not in sent or timestamp is None:
+    keys = _decode_secrets(secrets)
+    lower_headers = {name.lower(): value for name, value in headers.items()}
+    key, timestamp = lower_headers.get("webhook-id", ""), _parse_int(lower_headers.get("webhook-timestamp"))
+    if "webhook-signature" not in lower_headers or timestamp is None:
         raise SignatureError("the request is not signed: it needs webhook-signature and webhook-timestamp")
     if abs(age_s := time.time() - timestamp) > TOLERANCE_S:
         raise SignatureError(f"the request was signed {age_s:.0f} s ago, outside the tolerance of {TOLERANCE_S} s")
     signed = f"{key}.{timestamp}.".encode() + body
-    expected = [b"v1," + binascii.b2a_base64(hmac.digest(each, signed, "sha256"), newline=False) for each in keys]
-    signatures = sent["webhook-signature"].encode().split(b" ")
-    if not any(hmac.compare_digest(one, each) for one in expected for each in signatures):
+    expected = [b"v1," + binascii.b2a_base64(hmac.digest(secret, signed, "sha256"), newline=False) for secret in keys]
+    signatures = lower_headers["webhook-signature"].encode().split(b" ")
+    if not any(hmac.compare_digest(valid, actual) for valid in expected for actual in signatures):
         raise SignatureError("no secret matches the signature, or the request body was modified")
-    entity_key, tenant = sent.get("relay-entity-key"), sent.get("relay-tenant")
+    entity_key, tenant = lower_headers.get("relay-entity-key"), lower_headers.get("relay-tenant")
     return Event(
         key=key,
         body=body,
-        topic=unquote(sent.get("relay-topic", "")),
+        topic=unquote(lower_headers.get("relay-topic", "")),
         entity_key=None if entity_key is None else unquote(entity_key),
-        sequence=_number(sent.get("relay-sequence")),
-        redrive=sent.get("relay-redrive") == "true",
+        sequence=_parse_int(lower_headers.get("relay-sequence")),
+        redrive=lower_headers.get("relay-redrive") == "true",
         tenant=None if tenant is None else unquote(tenant),
-        test=sent.get("relay-test") == "true",
-        database=sent.get("relay-database") or None,
+        test=lower_headers.get("relay-test") == "true",
+        database=lower_headers.get("relay-database") or None,
     )
 
 
@@ -114,47 +122,49 @@ def psycopg(
 ) -> tuple[LiteralString, list[object]]:
     """Returns the arguments for `execute` of a sync or async psycopg connection, or of Django's cursor.
 
-    The statement returns a row if the event is to be processed, and none if it is a copy. With `drop_older`, it also
-    returns none if a later event of the entity was processed, unless an operator sent the older one again. An event
-    without a `sequence` is only checked for being a copy.
+    The statement returns a row if the event should be processed, and no row if it is a duplicate. With `drop_older`, it
+    also returns no row if a later event for the same entity was already processed, unless an operator resent the older
+    event. An event without a `sequence` is only checked for duplicates.
 
-    Events of different databases are never compared. If this receiver had events of one database before that got a
-    name, pass the name as `first_database`: its events with and without the name are then compared with each other.
+    Sequence numbers from different databases are never compared. If this receiver already got events from a database
+    before that database was given a name, pass the name as `first_database`. Its events are then compared with each
+    other whether or not they carry the name.
 
-    Warning: after a restore or a failover, the sender's database can give new events lower numbers than earlier ones,
-    and `drop_older` then drops them without an error. Its operator must run `relay advance-ids` to prevent that.
+    Warning: after a restore or failover, the sender's database can assign new events lower sequence numbers than
+    earlier events, and `drop_older` then drops them silently. The relay's operator must run `relay advance-ids` to
+    prevent this.
     """
-    statement, values = _insert(event, drop_older=drop_older, first_database=first_database)
+    statement, values = _build_insert(event, drop_older=drop_older, first_database=first_database)
     return statement.format("%s", "%s", "%s", "%s"), values
 
 
 def asyncpg(event: Event, *, drop_older: bool = False, first_database: str | None = None) -> tuple[object, ...]:
-    """Returns the arguments for asyncpg's `fetchrow`; the row is that of `psycopg`."""
-    statement, values = _insert(event, drop_older=drop_older, first_database=first_database)
+    """Returns the arguments for asyncpg's `fetchrow`. See `psycopg` for the options and the statement's result."""
+    statement, values = _build_insert(event, drop_older=drop_older, first_database=first_database)
     return statement.format("$1", "$2", "$3", "$4"), *values
 
 
 def sqlalchemy(
     event: Event, *, drop_older: bool = False, first_database: str | None = None
 ) -> "tuple[TextClause, dict[str, object]]":
-    """Returns the arguments for `execute` of SQLAlchemy, sync or async; the row is that of `psycopg`."""
+    """Returns the arguments for SQLAlchemy's sync or async `execute`. See `psycopg` for the options and the result."""
     from sqlalchemy import text  # noqa: PLC0415 - only needed by callers of this function
 
-    statement, values = _insert(event, drop_older=drop_older, first_database=first_database)
+    statement, values = _build_insert(event, drop_older=drop_older, first_database=first_database)
     names = ("key", "entity_key", "sequence", "redrive")
     clause = text(statement.format(":key", ":entity_key", ":sequence", ":redrive"))
     return clause, dict(zip(names, values, strict=False))
 
 
-def _insert(event: Event, *, drop_older: bool, first_database: str | None) -> tuple[LiteralString, list[object]]:
+def _build_insert(event: Event, *, drop_older: bool, first_database: str | None) -> tuple[LiteralString, list[object]]:
     if not drop_older or event.entity_key is None or event.sequence is None:
         return _INSERT, [event.key]
-    # The database is a part of the key and not a column, so that existing tables need no migration.
+    # The database name is a prefix of the entity key rather than a column, so that existing tables need no migration.
     entity = event.entity_key if event.database in {None, first_database} else f"{event.database}\x1f{event.entity_key}"
     return _INSERT_NEWEST, [event.key, entity, event.sequence, event.redrive]
 
 
-def _keys(secrets: Iterable[str]) -> list[bytes]:
+def _decode_secrets(secrets: Iterable[str]) -> list[bytes]:
     if isinstance(secrets, str):
         raise TypeError("secrets must be a list of strings, not a single string")
     keys = []
@@ -171,5 +181,5 @@ def _keys(secrets: Iterable[str]) -> list[bytes]:
     return keys
 
 
-def _number(text: str | None) -> int | None:
+def _parse_int(text: str | None) -> int | None:
     return int(text) if text and text.isascii() and text.isdecimal() and len(text) < 20 else None

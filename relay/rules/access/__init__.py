@@ -1,1 +1,1 @@
-"""Which addresses the relay may connect to, where a token may go, and when it needs a new one."""
+"""Access rules: which addresses the relay may connect to, where it may send a token, and when tokens are renewed."""

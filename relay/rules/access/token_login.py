@@ -1,4 +1,7 @@
-"""Where a cloud's token may be sent as a database's password. Whoever reads it can log in until it expires."""
+"""Validates the connection settings for database logins that use a cloud IAM token as the password.
+
+Anyone who intercepts the token can log in until it expires, so a token is sent to a remote server only over TLS.
+"""
 
 import ipaddress
 import re
@@ -8,7 +11,7 @@ from dataclasses import dataclass
 from relay.errors import ConfigError
 from relay.model.database_identity import Provider
 
-#: What to do if a server refuses a valid token.
+#: Advice for the operator, by cloud provider, if the database server rejects a valid token.
 REMEDIES: dict[Provider, str] = {
     "aws": (
         "grant the identity rds-db:connect for this user, GRANT rds_iam to the user, enable IAM authentication on "
@@ -24,12 +27,13 @@ REMEDIES: dict[Provider, str] = {
     ),
 }
 
-_VERIFYING = ("verify-ca", "verify-full")
+_VERIFYING_SSLMODES = ("verify-ca", "verify-full")
 _REGION = r"([a-z]+(?:-[a-z]+)+-[0-9]+)"
 _RDS_REGION = re.compile(rf".+\.(?:{_REGION}\.rds|rds\.{_REGION})\.amazonaws\.com(?:\.cn)?")
 _AURORA_GLOBAL = ".global.rds.amazonaws.com"
 _SOVEREIGN_AZURE = ("database.chinacloudapi.cn", "database.usgovcloudapi.net")
-# Any customer of the cloud can have a server below these, with a valid certificate. A star stands for a region.
+# Domains under which any customer of the cloud can run a server with a valid certificate. `*` matches one label, such
+# as a region.
 _SHARED_DOMAINS = (
     "*.rds.amazonaws.com",
     "*.rds.amazonaws.com.cn",
@@ -39,13 +43,13 @@ _SHARED_DOMAINS = (
     "*.sql-psa.goog",
     "*.sql-psc.goog",
     "postgres.database.azure.com",
-    *(f"postgres.{each}" for each in _SOVEREIGN_AZURE),
+    *(f"postgres.{domain}" for domain in _SOVEREIGN_AZURE),
 )
 
 
 @dataclass(frozen=True, slots=True)
 class Server:
-    """One host of a connection string. The fields are parameters of libpq."""
+    """One host of a connection string. The fields are libpq connection parameters."""
 
     host: str
     hostaddr: str
@@ -60,92 +64,101 @@ class Server:
 
     @property
     def is_unverified(self) -> bool:
-        """Whether somebody on the network could pose as this server."""
-        return not _is_local(self.host, self.hostaddr) and self.sslmode not in _VERIFYING
+        """Whether the server is remote and its certificate is not verified, so an attacker could impersonate it."""
+        return not _is_local(self.host, self.hostaddr) and self.sslmode not in _VERIFYING_SSLMODES
 
 
-def parse_servers(provider: Provider, given: Mapping[str, str], defaults: Mapping[str, str]) -> list[Server]:
-    """Return the hosts of a connection string in their order, each with TLS unless it is on this machine.
+def parse_servers(provider: Provider, dsn_params: Mapping[str, str], defaults: Mapping[str, str]) -> list[Server]:
+    """Return the hosts of a connection string, in order. TLS is required for every host that is not local.
 
-    `given` has the string's parameters, and `defaults` what libpq adds. Raises ConfigError if no token may be sent.
+    `dsn_params` contains the connection string's parameters, and `defaults` contains libpq's defaults. Raises
+    ConfigError if a token cannot be used safely with these settings.
     """
-    if given.get("service"):
+    if dsn_params.get("service"):
         raise ConfigError(
             "database.identity does not support libpq service names; set host, port and user in the connection string"
         )
-    known = {**defaults, **given}
-    if given.get("sslrootcert") == "system" and "sslmode" not in given:
-        known["sslmode"] = "verify-full"  # as libpq does
-    hosts, addresses, ports = (known[key].split(",") if known.get(key) else [] for key in ("host", "hostaddr", "port"))
+    params = {**defaults, **dsn_params}
+    if dsn_params.get("sslrootcert") == "system" and "sslmode" not in dsn_params:
+        params["sslmode"] = "verify-full"  # as libpq does
+    hosts, addresses, ports = (
+        params[key].split(",") if params.get(key) else [] for key in ("host", "hostaddr", "port")
+    )
     count = max(len(hosts), len(addresses), 1)
     if {len(hosts), len(addresses)} - {0, count} or len(ports) not in {0, 1, count}:
         raise ConfigError(
             "the connection string's host, hostaddr and port lists differ in length; specify one entry per server"
         )
-    found = []
-    for number in range(count):
-        host, address, port = (each[number % len(each)].strip() if each else "" for each in (hosts, addresses, ports))
+    servers = []
+    for index in range(count):
+        host, address, port = (
+            values[index % len(values)].strip() if values else "" for values in (hosts, addresses, ports)
+        )
         if provider == "aws":
             _require_signable(host)
-        sslmode = _sslmode(host, address, known.get("sslmode", ""))
-        found.append(Server(host, address, _port(port), known.get("user", ""), sslmode))
-    return found
+        sslmode = _effective_sslmode(host, address, params.get("sslmode", ""))
+        servers.append(Server(host, address, _normalize_port(port), params.get("user", ""), sslmode))
+    return servers
 
 
 def rds_region(host: str) -> str | None:
-    """Return the region in the endpoint of an RDS instance, cluster or proxy."""
-    found = _RDS_REGION.fullmatch(_plain(host))
-    return found[1] or found[2] if found else None
+    """Return the AWS region in the host name of an RDS instance, cluster or proxy, or None for any other host."""
+    match = _RDS_REGION.fullmatch(_normalize_host(host))
+    return match[1] or match[2] if match else None
 
 
 def azure_scope(host: str) -> str:
-    """Return the scope of a token for this server. Each sovereign cloud has its own."""
-    domain = next((each for each in _SOVEREIGN_AZURE if _plain(host).endswith(f".{each}")), "database.windows.net")
+    """Return the OAuth scope to request for an Azure database server. Each sovereign cloud has its own scope."""
+    domain = next(
+        (suffix for suffix in _SOVEREIGN_AZURE if _normalize_host(host).endswith(f".{suffix}")), "database.windows.net"
+    )
     return f"https://ossrdbms-aad.{domain}/.default"
 
 
 def matches_shared_domain(pattern: str) -> bool:
-    """Whether an entry of `databases.listed.hosts` matches the servers of all customers of a cloud."""
-    return pattern.startswith("*.") and any(_covers(_plain(pattern[2:]), each) for each in _SHARED_DOMAINS)
+    """Whether a wildcard in `databases.listed.hosts` is so broad that it matches other cloud customers' servers."""
+    return pattern.startswith("*.") and any(_covers(_normalize_host(pattern[2:]), shared) for shared in _SHARED_DOMAINS)
 
 
 def _covers(domain: str, shared: str) -> bool:
     labels = domain.split(".")
-    ending = shared.split(".")[-len(labels) :]
-    return len(ending) == len(labels) and all(each in {"*", label} for each, label in zip(ending, labels, strict=True))
+    suffix = shared.split(".")[-len(labels) :]
+    return len(suffix) == len(labels) and all(
+        expected in {"*", label} for expected, label in zip(suffix, labels, strict=True)
+    )
 
 
-def _plain(host: str) -> str:
+def _normalize_host(host: str) -> str:
     return host.lower().removesuffix(".")
 
 
 def _require_signable(host: str) -> None:
     if _is_socket(host) or ":" in host:
         raise ConfigError("an AWS token is valid for only one host name; use the instance's endpoint as the host")
-    if _plain(host).endswith(_AURORA_GLOBAL):
+    if _normalize_host(host).endswith(_AURORA_GLOBAL):
         raise ConfigError(
             f"an AWS token is valid for only one region, but the global endpoint {host} moves between regions; list "
             "each region's cluster endpoint as a host, and add target_session_attrs=read-write"
         )
 
 
-def _port(text: str) -> str:
+def _normalize_port(text: str) -> str:
     try:
         return str(int(text or "5432"))
     except ValueError:
         raise ConfigError("the database's port is not a number; correct PGPORT or the connection string") from None
 
 
-def _sslmode(host: str, address: str, wanted: str) -> str:
+def _effective_sslmode(host: str, address: str, requested: str) -> str:
     if _is_local(host, address):
-        return wanted or "prefer"
-    if wanted == "disable":
+        return requested or "prefer"
+    if requested == "disable":
         raise ConfigError(
             f"sslmode=disable would send the token of database.identity to {address or host} unencrypted; "
             "set sslmode=verify-full and sslrootcert"
         )
-    # With these, libpq goes on without TLS if the other side says that it has none.
-    return "require" if wanted in {"", "allow", "prefer"} else wanted
+    # With these modes, libpq falls back to an unencrypted connection if the server does not offer TLS.
+    return "require" if requested in {"", "allow", "prefer"} else requested
 
 
 def _is_socket(host: str) -> bool:
@@ -153,7 +166,7 @@ def _is_socket(host: str) -> bool:
 
 
 def _is_local(host: str, address: str) -> bool:
-    """libpq connects to `address` if there is one, whatever the host is."""
+    """Whether the connection stays on this machine. If `address` (hostaddr) is set, libpq uses it instead of `host`."""
     if not address and (_is_socket(host) or host.lower() == "localhost"):
         return True
     try:

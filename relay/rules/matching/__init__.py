@@ -1,1 +1,1 @@
-"""Which jobs a destination wants: topics, filters, and the rules that discard a job unsent."""
+"""Selects the jobs that a destination receives: topic patterns, payload filters and discard rules."""

@@ -1,14 +1,17 @@
-"""Decides which jobs need not be sent. The first rule that is known to apply is the job's reason:
+"""Discard rules: decides which jobs are dropped without being sent.
 
-| reason     | the job                                                                                             |
+A *lane* is the ordered queue of one entity's jobs for one destination. The rules are checked in this order, and the
+first that is known to apply becomes the job's discard reason:
+
+| Reason     | The job                                                                                             |
 |------------|-----------------------------------------------------------------------------------------------------|
 | expired    | is past its `expires_at`, or older than the destination's `max_age_s`                               |
 | filtered   | has a payload that the destination's `filter` rejects                                               |
-| superseded | has a topic in `latest_only`, and the next job of its lane that stays has the same topic and tenant,|
-|            | waits, is due, passes the filter and expires no earlier                                             |
+| superseded | has a topic in `latest_only`, and the next remaining job in its lane has the same topic and tenant, |
+|            | is waiting and due, passes the filter, and does not expire earlier                                  |
 
-No rule applies to a job that a person has replayed or redriven. discard_waiting.sql and settle_discarded.sql check a
-decision again once they have locked the job's row.
+These rules do not apply to jobs that were replayed or redriven. discard_waiting.sql and settle_discarded.sql recheck
+each decision after locking the job's row.
 """
 
 import math
@@ -22,22 +25,23 @@ from relay.rules.matching.topics import matches
 
 
 def enabled_rules(destination: Destination) -> list[str]:
-    """Returns the settings of a destination that discard jobs."""
+    """Returns the names of the discard settings that are enabled for a destination."""
     return [name for name in ("max_age_s", "latest_only", "filter") if getattr(destination, name)]
 
 
 def expires_s(job: Job, destination: Destination) -> float:
-    """Returns when a claimed job expires, on the monotonic clock; infinity if it does not."""
+    """Returns the monotonic time at which a claimed job expires, or infinity if it never expires."""
     if job.revived:
         return math.inf
     return job.expires_s if destination.max_age_s is None else min(job.expires_s, job.due_s + destination.max_age_s)
 
 
 def check_expiry(job: Job, destination: Destination, now_s: float) -> Discard | None:
-    """Returns the discard of a claimed job that has expired by `now_s` (monotonic).
+    """Returns a Discard if a claimed job has expired by the monotonic time `now_s`, otherwise None.
 
-    A job's times on that clock are never later than the database's, so no request starts too late. They can be earlier
-    by the duration of the claim. The settle then releases the job instead.
+    The job's monotonic expiry time is never later than its expiry time in the database, so an expired job is never
+    sent. It can be too early by the duration of the claim query. In that case, the statement that records the outcome
+    releases the job instead of discarding it.
     """
     if now_s >= expires_s(job, destination):
         return Discard(job.id, job.destination, job.entity_key, "expired", max_age_s=destination.max_age_s)
@@ -45,56 +49,60 @@ def check_expiry(job: Job, destination: Destination, now_s: float) -> Discard | 
 
 
 def check_filter(job: Job, destination: Destination) -> Discard | None:
-    """Returns the discard of a claimed job that does not pass the filter."""
+    """Returns a Discard if the destination's filter rejects a claimed job's payload, otherwise None."""
     if not job.revived and rejects(destination.filter, job.body):
         return Discard(job.id, job.destination, job.entity_key, "filtered")
     return None
 
 
 def may_be_superseded(job: Job, destination: Destination) -> bool:
-    """Whether a later job of the same lane could supersede this claimed job, under `latest_only`."""
+    """Whether `latest_only` allows a later job of the same entity to supersede this claimed job."""
     return job.entity_key is not None and not job.revived and matches(destination.latest_only, job.topic)
 
 
 def lane_discards(lane: Sequence[LaneJob], destination: Destination, rejected: Container[int]) -> list[Discard]:
-    """Returns the discards among consecutive jobs of one lane, which are in the order of ids.
+    """Returns a Discard for each job to drop from `lane`, which lists consecutive jobs of one entity in id order.
 
-    `rejected` has the ids of jobs whose payload is known not to pass the filter. The others count as passing, so the
-    caller has to evaluate every job that supersedes another, and to ask again if one is rejected.
+    `rejected` contains the ids of jobs that are known to fail the filter. All other jobs are assumed to pass. The
+    caller must therefore evaluate the filter for every job that supersedes another, and call again if such a job fails
+    it.
     """
-    found = []
-    listed = {topic for topic in {job.topic for job in lane} if matches(destination.latest_only, topic)}
-    # The nearest later job that stays, if it can stand for an earlier one.
+    discards = []
+    latest_only_topics = {topic for topic in {job.topic for job in lane} if matches(destination.latest_only, topic)}
+    # The nearest later job that is not discarded, or None if that job is not eligible to supersede an earlier job.
     successor: LaneJob | None = None
     for job in reversed(lane):
-        reason = _reason(job, successor if job.topic in listed else None, destination, rejected)
+        reason = _discard_reason(job, successor if job.topic in latest_only_topics else None, destination, rejected)
         if reason is None:
             successor = job if job.waits and job.due and job.id not in rejected else None
         else:
-            by = successor.id if successor and reason == "superseded" else None
-            found.append(Discard(job.id, destination.name, job.entity_key, reason, by, destination.max_age_s))
-    return found[::-1]
+            superseded_by = successor.id if successor and reason == "superseded" else None
+            discards.append(
+                Discard(job.id, destination.name, job.entity_key, reason, superseded_by, destination.max_age_s)
+            )
+    return discards[::-1]
 
 
-def _reason(
+def _discard_reason(
     job: LaneJob, successor: LaneJob | None, destination: Destination, rejected: Container[int]
 ) -> DiscardReason | None:
     if job.revived or not job.waits:
         return None
-    left_s = _left_s(job, destination)
-    if left_s <= 0:
+    ttl_s = _time_to_live_s(job, destination)
+    if ttl_s <= 0:
         return "expired"
     if job.id in rejected:
         return "filtered"
-    # The successor would queue behind all other due jobs. An entity that changes more often than that queue is served
-    # would then never be sent. So such a job is superseded when it has been claimed.
+    # Keep a job that holds its entity's position in the destination's queue, because its successor would start at the
+    # back. An entity that changes faster than the queue drains would then never be sent. Such a job is instead
+    # superseded after it has been claimed.
     if successor is None or job.holds_position:
         return None
-    same = (successor.topic, successor.tenant) == (job.topic, job.tenant)
-    return "superseded" if same and _left_s(successor, destination) >= left_s else None
+    is_same_kind = (successor.topic, successor.tenant) == (job.topic, job.tenant)
+    return "superseded" if is_same_kind and _time_to_live_s(successor, destination) >= ttl_s else None
 
 
-def _left_s(job: LaneJob, destination: Destination) -> float:
+def _time_to_live_s(job: LaneJob, destination: Destination) -> float:
     if destination.max_age_s is None:
         return job.expires_in_s
     return min(job.expires_in_s, destination.max_age_s - job.age_s)

@@ -1,6 +1,6 @@
-"""Reads a path into a payload, for filters and bodies.
+"""Parses the JSONPath expressions in filters and body templates.
 
-A path is a singular query of JSONPath (RFC 9535): it has only names and indexes, so it selects at most one value.
+Only singular queries (RFC 9535) are supported. They consist of names and indexes, so they select at most one value.
 """
 
 import json
@@ -18,14 +18,14 @@ _STEP = re.compile(
 
 
 def parse_path(text: str, start: int) -> tuple[JsonPath, int]:
-    """Returns the path whose `$` is at `start`, and the position of the first character that is no part of it."""
+    """Parses the path that starts with the `$` at index `start`. Returns the path and the index just after it."""
     steps, position = list[str | int](), start + 1
-    while found := _STEP.match(text, position):
+    while match := _STEP.match(text, position):
         try:
-            steps.append(_step(found))
-        except ValueError:  # an escape that JSON does not have
+            steps.append(_parse_step(match))
+        except ValueError:  # invalid JSON escape sequence
             break
-        position = found.end()
+        position = match.end()
     return tuple(steps), position
 
 
@@ -34,7 +34,7 @@ def format_path(path: JsonPath) -> str:
     return "$" + "".join(f".{step}" if str(step).isidentifier() else f"[{json.dumps(step)}]" for step in path)
 
 
-def _step(found: re.Match[str]) -> str | int:
-    if found["index"]:
-        return int(found["index"])
-    return str(json.loads(found["double"]) if found["double"] else found["name"] or found["single"])
+def _parse_step(match: re.Match[str]) -> str | int:
+    if match["index"]:
+        return int(match["index"])
+    return str(json.loads(match["double"]) if match["double"] else match["name"] or match["single"])

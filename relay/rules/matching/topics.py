@@ -1,11 +1,11 @@
-"""Which topics belong to the relay, and which match a pattern."""
+"""Topic pattern matching, and the topics that are reserved for the relay's own events."""
 
 import re
 from collections.abc import Collection, Iterable
 
-# The function outbox.is_event_topic has the same rule.
+# Must match the SQL function outbox.is_event_topic.
 _EVENT_TOPIC = re.compile(r"relay\.((backfill|destination|endpoint|entity|job|replay)\.|operation$)")
-#: The events that exist; docs/operate/events.md describes them.
+#: The topics of the events that the relay emits. See docs/operate/events.md.
 EVENT_TOPICS = (
     "relay.job.dead",
     "relay.job.delayed",
@@ -25,25 +25,35 @@ EVENT_TOPICS = (
 
 
 def is_event_topic(topic: str) -> bool:
-    """Whether a topic is reserved for events of the relay. A subscription to `*` does not include these."""
+    """Whether a topic is reserved for the relay's own events. The pattern `*` does not match reserved topics."""
     return _EVENT_TOPIC.match(topic) is not None
 
 
 def matches(patterns: Iterable[str], topic: str) -> bool:
-    """Whether one of the patterns matches a topic, as those of a subscription do: a topic, `prefix.*` or `*`."""
+    """Whether any subscription pattern matches `topic`. A pattern is an exact topic, `prefix.*` or `*`."""
     return any(
-        not is_event_topic(topic) if each == "*" else topic.startswith(each[:-1]) if each[-1] == "*" else topic == each
-        for each in patterns
+        not is_event_topic(topic)
+        if pattern == "*"
+        else topic.startswith(pattern[:-1])
+        if pattern[-1] == "*"
+        else topic == pattern
+        for pattern in patterns
     )
 
 
-def find_uncovered(wanted: Iterable[str], patterns: Collection[str]) -> list[str]:
-    """Returns the topics and patterns in `wanted` of which a subscription to `patterns` misses some jobs."""
-    # `relay.*` has the relay's events, which `*` lacks.
-    narrow = [each for each in patterns if each != "*"]
-    return sorted({each for each in wanted if not matches(narrow if each == "relay.*" else patterns, each)})
+def find_uncovered(required: Iterable[str], patterns: Collection[str]) -> list[str]:
+    """Returns the topics and patterns in `required` that a subscription to `patterns` does not fully cover."""
+    # `*` does not cover `relay.*`, because only `relay.*` matches the relay's own events.
+    without_catch_all = [pattern for pattern in patterns if pattern != "*"]
+    return sorted(
+        {
+            pattern
+            for pattern in required
+            if not matches(without_catch_all if pattern == "relay.*" else patterns, pattern)
+        }
+    )
 
 
 def matching_patterns(topic: str) -> list[str]:
-    """Returns every pattern that matches a topic which is not the relay's."""
-    return [topic, "*", *(topic[: found.end()] + "*" for found in re.finditer(r"\.", topic))]
+    """Returns every pattern that matches `topic`, which must not be a reserved event topic."""
+    return [topic, "*", *(topic[: dot.end()] + "*" for dot in re.finditer(r"\.", topic))]

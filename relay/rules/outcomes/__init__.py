@@ -1,1 +1,4 @@
-"""What a response means, and what is kept of it. `relay.engine.deliver.outcome` decides what becomes of the job."""
+"""Classifies HTTP responses and redacts them for storage.
+
+`relay.engine.deliver.outcome` uses the classification to decide what happens to the job.
+"""

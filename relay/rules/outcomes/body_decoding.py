@@ -1,7 +1,7 @@
 """Decodes a complete response body for `success_when`.
 
-Charset declarations are often missing or wrong, so a body can have more than one plausible decoding. The result says
-how far they can be trusted: with a wrong decoding, a check would miss the error message that it looks for.
+Charset declarations are often missing or wrong, so a body can have more than one plausible decoding. The result also
+records how reliable the decodings are, because a wrong decoding could make a check miss an error message.
 """
 
 import codecs
@@ -10,19 +10,20 @@ from typing import NamedTuple
 
 from relay.rules.outcomes.response_body import charset_codec, header_codec
 
-# The UTF-32 marks come first, because one of them starts with a UTF-16 mark.
+# UTF-32 comes first, because the UTF-32 LE byte order mark starts with the UTF-16 LE byte order mark.
 _BOMS = {
     codecs.BOM_UTF32_LE: "utf_32_le",
     codecs.BOM_UTF32_BE: "utf_32_be",
     codecs.BOM_UTF16_LE: "utf_16_le",
     codecs.BOM_UTF16_BE: "utf_16_be",
 }
-# An XML prolog, or either form of the HTML meta tag. Browsers also search only the first 1,024 bytes.
+# Matches a charset declaration in an XML prolog or an HTML meta tag. As in browsers, only the first 1,024 bytes are
+# searched.
 _DECLARATION = re.compile(
     rb"""<(?:\?xml\s[^>]*?encoding|meta\s[^>]*?charset)\s*=\s*["']?([\w.:-]{1,40})""", re.IGNORECASE
 )
 _DECLARATION_BYTES = 1024
-# gzip, zlib and Zstandard. A single-byte charset would decode them without an error.
+# Magic numbers of gzip, zlib and Zstandard. A single-byte charset would decode compressed data without an error.
 _COMPRESSED = re.compile(rb"\x1f\x8b|\x78[\x01\x9c\xda]|\x28\xb5\x2f\xfd")
 _CONTROL = re.compile(r"[\x00-\x08\x0e-\x1f]")
 _JSON_OR_MARKUP = re.compile(r'\s*(?:\{\s*"|\[\s*["{]|<[?!a-zA-Z])')
@@ -38,7 +39,7 @@ class DecodedBody(NamedTuple):
     texts: tuple[str, ...] = ()
     #: Whether the charset is known and every byte is valid in it.
     is_exact: bool = False
-    #: Whether the first text has all ASCII characters right, even if other characters are wrong.
+    #: Whether ASCII characters are decoded correctly in `texts[0]`, even if other characters are not.
     preserves_ascii: bool = False
 
 
@@ -48,17 +49,18 @@ def decode_body(body: bytes, content_type: str) -> DecodedBody:
         return DecodedBody()
     for bom, codec in _BOMS.items():
         if body.startswith(bom):
-            return _exact(_strict(body, codec)) or _guess_wide(body, codec)
+            return _exact_result(_decode_strict(body, codec)) or _guess_wide(body, codec)
     body = _without_terminator(body, header_codec(content_type))
     if b"\0" in body:
         return _decode_wide(body, header_codec(content_type))
     declared = [] if body.startswith(codecs.BOM_UTF8) else _declared_codecs(body, content_type)
-    if "iso2022_jp" in declared and (decoded := _exact(_strict(body, "iso2022_jp"))):
-        return decoded  # it uses only ASCII bytes, so it would pass for UTF-8
+    if "iso2022_jp" in declared and (decoded := _exact_result(_decode_strict(body, "iso2022_jp"))):
+        return decoded  # ISO-2022-JP uses only ASCII bytes, so it would be mistaken for UTF-8
     # Servers often declare a default charset for UTF-8, and text in another charset is rarely valid UTF-8.
-    if (text := _strict(body, "utf_8")) is not None:
-        # The exception is UTF-16: Cyrillic letters, for example, consist of two ASCII bytes.
-        others = [_strict(body, codec) for codec in declared if body.isascii()]
+    if (text := _decode_strict(body, "utf_8")) is not None:
+        # UTF-16 can look like ASCII, however: a Cyrillic letter, for example, is two ASCII bytes. So for an all-ASCII
+        # body, also try the declared charsets.
+        others = [_decode_strict(body, codec) for codec in declared if body.isascii()]
         return DecodedBody(tuple(dict.fromkeys([text, *filter(None, others)])), is_exact=True, preserves_ascii=True)
     return _decode_legacy(body, declared)
 
@@ -71,24 +73,25 @@ def _without_terminator(body: bytes, declared: str | None) -> bytes:
 
 
 def _declared_codecs(body: bytes, content_type: str) -> list[str]:
-    found = _DECLARATION.search(body, 0, _DECLARATION_BYTES)
-    # A declaration that is readable as ASCII cannot be in UTF-16, although .NET often writes that.
-    inline = charset_codec(found[1].decode()) if found else None
-    both = header_codec(content_type), None if inline and inline.startswith("utf_16") else inline
-    return list(filter(None, both))
+    match = _DECLARATION.search(body, 0, _DECLARATION_BYTES)
+    # Ignore an inline UTF-16 declaration, which .NET often writes: a body in which it is readable as ASCII is not
+    # UTF-16.
+    inline = charset_codec(match[1].decode()) if match else None
+    candidates = header_codec(content_type), None if inline and inline.startswith("utf_16") else inline
+    return list(filter(None, candidates))
 
 
 def _decode_legacy(body: bytes, declared: list[str]) -> DecodedBody:
     """Decodes a body that has no NUL bytes and is not valid UTF-8."""
     escaped = body.removeprefix(codecs.BOM_UTF8).decode(errors="surrogateescape")
-    # Covers both UTF-8 with a few invalid bytes and Windows-1252, the most common undeclared charset.
+    # This fallback handles both UTF-8 with a few invalid bytes and Windows-1252, the most common undeclared charset.
     guess = escaped.translate(_AS_CP1252)
     is_text = not _CONTROL.search(guess)
     is_readable = is_text and _is_readable(escaped, _INVALID_BYTE)
     if is_readable:
-        # Nearly any bytes are valid UTF-16, so that declaration would hide readable text.
+        # Ignore a UTF-16 declaration. Almost any bytes are valid UTF-16, so it would turn readable text into garbage.
         declared = [codec for codec in declared if not codec.startswith("utf_16")]
-    if exact := list(filter(None, (_strict(body, codec) for codec in declared))):
+    if exact := list(filter(None, (_decode_strict(body, codec) for codec in declared))):
         return DecodedBody((*exact, guess), is_exact=True, preserves_ascii=True)
     if not is_text:
         return DecodedBody()
@@ -99,34 +102,34 @@ def _decode_legacy(body: bytes, declared: list[str]) -> DecodedBody:
 def _decode_wide(body: bytes, declared: str | None) -> DecodedBody:
     """Decodes UTF-16 or UTF-32 without a byte order mark. The NUL bytes of ASCII characters reveal the byte order."""
     for codec in ("utf_32_le", "utf_32_be"):
-        if (text := _strict(body, codec)) and _is_readable(text, _NOT_ASCII):
+        if (text := _decode_strict(body, codec)) and _is_readable(text, _NOT_ASCII):
             return _guess_wide(body, codec)
     codec = "utf_16_be" if body[::2].count(0) > body[1::2].count(0) else "utf_16_le"
     guess = _guess_wide(body, codec)
     if guess.is_exact or not (declared and declared.startswith("utf_16")):
         return guess
-    return _exact(_strict(body, codec if declared == "utf_16" else declared)) or guess
+    return _exact_result(_decode_strict(body, codec if declared == "utf_16" else declared)) or guess
 
 
 def _guess_wide(body: bytes, codec: str) -> DecodedBody:
     text = _decode(body, codec, "replace")
     if text is None or _CONTROL.search(text):
         return DecodedBody()
-    # Other charsets, read as UTF-16, turn into mostly Chinese characters.
+    # Text in another charset decodes as UTF-16 without an error, but yields mostly Chinese characters.
     is_readable = _is_readable(text, _NOT_ASCII)
     return DecodedBody((text,), is_exact=is_readable and "\ufffd" not in text, preserves_ascii=is_readable)
 
 
-def _is_readable(text: str, doubtful: re.Pattern[str]) -> bool:
-    """Whether a guessed text starts like JSON or markup, or at most a third of its characters are doubtful."""
-    return bool(_JSON_OR_MARKUP.match(text)) or 3 * len(doubtful.findall(text)) <= len(text)
+def _is_readable(text: str, suspicious: re.Pattern[str]) -> bool:
+    """Whether `text` starts like JSON or markup, or at most a third of its characters match `suspicious`."""
+    return bool(_JSON_OR_MARKUP.match(text)) or 3 * len(suspicious.findall(text)) <= len(text)
 
 
-def _exact(text: str | None) -> DecodedBody | None:
+def _exact_result(text: str | None) -> DecodedBody | None:
     return None if text is None else DecodedBody((text,), is_exact=True, preserves_ascii=True)
 
 
-def _strict(body: bytes, codec: str) -> str | None:
+def _decode_strict(body: bytes, codec: str) -> str | None:
     return _decode(body, codec, "strict")
 
 

@@ -1,4 +1,4 @@
-"""Recognises a firewall's challenge, which only a browser can pass. The receiver has not seen such a request.
+"""Detects firewall challenges, such as CAPTCHAs. A challenged request never reaches the receiver.
 
 A firewall is listed only if its documentation, or several independent public sources, confirm the header:
 
@@ -9,7 +9,7 @@ A firewall is listed only if its documentation, or several independent public so
 
 from collections.abc import Mapping
 
-#: The header and the value by which each firewall marks a challenge.
+#: Response headers that identify a challenge, as (header, value, firewall name).
 CHALLENGES = (
     ("x-amzn-waf-action", "challenge", "AWS WAF"),
     ("x-amzn-waf-action", "captcha", "AWS WAF"),
@@ -20,7 +20,7 @@ CHALLENGES = (
 
 
 def detect_firewall(headers: Mapping[str, str]) -> str | None:
-    """Return the name of the firewall whose challenge has these headers, or None."""
+    """Return the firewall's name if these response headers indicate a challenge, otherwise None."""
     for header, value, firewall in CHALLENGES:
         if header in headers and value in headers[header].lower().replace(",", " ").split():
             return firewall

@@ -1,7 +1,7 @@
-"""Removes credentials from what a receiver or a proxy answered, since some of them repeat the request.
+"""Redacts credentials from responses, because some receivers and proxies echo the request.
 
-An escape can be written in too many ways to list, so the response is unescaped before it is searched. Base64 and
-hexadecimal have few forms, so the credential is encoded instead.
+A credential can be escaped in too many ways to enumerate, so the response is unescaped before it is searched. Base64
+and hexadecimal have few variants, so for those encodings the credential is encoded and then searched for.
 """
 
 import base64
@@ -18,29 +18,36 @@ from urllib.parse import quote, quote_plus, unquote
 from relay.model.delivery import RequestResult, Response
 from relay.model.destination import Destination
 
-MIN_CREDENTIAL_LENGTH = 12  # a word with this many characters or more may be a credential
-# A secret value can also be a setting such as `live`. Withholding that would garble responses.
+MIN_CREDENTIAL_LENGTH = 12  # a word of at least this length is treated as a possible credential
+# Shorter secret values are not redacted. They can be ordinary words such as `live`, and redacting those would garble
+# responses.
 MIN_SECRET_LENGTH = 6
 
-_WITHHELD = b"[withheld]"
-_MOST_BYTES = 4096  # of outbox.attempt.response; a short credential is replaced by a longer text
-_LAYERS = 3  # of escapes within escapes, such as a URL in JSON in HTML
-_SHORTEST_ENCODED = 4  # characters; fewer would be found in any text
-# Characters of the start of a credential that are withheld: where the response ends, and anywhere else.
-_SHORTEST_CUT, _SHORTEST_PART = 8, 16
-# Line breaks and the zero bytes of UTF-16 count as escapes of nothing.
+_PLACEHOLDER = b"[withheld]"
+_MAX_BYTES = 4096  # size limit of outbox.attempt.response; redaction can make a body longer
+_MAX_ESCAPE_LAYERS = 3  # levels of nested escaping to undo, such as a URL in JSON in HTML
+_MIN_ENCODED_LENGTH = 4  # a shorter hex or base64 string would match almost any text
+# A truncated credential is redacted too, if at least this many of its leading characters appear: the first limit
+# applies at the end of the response, and the second anywhere else.
+_MIN_PREFIX_AT_END, _MIN_PREFIX_ELSEWHERE = 8, 16
+# Matches URL, HTML and JSON escapes. Also matches line breaks and the NUL bytes of UTF-16, which unescaping removes.
 _ESCAPE = re.compile(
     rb"%[0-9A-Fa-f]{2}|&#?[0-9A-Za-z]{1,8};|\r|\n|\0"
     rb"|\\(?:u[Dd][89ABab][0-9A-Fa-f]{2}\\u[0-9A-Fa-f]{4}|u[0-9A-Fa-f]{4}|x[0-9A-Fa-f]{2}|[nrt/\\\"'])"
 )
-# Base64 for URLs has "-" and "_" for "+" and "/", and a form has "+" for a space.
-_ALIKE = bytes.maketrans(b"-_ ", b"+/+")
+# Maps interchangeable characters to one spelling: base64url uses "-" and "_" for "+" and "/", and form encoding uses
+# "+" for a space.
+_EQUIVALENT_CHARACTERS = bytes.maketrans(b"-_ ", b"+/+")
 
 _Span = tuple[int, int]
 
 
-class _Form(NamedTuple):
-    """A text to search for, and how many characters before and after it also have bits of the credential."""
+class _Variant(NamedTuple):
+    """One encoding of a credential to search for.
+
+    `before` and `after` are the numbers of adjacent characters to redact with a match. In base64, those characters
+    contain some bits of the credential.
+    """
 
     text: bytes
     before: int = 0
@@ -48,7 +55,7 @@ class _Form(NamedTuple):
 
 
 def attempt_redactions(destination: Destination, result: RequestResult | None = None) -> Iterator[str]:
-    """Yield the credentials of a destination, and those of the request that ended with `result`."""
+    """Yield the strings to redact from an attempt: the destination's credentials and any that the request used."""
     yield from destination.redactions
     yield from (
         word for _, value in destination.headers for word in value.split() if len(word) >= MIN_CREDENTIAL_LENGTH
@@ -62,103 +69,106 @@ def attempt_redactions(destination: Destination, result: RequestResult | None = 
 
 
 def url_redactions(url: str) -> list[str]:
-    """Return what a receiver may repeat of a secret URL: all that follows the host, and each long word in it."""
+    """Return the parts of a secret URL that a receiver may echo: the path with its query, and each long component."""
     rest = url.partition("://")[2]
-    found = {word for word in re.split("[/?&=]", rest)[1:] if len(word) >= MIN_CREDENTIAL_LENGTH}
+    parts = {word for word in re.split("[/?&=]", rest)[1:] if len(word) >= MIN_CREDENTIAL_LENGTH}
     if target := rest.partition("/")[2]:
-        found.add(f"/{target}")
-    return sorted(found | {unquote(each) for each in found})
+        parts.add(f"/{target}")
+    return sorted(parts | {unquote(part) for part in parts})
 
 
 def redact(body: bytes, redactions: Iterable[str]) -> bytes:
-    """Return the first 4 KiB of `body` without the credentials `withheld`.
+    """Replace each credential in `redactions` with `[withheld]`, and return the first 4 KiB of the result.
 
-    They are found in any letter case as text, in hexadecimal, or anywhere within base64; each of these also escaped for
-    a URL, JSON or HTML, broken into lines, or cut short.
+    Matching is case-insensitive. A credential is found as plain text, in hexadecimal, or at any offset in base64 data.
+    It is also found if it is URL-, JSON- or HTML-escaped, wrapped across lines, or truncated.
     """
     if not body:
         return body
-    forms = {form for each in set(redactions) for form in _forms(each)}
+    variants = {variant for credential in set(redactions) for variant in _variants(credential)}
     parts: list[bytes] = []
     kept_from = 0
-    for start, end in sorted(_spans(body, forms, _LAYERS)):
+    for start, end in sorted(_find_spans(body, variants, _MAX_ESCAPE_LAYERS)):
         if start > kept_from or not parts:
-            parts += [body[kept_from:start], _WITHHELD]
+            parts += [body[kept_from:start], _PLACEHOLDER]
         kept_from = max(kept_from, end)
-    return b"".join([*parts, body[kept_from:]])[:_MOST_BYTES]
+    return b"".join([*parts, body[kept_from:]])[:_MAX_BYTES]
 
 
-def _forms(credential: str) -> Iterator[_Form]:
-    # What looks like an escape in a credential is unescaped with the response.
+def _variants(credential: str) -> Iterator[_Variant]:
+    # The credential itself may contain text that looks like an escape. Unescaping the response changes that text, so
+    # search for the unescaped credential too.
     data = credential.encode()
-    for _ in range(_LAYERS + 1):
+    for _ in range(_MAX_ESCAPE_LAYERS + 1):
         if data:
-            yield _Form(_folded(data))
-        data = _unescaped(data)
-    # As a header, a body and a form of the relay have it. The receiver may put that into JSON before it encodes it.
+            yield _Variant(_normalize(data))
+        data = _unescape(data)
+    # The relay sends a credential verbatim in a header, JSON-escaped in a body, or form-encoded. The receiver may
+    # JSON-escape it again before converting it to hex or base64.
     sent = {credential, json.dumps(credential, ensure_ascii=False)[1:-1], quote_plus(credential)}
-    in_json = {json.dumps(each, ensure_ascii=is_ascii)[1:-1] for each in sent for is_ascii in (True, False)}
-    for text in {*sent, *in_json, *(each.replace("/", "\\/") for each in in_json), quote(credential, safe="")}:
-        yield from (form for form in _encoded(text.encode()) if len(form.text) >= _SHORTEST_ENCODED)
+    in_json = {json.dumps(value, ensure_ascii=is_ascii)[1:-1] for value in sent for is_ascii in (True, False)}
+    for text in {*sent, *in_json, *(value.replace("/", "\\/") for value in in_json), quote(credential, safe="")}:
+        yield from (variant for variant in _encoded_variants(text.encode()) if len(variant.text) >= _MIN_ENCODED_LENGTH)
 
 
-def _encoded(data: bytes) -> Iterator[_Form]:
-    """Yield `data` in hexadecimal, and in base64 at each of the three positions that it can have in a group."""
-    yield _Form(data.hex().encode())
+def _encoded_variants(data: bytes) -> Iterator[_Variant]:
+    """Yield `data` in hexadecimal, and in base64 at each of the three possible offsets within a 3-byte group."""
+    yield _Variant(data.hex().encode())
     for offset in range(3):
-        # A character has six bits. The first and the last one may share them with the neighbours of `data`.
+        # A base64 character encodes 6 bits, so the first and last characters may also depend on the bytes around
+        # `data`. Exclude those characters from the search text.
         first, shared_first = divmod(8 * offset, 6)
         last, shared_last = divmod(8 * (offset + len(data)), 6)
         before, after = int(shared_first > 0), int(shared_last > 0)
-        yield _Form(_folded(base64.b64encode(bytes(offset) + data)[first + before : last]), before, after)
+        yield _Variant(_normalize(base64.b64encode(bytes(offset) + data)[first + before : last]), before, after)
 
 
-def _spans(data: bytes, forms: set[_Form], layers: int) -> list[_Span]:
-    """Return where the forms are in `data`, under up to `layers` of escapes."""
-    folded = _folded(data)
-    found = [
-        (max(0, start - form.before), min(len(data), end + form.after))
-        for form in forms
-        for start, end in _matches(folded, form.text)
+def _find_spans(data: bytes, variants: set[_Variant], layers: int) -> list[_Span]:
+    """Return the byte ranges of `data` that match any variant, undoing up to `layers` levels of escaping."""
+    normalized = _normalize(data)
+    spans = [
+        (max(0, start - variant.before), min(len(data), end + variant.after))
+        for variant in variants
+        for start, end in _find_matches(normalized, variant.text)
     ]
-    if layers and (plain := _unescaped(data)) != data and (inner := _spans(plain, forms, layers - 1)):
-        origins = list(_origins(data))
-        found += [(origins[start][0], origins[end - 1][1]) for start, end in inner]
-    return found
+    if layers and (plain := _unescape(data)) != data and (inner := _find_spans(plain, variants, layers - 1)):
+        source_spans = list(_source_spans(data))
+        spans += [(source_spans[start][0], source_spans[end - 1][1]) for start, end in inner]
+    return spans
 
 
-def _matches(data: bytes, text: bytes) -> Iterator[_Span]:
-    """Yield where `data` has `text`, or enough of its start."""
+def _find_matches(data: bytes, text: bytes) -> Iterator[_Span]:
+    """Yield the byte ranges of `data` that match `text` or a sufficiently long prefix of `text`."""
     end = 0
-    while (start := data.find(text[:_SHORTEST_CUT], end)) >= 0:
-        # If `text` repeats itself, a part of it can overlap the whole.
+    while (start := data.find(text[:_MIN_PREFIX_AT_END], end)) >= 0:
+        # If `text` is repetitive, a full match can begin inside this partial match.
         if (whole := data.find(text, start, start + 2 * len(text) - 1)) >= 0:
             yield whole, whole + len(text)
         end = start + sum(takewhile(bool, map(eq, data[start : start + len(text)], text)))
-        if end - start >= min(len(text), _SHORTEST_PART) or end == len(data):
+        if end - start >= min(len(text), _MIN_PREFIX_ELSEWHERE) or end == len(data):
             yield start, end
 
 
-def _folded(data: bytes) -> bytes:
-    return data.lower().translate(_ALIKE)
+def _normalize(data: bytes) -> bytes:
+    return data.lower().translate(_EQUIVALENT_CHARACTERS)
 
 
-def _unescaped(data: bytes) -> bytes:
-    return _ESCAPE.sub(lambda found: _meaning(found[0]), data)
+def _unescape(data: bytes) -> bytes:
+    return _ESCAPE.sub(lambda match: _decode_escape(match[0]), data)
 
 
-def _origins(data: bytes) -> Iterator[_Span]:
-    """Yield for each byte of `_unescaped(data)` where it comes from."""
+def _source_spans(data: bytes) -> Iterator[_Span]:
+    """Yield, for each byte of `_unescape(data)`, the byte range of `data` that produced it."""
     position = 0
-    for found in _ESCAPE.finditer(data):
-        yield from ((index, index + 1) for index in range(position, found.start()))
-        yield from [found.span()] * len(_meaning(found[0]))
-        position = found.end()
+    for match in _ESCAPE.finditer(data):
+        yield from ((index, index + 1) for index in range(position, match.start()))
+        yield from [match.span()] * len(_decode_escape(match[0]))
+        position = match.end()
     yield from ((index, index + 1) for index in range(position, len(data)))
 
 
 @functools.lru_cache(maxsize=1024)
-def _meaning(escape: bytes) -> bytes:
+def _decode_escape(escape: bytes) -> bytes:
     text = escape.decode()
     if text.startswith(("%", "\\x")):
         return bytes.fromhex(text[-2:])

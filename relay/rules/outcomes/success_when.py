@@ -1,4 +1,4 @@
-"""Applies `success_when` to a response whose status counts as delivered."""
+"""Checks the body of an otherwise successful response against the `success_when` setting."""
 
 import re
 from dataclasses import replace
@@ -23,23 +23,23 @@ from relay.rules.outcomes.body_decoding import DecodedBody, decode_body
 _ASCII_RUN = re.compile(r"[\x00-\x7f]+")
 
 
-def check_body(answer: Response, destination: Destination, form: RequestTemplate) -> BodyCheckError | None:
+def check_body(response: Response, destination: Destination, template: RequestTemplate) -> BodyCheckError | None:
     """Returns why the body fails the check, or None if it passes or no check applies.
 
-    The check of the `requests` entry takes precedence for the statuses that it covers.
+    The request template's `success_when` overrides the destination's, for the statuses that it covers.
     """
-    if answer.status in BODILESS_STATUSES or form.method == "OPTIONS":
+    if response.status in BODILESS_STATUSES or template.method == "OPTIONS":
         return None
-    for check in (form.success_when, destination.success_when):
-        if check and (not check.statuses or answer.status in check.statuses):
-            return _fault(check, answer)
+    for check in (template.success_when, destination.success_when):
+        if check and (not check.statuses or response.status in check.statuses):
+            return _run_check(check, response)
     return None
 
 
-def _fault(check: ResponseCheck, answer: Response) -> BodyCheckError | None:
-    if isinstance(answer.full_body, BodyCheckError):
-        return answer.full_body
-    body = decode_body(answer.full_body, answer.headers.get("content-type", ""))
+def _run_check(check: ResponseCheck, response: Response) -> BodyCheckError | None:
+    if isinstance(response.full_body, BodyCheckError):
+        return response.full_body
+    body = decode_body(response.full_body, response.headers.get("content-type", ""))
     if not body.texts:
         return BodyCheckError.NOT_TEXT
     if body.is_exact and len(body.texts) == 1:
@@ -60,7 +60,7 @@ def _evaluate_ambiguous(predicate: Predicate, body: DecodedBody) -> bool | None:
     if isinstance(predicate, Exists) and not predicate.wanted:
         return _evaluate_ambiguous(Junction("not", (replace(predicate, wanted=True),)), body)
     if not isinstance(predicate, Junction):
-        return _matches(predicate, body)
+        return _evaluate_condition(predicate, body)
     results = {_evaluate_ambiguous(part, body) for part in predicate.parts}
     decisive = predicate.kind != "all"
     if None in results and decisive not in results:
@@ -68,17 +68,20 @@ def _evaluate_ambiguous(predicate: Predicate, body: DecodedBody) -> bool | None:
     return all(results) if predicate.kind == "all" else any(results) == (predicate.kind == "any")
 
 
-def _matches(condition: Condition, body: DecodedBody) -> bool | None:
-    """A match is evidence that the decoding is right, but the lack of a match can be a decoding error."""
-    first = evaluate_text(condition, body.texts[0])
-    if all(each.isascii() for each in _strings(condition)):
-        return first if first or body.preserves_ascii else None
+def _evaluate_condition(condition: Condition, body: DecodedBody) -> bool | None:
+    """Evaluates one condition against a body whose charset is uncertain. Returns None if the result is unreliable.
+
+    A match is evidence that the decoding is correct, but a mismatch may be caused by a wrong decoding.
+    """
+    primary_result = evaluate_text(condition, body.texts[0])
+    if all(string.isascii() for string in _string_operands(condition)):
+        return primary_result if primary_result or body.preserves_ascii else None
     if isinstance(condition, Comparison):  # wrongly decoded text can sort on either side of the bound
-        return first if body.is_exact else None
-    if first or any(evaluate_text(condition, text) for text in body.texts[1:]):
+        return primary_result if body.is_exact else None
+    if primary_result or any(evaluate_text(condition, text) for text in body.texts[1:]):
         return True
     if body.is_exact:
-        return first
+        return primary_result
     if isinstance(condition, Contains) and body.preserves_ascii:
         # A body without "chec" does not contain "échec" in any charset.
         ascii_parts = _ASCII_RUN.findall(condition.substring)
@@ -86,7 +89,7 @@ def _matches(condition: Condition, body: DecodedBody) -> bool | None:
     return None
 
 
-def _strings(condition: Condition) -> list[str]:
+def _string_operands(condition: Condition) -> list[str]:
     """Returns the keys and values that a condition compares with the body."""
     operands: tuple[object, ...]
     match condition:
@@ -98,4 +101,4 @@ def _strings(condition: Condition) -> list[str]:
             operands = (*path, *others)
         case Prefix(path, operand) | Comparison(path, _, operand):
             operands = (*path, operand)
-    return [each for each in operands if isinstance(each, str)]
+    return [item for item in operands if isinstance(item, str)]

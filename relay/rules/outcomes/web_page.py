@@ -1,12 +1,12 @@
-"""Recognises the body of a 2xx that hardly comes from a webhook's handler: a web page, or a fatal error of PHP.
+"""Detects a 2xx response body that is unlikely to come from a webhook handler: an HTML page or a PHP fatal error.
 
-Content-Type tells nothing, since Express, Flask and Django give text/html even to a bare "OK".
+Content-Type is of no use here, because Express, Flask and Django send text/html even for a plain "OK".
 """
 
 import re
 
-# PHP without a php.ini prints its errors with the status 200: as HTML, or as text if `html_errors` is off. A warning
-# does not count, since the script goes on.
+# Without a php.ini, PHP reports errors with status 200, as HTML or (if `html_errors` is off) as plain text. PHP
+# warnings are not matched, because the script continues after them.
 _WEB_PAGE = re.compile(
     rb"""(?:\xef\xbb\xbf)?\s*+
     (?: (?=<).*?<(?: (?:!doctype\ html|html|head|form)[\s>] | b>(?:fatal|parse)\ error</b>: )
@@ -14,5 +14,6 @@ _WEB_PAGE = re.compile(
     re.IGNORECASE | re.DOTALL | re.VERBOSE,
 )
 
-#: Returns a match if the start of a body is a web page. Every success is tested, so no function wraps it.
+#: Returns a match if a body starts like a web page. It runs for every successful response, so it is a bound method
+#: rather than a wrapper function.
 match_web_page = _WEB_PAGE.match

@@ -1,1 +1,1 @@
-"""How a job becomes a request: its method, path, headers, body and signatures."""
+"""Builds the HTTP request for a job: its method, path, headers, body and signatures."""

@@ -1,10 +1,10 @@
-"""Reads a body from the plain values of YAML: JSON whose texts may have fields.
+"""Parses a request body template that was loaded from YAML: a JSON value whose strings may contain `{field}`s.
 
     text  = any of: a character other than a brace, {{, }}, field
     field = {NAME} | {PATH} | {NAME|JSON} | {PATH|JSON}
 
-The JSON after the bar is the field's default. The result is finished JSON with gaps, so its structure is settled before
-any job is seen.
+The JSON after `|` is the field's default value. A parsed template is serialized JSON with placeholders, so its
+structure is fixed before any job is rendered.
 """
 
 import json
@@ -32,17 +32,18 @@ FIELD_NAMES = (
     "payload_text",
 )
 MAX_FIELDS = 200
-#: The largest payload fits as `{payload_text}`, although its escapes can double it.
+#: The size limit of a rendered body. It leaves room for the largest payload as `{payload_text}`, which escaping can
+#: double in size.
 MAX_BODY_BYTES = 4 << 20
-#: What people see in place of a secret.
+#: Replaces a secret when a body is displayed.
 REDACTED = "[withheld]"
 
-_PLAIN = re.compile(r"(?:[^{}]|\{\{|\}\})*+")
+_LITERAL_TEXT = re.compile(r"(?:[^{}]|\{\{|\}\})*+")
 _NAME = re.compile(r"\w*")
-_DOUBLED = re.compile(r"(?<!\{)\{\{ *([^{} ]+) *\}\}")
+_DOUBLE_BRACED = re.compile(r"(?<!\{)\{\{ *([^{} ]+) *\}\}")
 _BAR = re.compile(r" *\| *")
 _END = re.compile(r" *\}")
-_BRACES = "write {{ and }} for literal braces"
+_BRACES_HINT = "write {{ and }} for literal braces"
 _encode = json.JSONEncoder(ensure_ascii=False).encode
 _skip_value = json.JSONDecoder().raw_decode
 
@@ -50,53 +51,55 @@ _Part = str | BodyField | BodySecret
 
 
 class BodySyntaxError(ValueError):
-    """What is wrong with the part of a body at `place`."""
+    """A syntax error at `location` in a body template."""
 
-    def __init__(self, location: Location, sentence: str) -> None:
-        super().__init__(sentence)
+    def __init__(self, location: Location, message: str) -> None:
+        super().__init__(message)
         self.location = location
 
 
-def parse_body(written: object) -> BodyTemplate:
-    """Returns the body. A value of `written` may be a BodySecret. Raises BodySyntaxError."""
+def parse_body(raw: object) -> BodyTemplate:
+    """Parses a body template, whose values may include BodySecret objects. Raises BodySyntaxError if it is invalid."""
     parts: list[bytes | BodyField | BodySecret] = []
-    for _, group in groupby(_bounded(_parts(written, ())), key=type):
+    for _, group in groupby(_enforce_limits(_value_parts(raw, ())), key=type):
         run = list(group)
-        if texts := [each for each in run if isinstance(each, str)]:
+        if texts := [part for part in run if isinstance(part, str)]:
             parts.append("".join(texts).encode())
-        parts += [each for each in run if not isinstance(each, str)]
-    fields = [each for each in parts if isinstance(each, BodyField)]
+        parts += [part for part in run if not isinstance(part, str)]
+    fields = [part for part in parts if isinstance(part, BodyField)]
     paths: PathTree = {}
-    for each in fields:
+    for part in fields:
         level = paths
-        for step in each.path or ():
+        for step in part.path or ():
             level = level.setdefault(step, {})
-    return BodyTemplate(tuple(parts), write_json(written, ensure_ascii=False, default=lambda _secret: REDACTED), paths)
+    return BodyTemplate(tuple(parts), write_json(raw, ensure_ascii=False, default=lambda _secret: REDACTED), paths)
 
 
 def required_fields(body: BodyTemplate) -> list[str]:
     """Returns the names of a body's fields that have no default."""
-    return [each.name for each in body.parts if isinstance(each, BodyField) and each.default is None]
+    return [part.name for part in body.parts if isinstance(part, BodyField) and part.default is None]
 
 
 def is_one_field(body: BodyTemplate) -> bool:
     """Whether the whole body is the value of one field."""
-    return [type(each) for each in body.parts] == [BodyField]
+    return [type(part) for part in body.parts] == [BodyField]
 
 
 def double_braced_fields(body: BodyTemplate) -> list[str]:
-    """Returns the fields that stand in doubled braces, as other template languages have them, and so are none."""
-    return [found[1] for found in _DOUBLED.finditer(body.text) if found[1].startswith("$") or found[1] in FIELD_NAMES]
+    """Returns the field names written as `{{name}}`. This is probably a mistake, because `{{` is a literal brace."""
+    return [
+        match[1] for match in _DOUBLE_BRACED.finditer(body.text) if match[1].startswith("$") or match[1] in FIELD_NAMES
+    ]
 
 
 def payload_fields(body: BodyTemplate) -> list[str]:
     """Returns the names of a body's fields that read the payload."""
-    names = (each.name for each in body.parts if isinstance(each, BodyField))
+    names = (part.name for part in body.parts if isinstance(part, BodyField))
     return [name for name in names if name.startswith(("$", "payload_"))]
 
 
-def _bounded(parts: Iterator[_Part]) -> Iterator[_Part]:
-    """Yields the parts, and raises BodySyntaxError as soon as they are too many for any job."""
+def _enforce_limits(parts: Iterator[_Part]) -> Iterator[_Part]:
+    """Yields `parts`, and raises BodySyntaxError as soon as the template exceeds MAX_FIELDS or MAX_BODY_BYTES."""
     fields = size = 0
     for part in parts:
         if isinstance(part, BodyField):
@@ -112,96 +115,96 @@ def _bounded(parts: Iterator[_Part]) -> Iterator[_Part]:
         yield part
 
 
-def _parts(written: object, place: Location) -> Iterator[_Part]:
-    match written:
+def _value_parts(raw: object, location: Location) -> Iterator[_Part]:
+    match raw:
         case dict():
-            yield from _object(written, place)
+            yield from _object_parts(raw, location)
         case list():
             yield "["
-            for index, each in enumerate(written):
+            for index, item in enumerate(raw):
                 yield "," if index else ""
-                yield from _parts(each, (*place, index))
+                yield from _value_parts(item, (*location, index))
             yield "]"
         case str():
-            yield from _string(_split(written, place))
+            yield from _string_parts(_split(raw, location))
         case BodySecret():
-            yield written
-        case float() if not math.isfinite(written):
-            raise BodySyntaxError(place, "JSON does not support infinity or NaN; quote it if it is text")
+            yield raw
+        case float() if not math.isfinite(raw):
+            raise BodySyntaxError(location, "JSON does not support infinity or NaN; quote it if it is text")
         case _:
-            yield _encode(written)
+            yield _encode(raw)
 
 
-def _object(written: dict[str, object], place: Location) -> Iterator[_Part]:
-    # Helm writes {topic} without quotes in this form.
-    if list(written.values()) == [None] and any(key in FIELD_NAMES or key.startswith("$.") for key in written):
-        raise BodySyntaxError(place, 'YAML reads a field without quotes as a mapping; quote it, as in "{topic}"')
+def _object_parts(raw: dict[str, object], location: Location) -> Iterator[_Part]:
+    # YAML parses an unquoted {topic} as the mapping {"topic": null}, and Helm passes it on in that form.
+    if list(raw.values()) == [None] and any(key in FIELD_NAMES or key.startswith("$.") for key in raw):
+        raise BodySyntaxError(location, 'YAML reads a field without quotes as a mapping; quote it, as in "{topic}"')
     yield "{"
-    for index, (key, value) in enumerate(written.items()):
-        pieces = _split(key, (*place, key))
-        if any(isinstance(each, BodyField) for each in pieces):
-            raise BodySyntaxError((*place, key), f"a key cannot contain a field; {_BRACES}")
+    for index, (key, value) in enumerate(raw.items()):
+        pieces = _split(key, (*location, key))
+        if any(isinstance(piece, BodyField) for piece in pieces):
+            raise BodySyntaxError((*location, key), f"a key cannot contain a field; {_BRACES_HINT}")
         yield "," if index else ""
-        yield from _string(pieces)
+        yield from _string_parts(pieces)
         yield ":"
-        yield from _parts(value, (*place, key))
+        yield from _value_parts(value, (*location, key))
     yield "}"
 
 
-def _string(pieces: list[str | BodyField]) -> Iterator[_Part]:
+def _string_parts(pieces: list[str | BodyField]) -> Iterator[_Part]:
     if len(pieces) == 1 and isinstance(pieces[0], BodyField):
         yield replace(pieces[0], in_string=False)
         return
     yield '"'
-    yield from (_encode(each)[1:-1] if isinstance(each, str) else each for each in pieces)
+    yield from (_encode(piece)[1:-1] if isinstance(piece, str) else piece for piece in pieces)
     yield '"'
 
 
-def _split(text: str, place: Location) -> list[str | BodyField]:
-    """Returns the fields of a text, and what stands between them."""
+def _split(text: str, location: Location) -> list[str | BodyField]:
+    """Splits a template string into literal text and fields."""
     if re.search(r"[\ud800-\udfff]", text):
-        raise BodySyntaxError(place, "has half of a surrogate pair; write the character itself")
+        raise BodySyntaxError(location, "has half of a surrogate pair; write the character itself")
     pieces, position = list[str | BodyField](), 0
     while position < len(text):
-        if (plain := _PLAIN.match(text, position)) and plain[0]:
-            pieces.append(plain[0].replace("{{", "{").replace("}}", "}"))
-            position = plain.end()
+        if (literal := _LITERAL_TEXT.match(text, position)) and literal[0]:
+            pieces.append(literal[0].replace("{{", "{").replace("}}", "}"))
+            position = literal.end()
             continue
         try:
-            found, position = _field(text, position)
+            field, position = _parse_field(text, position)
         except ValueError as error:
-            raise BodySyntaxError(place, f"at character {position + 1}: {error}") from None
-        pieces.append(found)
+            raise BodySyntaxError(location, f"at character {position + 1}: {error}") from None
+        pieces.append(field)
     return pieces
 
 
-def _field(text: str, brace: int) -> tuple[BodyField, int]:
-    """Returns the field that begins with the brace at this position, and the position after it. Raises ValueError."""
+def _parse_field(text: str, brace: int) -> tuple[BodyField, int]:
+    """Parses the field that starts at index `brace`. Returns the field and the index after it, or raises ValueError."""
     if text[brace] == "}":
-        raise ValueError(f"unmatched closing brace; {_BRACES}")
+        raise ValueError(f"unmatched closing brace; {_BRACES_HINT}")
     start, path, default = brace + 1, None, None
     if text.startswith("$", start):
         path, position = json_path.parse_path(text, start)
     else:
-        position = found.end() if (found := _NAME.match(text, start)) else start
+        position = match.end() if (match := _NAME.match(text, start)) else start
     name = text[start:position]
     if path is None and name not in FIELD_NAMES:
-        known = ", ".join(f"{{{each}}}" for each in FIELD_NAMES)
-        raise ValueError(f"unknown field; the fields are paths such as {{$.total}}, and {known}; {_BRACES}")
+        known = ", ".join(f"{{{field_name}}}" for field_name in FIELD_NAMES)
+        raise ValueError(f"unknown field; the fields are paths such as {{$.total}}, and {known}; {_BRACES_HINT}")
     if len(name) > MAX_TEXT_LENGTH:
         raise ValueError(f"the path is longer than {MAX_TEXT_LENGTH} characters")
     if bar := _BAR.match(text, position):
-        default, position = _default(text, bar.end())
+        default, position = _parse_default(text, bar.end())
     if (end := _END.match(text, position)) is None:
         is_bad_path = path is not None and default is None and position < len(text)
         raise ValueError(json_path.SYNTAX_HINT if is_bad_path else "the field does not end with }")
     return BodyField(name, path, default, in_string=True), end.end()
 
 
-def _default(text: str, start: int) -> tuple[str, int]:
+def _parse_default(text: str, start: int) -> tuple[str, int]:
     try:
         _, end = _skip_value(text, start)
-        read_json(text[start:end])  # refuses NaN
+        read_json(text[start:end])  # rejects NaN
     except (ValueError, RecursionError):
         raise ValueError('expected a default in JSON after |, as in {$.note|"none"} or {tenant|null}') from None
     return text[start:end], end

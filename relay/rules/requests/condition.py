@@ -1,4 +1,4 @@
-"""Chooses between a `requests` entry and its `otherwise` request.
+"""Evaluates the `when` condition of a request template, to choose between the template and its `otherwise` request.
 
 `otherwise` usually deletes a document, so `when` is stricter than a destination's `filter`: a comparison with a missing
 value is an error rather than false. If it were false, renaming a column would delete every row that changes afterward.
@@ -11,23 +11,29 @@ from relay.rules.matching.json_path import format_path
 
 
 def choose_request(entry: RequestTemplate, body: bytes) -> RequestTemplate | RequestError:
-    """Return the request for this payload, or why `when` cannot be evaluated. A fault quotes no payload value."""
+    """Return the template to use for this payload, or a RequestError if `when` cannot be evaluated.
+
+    The error message never includes a payload value.
+    """
     if entry.when is None or entry.otherwise is None:
         return entry
     payload = parse_payload(body)
     if payload is UNREADABLE:
-        return _fault("the payload cannot be parsed as JSON" if body else "the payload is empty")
+        return _condition_error("the payload cannot be parsed as JSON" if body else "the payload is empty")
     if _is_omitted_row(payload):
-        return _fault("the capture omitted the row; see omitted_because in the payload")
+        return _condition_error("the capture omitted the row; see omitted_because in the payload")
     if (path := next(missing_paths(entry.when.predicate, payload), None)) is not None:
-        return _fault(f"the payload has no value at {format_path(path)}")
+        return _condition_error(f"the payload has no value at {format_path(path)}")
     return entry if matches_predicate(entry.when.predicate, payload) else entry.otherwise
 
 
 def _is_omitted_row(payload: object) -> bool:
-    """Recognize the placeholder from schema/capture.sql. `omitted` alone could be a column of the user's table."""
+    """Whether the payload is the placeholder that schema/capture.sql writes in place of a row that it cannot include.
+
+    Both keys are checked, because `omitted` alone could be a column of the user's table.
+    """
     return isinstance(payload, dict) and payload.get("omitted") is True and "omitted_because" in payload
 
 
-def _fault(why: str) -> RequestError:
-    return RequestError(ErrorClass.BODY, f"`when` cannot be evaluated: {why}")
+def _condition_error(reason: str) -> RequestError:
+    return RequestError(ErrorClass.BODY, f"`when` cannot be evaluated: {reason}")

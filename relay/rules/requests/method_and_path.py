@@ -1,7 +1,8 @@
-"""The method and the path of a job's request, by the destination's setting `requests`.
+"""Selects a job's request template from the destination's `requests` setting, and renders its path.
 
-Percent-encoding alone does not keep a value inside the destination's path: nginx and others decode `%2F` first, and
-resolve `..` afterwards. So a value is also refused if it would leave the path, or name a folder, at such a server.
+Percent-encoding alone does not prevent path traversal, because nginx and other servers decode `%2F` before they resolve
+`..`. A value is therefore also rejected if, on such a server, it would escape the destination's path or address a whole
+collection.
 """
 
 import re
@@ -15,17 +16,18 @@ from relay.model.destination import RequestTemplate
 from relay.rules.matching.topics import matches
 
 PING_TOPIC = "relay.ping"
-#: The request of a job that no entry of `requests` matches.
+#: The template for a job whose topic matches no entry in `requests`.
 DEFAULT_TEMPLATE = RequestTemplate("*")
-#: A test delivery that changes nothing. Many servers know no OPTIONS, and their 405 shows as well that they answer.
+#: The default template for a ping (test delivery). It uses OPTIONS, which has no side effects. Many servers do not
+#: support OPTIONS, so 405 also counts as success: it proves that the server is reachable.
 PING_TEMPLATE = RequestTemplate(PING_TOPIC, "OPTIONS", also_delivered=(405,))
 
-_NAMES = ("entity_key", "entity_id", "tenant", "database")
+_FIELD_NAMES = ("entity_key", "entity_id", "tenant", "database")
 _FIELD = re.compile(r"\{([^{}]*)\}")
 _LITERAL = re.compile(r"(?:[A-Za-z0-9._~!$&'()*+,;=:@/-]|%[0-9A-Fa-f]{2})*")  # RFC 3986, section 3.3
-# Servers on Windows take a backslash for a slash.
-_DOTS = re.compile(r"(?:\A|[/\\])\.\.?(?:\Z|[/\\])")
-#: Why a job has no value for a field.
+# Matches a `.` or `..` path segment. Windows servers also treat a backslash as a separator.
+_DOT_SEGMENT = re.compile(r"(?:\A|[/\\])\.\.?(?:\Z|[/\\])")
+#: By template field: the explanation that error messages give if a job has no value for the field.
 MISSING_REASONS = {
     "entity_key": "the job has no entity key",
     "entity_id": "the job has no entity key with a colon",
@@ -35,7 +37,7 @@ MISSING_REASONS = {
 
 
 class PathFields(Protocol):
-    """What a path can have of a job, claimed or not."""
+    """The job attributes that a path template can use. Both claimed and unclaimed jobs provide them."""
 
     @property
     def entity_key(self) -> str | None:
@@ -47,23 +49,23 @@ class PathFields(Protocol):
 
 
 def path_error(template: str) -> str | None:
-    """Return why a text cannot be the `path` of an entry, or None if it can."""
+    """Return an error message if `template` is not a valid `path` for an entry in `requests`, otherwise None."""
     if template and not template.startswith("/"):
         return "must begin with /, since it is appended to the path of url"
-    if fault := field_error(template):
-        return fault
+    if error := field_error(template):
+        return error
     if "?" in template:
         return "has a query string; move the parameters to query, as in query: {name: value}"
     if not all(map(_LITERAL.fullmatch, _FIELD.split(template)[::2])):
         return "has a character that is not allowed in a path; percent-encode it"
-    if _DOTS.search(unquote(template)):
+    if _DOT_SEGMENT.search(unquote(template)):
         return "has the segment . or .., but the request path must stay under url; shorten url instead"
     return None
 
 
 def field_error(template: str) -> str | None:
     """Return an error message if a path or query value has an unknown field."""
-    if set(field_names(template)) <= set(_NAMES):
+    if set(field_names(template)) <= set(_FIELD_NAMES):
         return None
     return "has an unknown field; the fields are {entity_key}, {entity_id}, {tenant} and {database}"
 
@@ -84,38 +86,46 @@ def field_names(template: str) -> list[str]:
     return _FIELD.findall(template)
 
 
-def sort_by_precedence(forms: Sequence[RequestTemplate]) -> tuple[RequestTemplate, ...]:
-    """Return topics first, then patterns from the longest to `*`. The written order is lost in Helm, which sorts."""
-    return tuple(sorted(forms, key=lambda each: (each.topic.endswith("*"), -len(each.topic), each.topic)))
+def sort_by_precedence(templates: Sequence[RequestTemplate]) -> tuple[RequestTemplate, ...]:
+    """Sort templates for matching: exact topics first, then wildcard patterns from longest to shortest.
 
-
-def find_template(forms: Sequence[RequestTemplate], topic: str) -> RequestTemplate:
-    """Return the entry for a topic. `forms` are in the order of `sort_by_precedence`.
-
-    No pattern applies to a test delivery, since its request may delete or overwrite. Even a POST to the URL could add
-    a document to a collection.
+    The order in the configuration file cannot be used, because Helm sorts mapping keys.
     """
-    if forms and topic == PING_TOPIC:
-        return next((each for each in forms if each.topic == topic), PING_TEMPLATE)
-    return next((each for each in forms if matches((each.topic,), topic)), DEFAULT_TEMPLATE)
+    return tuple(
+        sorted(templates, key=lambda template: (template.topic.endswith("*"), -len(template.topic), template.topic))
+    )
 
 
-def render_path(form: RequestTemplate, job: PathFields, database: str) -> RequestTemplate | RequestError:
-    """Return the entry with the job's values in its path, or why one is unusable. A fault quotes no value."""
+def find_template(templates: Sequence[RequestTemplate], topic: str) -> RequestTemplate:
+    """Return the request template for a topic. `templates` must be sorted by `sort_by_precedence`.
+
+    A ping (test delivery) never uses a wildcard template, whose request could delete or overwrite data. It does not use
+    the default POST either, which could add a document to a collection.
+    """
+    if templates and topic == PING_TOPIC:
+        return next((template for template in templates if template.topic == topic), PING_TEMPLATE)
+    return next((template for template in templates if matches((template.topic,), topic)), DEFAULT_TEMPLATE)
+
+
+def render_path(template: RequestTemplate, job: PathFields, database: str) -> RequestTemplate | RequestError:
+    """Return the template with the job's values substituted into its path.
+
+    Return a RequestError if a value is missing or unsafe. The error message never includes the value.
+    """
     values = path_values(job, database)
-    parts = _FIELD.split(form.path)
+    parts = _FIELD.split(template.path)
     in_query = False
     for index, name in enumerate(parts[1::2]):
         in_query = in_query or "?" in parts[2 * index]
         value = values[name]
-        if why := MISSING_REASONS[name] if value is None else _value_fault(name, value, in_query=in_query):
-            return RequestError(ErrorClass.PATH, f"{form.method} {form.path} was not sent: {why}")
+        if reason := MISSING_REASONS[name] if value is None else _value_error(name, value, in_query=in_query):
+            return RequestError(ErrorClass.PATH, f"{template.method} {template.path} was not sent: {reason}")
         parts[2 * index + 1] = quote(value or "", safe="")
-    return replace(form, path="".join(parts))
+    return replace(template, path="".join(parts))
 
 
 def path_values(job: PathFields, database: str) -> dict[str, str | None]:
-    """Return the value of each field that a path can have, or None."""
+    """Return the job's value for each path template field, with None for missing values."""
     _, colon, entity_id = (job.entity_key or "").partition(":")
     return {
         "entity_key": job.entity_key,
@@ -126,22 +136,22 @@ def path_values(job: PathFields, database: str) -> dict[str, str | None]:
 
 
 def append_path(url: str, path: str) -> str:
-    """Return a URL, or the target of a request line, with the path and query of `path` appended to its own."""
+    """Append the path and query string in `path` to those of `url`, which is a full URL or an HTTP request target."""
     if not path:
         return url
-    before, mark, query = url.partition("?")
-    path, _, added = path.partition("?")
-    if added:
-        mark, query = "?", f"{query}&{added}" if query else added
-    return f"{before.removesuffix('/') if path else before}{path}{mark}{query}"
+    base, separator, query = url.partition("?")
+    path, _, extra_query = path.partition("?")
+    if extra_query:
+        separator, query = "?", f"{query}&{extra_query}" if query else extra_query
+    return f"{base.removesuffix('/') if path else base}{path}{separator}{query}"
 
 
-def _value_fault(name: str, value: str, *, in_query: bool) -> str | None:
+def _value_error(name: str, value: str, *, in_query: bool) -> str | None:
     if not value:
         return f"{{{name}}} is empty, so the path would name the whole collection"
     if in_query:
         return None
-    if _DOTS.search(value):
+    if _DOT_SEGMENT.search(value):
         return f"{{{name}}} is . or .., or has such a part, so the path could name a collection or leave it"
     if value.endswith(("/", "\\")):
         return f"{{{name}}} ends with a slash, so the path could name a collection"

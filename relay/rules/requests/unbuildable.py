@@ -1,7 +1,7 @@
-"""Recognizes a relay event whose request cannot be built.
+"""Detects that the request for one of the relay's own events (such as `relay.job.dead`) could not be built.
 
-A release can add an event topic that an existing wildcard template cannot render. Such an event must not silence later
-alerts, so it neither blocks its lane nor counts as a failure of its destination.
+A new release can add an event topic that an existing wildcard template cannot render. Such an event must not suppress
+later alerts, so it neither blocks the events queued behind it nor counts as a failure of its destination.
 """
 
 from relay.model.delivery import FailureMode

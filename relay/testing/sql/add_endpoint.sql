@@ -1,4 +1,4 @@
--- Adds an endpoint as an application does, and returns its name.
+-- Adds an endpoint the way an application would, and returns its name.
 --
--- locks   those of outbox.add_endpoint.
+-- locks   the locks taken by outbox.add_endpoint.
 SELECT outbox.add_endpoint(%(tenant)s, %(url)s, %(topics)s::text[], secret => %(secret)s)

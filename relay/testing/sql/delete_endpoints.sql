@@ -1,5 +1,6 @@
--- Deletes the endpoints that are not in the result of endpoints.sql. delete_undelivered.sql has deleted their waiting jobs.
+-- Deletes the endpoints that the test added. `earlier` lists the endpoints that existed before the test. Runs after
+-- delete_undelivered.sql, which deletes their undelivered jobs.
 --
--- locks   the rows, waited for.
+-- locks   the deleted rows; waits if they are locked.
 -- index   none: a test database is small.
 DELETE FROM outbox.endpoint e WHERE e.name <> ALL (%(earlier)s::text[])

@@ -1,7 +1,7 @@
--- Deletes the history of jobs whose ids the sequence will give again, as it does after TRUNCATE
--- outbox.job RESTART IDENTITY. A replica does not start while they exist.
+-- Deletes the history rows for job ids that the sequence will issue again, as happens after TRUNCATE outbox.job RESTART
+-- IDENTITY. The relay does not start while such rows exist.
 --
--- locks   the rows, waited for.
+-- locks   the deleted rows; waits if they are locked.
 -- index   none: a test database is small.
 WITH next AS (
     SELECT s.last_value + s.is_called::integer AS id FROM outbox.job_id_seq s

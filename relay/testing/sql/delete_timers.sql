@@ -1,5 +1,5 @@
--- Deletes all timers. One that outlived its test would fire in another, whose job it would then be.
+-- Deletes all timers. A leftover timer could fire during a later test, and its job would count as that test's job.
 --
--- locks   the rows, waited for.
+-- locks   the deleted rows; waits if they are locked.
 -- index   none: a test database is small.
 DELETE FROM outbox.timer

@@ -1,6 +1,6 @@
--- Fires the timers of a topic, due or not; with `name` or `tenant`, only those that have it. Returns their number.
+-- Fires a topic's timers, whether or not they are due, and returns the count. `name` and `tenant` are optional filters.
 --
--- locks   the rows, waited for.
+-- locks   the matching timers; waits if they are locked.
 -- index   none: a test database is small.
 SELECT outbox.fire_timers(ARRAY(SELECT t.ctid
                                   FROM outbox.timer t

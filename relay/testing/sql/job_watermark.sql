@@ -1,5 +1,6 @@
--- Returns the highest id and the latest creation of all jobs. A later job has a higher id, or, after TRUNCATE with RESTART
--- IDENTITY, a later creation. The creation alone would miss the job of a transaction that is open already.
+-- Returns the watermark that identifies the current test's jobs: the highest job id and the latest creation time when
+-- the test starts. A job belongs to the test if it exceeds either value. The id alone is not enough after TRUNCATE with
+-- RESTART IDENTITY, and the time alone would miss a job from a transaction that is already open.
 --
 -- locks   none.
 -- index   none: a test database is small.

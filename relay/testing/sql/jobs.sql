@@ -1,6 +1,6 @@
--- Returns the jobs that are newer than the result of job_watermark.sql, each with the reason of its last failure. An attempt
--- from before the job belongs to a truncated job with the same id. With `discarded`, it returns only the jobs of
--- that topic that a rule has discarded.
+-- Returns the current test's jobs (see job_watermark.sql), each with the error message of its last failed attempt.
+-- Attempts older than the job are ignored, because they belong to a truncated job with the same id. If `discarded` is a
+-- topic, returns only that topic's discarded jobs.
 --
 -- locks   none.
 -- index   attempt_pkey; none for the jobs.

@@ -1,7 +1,8 @@
--- Waits until no other test process uses this database. It waits a second at most, since a waiting statement has a
--- snapshot, and the other process may run a migration whose CREATE INDEX CONCURRENTLY waits for every snapshot.
+-- Acquires the advisory lock that serializes test processes on this database. Times out after 1 second, and the caller
+-- retries. A waiting statement holds a snapshot, so a longer wait could block the lock's holder: its migrations may run
+-- CREATE INDEX CONCURRENTLY, which waits for all older snapshots.
 --
--- locks   an advisory lock of the transaction, which works through a pooler. Its number is "pytest" in ASCII.
+-- locks   a transaction-level advisory lock, which works through a connection pooler. Its key is "pytest" in ASCII.
 SET LOCAL lock_timeout = '1s';
 SET LOCAL idle_in_transaction_session_timeout = 0;
 SET LOCAL exit_on_error = off;

@@ -1,7 +1,8 @@
--- Returns whether this job exists and is newer than the result of job_watermark.sql. An endpoint is not told the id.
+-- Returns whether a job exists and belongs to the current test (see job_watermark.sql). `id` is NULL for a request to
+-- an endpoint, which by default does not include the job id.
 --
 -- locks   none.
--- index   job_pkey; none without an id, so running.sql is asked first.
+-- index   job_pkey; none if `id` is NULL, which is why the caller tries running.sql first.
 SELECT EXISTS (SELECT
                  FROM outbox.job j
                 WHERE (j.id = %(id)s OR (%(id)s::bigint IS NULL AND starts_with(j.destination, 'ep.')))

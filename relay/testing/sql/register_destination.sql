@@ -1,7 +1,7 @@
--- Registers a destination if it is missing. With `reset`, it also undoes what an earlier test did to it, such as the
--- pause after a 410.
+-- Registers a destination if it is missing. If `reset` is true, also clears any state left by an earlier test, such as
+-- a pause caused by a 410 response.
 --
--- locks   the row.
+-- locks   the destination's row.
 -- index   destination_pkey.
 INSERT INTO outbox.destination AS d (name, topics)
 SELECT %(name)s, %(topics)s::text[]

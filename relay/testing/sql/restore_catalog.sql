@@ -1,4 +1,4 @@
--- Writes the settings of endpoints and the topics of the catalogue that a test has deleted, as `relay sync` wrote them.
+-- Restores the endpoint settings and the topic catalog that `relay sync` wrote, in case a test deleted them.
 --
 -- locks   the new rows.
 -- index   endpoint_setting_pkey; topic_pkey.

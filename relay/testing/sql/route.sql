@@ -1,6 +1,6 @@
--- Routes the unrouted jobs that are newer than the result of job_watermark.sql, and wakes the replica for them.
+-- Routes the current test's unrouted jobs (see job_watermark.sql) to their destinations, and notifies the relay.
 --
--- locks   the rows, waited for, in outbox.route_unrouted.
+-- locks   the jobs, in outbox.route_unrouted; waits if they are locked.
 -- index   job_unrouted.
 SELECT pg_notify('outbox', unnest(r.destinations))
   FROM outbox.route_unrouted(ARRAY(SELECT j.id

@@ -1,4 +1,4 @@
--- Returns the running jobs that are newer than the result of job_watermark.sql, and whether each is for an endpoint.
+-- Returns the current test's running jobs (see job_watermark.sql), and whether each job is for an endpoint.
 --
 -- locks   none.
 -- index   job_running.

@@ -1,6 +1,7 @@
--- Begins each transaction of the plugin: a lock that the application holds must not make a test hang. The tables of a
--- test have no useful statistics, so the planner is kept to the indexes that the statements name. A statement without
--- one then gets a cost that would start the JIT compiler. The other settings undo defaults that the role may have.
+-- Runs at the start of each JobStore transaction. lock_timeout keeps an application's lock from hanging the test. Test
+-- tables have no useful statistics, so sequential and bitmap scans are disabled to force the intended indexes. That
+-- inflates the cost of statements without an index, so JIT is disabled too. The remaining settings override any
+-- defaults that are set for the role.
 --
 -- locks   none.
 SET LOCAL lock_timeout = '1s';

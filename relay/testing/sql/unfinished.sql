@@ -1,5 +1,5 @@
--- Returns the first id, from `from_id` on, of a job that is newer than the result of job_watermark.sql and neither delivered
--- nor discarded. With a tenant, only the jobs of its endpoints count.
+-- Returns the lowest id, starting at `from_id`, among the current test's jobs (see job_watermark.sql) that are neither
+-- delivered nor discarded. If `tenant` is not NULL, only jobs for that tenant's endpoints are considered.
 --
 -- locks   none.
 -- index   job_pkey, or job_tenant.

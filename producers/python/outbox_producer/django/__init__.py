@@ -12,7 +12,7 @@ from outbox_producer.django.database import outbox_connection
 
 __all__ = ["enqueue"]
 
-_KEYWORDS = (*(each.name for each in fields(Job)), "using")
+_KEYWORDS = (*(field.name for field in fields(Job)), "using")
 
 
 def enqueue(

@@ -16,7 +16,7 @@ from django.db.models.signals import post_migrate, pre_migrate
 from outbox_producer.django.isolation import isolate_tests
 from outbox_producer.django.schema import install
 
-#: Django's migrations to run, each with whether it runs backwards.
+#: Django's migration plan: a list of (migration, is_backwards) pairs.
 Plan = Sequence[tuple[Any, bool]]
 
 
@@ -44,7 +44,7 @@ def _after_migrations(plan: Plan | None = None, **options: Any) -> None:
 
 
 def _applies_script(plan: Plan | None) -> bool:
-    """Whether the plan runs a script from `relay migrate --sql`, which would fail if the app ran first."""
+    """Whether the plan runs a `relay migrate --sql` script, which would fail if this app had already applied it."""
     return any(
         "INSERT INTO outbox.migration " in str(getattr(operation, "sql", ""))
         for migration, backwards in plan or ()
@@ -54,7 +54,7 @@ def _applies_script(plan: Plan | None) -> bool:
 
 
 def _install(using: str, verbosity: int = 1, stdout: Any = None, **_: Any) -> None:
-    def tell(message: str) -> None:
+    def report(message: str) -> None:
         if verbosity:
             output = stdout or sys.stdout
             output.write(f"Outbox: {message}\n")
@@ -64,4 +64,4 @@ def _install(using: str, verbosity: int = 1, stdout: Any = None, **_: Any) -> No
         sys.stderr.write(f"Warning: the outbox schema in database {using!r} was not changed: {message}\n")
 
     if connections[using].vendor == "postgresql" and router.allow_migrate(using, OutboxConfig.label):
-        install(connections[using], tell, warn)
+        install(connections[using], report, warn)

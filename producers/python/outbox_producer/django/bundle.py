@@ -28,7 +28,10 @@ class Bundle:
         return len(self.with_roles)
 
     def script(self, after: int, *, one_login: bool, schema_exists: bool) -> str:
-        """Returns the script of `relay migrate --sql --after`."""
+        """Returns the SQL that upgrades the schema from version `after`, as printed by `relay migrate --sql --after`.
+
+        If `one_login` is true, the script installs the schema without the relay's roles.
+        """
         indexes = (self.without_roles if one_login else self.with_roles)[after]
         # CREATE SCHEMA IF NOT EXISTS requires the CREATE privilege even if the schema exists.
         omitted = self.create_schema_part if schema_exists else None

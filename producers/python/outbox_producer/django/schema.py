@@ -16,7 +16,7 @@ _LOCK_RETRY_S = 0.1
 
 
 class _UnmanagedError(Exception):
-    """The app must leave this schema to `relay migrate`. The project's own migrations can still run."""
+    """This app cannot migrate the outbox schema, so `relay migrate` must. Reported as a warning, not as a failure."""
 
 
 def install(connection: Any, report: Callable[[str], None], warn: Callable[[str], None]) -> None:
@@ -27,7 +27,7 @@ def install(connection: Any, report: Callable[[str], None], warn: Callable[[str]
     except _UnmanagedError as reason:
         warn(str(reason))
     except DatabaseError as error:
-        # The context can quote an entire migration.
+        # Drop the error's CONTEXT section, which can quote an entire migration.
         cause = str(error).partition("\nCONTEXT:")[0].strip()
         raise CommandError(
             f"could not migrate the outbox schema in database {connection.alias!r}: {cause}\n"
@@ -35,70 +35,73 @@ def install(connection: Any, report: Callable[[str], None], warn: Callable[[str]
         ) from error
 
 
-def _migrate(connection: Any, bundle: Bundle, tell: Callable[[str], None]) -> str | None:
-    """Waits for other migrating processes, then returns a description of the change, if one was needed."""
+def _migrate(connection: Any, bundle: Bundle, report: Callable[[str], None]) -> str | None:
+    """Applies missing migrations under the migration lock. Returns a summary, or None if the schema is up to date."""
     starts_transaction = connection.get_autocommit()
     for attempt in itertools.count():
         with transaction.atomic(using=connection.alias):
             if starts_transaction:
                 run(connection, statement("read_committed"))
             [lock] = run(connection, bundle.migration_lock)
-            [found] = run(connection, bundle.preflight)
-            applied = _applied_versions(connection, found)
+            [preflight] = run(connection, bundle.preflight)
+            applied = _applied_versions(connection, preflight)
             if max(applied, default=0) >= bundle.version:
                 break
             if lock.pg_try_advisory_xact_lock:
-                _check(found, applied, bundle.version)
-                return _apply(connection, bundle, found, len(applied))
+                _check_can_migrate(preflight, applied, bundle.version)
+                return _apply(connection, bundle, preflight, len(applied))
         if not attempt:
-            tell("waiting for another process to finish migrating")
+            report("waiting for another process to finish migrating")
         # Waiting inside a transaction would deadlock with CREATE INDEX CONCURRENTLY in `relay migrate`.
         time.sleep(_LOCK_RETRY_S)
     return None
 
 
-def _applied_versions(connection: Any, found: SimpleNamespace) -> list[int]:
-    if found.migration_kind is None:
+def _applied_versions(connection: Any, preflight: SimpleNamespace) -> list[int]:
+    if preflight.migration_kind is None:
         return []
     if not run(connection, statement("permitted"), {"table": "migration", "privilege": "SELECT"}):
         raise _UnmanagedError(
-            f"user {found.user} cannot read the schema version, which may be outdated; run `relay migrate` as "
-            f"{found.owner}. To be warned only about an outdated schema, run: GRANT USAGE ON SCHEMA outbox TO "
-            f"{found.user}; GRANT SELECT ON outbox.migration TO {found.user}"
+            f"user {preflight.user} cannot read the schema version, which may be outdated; run `relay migrate` as "
+            f"{preflight.owner}. To be warned only about an outdated schema, run: GRANT USAGE ON SCHEMA outbox TO "
+            f"{preflight.user}; GRANT SELECT ON outbox.migration TO {preflight.user}"
         )
     return [row.version for row in run(connection, statement("versions"))]
 
 
-def _check(found: SimpleNamespace, applied: list[int], latest: int) -> None:
-    """Raises an error if the script must not run. `found` is the row of the relay's preflight.sql."""
+def _check_can_migrate(preflight: SimpleNamespace, applied: list[int], latest: int) -> None:
+    """Raises an error if it is not safe to migrate. `preflight` is the result row of the relay's preflight.sql."""
     version = max(applied, default=0)
-    if not found.owns:
+    if not preflight.owns:
         raise _UnmanagedError(
-            f"the schema is at version {version} and the latest is {latest}, but user {found.user} does not own it; "
-            f"run `relay migrate` or `manage.py migrate` as {found.owner}"
+            f"the schema is at version {version} and the latest is {latest}, but user {preflight.user} does not own "
+            f"it; run `relay migrate` or `manage.py migrate` as {preflight.owner}"
         )
-    if found.is_citus:
+    if preflight.is_citus:
         raise _UnmanagedError("the database uses Citus, where each node is migrated separately; run `relay migrate`")
-    if found.tables and found.migration_kind is None:
+    if preflight.tables and preflight.migration_kind is None:
         raise CommandError(
-            f"schema outbox in database {found.database} contains {', '.join(found.tables)}, but no migration table; "
-            "rename the schema if it does not belong to the relay, or restore outbox.migration from a backup"
+            f"schema outbox in database {preflight.database} contains {', '.join(preflight.tables)}, but no "
+            "migration table; rename the schema if it does not belong to the relay, or restore outbox.migration from "
+            "a backup"
         )
-    if len(applied) != version or (found.tables and not applied):
+    if len(applied) != version or (preflight.tables and not applied):
         raise _UnmanagedError("outbox.migration lacks rows, for example after a schema-only dump; run `relay migrate`")
-    if found.encoding == "SQL_ASCII":
-        raise CommandError(f"the outbox does not support the SQL_ASCII encoding of database {found.database}; use UTF8")
-    if found.owner is None and not found.may_create_schema:
+    if preflight.encoding == "SQL_ASCII":
         raise CommandError(
-            f"user {found.user} may not create the outbox schema; run `relay migrate` as a user who may, or: "
-            f"GRANT CREATE ON DATABASE {found.database} TO {found.user}"
+            f"the outbox does not support the SQL_ASCII encoding of database {preflight.database}; use UTF8"
+        )
+    if preflight.owner is None and not preflight.may_create_schema:
+        raise CommandError(
+            f"user {preflight.user} may not create the outbox schema; run `relay migrate` as a user who may, or: "
+            f"GRANT CREATE ON DATABASE {preflight.database} TO {preflight.user}"
         )
 
 
-def _apply(connection: Any, bundle: Bundle, found: SimpleNamespace, version: int) -> str:
-    one_login = found.one_login or bool(not version and found.missing_roles and not found.may_create_roles)
-    run(connection, bundle.script(version, one_login=one_login, schema_exists=found.owner is not None))
+def _apply(connection: Any, bundle: Bundle, preflight: SimpleNamespace, version: int) -> str:
+    one_login = preflight.one_login or bool(not version and preflight.missing_roles and not preflight.may_create_roles)
+    run(connection, bundle.script(version, one_login=one_login, schema_exists=preflight.owner is not None))
     if version:
         return f"upgraded the schema from version {version} to {bundle.version}"
-    roles = f"without roles (user {found.user} lacks CREATEROLE)" if one_login else "with the relay's roles"
+    roles = f"without roles (user {preflight.user} lacks CREATEROLE)" if one_login else "with the relay's roles"
     return f"installed schema version {bundle.version} {roles}"

@@ -51,7 +51,10 @@ def enqueued_jobs(*, using: str | None = None) -> Iterator[Sequence[EnqueuedJob]
 
 
 class _Jobs(Sequence[EnqueuedJob]):  # noqa: PLW1641 - unhashable, like a list
-    """Queries the database until the block ends. A list that was filled afterward would look empty inside the block."""
+    """A live view of the enqueued jobs: each access queries the database until `freeze` is called.
+
+    A plain list that is filled when the `with` block ends would appear empty inside the block.
+    """
 
     def __init__(self, connection: Any) -> None:
         self._connection = connection

@@ -1,4 +1,5 @@
--- Returns the jobs after an id. JSON is returned as text, because Django decodes json and jsonb differently.
+-- Returns the jobs with an id greater than `after`. JSON is returned as text, because Django decodes json and jsonb
+-- differently.
 --
 -- locks   none.
 -- index   the primary key.

@@ -1,4 +1,5 @@
--- Makes the previous lock holder's migrations visible, regardless of the project's isolation level.
+-- Overrides the project's isolation level, so that this transaction sees the migrations committed by the process that
+-- previously held the migration lock.
 --
 -- locks   none.
 SET TRANSACTION ISOLATION LEVEL READ COMMITTED
