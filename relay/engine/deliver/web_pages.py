@@ -1,4 +1,7 @@
-"""Notices web pages among the successes. Their jobs stay done, since some receivers do answer with a page."""
+"""Counts and logs successful responses that are HTML pages, which can indicate a wrong URL or a login page.
+
+The jobs still count as delivered, because some receivers do respond with a page.
+"""
 
 import logging
 import time
@@ -9,34 +12,39 @@ from relay.rules.outcomes.web_page import match_web_page
 from relay.telemetry import event
 from relay.telemetry.counters import Counters, JobCounters
 
-# A receiver that answers in both ways by turns must not fill the log.
-_REMIND_S = 300.0
+# The minimum interval between log messages, for a receiver that alternates between web pages and other responses.
+_LOG_INTERVAL_S = 300.0
 
 
-def record_success(tally: Counters, job: Job, answer: Response, started_s: float) -> None:
-    """Counts a 2xx that has delivered `job`, whose request began at `started_s` (monotonic).
+def record_success(counters: Counters, job: Job, response: Response, started_s: float) -> None:
+    """Records whether the 2xx that delivered `job` is a web page. `started_s` is the request's monotonic start time.
 
-    Every success comes here, so a plain one avoids calls such as `get` and `max`.
+    This runs for every delivery, so the common path avoids function calls such as `get` and `max`.
     """
-    counts = tally.by_destination[job.destination] if job.destination in tally.by_destination else tally.endpoints  # noqa: SIM401
-    if answer.body and match_web_page(answer.body):
-        _note_page(counts, job, answer, started_s, of_endpoint=counts is tally.endpoints)
+    counts = (
+        counters.by_destination[job.destination] if job.destination in counters.by_destination else counters.endpoints  # noqa: SIM401
+    )
+    if response.body and match_web_page(response.body):
+        _record_page(counts, job, response, started_s, is_endpoint=counts is counters.endpoints)
     elif started_s > counts.last_plain_success_s:
         counts.last_plain_success_s = started_s
 
 
-def _note_page(counts: JobCounters, job: Job, answer: Response, started_s: float, *, of_endpoint: bool) -> None:
-    # All endpoints share their counts, so a plain success of one says nothing about another.
-    has_turned = not of_endpoint and counts.last_web_page_s < counts.last_plain_success_s
-    if not counts.web_pages or (has_turned and time.monotonic() >= counts.web_page_logged_s + _REMIND_S):
+def _record_page(counts: JobCounters, job: Job, response: Response, started_s: float, *, is_endpoint: bool) -> None:
+    # Log again when responses change back to web pages. That cannot be detected for customer endpoints, because they
+    # all share one set of counters.
+    has_changed_to_pages = not is_endpoint and counts.last_web_page_s < counts.last_plain_success_s
+    if not counts.web_pages or (
+        has_changed_to_pages and time.monotonic() >= counts.web_page_logged_s + _LOG_INTERVAL_S
+    ):
         counts.web_page_logged_s = time.monotonic()
         fields: dict[str, Any] = {
             "database": job.database_name,
             "destination": job.destination,
             "job": job.id,
-            "status": answer.status,
+            "status": response.status,
         }
-        if of_endpoint:
+        if is_endpoint:
             event(logging.INFO, "success_is_web_page", **fields)
         else:
             event(logging.WARNING, "success_is_web_page", **fields)

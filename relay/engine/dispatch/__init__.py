@@ -1,7 +1,13 @@
-"""Dispatch: holds claimed jobs in memory, and starts each when its destination has a slot, the right to one request.
+"""The dispatch stage: queues claimed jobs in memory, and starts each job when its destination has a free slot.
 
-dispatcher.py runs the tasks that deliver, and tells the claim policy how many more jobs to claim. queue.py has the
-waiting jobs and the flow control of one destination. budgets.py counts what all destinations share: connections, and
-the bytes of payloads. A job that cannot start soon is *released*: it becomes pending again, and its attempt is not
-counted. health.py keeps a destination's outcomes for the heartbeat, and outage_log.py logs the verdicts on them.
+A *slot* is permission to have one request in flight. A job that cannot start soon is *released*: it becomes pending
+again, and the attempt is not counted.
+
+| File                | Purpose                                                                 |
+|---------------------|-------------------------------------------------------------------------|
+| dispatcher.py       | Runs the delivery tasks, and reports how many more jobs may be claimed  |
+| queue.py            | One destination's waiting jobs and flow control                         |
+| budgets.py          | The limits that all destinations share: connections and payload memory  |
+| failure_detector.py | Collects a destination's deliveries and failures for the next heartbeat |
+| outage_log.py       | Logs when a destination starts failing and when it recovers             |
 """

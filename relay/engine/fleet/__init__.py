@@ -1,7 +1,11 @@
-"""The fleet is all replicas that serve one database. They learn of each other through their rows in outbox.replica.
+"""Coordinates the *fleet*: all replicas that serve one database. They communicate through rows in outbox.replica.
 
-heartbeat.py is the loop that publishes this replica's state every 5 s, and applies what the others have published:
-their rate limits, and the Retry-After waits that they were asked for. state.py says what it publishes, and store.py has
-its statements. fingerprints.py publishes hashes of URLs and secrets, which show whether the replicas have the same
-configuration. health_reports.py records with each heartbeat which destinations deliver or fail, as verdict.py decides.
+| File               | Purpose                                                                                   |
+|--------------------|-------------------------------------------------------------------------------------------|
+| heartbeat.py       | Publishes this replica's state every 5 s, and applies shared rate limits and Retry-Afters |
+| state.py           | Builds the published state of a destination                                               |
+| store.py           | Reads and writes outbox.replica                                                           |
+| fingerprints.py    | Hashes URLs and secrets, to detect replicas whose configurations differ                   |
+| health_reports.py  | Records each destination's deliveries and failures with every heartbeat                   |
+| health_decision.py | Decides whether failures indicate a failing destination or only poison jobs               |
 """

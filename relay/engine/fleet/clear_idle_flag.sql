@@ -1,9 +1,9 @@
--- Lowers the idle flag (idle.sql) if no replica is left to listen.
+-- Clears the idle flag (idle.sql) if no live replica remains, so that producers stop sending NOTIFY.
 --
--- It follows leave.sql in a transaction of its own. In the same one, replicas that stop together would each see the row
--- of the other.
+-- Runs after leave.sql, in a separate transaction. In a single transaction, two replicas that stop at the same time
+-- would each still see the other's row, and neither would clear the flag.
 --
--- locks   none that lasts.
+-- locks   none held after the statement.
 SELECT setval('outbox.idle', 0)
  WHERE NOT EXISTS (SELECT
                      FROM outbox.replica r

@@ -1,6 +1,7 @@
--- The database's clock in seconds, read before and after commit_and_chain.sql, and the time at which the server
--- started, which identifies the server whatever its address is. The server times the commit, so neither the distance to
--- the replica nor its busy event loop counts.
+-- Returns the server's clock in seconds. It is read before and after commit_and_chain.sql to measure commit latency on
+-- the server, which excludes network latency and delays in the replica's event loop.
+--
+-- `server` is the server's start time, which identifies the server regardless of its address.
 --
 -- locks   none.
 SELECT date_part('epoch', clock_timestamp()) AS clock_s,

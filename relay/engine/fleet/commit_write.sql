@@ -1,5 +1,5 @@
--- Makes this transaction write to the WAL, so that its commit waits for the disk. A row lock does that without leaving
--- a dead row behind.
+-- Forces this transaction to write WAL, so that its commit waits for a WAL flush. A row lock does that without creating
+-- a dead tuple.
 --
 -- locks   this replica's row, FOR KEY SHARE SKIP LOCKED.
 -- index   replica_pkey.

@@ -21,75 +21,79 @@ from relay.rules.diagnosis.fingerprints import (
     fingerprint_input,
 )
 
-#: The statement whose rows `disagreements` reads.
+#: The query whose result `find_disagreements` takes.
 FINGERPRINTS_STATEMENT: tuple[str, Parameters] = ("fingerprints", {"for_s": ROLLOUT_S})
-# The next heartbeat waits for `update`. So after this time, `update` leaves the remaining destinations to its next
-# call.
-_BUDGET_S = 0.5
-# A hash takes 16 MiB, and each database has its own salt. So all databases share one thread.
+# The time limit for one call to `update`, which delays the next heartbeat. The next call continues the work.
+_TIME_LIMIT_S = 0.5
+# Computing a hash takes 16 MiB, and each database needs its own hashes because its salt differs. All databases share
+# one thread to bound the memory use.
 _THREAD = ThreadPoolExecutor(1, "fingerprints")
 
 
 class Fingerprints:
-    """This replica's fingerprints, which a thread computes because they are slow.
+    """This replica's configuration fingerprints. They are slow to compute, so the hashing runs in a thread.
 
-    Replicas with the same configuration need only `combined`. The fingerprint of a single destination costs a hash for
-    each URL and secret. So it is computed only while another replica has that destination and a different `combined`.
+    Replicas with identical configurations need only `combined`. A per-destination fingerprint costs one hash per URL
+    and secret, so it is computed only while another replica serves that destination and has a different `combined`.
     """
 
     def __init__(self) -> None:
-        #: The fingerprint of all destinations. It stays until a new one is ready, so that no comparison starts over.
+        #: One fingerprint covering all destinations. The old value is kept until a new value is ready, so that
+        #: comparisons in progress do not restart.
         self.combined: str | None = None
-        #: The fingerprints of single destinations, by name. A change replaces the whole value.
+        #: The per-destination fingerprints, by name. The mapping is replaced on every change, never mutated.
         self.by_destination: Mapping[str, Mapping[str, object]] = {}
-        self._targets: Mapping[str, FingerprintInput] = {}
+        self._inputs: Mapping[str, FingerprintInput] = {}
         self._salt = ""
         self._outdated = True
 
     def configure(self, destinations: Sequence[Destination]) -> None:
-        """Forgets the fingerprints of the destinations whose URL or secrets have changed."""
-        before, self._targets = self._targets, {each.name: fingerprint_input(each) for each in destinations}
-        self._outdated |= before != self._targets
-        self._keep({name for name in self.by_destination if self._targets.get(name) == before[name]})
+        """Drops the fingerprints of the destinations whose URL or secrets have changed."""
+        before, self._inputs = (
+            self._inputs,
+            {destination.name: fingerprint_input(destination) for destination in destinations},
+        )
+        self._outdated |= before != self._inputs
+        self._keep_only({name for name in self.by_destination if self._inputs.get(name) == before[name]})
 
     def set_salt(self, salt: str) -> None:
-        """Forgets the fingerprints that were computed with another salt."""
+        """Sets the salt, and drops all fingerprints if it has changed."""
         if salt != self._salt:
             self.combined, self.by_destination, self._salt, self._outdated = None, {}, salt, True
 
     async def update(self, to_compare: Collection[str], now_epoch_s: float, *, alone: bool) -> None:
-        """Computes what is missing for the destinations `to_compare`, and forgets the others' fingerprints."""
-        until_s, loop = time.monotonic() + _BUDGET_S, asyncio.get_running_loop()
-        self._keep(set(to_compare))
-        # Once `combined` is published, it must follow the configuration even while no other replica compares it.
+        """Computes the missing fingerprints for the destinations in `to_compare`, and drops all other destinations."""
+        until_s, loop = time.monotonic() + _TIME_LIMIT_S, asyncio.get_running_loop()
+        self._keep_only(set(to_compare))
+        # A lone replica needs no `combined`, but a value that was already published must be kept up to date.
         if self._outdated and not (alone and self.combined is None):
-            targets = self._targets
-            self.combined = await loop.run_in_executor(_THREAD, combined_fingerprint, targets, self._salt)
-            # `configure` may be called during each wait.
-            self._outdated = targets != self._targets
+            all_inputs = self._inputs
+            self.combined = await loop.run_in_executor(_THREAD, combined_fingerprint, all_inputs, self._salt)
+            # `configure` may have changed the inputs during the await.
+            self._outdated = all_inputs != self._inputs
         for name in to_compare:
-            if name in self.by_destination or (compared := self._targets.get(name)) is None:
+            if name in self.by_destination or (inputs := self._inputs.get(name)) is None:
                 continue
-            found = await loop.run_in_executor(_THREAD, compute_fingerprints, name, compared, self._salt)
-            if compared == self._targets.get(name):
-                self.by_destination = {**self.by_destination, name: {**found, "since": now_epoch_s}}
+            hashes = await loop.run_in_executor(_THREAD, compute_fingerprints, name, inputs, self._salt)
+            if inputs == self._inputs.get(name):
+                self.by_destination = {**self.by_destination, name: {**hashes, "since": now_epoch_s}}
             if time.monotonic() > until_s:
                 break
 
-    def _keep(self, names: set[str]) -> None:
+    def _keep_only(self, names: set[str]) -> None:
         if self.by_destination.keys() - names:
-            self.by_destination = {name: each for name, each in self.by_destination.items() if name in names}
+            self.by_destination = {name: hashes for name, hashes in self.by_destination.items() if name in names}
 
 
 def find_disagreements(rows: Iterable[Row]) -> dict[str, Disagreement]:
-    """Returns the destinations about which live replicas have disagreed for longer than a rollout takes.
+    """Returns the destinations whose URL or secrets have differed between replicas for longer than a rollout takes.
 
-    `rows` are the result of the statement FINGERPRINTS.
+    `rows` is the result of FINGERPRINTS_STATEMENT.
     """
     found = {
         name: find_disagreement(
-            [Fingerprint(replica, url, frozenset(keys), age_s) for replica, url, keys, age_s in each]
+            [Fingerprint(replica, url, frozenset(keys), age_s) for replica, url, keys, age_s in published]
         )
-        for name, each in rows
+        for name, published in rows
     }
-    return {name: each for name, each in found.items() if each is not None}
+    return {name: disagreement for name, disagreement in found.items() if disagreement is not None}

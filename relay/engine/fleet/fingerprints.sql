@@ -1,9 +1,9 @@
--- The destinations for which live replicas have published different fingerprints for `for_s` seconds or longer, and
--- these fingerprints with the replica's name and their age. relay/rules/diagnosis/fingerprints.py decides whether they
--- disagree.
+-- Returns the destinations for which live replicas have published different configuration fingerprints for at least
+-- `for_s` seconds. Each row lists the fingerprints, with their replica names and ages.
+-- relay/rules/diagnosis/fingerprints.py decides whether the difference is a real conflict.
 --
 -- locks   none.
--- index   replica_pkey: one row for each replica.
+-- index   replica_pkey: one row per replica.
 -- order   destination.
 SELECT f.key AS destination,
        jsonb_agg(jsonb_build_array(r.name, f.value -> 'url', f.value -> 'secrets', a.age_s)) AS fingerprints

@@ -1,23 +1,24 @@
 """Decides whether failed attempts show that a destination is failing. No I/O. Times are monotonic, in seconds.
 
-Events, the automatic pause, findings, metrics and the log all follow this verdict. The first row that fits applies.
+Events, the automatic pause, findings, metrics and the log all use this decision. A *poison job* is a job that fails in
+the same way before and after another job from its database was delivered. The first matching row applies.
 
-| the attempt has failed                                                            | it counts against the receiver |
-|-----------------------------------------------------------------------------------|--------------------------------|
-| before any replica's last delivery                                                | no                             |
-| and the receiver was not reached, or its job is not *bad*                         | yes                            |
-| with a job-specific error, such as 422                                            | no                             |
-| and nothing was delivered for `failing_after_s`, although its lane has new jobs   | yes, unless a body rejects it  |
-| like that of another bad job, and nothing was delivered for `failing_after_s`     | yes                            |
-| otherwise                                                                         | no                             |
+| Failed attempt                                                             | Counts against the receiver      |
+|----------------------------------------------------------------------------|----------------------------------|
+| Precedes the last delivery by any replica                                  | No                               |
+| The receiver was not reached, or the job is not a poison job               | Yes                              |
+| The error is job-specific, such as 422                                     | No                               |
+| No delivery for `failing_after_s`, and new jobs wait behind the failed job | Yes, unless `success_when` fails |
+| No delivery for `failing_after_s`, and a second poison job has also failed | Yes                              |
+| Any other failure                                                          | No                               |
 
-A job is bad while it fails in the same way before and after another job of its database was delivered. An outage that
-returns makes all its jobs look bad. A new job would show the outage by its own failure, but not one that waits behind a
-bad job in its lane, and at a quiet destination there may be none. It takes two new jobs in that lane, since one is what
-the entities of a quiet destination get by turns.
+When an outage recurs, all jobs that failed in the earlier outage look like poison jobs. A new job would reveal the
+outage by failing too, but it may be blocked behind a poison job in its lane (the ordered jobs of one entity), and a
+quiet destination may have no other new jobs. Blocked jobs therefore count as evidence. Two are required, because a
+single new job is normal on a quiet destination whose entities get jobs in turn.
 
-A response body that fails `success_when` can reject one job or report an outage. New jobs in the lane do not tell the
-two apart, because an entity keeps producing jobs after one is rejected. A second failing job is needed as evidence.
+A response body that fails `success_when` can mean either a rejected job or an outage. New jobs in the lane cannot
+distinguish the two, because an entity keeps producing jobs after one is rejected. A second failing job is required.
 """
 
 import math
@@ -30,78 +31,87 @@ from relay.rules.outcomes.categories import REJECTED, UNSENDABLE, categorize, de
 from relay.rules.outcomes.classify import parse_body_error
 from relay.rules.outcomes.web_page import match_web_page
 
-_SEVERAL = 2
-# Failures between deliveries that are this close are no outage.
-_QUIET_S = 10.0
-# First attempts confirm an outage once they have failed for this long, since their retries may be hours away.
-_LASTING_S = 60.0
+_MIN_POISON_JOBS = 2
+# An outage is not confirmed by a failure that follows a delivery within this time.
+_MIN_DELIVERY_GAP_S = 10.0
+# Failed first attempts confirm an outage once it has lasted this long, because their retries may be hours away.
+_CONFIRM_AFTER_S = 60.0
 
 
 class StoredHealth(NamedTuple):
-    """What a database knows of a destination: its last delivery, and which bad jobs have failed since."""
+    """A destination's health as stored in one database: its last delivery, and the poison jobs that failed since."""
 
     delivered_s: float = -math.inf
     poison_jobs: Sequence[int] = ()
-    #: Since when it is failing.
+    #: When the destination started failing, or infinity if it is not failing.
     failing_since_s: float = math.inf
-    #: The failed jobs whose lanes have got two or more new jobs since the last delivery.
+    #: The ids of the failed jobs whose entities have had two or more new jobs since the last delivery.
     blocking_jobs: Sequence[int] = ()
 
 
 class HealthDecision(NamedTuple):
-    """The `latest` failure that counts, if there is one, and the new value of `StoredHealth.poison_jobs`."""
+    """The latest failure that counts against the receiver, if any, and the new `StoredHealth.poison_jobs`."""
 
     latest_failure: FailedAttempt | None
     poison_jobs: Sequence[int]
-    #: Whether it is more than a failure that a first retry may mend.
+    #: Whether the evidence is strong enough to log an outage, rather than a brief failure that one retry may fix.
     is_confirmed: bool = False
-    #: Whether the destination has already used up its `failing_after_s`.
+    #: Whether nothing has been delivered for `failing_after_s` already, so the destination is marked failing
+    #: immediately.
     is_sustained: bool = False
 
 
 def evaluate_failures(
     failures: Sequence[tuple[FailedAttempt, float]], stored: StoredHealth, failing_after_s: float
 ) -> HealthDecision:
-    """Judges failed attempts. Each comes with the time at which its job has first failed in that way."""
-    counted, doubtful, has_lasted = list[FailedAttempt](), list[FailedAttempt](), False
-    for each, first_s in failures:
-        if each.at_s <= stored.delivered_s:
+    """Decides which failures count against the receiver.
+
+    Each item in `failures` pairs an attempt with the time at which its job first failed in the same way.
+    """
+    counted, suspected_poison, is_sustained = list[FailedAttempt](), list[FailedAttempt](), False
+    for attempt, first_failed_s in failures:
+        if attempt.at_s <= stored.delivered_s:
             continue
-        if not (each.may_be_poison and delivered_after_failure(first_s, stored.delivered_s)):
-            counted.append(each)
-        elif _is_job_specific(each.failure):
+        if not (attempt.may_be_poison and delivered_after_failure(first_failed_s, stored.delivered_s)):
+            counted.append(attempt)
+        elif _is_job_specific(attempt.failure):
             continue
         elif (
-            each.job_id in stored.blocking_jobs
-            and each.at_s >= stored.delivered_s + failing_after_s
-            and not _is_rejected_by_body(each.failure)
+            attempt.job_id in stored.blocking_jobs
+            and attempt.at_s >= stored.delivered_s + failing_after_s
+            and not _is_rejected_by_body(attempt.failure)
         ):
-            counted.append(each)
-            has_lasted = True
+            counted.append(attempt)
+            is_sustained = True
         else:
-            doubtful.append(each)
-    bad_jobs = list(dict.fromkeys([*stored.poison_jobs, *(each.job_id for each in doubtful)]))[:_SEVERAL]
-    late = [each for each in doubtful if each.at_s >= stored.delivered_s + failing_after_s]
-    if late and len(bad_jobs) >= _SEVERAL:
-        counted, has_lasted = counted + late, True
+            suspected_poison.append(attempt)
+    poison_jobs = list(dict.fromkeys([*stored.poison_jobs, *(attempt.job_id for attempt in suspected_poison)]))[
+        :_MIN_POISON_JOBS
+    ]
+    sustained = [attempt for attempt in suspected_poison if attempt.at_s >= stored.delivered_s + failing_after_s]
+    if sustained and len(poison_jobs) >= _MIN_POISON_JOBS:
+        counted, is_sustained = counted + sustained, True
     if not counted:
-        return HealthDecision(None, bad_jobs)
-    latest = max(counted, key=lambda each: each.at_s)
-    is_repeated = latest.at_s >= stored.failing_since_s + _LASTING_S or not all(
-        each.is_first_failure for each in counted
+        return HealthDecision(None, poison_jobs)
+    latest = max(counted, key=lambda attempt: attempt.at_s)
+    is_repeated = latest.at_s >= stored.failing_since_s + _CONFIRM_AFTER_S or not all(
+        attempt.is_first_failure for attempt in counted
     )
-    # The first failure of a new installation is probably a mistake in its configuration.
-    is_confirmed = stored.delivered_s == -math.inf or (is_repeated and latest.at_s >= stored.delivered_s + _QUIET_S)
-    return HealthDecision(latest, bad_jobs, is_confirmed, has_lasted)
+    # If nothing was ever delivered, confirm the first failure, because it probably indicates a configuration error.
+    is_confirmed = stored.delivered_s == -math.inf or (
+        is_repeated and latest.at_s >= stored.delivered_s + _MIN_DELIVERY_GAP_S
+    )
+    return HealthDecision(latest, poison_jobs, is_confirmed, is_sustained)
 
 
 def _is_job_specific(failure: AttemptError) -> bool:
-    # Retries treat every failed body check as a server error, but a 409 in `also_delivered` is still about one job.
+    # `failure.mode` classifies every failed body check as a server error. Use the actual status instead, because a 409
+    # that is listed in `also_delivered` and fails the check is still job-specific.
     mode = FailureMode(failure.status) if failure.status and parse_body_error(failure.detail) else failure.mode
     return categorize(mode) in {REJECTED, UNSENDABLE}
 
 
 def _is_rejected_by_body(failure: AttemptError) -> bool:
-    """Whether a complete response failed `success_when`. A web page is more likely a maintenance page."""
+    """Whether a complete response failed `success_when`. Excludes HTML, which is more likely a maintenance page."""
     is_complete = parse_body_error(failure.detail) not in {None, BodyCheckError.INCOMPLETE, BodyCheckError.TIMED_OUT}
     return is_complete and not match_web_page(failure.response)

@@ -1,14 +1,18 @@
--- Reads what verdict.py needs of the destinations in `names`. All times are in seconds from now.
+-- Reads the stored health of the destinations in `names`, for health_decision.py. The other arrays are parallel, with
+-- one element per failed attempt. All returned times are in seconds relative to now.
 --
--- `firsts_s` has a value for each of the destination's failed attempts, in the order of the arrays: when its job has
--- first failed in that way since its first attempt or its redrive. It is null if no such failure is stored. After the
--- clock was set back, a delivery may lie in the future. It is then unknown, since it would excuse every failure.
+-- `firsts_s` contains one value per failed attempt of the destination, in array order: when the job first failed in the
+-- same way, since its first attempt or redrive. The value is null if no such failure is stored.
 --
--- `blocking` has those of the failed jobs whose lane ends with two jobs that have come since the last delivery.
+-- `blocking` lists the failed jobs whose lane (the ordered jobs of one entity) has at least two jobs that are newer
+-- than the last delivery. `bad_jobs` lists the poison jobs that have failed since the last delivery.
+--
+-- If the clock was set back, the last delivery can be in the future. It is then treated as unknown, because otherwise
+-- every failure would appear to precede it and be ignored.
 --
 -- locks   none.
--- index   last_delivery_pkey; destination_pkey; attempt_pkey, which has at most 50 rows of a job; job_pkey;
---         job_lane, backwards from the end of each lane.
+-- index   last_delivery_pkey; destination_pkey; attempt_pkey, with at most 50 rows per job; job_pkey;
+--         job_lane, scanned backward from the end of each lane.
 -- order   none.
 WITH failed AS MATERIALIZED (
     SELECT f.name, array_agg(date_part('epoch', first.failed_at - now()) ORDER BY f.ordinal) AS firsts_s,
@@ -44,7 +48,7 @@ SELECT name, coalesce(f.firsts_s, '{}') AS firsts_s, coalesce(l.bad_jobs, '{}') 
        coalesce(date_part('epoch', l.sent_at - now()), '-infinity') AS delivered_s,
        coalesce(date_part('epoch', d.failing_since - now()), 'infinity') AS failing_s
   FROM unnest(%(names)s::text[]) AS n (name)
-  -- A full join is never a nested loop, which would be quadratic when thousands of destinations fail.
+  -- FULL JOIN rules out a nested loop, which would take quadratic time when thousands of destinations fail.
   FULL JOIN failed f USING (name)
   LEFT JOIN LATERAL (SELECT k.failing_since FROM outbox.destination k WHERE k.name = n.name LIMIT 1) d ON true
   LEFT JOIN LATERAL (SELECT k.sent_at, k.bad_jobs

@@ -1,4 +1,4 @@
-"""Reports a replica's deliveries and failures to one database, and learns of the other replicas' deliveries."""
+"""Writes this replica's deliveries and failures to one database, and reads the other replicas' deliveries."""
 
 import logging
 import math
@@ -20,25 +20,29 @@ async def report_health(
     database: Database, queues: Mapping[str, DestinationQueue], *, database_name: str, actor: str
 ) -> None:
     """Records the outcomes since the last report, and pauses the destinations that have failed for `pause_after_s`."""
-    # A reload may remove a queue meanwhile.
+    # Copy the mapping, because a configuration reload may remove a queue during an await.
     queues = dict(queues)
-    news = await _news(queues, database_name)
-    # A delivery outweighs the failures beside it, or a busy destination's row would change all the time.
-    delivered_s = {name: each.delivered_s for name, each in news.items() if each.delivered_s is not None}
+    reports = await _collect_reports(queues, database_name)
+    # Ignore the failures in a report that also has a delivery. Otherwise, a busy destination's row would change
+    # constantly.
+    delivered_s = {name: report.delivered_s for name, report in reports.items() if report.delivered_s is not None}
     for name in delivered_s:
-        queues[name].outage_log.record_delivery(database_name, time.monotonic(), news[name].failed_attempts)
-    failures = {name: each for name, each in news.items() if name not in delivered_s}
-    verdicts = await _judge(database, queues, failures, database_name) if failures else {}
-    [rows] = await database.transact(_write(queues, delivered_s, verdicts)) if delivered_s or verdicts else [[]]
-    # A delivery to a locked destination is reported again, or its next failure would look like part of a long outage.
-    async for names in iter_batches(news.keys() - {name for name, why in rows if why is None}):
+        queues[name].outage_log.record_delivery(database_name, time.monotonic(), reports[name].failed_attempts)
+    failures = {name: report for name, report in reports.items() if name not in delivered_s}
+    decisions = await _evaluate_reports(database, queues, failures, database_name) if failures else {}
+    [rows] = (
+        await database.transact(_write_statement(queues, delivered_s, decisions)) if delivered_s or decisions else [[]]
+    )
+    # A null reason means that the destination's row was locked. Keep that report for the next heartbeat, or the
+    # delivery would be lost and the next failure would look like part of one long outage.
+    async for names in iter_batches(reports.keys() - {name for name, reason in rows if reason is None}):
         for name in names:
-            queues[name].failure_detector.by_database[database_name].on_reported(news[name])
-    if overdue := [(name, why) for name, why in rows if why is not None]:
-        pauses = [("pause", {"name": name, "why": why, "actor": actor}) for name, why in overdue]
-        for (name, why), paused in zip(overdue, await database.transact(*pauses), strict=True):
+            queues[name].failure_detector.by_database[database_name].on_reported(reports[name])
+    if overdue := [(name, reason) for name, reason in rows if reason is not None]:
+        pauses = [("pause", {"name": name, "why": reason, "actor": actor}) for name, reason in overdue]
+        for (name, reason), paused in zip(overdue, await database.transact(*pauses), strict=True):
             if paused:
-                event(logging.WARNING, "destination_paused", destination=name, why=why)
+                event(logging.WARNING, "destination_paused", destination=name, why=reason)
 
 
 def read_health_statement(names: Sequence[str], failed: Sequence[tuple[str, FailedAttempt]] = ()) -> Statement:
@@ -46,85 +50,91 @@ def read_health_statement(names: Sequence[str], failed: Sequence[tuple[str, Fail
     return "health_read", {
         "names": list(names),
         "failed_names": [name for name, _ in failed],
-        "job_ids": [each.job_id for _, each in failed],
-        "error_classes": [str(each.failure.error_class) for _, each in failed],
-        "statuses": [each.failure.status for _, each in failed],
-        "have_retry_after": [each.failure.retry_after_s is not None for _, each in failed],
+        "job_ids": [attempt.job_id for _, attempt in failed],
+        "error_classes": [str(attempt.failure.error_class) for _, attempt in failed],
+        "statuses": [attempt.failure.status for _, attempt in failed],
+        "have_retry_after": [attempt.failure.retry_after_s is not None for _, attempt in failed],
     }
 
 
 def apply_fleet_deliveries(
-    queues: Mapping[str, DestinationQueue], rows: Sequence[Row], database_name: str, asked_s: float
+    queues: Mapping[str, DestinationQueue], rows: Sequence[Row], database_name: str, queried_s: float
 ) -> None:
-    """Tells the queues of the deliveries in the rows of `read_health_statement`, which was sent at `asked_s`."""
+    """Passes any replica's last deliveries to the queues.
+
+    `rows` is the result of `read_health_statement`, which was sent at `queried_s`.
+    """
     for row in rows:
         if queue := queues.get(row.name):
-            queue.failure_detector.record_fleet_delivery(asked_s + row.delivered_s)
-            if not queue.failure_detector.is_replica_faulty(asked_s):
-                queue.outage_log.record_delivery(database_name, asked_s + row.delivered_s)
+            queue.failure_detector.record_fleet_delivery(queried_s + row.delivered_s)
+            if not queue.failure_detector.is_replica_faulty(queried_s):
+                queue.outage_log.record_delivery(database_name, queried_s + row.delivered_s)
 
 
-async def _news(queues: Mapping[str, DestinationQueue], source: str) -> dict[str, HealthReport]:
-    """Returns the news by destination. One that only awaits another replica's delivery has empty news."""
-    found = {}
-    async for some in iter_batches(queues.items()):
+async def _collect_reports(queues: Mapping[str, DestinationQueue], database_name: str) -> dict[str, HealthReport]:
+    """Returns the unreported outcomes, by destination.
+
+    A destination that only needs to check for deliveries by other replicas gets an empty report.
+    """
+    reports = {}
+    async for batch in iter_batches(queues.items()):
         now_s = time.monotonic()
-        for name, queue in some:
-            news = (
-                queue.failure_detector.by_database[source].pending_report()
-                if source in queue.failure_detector.by_database
+        for name, queue in batch:
+            report = (
+                queue.failure_detector.by_database[database_name].pending_report()
+                if database_name in queue.failure_detector.by_database
                 else None
             )
-            if news or queue.awaits_delivery(source, now_s):
-                found[name] = news or HealthReport()
-    return found
+            if report or queue.awaits_delivery(database_name, now_s):
+                reports[name] = report or HealthReport()
+    return reports
 
 
-async def _judge(
-    database: Database, queues: Mapping[str, DestinationQueue], failures: Mapping[str, HealthReport], source: str
+async def _evaluate_reports(
+    database: Database, queues: Mapping[str, DestinationQueue], failures: Mapping[str, HealthReport], database_name: str
 ) -> dict[str, HealthDecision]:
-    """Judges the failures, and returns the verdicts that have to be written."""
+    """Decides which failures count against their receivers, and returns the decisions that need to be stored."""
     statement = read_health_statement(
-        list(failures), [(name, each) for name, some in failures.items() for each in some.sample]
+        list(failures), [(name, attempt) for name, report in failures.items() for attempt in report.sample]
     )
-    asked_s, verdicts = time.monotonic(), dict[str, HealthDecision]()
+    queried_s, decisions = time.monotonic(), dict[str, HealthDecision]()
     [rows] = await database.transact(statement)
-    async for some_rows in iter_batches(rows):
-        apply_fleet_deliveries(queues, some_rows, source, asked_s)
-        for row in some_rows:
+    async for batch in iter_batches(rows):
+        apply_fleet_deliveries(queues, batch, database_name, queried_s)
+        for row in batch:
             queue, (_, sample, attempts) = queues[row.name], failures[row.name]
-            firsts_s = [math.inf if each is None else asked_s + each for each in row.firsts_s]
-            stored = StoredHealth(asked_s + row.delivered_s, row.bad_jobs, asked_s + row.failing_s, row.blocking)
-            verdict = evaluate_failures(
+            firsts_s = [math.inf if offset_s is None else queried_s + offset_s for offset_s in row.firsts_s]
+            stored = StoredHealth(queried_s + row.delivered_s, row.bad_jobs, queried_s + row.failing_s, row.blocking)
+            decision = evaluate_failures(
                 list(zip(sample, firsts_s, strict=True)), stored, queue.destination.failing_after_s
             )
-            if verdict.latest_failure:
-                queue.failure_detector.count_failure(verdict.latest_failure.at_s)
-            if sample and queue.failure_detector.is_replica_faulty(asked_s):
-                queue.outage_log.record_failure(source, sample[-1], attempts, is_confirmed=True)
-            elif verdict.latest_failure:
+            if decision.latest_failure:
+                queue.failure_detector.count_failure(decision.latest_failure.at_s)
+            if sample and queue.failure_detector.is_replica_faulty(queried_s):
+                queue.outage_log.record_failure(database_name, sample[-1], attempts, is_confirmed=True)
+            elif decision.latest_failure:
                 queue.outage_log.record_failure(
-                    source, verdict.latest_failure, attempts, is_confirmed=verdict.is_confirmed
+                    database_name, decision.latest_failure, attempts, is_confirmed=decision.is_confirmed
                 )
-            if verdict.latest_failure or verdict.poison_jobs != stored.poison_jobs:
-                verdicts[row.name] = verdict
-    return verdicts
+            if decision.latest_failure or decision.poison_jobs != stored.poison_jobs:
+                decisions[row.name] = decision
+    return decisions
 
 
-def _write(
-    queues: Mapping[str, DestinationQueue], delivered_s: Mapping[str, float], verdicts: Mapping[str, HealthDecision]
+def _write_statement(
+    queues: Mapping[str, DestinationQueue], delivered_s: Mapping[str, float], decisions: Mapping[str, HealthDecision]
 ) -> Statement:
     now_s = time.monotonic()
     deliveries = [{"name": name, "delivered_ago_s": now_s - at_s} for name, at_s in delivered_s.items()]
-    failures = [_of_failure(queues[name].destination, verdict) for name, verdict in verdicts.items()]
+    failures = [_failure_outcome(queues[name].destination, decision) for name, decision in decisions.items()]
     return "health_write", {"outcomes": as_jsonb([*deliveries, *failures])}
 
 
-def _of_failure(destination: Destination, verdict: HealthDecision) -> dict[str, object]:
+def _failure_outcome(destination: Destination, decision: HealthDecision) -> dict[str, object]:
     return {
         "name": destination.name,
-        "error": verdict.latest_failure.failure.detail if verdict.latest_failure else None,
-        "bad_jobs": verdict.poison_jobs or None,
-        "failing_after_s": 0.0 if verdict.is_sustained else destination.failing_after_s,
+        "error": decision.latest_failure.failure.detail if decision.latest_failure else None,
+        "bad_jobs": decision.poison_jobs or None,
+        "failing_after_s": 0.0 if decision.is_sustained else destination.failing_after_s,
         "pause_after_s": destination.pause_after_s,
     }

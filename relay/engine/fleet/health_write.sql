@@ -1,12 +1,15 @@
--- Records what one replica has seen since its last heartbeat. Each of the `outcomes` has either `delivered_ago_s`, or a
--- verdict (verdict.py): the `error` of the last attempt that counts, if one does, and the `bad_jobs` since the last
--- delivery. Triggers write the events.
+-- Records one replica's deliveries and failures since its last heartbeat. Triggers emit the resulting relay events.
 --
--- Returns the destinations that have to be paused, since they have been failing for `pause_after_s`, and the reasons. A
--- null reason means that the destination was locked and its delivery could not be recorded.
+-- Each element of `outcomes` is either a delivery, with `delivered_ago_s`, or a decision from health_decision.py. In a
+-- decision, `error` describes the last failure that counts against the receiver, if any, and `bad_jobs` lists the
+-- poison jobs that have failed since the last delivery.
 --
--- locks   the destinations that change, SKIP LOCKED: the next heartbeat tries again. Their rows of last_delivery.
--- index   destination_pkey; last_delivery_pkey, whose update changes no index (HOT).
+-- Returns the name and pause reason of each destination that must be paused because it has been failing for
+-- `pause_after_s`. A row with a null reason instead means that the destination was locked, so a delivery could not
+-- clear its failing state.
+--
+-- locks   the destinations that change, SKIP LOCKED (the next heartbeat retries); the reported rows of last_delivery.
+-- index   destination_pkey; last_delivery_pkey. The update of last_delivery changes no index (HOT).
 -- order   name, so that two replicas cannot deadlock.
 WITH reported AS MATERIALIZED (
     SELECT o.name, o.error, o.bad_jobs, now() - o.delivered_ago_s * interval '1 s' AS sent_at,
@@ -23,7 +26,7 @@ stored AS (
      WHERE r.sent_at IS NOT NULL OR r.bad_jobs IS NOT NULL
      ORDER BY r.name
         ON CONFLICT (destination) DO UPDATE
-       -- least() replaces a time in the future, from which the clock was set back.
+       -- least() discards a future timestamp, which is left over if the clock was set back.
        SET sent_at = greatest(least(l.sent_at, clock_timestamp()), excluded.sent_at), bad_jobs = excluded.bad_jobs
 ),
 outcome AS MATERIALIZED (

@@ -1,33 +1,38 @@
--- Says that this replica is alive, publishes its state, and returns one row for each live replica, this one included.
--- Returns nothing if the replica's own row is missing or expired; join.sql writes it again.
+-- Marks this replica as alive, publishes its state, and returns one row per live replica, including this one. Returns
+-- no rows if this replica's row is missing or expired, in which case the caller runs join.sql.
 --
--- `has_seen_us` is whether that replica has read this one's row; see relay/engine/flow/fleet_rate_limit.py. `waits`, in this
--- replica's own row, has what stored_holds.sql would return of the other rows.
+-- Side effects:
+-- - Ends timed pauses (pause_set.sql) that have expired, and returns their destinations as `unpaused`.
+-- - Refreshes the idle flag (idle.sql) if the parameter `idle` is true.
+-- - Stores the parameter `fingerprints`, unless it is null, which means unchanged.
+-- - Resets any `seen_at` that is in the future because the clock was set back, so that a killed replica expires on time
+--   for every reader, including outbox.longest_wait_s() and earlier releases. Such replicas still count as live here.
+--   Otherwise, the replicas' shares of a rate limit could add up to more than the limit.
 --
--- `started_us` and `unserved` decide which replica claims first; see relay/engine/claim/rotation.py.
+-- Columns that describe each replica:
+-- - `has_seen_us`: whether that replica has read this replica's row. See relay/engine/flow/fleet_rate_limit.py.
+-- - `started_us`, `unserved`: used to decide which replica claims first. See relay/engine/claim/rotation.py.
 --
--- `resumed` says how many seconds ago an operator last ended all waits of a destination (resume_now.sql).
+-- Columns that are set only in this replica's own row:
+-- - `waits`: the Retry-After holds stored by other replicas, as in stored_holds.sql.
+-- - `to_compare`: the destinations that are also served by a replica with a different configuration `fingerprint`. See
+--   relay/engine/fleet/fingerprints.py.
 --
--- After the clock was set back, the heartbeats of the others lie in the future. They still count here, or the shares of
--- a limit could exceed it. Their `seen_at` is set to now, so that a killed replica expires in time for every reader,
--- including outbox.longest_wait_s() and earlier releases.
+-- Columns that are the same in every row. They are read here so that an idle replica needs no other statements:
+-- - `resumed`: per destination, the seconds since an operator last canceled its holds and backoff (resume_now.sql).
+-- - `routing_failed`: route_skipped.sql or route_failed.sql has work.
+-- - `expiring`: check_expiry.sql may have work.
+-- - `replaying`: replay_next.sql has work.
+-- - `timer_soon`: a timer is due before this heartbeat expires.
+-- - `read_only`: the database is read-only by default. See relay/runtime/switchover.py.
 --
--- `to_compare`, in this replica's own row, has the destinations that it shares with a replica whose `fingerprint`
--- differs; see relay/engine/fleet/fingerprints.py. The parameter `fingerprints` is null if they have not changed.
---
--- It also ends the pauses whose time is over (pause_set.sql) and returns their destinations as `unpaused`.
--- With `idle` it refreshes the idle flag (idle.sql). `routing_failed` says that route_skipped.sql or route_failed.sql
--- has work, `expiring` that check_expiry.sql may have, and `replaying` that replay_next.sql has. `timer_soon` says that
--- a timer is due while this heartbeat counts. They are read here, so that an idle replica needs no statement for them.
--- The same goes for `read_only`; see relay/runtime/switchover.py.
---
--- locks   this replica's row; destinations, SKIP LOCKED; at the end, the rows of replicas in the future, SKIP LOCKED.
--- index   replica_pkey; destination_pkey; replay_running; expiry_pkey and job_due from their ends, where no deleted
---         rows lie; timer_due. The update changes no index (HOT).
+-- locks   this replica's row; destinations, SKIP LOCKED; last, replicas with a future `seen_at`, SKIP LOCKED.
+-- index   replica_pkey; destination_pkey; replay_running; timer_due; expiry_pkey and job_due, read from the end that
+--         has no dead tuples. The update changes no index (HOT).
 -- order   name.
 WITH beat AS (
     UPDATE outbox.replica r
-       -- least() ignores NULL, and replaces a time in the future, from which the clock was set back.
+       -- least() ignores NULL, and discards a future timestamp, which is left over if the clock was set back.
        SET seen_at = now(), joined_at = least(r.joined_at, now()), state = %(state)s,
            fingerprint = %(fingerprint)s, fingerprints = coalesce(%(fingerprints)s, r.fingerprints)
      WHERE r.name = %(name)s AND r.seen_at > now() - %(alive)s::interval
@@ -54,12 +59,12 @@ ended AS (
 recorded AS (
     INSERT INTO outbox.operation (actor, verb, destination, detail)
     SELECT %(name)s, 'resume', e.name, '{"why": "the pause was limited"}' FROM ended e
-        -- The sequence may be behind (sequences.sql), which must not hold up a replica.
+        -- The id sequence may lag behind the table (sequences.sql). A duplicate id must not fail the heartbeat.
         ON CONFLICT (id) DO NOTHING
 ),
 flag AS MATERIALIZED (
-    -- Read in the last SELECT, since an unread CTE is not executed.
-    -- Compatibility: a replica of schema 9 leaves the value 1 behind, which would never expire.
+    -- The final SELECT references this CTE, because an unreferenced SELECT is not executed.
+    -- Compatibility: a replica on schema 9 leaves the flag at 1, which would never expire, so that value is reset.
     SELECT setval('outbox.idle', CASE WHEN %(idle)s::boolean THEN extract(epoch FROM clock_timestamp())::bigint ELSE 0 END) AS value
      WHERE %(idle)s::boolean OR pg_sequence_last_value('outbox.idle') = 1
 )

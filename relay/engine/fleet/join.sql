@@ -1,15 +1,15 @@
--- Writes this replica's row when it starts, when its configuration has changed, and when the row was deleted or has
--- expired. Deletes the rows of replicas that ended without leave.sql, unless they have a Retry-After that still
--- lasts (stored_holds.sql).
+-- Upserts this replica's row. Runs at startup, after a configuration change, and when the row is missing or expired.
+-- Also deletes the rows of replicas that stopped without leave.sql, unless they store an unexpired Retry-After
+-- (stored_holds.sql).
 --
--- The next heartbeat sets `joined_at`. It starts after this row is committed, so that every replica seen later has read
--- it. The row has its `state` from the start, since `relay status` would otherwise show a healthy replica until then,
--- each time that a database wakes.
+-- `joined_at` is left for the next heartbeat to set. That heartbeat starts after this row is committed, so any replica
+-- with a later `seen_at` must have read the row. `state` is written immediately. Otherwise, each time a database wakes,
+-- `relay status` would show a healthy replica until the first heartbeat.
 --
--- Returns the salt of the fingerprints: the time of the first migration, which is the same for all replicas of this
--- database and differs between databases.
+-- Returns the salt for configuration fingerprints: the time of the first migration, which is the same for all replicas
+-- of this database and differs between databases.
 --
--- locks   the row, and the expired ones.
+-- locks   this replica's row, and the expired rows.
 -- index   replica_pkey; migration_pkey.
 WITH expired AS (
     DELETE FROM outbox.replica r

@@ -1,4 +1,4 @@
--- Deletes this replica's row when it stops, so that the others take over its share of the limits at once.
+-- Deletes this replica's row when it stops, so that the other replicas take over its rate limit shares immediately.
 --
 -- locks   the row.
 -- index   replica_pkey.

@@ -1,7 +1,9 @@
--- Leaves each long Retry-After behind for other replicas (stored_holds.sql), and the breakers and failures of a run for
--- the next one (failing_destinations_state.sql). It takes the place of leave.sql if there is such a wait, and follows the last outcome.
+-- Saves a stopping replica's destination states: long Retry-After holds for other replicas (stored_holds.sql), and the
+-- breaker states and failures of an --until-idle run for the next run (failing_destinations_state.sql). Runs instead of
+-- leave.sql if there is such a hold, and also after the replica's last outcome is written.
 --
--- The row is too old to count as a live replica. join.sql deletes it after a minute, or when its last Retry-After ends.
+-- `seen_at` is backdated so that the row does not count as a live replica. join.sql deletes the row after a minute, or
+-- after its last Retry-After ends, whichever is later.
 --
 -- locks   the row.
 -- index   replica_pkey.

@@ -1,4 +1,4 @@
-"""The table of live replicas: what this replica writes to it, and what it learns of the others."""
+"""Database access for outbox.replica: writes this replica's row, and reads the rows of the other live replicas."""
 
 import time
 from collections.abc import Mapping, Sequence
@@ -17,8 +17,9 @@ from relay.model.loop import LoopName
 from relay.model.notification import CommitLatency
 from relay.model.served import ServedDestinations
 
-# Two commits are timed, and the longer one counts. The heartbeat's own may join a flush that is about to end, and then
-# seems quick on a slow server. The second begins when that flush has ended, so it has to wait for a whole one.
+# The statements that measure commit latency, as the slower of two commits. The first commit may join a WAL flush that
+# is about to finish, and so look fast on a slow server. The second starts after that flush, and must wait for a full
+# flush of its own.
 _TIMED_COMMITS = (
     "commit_clock",
     "commit_and_chain",
@@ -30,7 +31,7 @@ _TIMED_COMMITS = (
 
 
 class _HeartbeatRow(NamedTuple):
-    """One live replica, as a heartbeat reads it; heartbeat.sql explains the fields."""
+    """A result row of heartbeat.sql, which documents the fields. There is one row per live replica."""
 
     name: str
     has_seen_us: bool
@@ -51,47 +52,48 @@ class _HeartbeatRow(NamedTuple):
     @property
     def due(self) -> list[LoopName]:
         """The maintenance loops that have work."""
-        found = {
+        work = {
             LoopName.ROUTE: self.routing_failed,
             LoopName.EXPIRE: self.expiring,
             LoopName.REPLAY: self.replaying,
             LoopName.TIMERS: self.timer_soon,
         }
-        return [name for name, has_work in found.items() if has_work]
+        return [name for name, has_work in work.items() if has_work]
 
 
 def stored_holds(states: Mapping[str, DestinationState]) -> dict[str, DestinationState]:
-    """Returns the states that have a Retry-After which has to outlast the replica."""
-    return {name: each for name, each in states.items() if each.outlasts_replica}
+    """Returns the states with a Retry-After long enough that it must stay stored after this replica stops."""
+    return {name: state for name, state in states.items() if state.outlasts_replica}
 
 
-def _stored(states: Mapping[str, DestinationState]) -> dict[str, object]:
-    return {name: each.to_json() for name, each in states.items()}
+def _states_to_json(states: Mapping[str, DestinationState]) -> dict[str, object]:
+    return {name: state.to_json() for name, state in states.items()}
 
 
 class FleetStore:
-    """The table outbox.replica, in which the replica `name` has its row."""
+    """Maintains the row of the replica `name` in outbox.replica, and keeps the results of its last heartbeat."""
 
     def __init__(self, database: Database, destinations: ServedDestinations, *, name: str) -> None:
-        #: Unique to this process.
+        #: The replica name, which is unique to this process.
         self.name = name
         self.database = database
         self._started_s = time.monotonic()
-        #: How many seconds before the last heartbeat an operator ended all waits for a destination.
+        #: For each destination that an operator has resumed, the seconds between that resume and the last heartbeat.
         self.resume_ages_s: Mapping[str, float] = {}
-        #: Each Retry-After that the last heartbeat has found in other rows.
+        #: The Retry-After holds that the last heartbeat read from other replicas' rows.
         self.holds: list[StoredHold] = []
-        self._own_waits: Mapping[str, DestinationState] = {}
-        #: The maintenance loops for which the last heartbeat has found work.
+        self._own_holds: Mapping[str, DestinationState] = {}
+        #: The maintenance loops for which the last heartbeat found work.
         self.due_loops: list[LoopName] = []
         #: Whether the last heartbeat found the server or database read-only by default.
         self.read_only = False
         #: How long the commit of the last heartbeat took; None if it was not timed, or wrote nothing.
         self.commit_latency: CommitLatency | None = None
         self._fingerprints = Fingerprints()
-        # The fingerprints of single destinations as they stand in this replica's row; None if that is not known.
-        self._stored: object = None
-        # As of the last heartbeat.
+        # The per-destination fingerprints last written to this replica's row, or None if unknown.
+        self._stored_fingerprints: object = None
+        # From the last heartbeat: the destinations whose fingerprints must be compared, and whether this is the only
+        # live replica.
         self._to_compare: Sequence[str] = ()
         self._alone = True
         self._publish(list(destinations.values()))
@@ -99,9 +101,13 @@ class FleetStore:
 
     def _publish(self, destinations: Sequence[Destination]) -> None:
         """Publishes these destinations with the next heartbeat."""
-        rate_totals = {each.name: each.rate_per_s_total for each in destinations if each.rate_per_s_total is not None}
+        rate_totals = {
+            destination.name: destination.rate_per_s_total
+            for destination in destinations
+            if destination.rate_per_s_total is not None
+        }
         self._published = {
-            "destinations": sorted(each.name for each in destinations),
+            "destinations": sorted(destination.name for destination in destinations),
             "rate_totals": as_jsonb(rate_totals),
         }
         self._fingerprints.configure(destinations)
@@ -115,78 +121,82 @@ class FleetStore:
         time_commit: bool = False,
         extra_state: Mapping[str, object] | None = None,
     ) -> list[Peer]:
-        """Says that this replica is alive, and returns all live replicas, itself included.
+        """Marks this replica as alive, and returns all live replicas, including this one.
 
-        `states` has the destinations that are not normal, and `other` further entries of the row's column `state`.
-        With `idle` the idle flag is refreshed too. With `timed`, the duration of a commit is stored in `commit`.
+        The row's `state` column is set to `states`, which omits destinations in the normal state, plus the entries in
+        `extra_state`. If `idle` is true, the idle flag is refreshed too. If `time_commit` is true, commit latency is
+        measured and stored in `commit_latency`.
         """
-        self._own_waits = stored_holds(states)
-        state = {**_stored(states), **(extra_state or {})}
-        found = await self._heartbeat(state, idle=idle, timed=time_commit) if self._joined else []
-        if not found:
+        self._own_holds = stored_holds(states)
+        state = {**_states_to_json(states), **(extra_state or {})}
+        rows = await self._heartbeat(state, idle=idle, time_commit=time_commit) if self._joined else []
+        if not rows:
             await self._join(state)
-            found = await self._heartbeat(state, idle=idle, timed=time_commit)
-        own = next((row for row in found if row.name == self.name), None)
+            rows = await self._heartbeat(state, idle=idle, time_commit=time_commit)
+        own = next((row for row in rows if row.name == self.name), None)
         self._to_compare = own.to_compare if own else ()
         self.resume_ages_s = (own.resumed or {}) if own else {}
-        self.holds = [StoredHold(*each) for each in own.waits or ()] if own else []
+        self.holds = [StoredHold(*hold) for hold in own.waits or ()] if own else []
         self.due_loops = own.due if own else []
         self.read_only = own is not None and own.read_only
-        self._alone = len(found) < 2
+        self._alone = len(rows) < 2
         await notify_replicas(self.database, own.unpaused if own else ())
         return [
-            Peer(row.name, row.has_seen_us, row.rate_totals, row.started_us, frozenset(row.unserved)) for row in found
+            Peer(row.name, row.has_seen_us, row.rate_totals, row.started_us, frozenset(row.unserved)) for row in rows
         ]
 
     async def update_fingerprints(self, now_epoch_s: float) -> None:
         """Computes the fingerprints that the last heartbeat showed to be missing; the next heartbeat publishes them.
 
-        Raises ValueError if OpenSSL refuses scrypt, as it does in FIPS mode.
+        Raises ValueError if OpenSSL rejects scrypt, as it does in FIPS mode.
         """
         await self._fingerprints.update(self._to_compare, now_epoch_s, alone=self._alone)
 
     async def leave(self, *, idle: bool) -> None:
-        """Leaves the fleet, since this replica starts no more jobs. If it was `idle` and the last, lowers the flag.
+        """Removes this replica from the fleet when it stops starting jobs.
 
-        Its row is deleted, unless it has a Retry-After that a replica which starts now has to find.
+        The replica's row is deleted, unless it stores a Retry-After that replicas starting later must honor. If `idle`
+        is true and no live replica remains, the idle flag is cleared so that producers stop sending NOTIFY.
         """
-        if self._own_waits:
-            await self.save_state(self._own_waits)
+        if self._own_holds:
+            await self.save_state(self._own_holds)
         else:
             await self.database.transact(("leave", {"name": self.name}))
         if idle:
             await self.database.transact(("clear_idle_flag", {}))
 
     async def save_state(self, states: Mapping[str, DestinationState]) -> None:
-        """Leaves the states of these destinations behind, in a row that does not count as a live replica."""
-        parameters = {"name": self.name, "version": __version__, "state": as_jsonb(_stored(states))}
+        """Saves destination states for later replicas, in a row that does not count as a live replica."""
+        parameters = {"name": self.name, "version": __version__, "state": as_jsonb(_states_to_json(states))}
         await self.database.transact(("save_state", parameters))
 
-    async def _heartbeat(self, state: Mapping[str, object], *, idle: bool, timed: bool) -> list[_HeartbeatRow]:
-        of_each = self._fingerprints.by_destination
+    async def _heartbeat(self, state: Mapping[str, object], *, idle: bool, time_commit: bool) -> list[_HeartbeatRow]:
+        fingerprints = self._fingerprints.by_destination
         parameters = {
             "name": self.name,
             "state": as_jsonb(state),
             "idle": idle,
             "fingerprint": self._fingerprints.combined,
-            # The fingerprints of thousands of destinations are too large to be written with every heartbeat.
-            "fingerprints": None if of_each and of_each is self._stored else as_jsonb(of_each),
+            # Send None if unchanged, because thousands of fingerprints are too large to write every time.
+            "fingerprints": None
+            if fingerprints and fingerprints is self._stored_fingerprints
+            else as_jsonb(fingerprints),
         }
-        timing = [(name, {"name": self.name}) for name in _TIMED_COMMITS] if timed else []
-        found, *clocks = await self.database.transact(("heartbeat", parameters), *timing)
+        timing = [(name, {"name": self.name}) for name in _TIMED_COMMITS] if time_commit else []
+        rows, *clocks = await self.database.transact(("heartbeat", parameters), *timing)
         self.commit_latency = None
-        if found and clocks:
+        if rows and clocks:
             [before], _, [between], _, _, [after] = clocks
             commits_s = (between.clock_s - before.clock_s, after.clock_s - between.clock_s)
             self.commit_latency = CommitLatency(after.server, max(commits_s))
-        self._stored = of_each
-        return [row.into(_HeartbeatRow) for row in found]
+        self._stored_fingerprints = fingerprints
+        return [row.into(_HeartbeatRow) for row in rows]
 
     async def _join(self, state: Mapping[str, object]) -> None:
         published = self._published
         process = {"name": self.name, "version": __version__, "running_s": time.monotonic() - self._started_s}
-        self._stored = None
+        self._stored_fingerprints = None
         [[(salt,)]] = await self.database.transact(("join", {**process, **published, "state": as_jsonb(state)}))
         self._fingerprints.set_salt(salt)
-        # The destinations may have been replaced meanwhile.
+        # If the configuration changed during the await, the next heartbeat must join again.
         self._joined = published is self._published

@@ -1,11 +1,12 @@
-"""Retries: when a failed job is sent again before its planned attempt. docs/reference/retries.md has both rules.
+"""Schedules *early tries*: additional retries between a failed job's planned attempts, which speed up recovery.
 
-Such an *early try* is an ordinary due retry, which uses no attempt. So these files only decide a job's `run_at`.
+An early try is an ordinary due retry that does not count toward `max_attempts`, so this package only has to set the
+job's `run_at`. docs/reference/retries.md describes both rules.
 
-| file        | has                                                                               |
-|-------------|-----------------------------------------------------------------------------------|
-| schedule.py | rule 1: a job waits a third of the time for which it has been failing             |
-| recovery.py | rule 2: a job that arrives brings others along, by expedite_retries.sql                |
-| recent.py   | whether a receiver is full, so that its refusals are free                         |
-| loop.py     | applies the rules to the outcomes of one source                                   |
+| File           | Purpose                                                                                    |
+|----------------|--------------------------------------------------------------------------------------------|
+| early_tries.py | Rule 1: retry a job after one third of the time for which it has been failing              |
+| recovery.py    | Rule 2: when a failing job succeeds, make similar retries due (expedite_retries.sql)       |
+| recent.py      | Detects a receiver that is at capacity, so that throttled retries do not count as attempts |
+| scheduler.py   | Applies both rules to the outcomes of one database                                         |
 """

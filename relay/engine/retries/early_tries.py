@@ -1,4 +1,7 @@
-"""Rule 1: a failed job waits a third of the time for which it has been failing, within a retry budget. No I/O."""
+"""Rule 1: retries a failed job after one third of the time for which it has been failing. No I/O.
+
+These *early tries* do not count as attempts. A token bucket, the *retry budget*, limits their rate.
+"""
 
 import math
 from dataclasses import replace
@@ -8,18 +11,20 @@ from relay.model.destination import Destination
 from relay.rules.outcomes.categories import categorize
 from relay.rules.token_bucket import TokenBucket
 
-_SHARE = 1 / 3
-# A job is young for as long as the promised recovery from a short failure can take: ten minutes and 90 s.
-_YOUNG_S, _LONGEST_YOUNG_S = 720.0, 55.0
-_LONGEST_IN_OUTAGE_S = 300.0
-_TRIES_A_MINUTE, _OF_ALL_ENDPOINTS = 30, 300
-# A Retry-After stops all other jobs. So while those are delivered, each of its seconds costs as much as ten tries.
-_COST_OF_HOLD = 10
+_DELAY_FRACTION = 1 / 3
+# During a job's first 12 minutes of failures, it waits at most 55 s between tries. This upholds the guarantee that a
+# job that has failed for up to 10 minutes is delivered within 90 s of the receiver's recovery.
+_INITIAL_PERIOD_S, _MAX_INITIAL_DELAY_S = 720.0, 55.0
+_MAX_OUTAGE_DELAY_S = 300.0
+_TRIES_PER_MINUTE, _ALL_ENDPOINTS_TRIES_PER_MINUTE = 30, 300
+# The retry budget charged per second of Retry-After while other jobs are succeeding, because a Retry-After suspends
+# those jobs too.
+_COST_PER_HOLD_SECOND = 10
 
 
 def new_retry_budget(*, all_endpoints: bool = False) -> TokenBucket:
-    """Returns the retry budget of one destination at one replica, or the one that its endpoints also share."""
-    tries = _OF_ALL_ENDPOINTS if all_endpoints else _TRIES_A_MINUTE
+    """Returns a token bucket that limits early tries: for one destination, or for all customer endpoints together."""
+    tries = _ALL_ENDPOINTS_TRIES_PER_MINUTE if all_endpoints else _TRIES_PER_MINUTE
     return TokenBucket(tries / 60, tries)
 
 
@@ -33,45 +38,52 @@ def add_early_try(
     is_recovering: bool,
     wakes_database: bool = False,
 ) -> Settlement:
-    """Adds an early try to a failed job's settlement, if that comes before its planned attempt and `budgets` allow it.
+    """Adds an early try to a failed job's settlement, if it would precede the planned attempt and `budgets` allow it.
 
-    `delivered_s` is when this replica last delivered a job of the destination, on the monotonic clock of `now_s`.
-    `is_recovering` says that a job has just arrived here which had failed like this one. `wakes_database` says
-    that the job's database may be asleep when the try is due.
+    `delivered_s` is when this replica last delivered a job to the destination, on the same monotonic clock as `now_s`.
+    `is_recovering` means that a job with the same kind of failure has just been delivered. `wakes_database` means that
+    the job's database may be asleep when the early try is due.
     """
-    failure, retry, earlier = settlement.failure, settlement.retry, settlement.job.retry_state
+    failure, retry, retry_state = settlement.failure, settlement.retry, settlement.job.retry_state
     if failure is None or retry is None or settlement.throttled or not destination.retry.early:
         return settlement
     if failure.status in destination.permanent_statuses:
         return settlement
-    failing_s = 0.0 if earlier is None or retry.is_first_failure else now_s - earlier.since_s
-    if earlier and (earlier.is_expedited or is_recovering) and failing_s > _YOUNG_S:
-        # The outage may have returned, and a new one deserves the short waits again.
+    failing_s = 0.0 if retry_state is None or retry.is_first_failure else now_s - retry_state.since_s
+    if retry_state and (retry_state.is_expedited or is_recovering) and failing_s > _INITIAL_PERIOD_S:
+        # Other jobs recovered but this job failed, so a new outage may have begun. Restart with short delays.
         failing_s, retry = 0.0, retry._replace(is_first_failure=True)
         settlement = replace(settlement, retry=retry)
-    silent_s = now_s - max(delivered_s, earlier.delivered_s if earlier else -math.inf)
+    since_delivery_s = now_s - max(delivered_s, retry_state.delivered_s if retry_state else -math.inf)
     is_job_specific = categorize(failure.mode).is_job_specific
 
-    wait_s = _SHARE * failing_s
-    if failing_s < _YOUNG_S:
-        wait_s = min(wait_s, _LONGEST_YOUNG_S)
-    elif silent_s > wait_s and not is_job_specific and destination.endpoint_context is None and not wakes_database:
-        # An endpoint may be abandoned for good, and thousands of those would use up the budget of the others.
-        # A database that is woken every five minutes could hardly sleep during a long outage.
-        wait_s = min(wait_s, _LONGEST_IN_OUTAGE_S)
+    wait_s = _DELAY_FRACTION * failing_s
+    if failing_s < _INITIAL_PERIOD_S:
+        wait_s = min(wait_s, _MAX_INITIAL_DELAY_S)
+    elif (
+        since_delivery_s > wait_s
+        and not is_job_specific
+        and destination.endpoint_context is None
+        and not wakes_database
+    ):
+        # The destination appears to be down, so cap the delay. Customer endpoints are exempt, because thousands of
+        # abandoned endpoints would exhaust the shared budget. Databases that can sleep are exempt, because the cap
+        # would wake them every 5 minutes throughout a long outage.
+        wait_s = min(wait_s, _MAX_OUTAGE_DELAY_S)
     wait_s = max(wait_s, retry.not_before_s)
-    asked_s = failure.retry_after_s or 0.0
-    # If the try gets the same Retry-After, that must not postpone the planned attempt.
-    if wait_s + asked_s >= settlement.next_request_in_s(now_s):
+    retry_after_s = failure.retry_after_s or 0.0
+    # Skip the early try unless it fits before the planned attempt, even if it gets the same Retry-After again.
+    if wait_s + retry_after_s >= settlement.next_request_in_s(now_s):
         return settlement
-    stops_others = asked_s > 0 and silent_s < failing_s
-    if stops_others and silent_s > wait_s:
-        # After a hold, each failure is that of a probe. Without deliveries in between, the breaker's wait would grow.
+    delays_other_jobs = retry_after_s > 0 and since_delivery_s < failing_s
+    if delays_other_jobs and since_delivery_s > wait_s:
+        # The first request after a Retry-After is the breaker's probe. With no deliveries in between, each failed early
+        # try would lengthen the breaker's backoff.
         return settlement
 
-    cost = math.ceil(_COST_OF_HOLD * asked_s) if stops_others else 1
-    # The jobs that a receiver has judged one by one leave half of the budget to those of an outage.
-    reserved = _TRIES_A_MINUTE // 2 if is_job_specific else 0
+    cost = math.ceil(_COST_PER_HOLD_SECOND * retry_after_s) if delays_other_jobs else 1
+    # Jobs with job-specific errors cannot use the last half of a destination's budget, which is reserved for outages.
+    reserved = _TRIES_PER_MINUTE // 2 if is_job_specific else 0
     if any(budget.available(now_s) < cost + reserved for budget in budgets):
         return settlement
     for budget in budgets:

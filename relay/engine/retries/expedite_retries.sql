@@ -1,19 +1,25 @@
--- Reads the next `batch_size` retries of a destination that wait for more than `soon_s`, and makes those due that are within
--- `max_ages_s`: seconds of failing, by the kind of the last failure or `*`. They keep their planned attempt, so their next
--- request is an early try.
+-- Makes a destination's waiting retries due after its receiver has recovered (see recovery.py).
 --
--- No job becomes due before its `not_before`, and with `immediate_only` such a job is left alone.
+-- Scans the next `batch_size` retries that are due more than `soon_s` from now, starting at the keyset cursor
+-- (`priority`, `run_at`, `id`). A job is expedited if it has been failing for no longer than the `max_ages_s` entry for
+-- its kind of failure, or the wildcard entry `*`. The job keeps its planned attempt, so its next request is an early
+-- try, which does not count as an attempt.
 --
--- A retry that an earlier release has planned is within every reach, since its row does not say how it has failed. It
--- waits `unknown_s` after its last failure, or is left alone if it may have been cut off, which leaves no failure.
+-- No job becomes due before its `not_before`. With `immediate_only`, a job that cannot be made due within 1 s is
+-- skipped.
 --
--- Returns the position of the next page, if there is one. The page ends early and `is_full` if `max_due` retries are due.
--- Nothing changes while a replica `is_older`, since it would charge the tries.
+-- A retry scheduled by an older release matches every maximum age, because its row does not record how it failed. It
+-- becomes due no sooner than `unknown_s` after its last failure. It is skipped if its last request may have been
+-- aborted, which records no failure.
 --
--- locks   the rows that change, SKIP LOCKED; their state is checked again.
--- index   job_due, two ranges for each priority; attempt_pkey; job_pkey.
+-- Returns one row: the number of expedited `jobs`, and the cursor for the next page, if any. If `max_due` retries are
+-- due, the page ends early and `is_full` is true. If a replica of an older release serves the destination, `is_older`
+-- is true and nothing is changed, because that replica would count early tries as attempts.
+--
+-- locks   the rows that change, SKIP LOCKED; their state is rechecked under the lock.
+-- index   job_due, two ranges per priority; attempt_pkey; job_pkey.
 -- order   priority, run_at, id.
-WITH room AS MATERIALIZED (
+WITH capacity AS MATERIALIZED (
     SELECT outbox.has_older_replica(%(destination)s::text, %(alive)s::interval) AS is_older,
            greatest(0, %(max_due)s::integer - count(*)) AS jobs
       FROM unnest('{0,1,2,3}'::smallint[]) AS p (priority)
@@ -41,16 +47,17 @@ page AS MATERIALIZED (
             ORDER BY k.run_at, k.id
             LIMIT %(batch_size)s::integer
            ) j
-     WHERE NOT (SELECT r.is_older FROM room r)
+     WHERE NOT (SELECT r.is_older FROM capacity r)
      ORDER BY j.priority, j.run_at, j.id
      LIMIT %(batch_size)s::integer
 ),
 reached AS MATERIALIZED (
     SELECT j.*, n.is_alike, greatest(now(), n.at) AS due_at,
-           row_number() OVER (ORDER BY j.priority, j.run_at, j.id) <= (SELECT r.jobs FROM room r) AS fits
+           row_number() OVER (ORDER BY j.priority, j.run_at, j.id) <= (SELECT r.jobs FROM capacity r) AS fits
       FROM page j
      CROSS JOIN LATERAL (
-           SELECT date_part('epoch', now() - j.failure_since) <= (%(max_ages_s)s::jsonb ->> j.failure_kind)::float8 AS is_alike,
+           SELECT date_part('epoch', now() - j.failure_since) <= (%(max_ages_s)s::jsonb ->> j.failure_kind)::float8
+                  AS is_alike,
                   CASE WHEN j.is_known THEN j.not_before
                        ELSE coalesce((SELECT a.failed_at + greatest(a.retry_after_s, %(unknown_s)s::float8) * interval '1 s'
                                         FROM outbox.attempt a
@@ -84,7 +91,7 @@ moved AS (
     RETURNING j.id
 )
 SELECT r.is_older, (SELECT count(*) FROM moved) AS jobs, next.*
-  FROM room r
+  FROM capacity r
   LEFT JOIN ((SELECT true AS is_full, m.priority, m.run_at, m.id - 1 AS id
                 FROM reached m WHERE NOT m.fits ORDER BY m.priority, m.run_at, m.id LIMIT 1)
               UNION ALL

@@ -1,6 +1,7 @@
-"""Rule 2: a job that arrives after failing brings along the retries that have failed like it. No I/O.
+"""Rule 2: when a failing job is delivered, makes the retries with the same kind of failure due immediately. No I/O.
 
-A *pass* reads the waiting retries of one destination in pages, and makes those due that are within its *reach*.
+A *recovery scan* reads a destination's waiting retries in pages, and *expedites* (makes due) every job that has been
+failing for no longer than a *maximum age*. That age is four times as long as the delivered job had been failing.
 """
 
 import math
@@ -11,16 +12,17 @@ from typing import NamedTuple
 from relay.model.delivery import RetryState
 from relay.rules.backoff import MIN_EARLY_DELAY_S
 
-#: As the kind of a reach, this stands for all kinds of failure.
+#: The wildcard key in `max_ages_s`, which matches every kind of failure.
 ANY_KIND = "*"
-#: A job that arrives sooner has met a stray failure, which says nothing about other jobs.
+#: A job must have failed for this long for its delivery to indicate a recovery, rather than an isolated failure.
 MIN_OUTAGE_S = 30.0
-#: A pass makes no retry due while so many are. That is what a receiver gets at most if it fails again meanwhile.
+#: No more retries are expedited while this many are due. This limits the load on a receiver that fails again.
 MAX_DUE_RETRIES = 256
 _MAX_AGE_FACTOR = 4
-# The jobs of a pass ask for the next one as they arrive. It waits for this long, unless it reaches twice as far.
-_PASS_EVERY_S = 15.0
-_ABANDONED_S = 600.0
+# The minimum interval between scans, because each expedited job that succeeds requests another scan. A scan starts
+# sooner if it would more than double the maximum age.
+_SCAN_INTERVAL_S = 15.0
+_IDLE_EXPIRY_S = 600.0
 
 
 @dataclass(slots=True)
@@ -28,22 +30,23 @@ class Outage:
     """A period in which every request to a destination has failed. Times are monotonic, in seconds."""
 
     since_s: float = math.inf
-    #: Since when rule 1 may have left jobs without an early try. Even a short outage must then trigger rule 2.
+    #: When a job may first have been left without an early try. From then on, even a short outage must expedite the
+    #: waiting retries when it ends.
     uncovered_since_s: float = math.inf
 
     def on_failure(self, now_s: float, *, has_early_try: bool) -> None:
-        """Records a failed request. `is_covered` says that rule 1 can be relied on to retry it."""
+        """Records a failed request. `has_early_try` means that the job can be expected to get an early try."""
         self.since_s = min(self.since_s, now_s)
         if not has_early_try:
             self.uncovered_since_s = min(self.uncovered_since_s, now_s)
 
     def triggers_recovery(self, now_s: float) -> bool:
-        """Whether a delivery that ends the outage now triggers rule 2."""
+        """Whether the outage has lasted long enough that a delivery at `now_s` should expedite the waiting retries."""
         return now_s - self.since_s >= MIN_OUTAGE_S or now_s - self.uncovered_since_s >= MIN_EARLY_DELAY_S
 
 
 class RetryCursor(NamedTuple):
-    """A place among the retries of a destination, in the order of the due index."""
+    """Keyset pagination cursor over a destination's retries, in the order of the index job_due."""
 
     priority: int = 0
     run_at: datetime | None = None
@@ -51,51 +54,52 @@ class RetryCursor(NamedTuple):
 
 
 class RecoveryScan:
-    """The passes of one destination at one source. `now_s` is any monotonic clock in seconds."""
+    """Schedules the recovery scans for one destination in one database. `now_s` is monotonic time in seconds."""
 
     def __init__(self) -> None:
-        #: For each kind of failure, for how long a job may have failed to be within the reach of the latest pass.
+        #: Per kind of failure: the latest scan expedites the jobs that have been failing for at most this long.
         self.max_ages_s: dict[str, float] = {}
         self._began_s = self._read_s = -math.inf
-        self._next_reach_s: dict[str, float] = {}
-        # Where the pass under way goes on, and whether it has stopped there since too many retries were due.
+        self._next_max_ages_s: dict[str, float] = {}
+        # The cursor of the scan in progress, or None. `_is_full` means that the scan stopped because too many retries
+        # were due, and `_has_recovery` that a job has been delivered since the last page was read.
         self._position: RetryCursor | None = None
-        self._is_full = self._has_arrival = False
+        self._is_full = self._has_recovery = False
 
     def on_recovered(self, kind: str, failing_s: float) -> None:
-        """Records a delivery after so many seconds of failures, of which the last was of this kind."""
-        self._next_reach_s[kind] = max(self._next_reach_s.get(kind, 0.0), _MAX_AGE_FACTOR * failing_s)
-        self._has_arrival = True
+        """Requests a scan, because a job was delivered after failing for `failing_s`, most recently with `kind`."""
+        self._next_max_ages_s[kind] = max(self._next_max_ages_s.get(kind, 0.0), _MAX_AGE_FACTOR * failing_s)
+        self._has_recovery = True
 
     @property
     def next_page_s(self) -> float:
-        """When the next page is due. After a full one, a job has to arrive first."""
+        """When the next page is due. A scan that stopped at MAX_DUE_RETRIES continues only after a delivery."""
         if self._position is not None:
-            return math.inf if self._is_full and not self._has_arrival else -math.inf
-        if not self._next_reach_s:
+            return math.inf if self._is_full and not self._has_recovery else -math.inf
+        if not self._next_max_ages_s:
             return math.inf
-        is_further = max(self._next_reach_s.values()) > 2 * max(self.max_ages_s.values(), default=0.0)
-        return -math.inf if is_further else self._began_s + _PASS_EVERY_S
+        doubles_max_age = max(self._next_max_ages_s.values()) > 2 * max(self.max_ages_s.values(), default=0.0)
+        return -math.inf if doubles_max_age else self._began_s + _SCAN_INTERVAL_S
 
-    def covers(self, failing: RetryState | None, now_s: float) -> bool:
-        """Whether a pass would bring this job along, had it not been due already."""
-        if failing is None or failing.kind is None:
+    def covers(self, retry_state: RetryState | None, now_s: float) -> bool:
+        """Whether a recent or requested scan would expedite a job with this retry state, if it were still waiting."""
+        if retry_state is None or retry_state.kind is None:
             return False
-        latest_s = self.max_ages_s.get(failing.kind, 0.0) if now_s - self._read_s <= _PASS_EVERY_S else 0.0
-        return now_s - failing.since_s <= max(latest_s, self._next_reach_s.get(failing.kind, 0.0))
+        max_age_s = self.max_ages_s.get(retry_state.kind, 0.0) if now_s - self._read_s <= _SCAN_INTERVAL_S else 0.0
+        return now_s - retry_state.since_s <= max(max_age_s, self._next_max_ages_s.get(retry_state.kind, 0.0))
 
     def is_expired(self, now_s: float) -> bool:
-        """Whether no page is planned, and the last one was read so long ago that its pass may be forgotten."""
-        return self.next_page_s == math.inf and now_s - self._read_s > _ABANDONED_S
+        """Whether this state can be dropped, because no page is scheduled and the last page was read long ago."""
+        return self.next_page_s == math.inf and now_s - self._read_s > _IDLE_EXPIRY_S
 
     def begin_page(self, now_s: float) -> RetryCursor:
-        """Returns where to read the next page, which begins a pass if none is under way."""
+        """Returns the cursor for the next page, starting a new scan if none is in progress."""
         if self._position is None:
             self._position, self._began_s = RetryCursor(), now_s
-            self.max_ages_s, self._next_reach_s = self._next_reach_s, {}
-        self._read_s, self._is_full, self._has_arrival = now_s, False, False
+            self.max_ages_s, self._next_max_ages_s = self._next_max_ages_s, {}
+        self._read_s, self._is_full, self._has_recovery = now_s, False, False
         return self._position
 
     def end_page(self, position: RetryCursor | None, *, is_full: bool) -> None:
-        """Records where the pass goes on; None if it has ended."""
+        """Saves the cursor for the next page. A `position` of None ends the scan."""
         self._position, self._is_full = position, is_full

@@ -1,11 +1,15 @@
-"""Keeps reads cheap while a long transaction holds vacuum back, so that dead tuples pile up in the job indexes.
+"""Keeps queries cheap while a long transaction blocks vacuum and dead tuples accumulate in the job indexes.
 
-A reader then keeps a *mark*, a saved position in an index, and continues from there instead of reading past the dead
-tuples again. positions.py decides where it may continue without missing a late commit, and marks.py has the statements.
-full_scan.py finds the jobs for a first mark. unfinished_jobs.py computes from a mark's jobs what the sweep and the
-reports would otherwise read from indexes. "Dead rows" and "dead entries" are PostgreSQL's dead tuples, and have nothing
-to do with dead jobs.
+A reader then saves a *watermark*, a position in an index, and resumes from there instead of scanning the same dead
+tuples again. Dead tuples are PostgreSQL's obsolete row versions, and are unrelated to dead jobs.
 
-The poller keeps its own mark. That of the sweep is stored with the *sample*, the row of gauges that
-`relay.maintenance.gauges` writes every few seconds.
+| File               | Purpose                                                                                 |
+|--------------------|-----------------------------------------------------------------------------------------|
+| positions.py       | Decides where a reader can resume without missing a late commit                         |
+| watermarks.py      | Runs the queries that resume from a watermark                                           |
+| full_scan.py       | Lists the unfinished jobs for a new watermark                                           |
+| unfinished_jobs.py | Derives counts, expired leases and stuck lanes from that list, without scanning indexes |
+
+The poller keeps its own watermark. The watermark of the sweep, which reclaims expired leases and repairs lanes, is
+stored in outbox.sample: the row of gauges that `relay.maintenance.gauges` writes every few seconds.
 """

@@ -1,12 +1,14 @@
--- What the poller reads in place of first_due.sql while vacuum is held back: the first pending row after a mark.
+-- Returns the first pending job after a watermark, for each index range (destination, priority and retry flag). The
+-- poller uses this instead of first_due.sql while a long transaction blocks vacuum.
 --
--- Every range of the `served` destinations is read from `since_s` on, or from its start if that is null. The ranges in
--- the arrays had an earlier row at the last poll, and are also read from there, so they can be returned twice.
+-- Every range of the `served` destinations is scanned from `since_s`, or from its start if that is null. The array
+-- parameters list the ranges that had an earlier pending job at the last poll. Those ranges are also scanned from that
+-- job's position, so a range can be returned twice.
 --
--- Paused destinations are returned too, since their marks must stay in front of their rows.
+-- Paused destinations are included, so that the watermark does not move past their jobs.
 --
 -- locks   none.
--- index   job_due, one step for each range; destination_pkey.
+-- index   job_due, one probe per range; destination_pkey.
 -- order   none.
 WITH range AS (
     SELECT s.destination, p.priority, k.retries, to_timestamp(%(since_s)s::float8) AS run_at, 0::bigint AS id

@@ -1,4 +1,7 @@
-"""Finds the jobs for a new mark in the indexes. Its cost does not grow with the backlog of any destination."""
+"""Scans the job indexes for the unfinished jobs that a new watermark must list.
+
+Destinations with a large backlog are skipped, so the cost does not grow with the size of any backlog.
+"""
 
 from collections import defaultdict
 from typing import NamedTuple
@@ -6,22 +9,22 @@ from typing import NamedTuple
 from relay.database.connection.pool import Transaction
 from relay.engine.vacuum import watermarks
 
-#: How many entries one step reads. A destination that has so many in one index is left out of the mark.
+#: The number of index entries read per query. A destination with this many entries in one index is excluded.
 MAX_PER_DESTINATION = 2_000
-#: A pass gives up after so many steps, which about 50 large backlogs need.
+#: A scan is abandoned after this many queries, which happens with about 50 large backlogs.
 MAX_STEPS = 200
 
 
 class FullScanResult(NamedTuple):
-    """The ids of the unfinished jobs of all destinations, except endpoints and those that are `excluded`."""
+    """The ids of all unfinished jobs, except for customer endpoints and the destinations listed in `excluded`."""
 
     ids: list[int]
     excluded: list[str]
 
 
 async def full_scan(transaction: Transaction) -> FullScanResult | None:
-    """Returns the jobs for a new mark; None if too many destinations have a backlog."""
-    ids, left_out = defaultdict[str, set[int]](set), set[str]()
+    """Returns the unfinished jobs for a new watermark, or None if too many destinations have a large backlog."""
+    ids, excluded = defaultdict[str, set[int]](set), set[str]()
     ranges = [(part, "", "") for part in ("pending", "lanes")]
     for _ in range(MAX_STEPS):
         part, first, after = ranges.pop()
@@ -35,19 +38,19 @@ async def full_scan(transaction: Transaction) -> FullScanResult | None:
             last = scanned[-1].destination
             is_large = scanned[0].destination == last and not scanned[-1].is_endpoint
             if is_large:
-                left_out.add(last)
+                excluded.add(last)
             ranges.append((part, last, last if is_large else ""))
         if not ranges:
-            return _fitted(ids, left_out)
+            return _fit_to_limit(ids, excluded)
     return None
 
 
-def _fitted(ids: dict[str, set[int]], left_out: set[str]) -> FullScanResult:
-    """Leaves out the largest destinations until half of the mark is free for the jobs that come later."""
+def _fit_to_limit(ids: dict[str, set[int]], excluded: set[str]) -> FullScanResult:
+    """Excludes the largest destinations until the ids fill at most half of MAX_UNFINISHED, to allow for growth."""
     listed = list[int]()
-    for name in sorted(ids.keys() - left_out, key=lambda name: (len(ids[name]), name)):
+    for name in sorted(ids.keys() - excluded, key=lambda name: (len(ids[name]), name)):
         if 2 * (len(listed) + len(ids[name])) <= watermarks.MAX_UNFINISHED:
             listed += ids[name]
         else:
-            left_out.add(name)
-    return FullScanResult(sorted(listed), sorted(left_out))
+            excluded.add(name)
+    return FullScanResult(sorted(listed), sorted(excluded))

@@ -1,12 +1,12 @@
-"""Where a reader may continue, so that it skips the dead index entries in front and still finds every late commit.
+"""Decides where a reader can resume an index scan, to skip dead tuples without missing a late commit.
 
-A transaction takes the `run_at` and the id of its jobs before it commits, so they can appear behind rows that were read
-already. The reader therefore keeps a *mark*: its position, and the transactions that were open. When one of these has
-ended, the reader goes back to the position at which that transaction began.
+A job's `run_at` and id are assigned before its transaction commits, so the job can appear in a part of the index that
+was already scanned. A *watermark* therefore stores both the reader's position and the transactions that were open. When
+one of those transactions ends, the reader goes back to the position it had before that transaction began.
 
-A position is a `run_at` in seconds since 1970 for the poller, and a job id for the sweep.
+For the poller, a position is a `run_at` in Unix seconds. For the sweep, it is a job id.
 
-Marks only find work. No mark decides which job of a lane starts.
+Watermarks are used only to find work. They never affect the order in which an entity's jobs start.
 """
 
 import math
@@ -14,45 +14,48 @@ import math
 from relay.model.watermarks import TransactionSnapshot, Watermark
 from relay.rules.cooldown import Cooldown
 
-#: From so many dead rows on, a mark saves more than it costs.
+#: The number of dead tuples at which using a watermark saves more than it costs.
 MIN_DEAD_TUPLES = 10_000
-# A mark that is older than this is ignored, since its reader would have to read all jobs since.
-_VALID_S = 300.0
+# An older watermark is ignored, because resuming from it would read every job inserted since.
+_MAX_WATERMARK_AGE_S = 300.0
 _FULL_PASS_FACTOR = 200
 _MIN_FULL_SCAN_INTERVAL_S = 60.0
 
 
-def resume_position(mark: Watermark | None, sessions: TransactionSnapshot) -> float | None:
-    """Returns the position after which rows may have appeared since the mark was set; None if that is anywhere."""
-    if mark is None or sessions.era is None or sessions.era != mark.era:
+def resume_position(watermark: Watermark | None, snapshot: TransactionSnapshot) -> float | None:
+    """Returns the position after which rows may have appeared since `watermark`, or None if a full scan is needed."""
+    if watermark is None or snapshot.era is None or snapshot.era != watermark.era:
         return None
-    if not 0 <= sessions.at_s - mark.at_s <= _VALID_S:
+    if not 0 <= snapshot.at_s - watermark.at_s <= _MAX_WATERMARK_AGE_S:
         return None
-    ended = [began for name, began in mark.open.items() if name not in sessions.transactions]
+    ended = [began for name, began in watermark.open.items() if name not in snapshot.transactions]
     if None in ended:
         return None
-    return min([mark.position, *(began for began in ended if began is not None)])
+    return min([watermark.position, *(began for began in ended if began is not None)])
 
 
-def advance_watermark(mark: Watermark | None, sessions: TransactionSnapshot, position: float) -> Watermark:
-    """Returns the mark after a read that followed `sessions`. `position` must have been taken before `sessions`."""
-    if mark is None or position < mark.position:
-        return Watermark(sessions.at_s, sessions.era, position, dict.fromkeys(sessions.transactions))
-    # PREPARE TRANSACTION changes a transaction's name, so a newly prepared one may be any of those that seem to have
-    # ended.
-    renamed = resume_position(mark, sessions)
+def advance_watermark(watermark: Watermark | None, snapshot: TransactionSnapshot, position: float) -> Watermark:
+    """Returns the new watermark after a read.
+
+    The caller must determine `position` first, then take `snapshot`, and only then read the jobs.
+    """
+    if watermark is None or position < watermark.position:
+        return Watermark(snapshot.at_s, snapshot.era, position, dict.fromkeys(snapshot.transactions))
+    # PREPARE TRANSACTION changes a transaction's identifier, so a newly prepared transaction could be any of the
+    # transactions that appear to have ended. Give it the earliest of their positions.
+    prepared_position = resume_position(watermark, snapshot)
     began = {
-        name: mark.open.get(name, renamed if prepared else mark.position)
-        for name, prepared in sessions.transactions.items()
+        name: watermark.open.get(name, prepared_position if prepared else watermark.position)
+        for name, prepared in snapshot.transactions.items()
     }
-    return Watermark(sessions.at_s, sessions.era, position, began)
+    return Watermark(snapshot.at_s, snapshot.era, position, began)
 
 
 class FullScanSchedule:
-    """When a reader ignores its mark, to find rows that were changed by hand. `now_s` is any monotonic clock.
+    """Schedules full scans, which ignore the watermark in order to find rows that were changed manually.
 
-    The pause is 200 times as long as a pass takes, and at least a minute. So full passes take half a percent of the
-    time, however many dead entries there are.
+    The interval is 200 times the duration of a scan, and at least a minute. Full scans therefore take at most 0.5% of
+    the time, however many dead tuples there are. `now_s` is monotonic time in seconds.
     """
 
     def __init__(self) -> None:
@@ -60,9 +63,9 @@ class FullScanSchedule:
         self._cooldown = Cooldown()
 
     def is_due(self, now_s: float) -> bool:
-        """Whether the next read is a full pass."""
+        """Whether the next read must be a full scan."""
         return now_s >= self._next_s
 
     def record(self, now_s: float, *, took_s: float) -> None:
-        """Records a full pass that has just ended, or failed."""
+        """Schedules the next full scan after one that finished or failed at `now_s`."""
         self._next_s = now_s + max(_MIN_FULL_SCAN_INTERVAL_S, self._cooldown.scaled_pause_s(_FULL_PASS_FACTOR, took_s))

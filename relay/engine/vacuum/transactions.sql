@@ -1,4 +1,4 @@
--- Every open transaction of this database, prepared ones included, except our own; and whose it is.
+-- Lists the other open transactions in this database, including prepared transactions, and the session of each.
 --
 -- locks   none.
 SELECT l.virtualtransaction AS id, format('pid %%s, user %%s, %%s', a.pid, a.usename, a.application_name) AS session,

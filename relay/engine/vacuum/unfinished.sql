@@ -1,10 +1,14 @@
--- The unfinished jobs among `ids` and after the id `after`: the `limit` lowest. Dead jobs that block their lane count
--- as unfinished. Unrouted jobs do not, nor do those of endpoints and of the destinations that are `left_out`, whose
--- backlogs would fill the list. The cost depends on these two sets alone, and not on the dead entries of job_due,
--- job_running and job_lane. `ids` has at most `limit` elements.
+-- Returns the unfinished jobs whose id is in `ids` or above `after`, up to the `limit` lowest. `ids` must have at most
+-- `limit` elements.
+--
+-- Dead jobs that block their lane count as unfinished, and unrouted jobs do not. Customer endpoints and the
+-- destinations in `left_out` are excluded, because their backlogs would fill the list.
+--
+-- The cost depends only on the length of `ids` and the number of rows above `after`, not on the dead tuples in job_due,
+-- job_running and job_lane.
 --
 -- locks   none.
--- index   job_pkey. Without IS TRUE a planner may choose one of the other indexes.
+-- index   job_pkey. IS TRUE keeps the planner from choosing one of the partial indexes.
 -- order   id.
 WITH known AS MATERIALIZED (
     SELECT k.*

@@ -1,12 +1,14 @@
--- One step of the full pass from which unfinished.sql continues: the next `limit` jobs in the index of the `part`, with
--- a destination from `first` on and after `after`. If `first` is an endpoint, the step begins behind all endpoints.
+-- One batch of the full scan that collects the initial `ids` for unfinished.sql. Returns the next `limit` jobs whose
+-- destination is >= `first` and > `after`. `part` selects the index: 'pending' for job_due, or 'lanes' for job_lane. If
+-- `first` is a customer endpoint, the batch starts after all endpoints.
 --
--- A job goes back and forth between pending and running, so two statements could both miss it. A step of the part
--- `pending` therefore adds the running jobs of the destinations that it has read to their end.
+-- A job can move between pending and running, so separate statements for the two statuses could both miss it. A
+-- 'pending' batch therefore also returns the running jobs of each destination that it scanned completely, with
+-- `is_added` set.
 --
 -- locks   none.
--- index   job_due or job_lane, for `limit` entries and the dead ones between them; job_running, which has only the jobs
---         in flight.
+-- index   job_due or job_lane, for `limit` entries and the dead tuples between them; job_running, which contains only
+--         the jobs in flight.
 -- order   destination.
 WITH start AS MATERIALIZED (
     SELECT CASE WHEN starts_with(%(first)s::text, 'ep.')
@@ -29,7 +31,7 @@ scanned AS MATERIALIZED (
       ORDER BY j.destination, j.entity_key, j.id
       LIMIT %(limit)s)
 ),
--- The destination within which the step ends; no row if it has reached the end of the index.
+-- The destination at which the batch hit `limit`. No row if the batch reached the end of the index.
 cut AS MATERIALIZED (
     SELECT max(s.destination) AS name FROM scanned s HAVING count(*) = %(limit)s
 )

@@ -1,4 +1,7 @@
-"""What the sweep and the reports derive from a list of unfinished jobs, where they would otherwise read indexes."""
+"""Computes job counts, expired leases and stuck lanes from a list of unfinished jobs, instead of scanning indexes.
+
+A *lane* is the ordered sequence of one entity's jobs for one destination.
+"""
 
 from collections import defaultdict
 from collections.abc import Iterable
@@ -8,7 +11,7 @@ from relay.model.watermarks import UnfinishedJob
 
 
 class JobCounts(NamedTuple):
-    """The unfinished jobs of one destination, as in status.sql."""
+    """The counts of one destination's unfinished jobs. The fields match the columns of status.sql."""
 
     due: int = 0
     oldest_due_age_s: float | None = None
@@ -21,13 +24,13 @@ class JobCounts(NamedTuple):
 
 
 def count_by_destination(jobs: Iterable[UnfinishedJob], *, cap: int) -> dict[str, JobCounts]:
-    """Returns the counts of each destination that has such jobs. A count stops at `cap`."""
-    found = {}
-    for name, own in _by_destination(jobs).items():
-        ages_s = [job.due_for_s for job in own if job.due_for_s is not None]
-        statuses = [job.status for job in own]
-        later = [job.has_attempts for job in own if job.status == "pending" and job.due_for_s is None]
-        found[name] = JobCounts(
+    """Returns the counts for each destination that appears in `jobs`. Each count is capped at `cap`."""
+    counts = {}
+    for name, destination_jobs in _by_destination(jobs).items():
+        ages_s = [job.due_for_s for job in destination_jobs if job.due_for_s is not None]
+        statuses = [job.status for job in destination_jobs]
+        later = [job.has_attempts for job in destination_jobs if job.status == "pending" and job.due_for_s is None]
+        counts[name] = JobCounts(
             due=min(cap, len(ages_s)),
             oldest_due_age_s=max(ages_s, default=None),
             later=min(cap, len(later)),
@@ -37,41 +40,41 @@ def count_by_destination(jobs: Iterable[UnfinishedJob], *, cap: int) -> dict[str
             blocked=min(cap, statuses.count("blocked")),
             blocked_more=statuses.count("blocked") >= cap,
         )
-    return found
+    return counts
 
 
 def blocking_head_ids(jobs: Iterable[UnfinishedJob], *, limit: int) -> list[int]:
-    """Returns the lowest id of each lane that has several jobs; for each destination the `limit` lowest of them."""
-    firsts = _by_destination(first for first, *others in _lanes(jobs).values() if others)
-    return [job.id for own in firsts.values() for job in own[:limit]]
+    """Returns the id of the first job in each lane with several jobs, limited to the `limit` lowest per destination."""
+    heads = _by_destination(first for first, *others in _lanes(jobs).values() if others)
+    return [job.id for destination_heads in heads.values() for job in destination_heads[:limit]]
 
 
 def stranded_lanes(jobs: Iterable[UnfinishedJob]) -> list[tuple[str, str]]:
-    """Returns the lanes whose first job is blocked although none of their jobs runs."""
+    """Returns the lanes that are stuck: the first job is blocked, but no job in the lane is running."""
     return [
         lane
-        for lane, own in _lanes(jobs).items()
-        if own[0].status == "blocked" and all(job.status != "running" for job in own)
+        for lane, lane_jobs in _lanes(jobs).items()
+        if lane_jobs[0].status == "blocked" and all(job.status != "running" for job in lane_jobs)
     ]
 
 
 def expired_lease_ids(jobs: Iterable[UnfinishedJob], destinations: Iterable[str], *, limit: int) -> list[int]:
     """Returns the ids of the jobs whose lease has expired, at most `limit` for each of these destinations."""
-    found = _by_destination(job for job in jobs if job.expired)
-    return [job.id for name in destinations for job in found.get(name, [])[:limit]]
+    expired = _by_destination(job for job in jobs if job.expired)
+    return [job.id for name in destinations for job in expired.get(name, [])[:limit]]
 
 
 def _by_destination(jobs: Iterable[UnfinishedJob]) -> dict[str, list[UnfinishedJob]]:
-    found = defaultdict(list)
+    groups = defaultdict(list)
     for job in jobs:
-        found[job.destination].append(job)
-    return found
+        groups[job.destination].append(job)
+    return groups
 
 
 def _lanes(jobs: Iterable[UnfinishedJob]) -> dict[tuple[str, str], list[UnfinishedJob]]:
-    """Returns the jobs of each lane in the order of their ids, and the lanes in the order of their first jobs."""
-    found = defaultdict(list)
+    """Groups the jobs by lane, in id order. The lanes are ordered by the id of their first job."""
+    groups = defaultdict(list)
     for job in sorted(jobs, key=lambda job: job.id):
         if job.entity_key is not None:
-            found[job.destination, job.entity_key].append(job)
-    return found
+            groups[job.destination, job.entity_key].append(job)
+    return groups

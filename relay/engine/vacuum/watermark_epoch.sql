@@ -1,12 +1,15 @@
--- The database's time, and the era: a text that changes whenever jobs may have appeared behind a mark.
+-- Returns the database's time and the watermark epoch (`era`): a string that changes whenever jobs may have appeared
+-- before a saved watermark, and so invalidates it. The epoch consists of:
 --
--- A crash or a failover can undo claims and settles. A crash resets the statistics, and a failover brings a server with
--- another start time. An operation can return old jobs to the queue. Operations may commit out of order, so the era has
--- the sum of the newest ids, and not the highest. A replay or a backfill goes on after its operation, so the era is
--- null meanwhile.
+-- - The server's start time and statistics reset time, because a failover or crash can undo claims and outcomes. A
+--   failover changes the start time, and a crash resets the statistics.
+-- - The sum of the newest ids in outbox.operation, because an operator action can requeue old jobs. The maximum id
+--   would not be enough, because operations can commit out of order.
 --
--- transactions.sql follows. It needs a list of sessions that is newer than the mark's position, so the list that this
--- transaction may have read is dropped.
+-- The epoch is null during a replay or backfill, which keeps changing jobs after its operation is recorded.
+--
+-- transactions.sql runs next, and needs a list of sessions that is newer than the watermark's position.
+-- pg_stat_clear_snapshot() discards any list that this transaction has cached.
 --
 -- locks   none.
 -- index   operation_pkey; replay_running.

@@ -1,4 +1,7 @@
-"""The statements that continue from a mark while vacuum is held back. positions.py says from where."""
+"""The queries that resume from a watermark (a saved index position) while a long transaction blocks vacuum.
+
+positions.py decides where they resume.
+"""
 
 from collections.abc import Mapping, Sequence
 from dataclasses import fields
@@ -12,27 +15,27 @@ from relay.model.delivery import MAX_ID
 from relay.model.watermarks import FirstPending, TransactionSnapshot, UnfinishedJob, UnfinishedListing, Watermark
 from relay.text.times import EARLIEST
 
-#: A mark has the ids of fewer unfinished jobs than these.
+#: A watermark lists the ids of the unfinished jobs only if there are fewer than this.
 MAX_UNFINISHED = 20_000
-# Compatibility: replicas up to 1.12 take `ids` for the jobs of all destinations. So a mark that leaves some out has its
-# ids under this key, and those replicas read the indexes.
-_SOME_IDS = "some_ids"
+# Compatibility: replicas up to 1.12 assume that `ids` covers all destinations. A watermark that excludes some
+# destinations therefore stores its ids under this key, which makes those replicas fall back to index scans.
+_PARTIAL_IDS_KEY = "some_ids"
 
 
-def serialize(mark: Watermark | None) -> object:
-    """Returns the parameter for the column `mark` of outbox.sample."""
-    if mark is None:
+def serialize(watermark: Watermark | None) -> object:
+    """Converts a watermark to a query parameter for the JSON column `mark` of outbox.sample."""
+    if watermark is None:
         return None
-    keys = {field.name: getattr(mark, field.name) for field in fields(Watermark)}
-    return as_jsonb({**keys, "ids": None, _SOME_IDS: mark.ids} if mark.left_out else keys)
+    keys = {field.name: getattr(watermark, field.name) for field in fields(Watermark)}
+    return as_jsonb({**keys, "ids": None, _PARTIAL_IDS_KEY: watermark.ids} if watermark.left_out else keys)
 
 
 def deserialize(column: Mapping[str, Any] | None) -> Watermark | None:
-    """Returns the mark in that column. Keys that a later version may add are ignored."""
+    """Parses the JSON column `mark` of outbox.sample. Ignores unknown keys, which a later release may add."""
     if not column:
         return None
-    ids = column.get(_SOME_IDS, column["ids"])
-    # Compatibility: a full mark of a replica up to 1.12 has only the oldest jobs.
+    ids = column.get(_PARTIAL_IDS_KEY, column["ids"])
+    # Compatibility: replicas up to 1.12 truncate the list at the maximum, so a list of that length is incomplete.
     usable = ids if ids is not None and len(ids) < MAX_UNFINISHED else None
     return Watermark(
         column["at_s"], column["era"], column["position"], column["open"], usable, column.get("left_out", ())
@@ -40,26 +43,34 @@ def deserialize(column: Mapping[str, Any] | None) -> Watermark | None:
 
 
 async def read_sessions(transaction: Transaction) -> TransactionSnapshot:
-    """Returns the era and the open transactions. Jobs must be read by a later statement, with a newer snapshot."""
-    [now] = await transaction.fetch("watermark_epoch", {})
+    """Returns the open transactions and the watermark epoch, a value that invalidates watermarks when it changes.
+
+    The jobs must be read afterward, by a statement with a newer snapshot.
+    """
+    [epoch] = await transaction.fetch("watermark_epoch", {})
     return TransactionSnapshot(
-        now.at_s, now.era, {row.id: row.prepared for row in await transaction.fetch("transactions", {})}
+        epoch.at_s, epoch.era, {row.id: row.prepared for row in await transaction.fetch("transactions", {})}
     )
 
 
 async def first_pending(
     transaction: Transaction, served: Sequence[str], since_s: float | None, earlier: Sequence[FirstDue]
 ) -> list[FirstPending]:
-    """Returns the first pending row of each range, from `since_s` on or from the range's row in `earlier` on."""
+    """Returns the first pending job in each index range: a combination of destination, priority and retry flag.
+
+    Each range is scanned from `since_s`, and also from its position in `earlier` if it is listed there.
+    """
     parameters = {
         "served": list(served),
         "since_s": since_s,
-        "destinations": [each.destination for each in earlier],
-        "priorities": [each.priority for each in earlier],
-        "retries": [each.retries for each in earlier],
-        # EARLIEST also stands for every earlier time.
-        "after_run_at": [None if each.before.run_at == EARLIEST else each.before.run_at for each in earlier],
-        "after_id": [each.before.id for each in earlier],
+        "destinations": [previous.destination for previous in earlier],
+        "priorities": [previous.priority for previous in earlier],
+        "retries": [previous.retries for previous in earlier],
+        # Earlier timestamps are clamped to EARLIEST, so scan such a range from its start.
+        "after_run_at": [
+            None if previous.before.run_at == EARLIEST else previous.before.run_at for previous in earlier
+        ],
+        "after_id": [previous.before.id for previous in earlier],
     }
     found: dict[tuple[str, int, bool], FirstPending] = {}
     for row in sorted(await transaction.fetch("first_pending", parameters), key=lambda row: (row.due_in_s, row.id)):
@@ -69,27 +80,27 @@ async def first_pending(
 
 
 async def list_unfinished(
-    transaction: Transaction, ids: Sequence[int], after: float, left_out: Sequence[str]
+    transaction: Transaction, ids: Sequence[int], after: float, excluded: Sequence[str]
 ) -> UnfinishedListing | None:
-    """Returns the unfinished jobs among `ids` and after the id `after`; None if they are too many for a mark."""
-    parameters = {"ids": list(ids), "after": int(after), "left_out": list(left_out), "limit": MAX_UNFINISHED}
-    found = await transaction.fetch("unfinished", parameters)
-    return UnfinishedListing([UnfinishedJob(*row) for row in found], left_out) if len(found) < MAX_UNFINISHED else None
+    """Returns the unfinished jobs with an id in `ids` or above `after`, or None if there are too many to list."""
+    parameters = {"ids": list(ids), "after": int(after), "left_out": list(excluded), "limit": MAX_UNFINISHED}
+    rows = await transaction.fetch("unfinished", parameters)
+    return UnfinishedListing([UnfinishedJob(*row) for row in rows], excluded) if len(rows) < MAX_UNFINISHED else None
 
 
 async def list_unfinished_since(
-    database: Database, mark: Watermark | None, *, older_than_s: float = 0.0
+    database: Database, watermark: Watermark | None, *, older_than_s: float = 0.0
 ) -> UnfinishedListing | None:
-    """Returns the unfinished jobs, found from the mark of a sample; None if the caller has to read the indexes.
+    """Lists the unfinished jobs using a stored watermark. Returns None if the caller must scan the indexes instead.
 
-    Jobs that were committed in the last `older_than_s` seconds may be missing. A mark that is younger has the ids of
-    all others, which saves reading every job since.
+    Jobs committed in the last `older_than_s` seconds may be omitted. A watermark younger than that already lists all
+    other jobs, so no newer rows need to be read.
     """
-    if mark is None or mark.ids is None:
+    if watermark is None or watermark.ids is None:
         return None
     async with database.transaction() as transaction:
-        now = await read_sessions(transaction)
-        if (after := resume_position(mark, now)) is None:
+        snapshot = await read_sessions(transaction)
+        if (after := resume_position(watermark, snapshot)) is None:
             return None
-        has_all = now.at_s - mark.at_s < older_than_s
-        return await list_unfinished(transaction, mark.ids, MAX_ID if has_all else after, mark.left_out)
+        has_all = snapshot.at_s - watermark.at_s < older_than_s
+        return await list_unfinished(transaction, watermark.ids, MAX_ID if has_all else after, watermark.left_out)
