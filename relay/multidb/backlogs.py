@@ -1,4 +1,4 @@
-"""Decides which database claims next for one destination, and wakes it. The rules are `ClaimOrder` and `Waitlist`."""
+"""Decides which database claims jobs next for one destination, using `ClaimOrder` and `Waitlist`, and wakes it."""
 
 import asyncio
 import time
@@ -9,19 +9,20 @@ from relay.multidb.queue import SharedQueue
 from relay.multidb.server_limits import Permits
 from relay.multidb.waitlist import WAKE_TIMEOUT_S, Waitlist
 
-# A database whose last claim took longer than this waits in the `slow` claim order, so that it delays no quick
-# database.
+# A database whose last claim took longer than this goes into the `slow` claim order, so it cannot delay fast databases.
 FAST_CLAIM_S = 0.1
 _SLOW_S = 0.5
-# While the waitlist is not empty, it is checked when the destination's wait ends, but within these bounds.
-_SOONEST_CALL_S, _LATEST_CALL_S = 0.25, 1.0
+# Bounds on the interval between checks of a non-empty waitlist. Within these bounds, the check runs when flow control
+# next allows a request.
+_MIN_WAKE_DELAY_S, _MAX_WAKE_DELAY_S = 0.25, 1.0
 
 
 class DestinationBacklogs:
-    """The databases that have more due jobs for one destination.
+    """The databases that have unclaimed due jobs for one destination.
 
-    `wake` makes a database that is awake claim. `call` does that for a database on the waitlist, and wakes it if it
-    sleeps. `permits` has the limit on the awake databases at the server of each database that may sleep.
+    `wake` makes an awake database claim jobs. `wake_waiter` does the same for a waitlisted database, and also
+    reconnects to it if it is asleep. `permits` maps each database that may sleep to the semaphore that limits how many
+    databases of its server are awake.
     """
 
     def __init__(
@@ -36,16 +37,16 @@ class DestinationBacklogs:
         self._permits = permits
         self.waitlist = Waitlist(queue.flow)
         self.fast, self.slow = ClaimOrder(FAST_CLAIM_S), ClaimOrder(_SLOW_S)
-        #: The databases without a backlog that have more due retries than may start.
+        #: The databases whose only unclaimed due jobs are retries that wait for retry capacity (an ordered set).
         self.retries: dict[str, None] = {}
         self._wake = wake
-        self._timer: asyncio.TimerHandle | None = None
-        self._timer_s = 0.0
-        self._call = wake_waiter
-        self._call_timer: asyncio.TimerHandle | None = None
+        self._turn_timer: asyncio.TimerHandle | None = None
+        self._turn_timer_s = 0.0
+        self._wake_waiter = wake_waiter
+        self._waitlist_timer: asyncio.TimerHandle | None = None
 
     def order_for(self, database: str) -> ClaimOrder | None:
-        """The claim order in which a database waits or has its turn; None if it has no backlog."""
+        """Returns the claim order (`fast` or `slow`) that contains the database, or None if it has no backlog."""
         return self.fast if database in self.fast else self.slow if database in self.slow else None
 
     def leave(self, database: str) -> None:
@@ -55,14 +56,15 @@ class DestinationBacklogs:
         self.retries.pop(database, None)
 
     def publish(self) -> None:
-        """Tells the queue whether any database has a backlog. If so, the queue asks for a claim when a slot is free."""
+        """Sets the queue's backlog flags. While a flag is set, the queue requests a claim when a slot is free."""
         self.queue.set_backlog(backlog=bool(self.fast or self.slow), retry_backlog=bool(self.retries))
 
     def is_barred(self, database: str, now_s: float) -> bool:
-        """Whether a database may not claim, since this destination would then hold all permits of its server.
+        """Whether the database must not claim, because this destination would then tie up all its server's permits.
 
-        An open request keeps its database awake, and may hang. So the last permit to be awake is kept for other
-        destinations, unless this destination has answered lately and has called the database from its waitlist.
+        A request in flight keeps its database awake, and may hang. The server's last awake permit is therefore reserved
+        for other destinations, unless this destination has responded recently and has just woken the database from its
+        waitlist.
         """
         if not self._needs_last_permit(database):
             return False
@@ -73,14 +75,14 @@ class DestinationBacklogs:
     def _needs_last_permit(self, database: str) -> bool:
         if (permits := self._permits.get(database)) is None:
             return False
-        most = max(1, permits.size - 1)
-        if self.queue.flow.in_flight + len(self.queue.waiting) < most:
+        limit = max(1, permits.size - 1)
+        if self.queue.flow.in_flight + len(self.queue.waiting) < limit:
             return False
         sending = self.queue.databases
-        return database not in sending and sum(self._permits.get(each) is permits for each in sending) >= most
+        return database not in sending and sum(self._permits.get(name) is permits for name in sending) >= limit
 
     def would_block(self, database: str, now_s: float, *, retry: bool) -> bool:
-        """Whether this destination cannot take a database's job soon, so that the database should not stay awake."""
+        """Whether the destination cannot send the database's jobs soon, so they need not keep the database awake."""
         return (
             self.queue.would_block(now_s, retry=retry)
             or self.waitlist.has_probe_for_other(database, now_s, retry=retry)
@@ -88,60 +90,65 @@ class DestinationBacklogs:
         )
 
     def wake_waitlisted(self) -> None:
-        """Wakes the databases on the waitlist whose turn has come, and repeats that until the waitlist is empty."""
+        """Wakes as many waitlisted databases as the destination has capacity for, and schedules the next check."""
         now_s = time.monotonic()
         if not self.queue.allocation.is_waiting:
-            has_rivals = bool(self.fast.waiting(now_s) or self.slow.waiting(now_s) or self.retries)
-            answers = self.queue.flow.processed_recently(now_s, WAKE_TIMEOUT_S)
+            has_competitors = bool(self.fast.waiting(now_s) or self.slow.waiting(now_s) or self.retries)
+            is_responding = self.queue.flow.processed_recently(now_s, WAKE_TIMEOUT_S)
             for database in self.waitlist.select_to_wake(
-                now_s, has_competitors=has_rivals, may_send=lambda each: answers or not self._needs_last_permit(each)
+                now_s,
+                has_competitors=has_competitors,
+                may_send=lambda name: is_responding or not self._needs_last_permit(name),
             ):
-                self._call(database)
+                self._wake_waiter(database)
         self.schedule_wake()
 
     def schedule_wake(self) -> None:
-        """Sets a timer for `call`, unless one is set or the waitlist is empty."""
-        if self.waitlist.databases and self._call_timer is None:
+        """Sets a timer for `wake_waitlisted`, unless one is already set or the waitlist is empty."""
+        if self.waitlist.databases and self._waitlist_timer is None:
             flow = self.queue.flow
             wait_s = 0.0 if flow.is_sifting else flow.wait_s(time.monotonic())
-            wait_s = _LATEST_CALL_S if self.queue.allocation.is_waiting else wait_s
-            wait_s = min(max(wait_s, _SOONEST_CALL_S), _LATEST_CALL_S)
-            self._call_timer = asyncio.get_running_loop().call_later(wait_s, self._on_call_timer)
+            wait_s = _MAX_WAKE_DELAY_S if self.queue.allocation.is_waiting else wait_s
+            wait_s = min(max(wait_s, _MIN_WAKE_DELAY_S), _MAX_WAKE_DELAY_S)
+            self._waitlist_timer = asyncio.get_running_loop().call_later(wait_s, self._on_waitlist_timer)
 
     def close(self) -> None:
-        """Cancels the timer for `call`, because the destination was removed."""
-        if self._call_timer is not None:
-            self._call_timer.cancel()
+        """Cancels the waitlist timer. Called when the destination is removed."""
+        if self._waitlist_timer is not None:
+            self._waitlist_timer.cancel()
 
-    def _on_call_timer(self) -> None:
-        self._call_timer = None
+    def _on_waitlist_timer(self) -> None:
+        self._waitlist_timer = None
         self.wake_waitlisted()
 
     def grant_turns(self, requester: str | None = None) -> None:
-        """Gives a turn to the first database of each claim order, and wakes it unless it is the one `asking`."""
+        """Gives a turn to the first database in each claim order, and wakes that database unless it is `requester`."""
         now_s = time.monotonic()
         for order in (self.fast, self.slow):
             if (database := order.next_turn(now_s)) is not None and database != requester:
                 self._wake(database)
-        lapses_s = [order.turn_expires_s for order in (self.fast, self.slow) if order]
-        if lapses_s and (self._timer is None or min(lapses_s) < self._timer_s):
-            self._set_timer(min(lapses_s), now_s)
+        expiries_s = [order.turn_expires_s for order in (self.fast, self.slow) if order]
+        if expiries_s and (self._turn_timer is None or min(expiries_s) < self._turn_timer_s):
+            self._set_turn_timer(min(expiries_s), now_s)
 
     def grant_retry_turn(self) -> None:
-        """Makes the database claim whose retries have waited longest, if a retry may start."""
+        """If a retry can start, triggers a claim in the database that has waited longest in `retries`."""
         if self.retries and self.queue.has_retry_capacity(time.monotonic()):
             database = next(iter(self.retries))
             del self.retries[database]
             self._wake(database)
 
-    def _set_timer(self, at_s: float, now_s: float) -> None:
-        if self._timer is not None:
-            self._timer.cancel()
+    def _set_turn_timer(self, at_s: float, now_s: float) -> None:
+        if self._turn_timer is not None:
+            self._turn_timer.cancel()
         # The event loop's timers may be a millisecond early.
-        self._timer, self._timer_s = asyncio.get_running_loop().call_later(at_s - now_s + 0.002, self._on_lapse), at_s
+        self._turn_timer, self._turn_timer_s = (
+            asyncio.get_running_loop().call_later(at_s - now_s + 0.002, self._on_turn_expired),
+            at_s,
+        )
 
-    def _on_lapse(self) -> None:
-        self._timer = None
+    def _on_turn_expired(self) -> None:
+        self._turn_timer = None
         if self.queue.wants_claim(time.monotonic()):
             self.grant_turns()
         else:

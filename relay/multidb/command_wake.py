@@ -1,4 +1,4 @@
-"""Wakes the database that a command changes, since no replica notices a change in one that sleeps."""
+"""Sends wake requests while a CLI command changes a database, because replicas do not see changes while it sleeps."""
 
 import asyncio
 import contextlib
@@ -13,30 +13,31 @@ from relay.tasks import cancel
 if TYPE_CHECKING:
     from relay.multidb.wake_client import WakeFailure
 
-# A long command makes jobs due step by step, and a snapshot even waits for their delivery.
+# The interval between wake requests during a command. A long command makes jobs due in batches, and a snapshot even
+# waits for their delivery.
 _EVERY_S = 1.0
 
 
 @dataclass(slots=True)
 class WakeFailures:
-    """The failed wake requests of one command, in all its databases.
+    """Tracks the failed wake requests of one command, across all its databases.
 
-    `warn` prints a sentence. `declined` is the exception that is raised when the user refuses a confirmation.
+    `warn` prints a warning. `declined` is the exception that is raised when the user declines a confirmation prompt.
     """
 
     warn: Callable[[str], None]
     declined: type[Exception]
     has_warned: bool = False
-    # Ends the final requests. Otherwise an address that does not answer would cost its timeout for each of a thousand
-    # databases.
+    # If true, the final wake request is skipped for the remaining databases. Otherwise an unresponsive wake URL would
+    # cost one timeout per database, and there may be a thousand.
     has_given_up: bool = False
 
 
 @contextlib.asynccontextmanager
 async def wake_during(settings: Settings, failures: WakeFailures, *, changes: bool) -> AsyncIterator[None]:
-    """Sends a wake request to `web.wake_url`, if that is set, each second and at the end; none unless it `changes`.
+    """Sends a wake request every second and on exit, provided that `changes` is true and `web.wake_url` is set.
 
-    The first failure of a command prints a warning, and no failure changes the command's exit code.
+    Only a command's first failed request prints a warning. Failures do not affect the command's exit code.
     """
     if not (changes and settings.web.wake_url):
         yield
@@ -47,13 +48,13 @@ async def wake_during(settings: Settings, failures: WakeFailures, *, changes: bo
         yield
         may_have_changed = True
     except Exception as error:
-        # A change that fails may have committed a part.
+        # A failed command may already have committed some of its changes.
         may_have_changed = not isinstance(error, failures.declined)
         raise
     finally:
         await cancel([repeating])
-        if may_have_changed and not failures.has_given_up and (unwoken := await _wake(settings, failures)):
-            failures.has_given_up |= not unwoken.is_unknown_database
+        if may_have_changed and not failures.has_given_up and (failure := await _wake(settings, failures)):
+            failures.has_given_up |= not failure.is_unknown_database
 
 
 async def _repeat(settings: Settings, failures: WakeFailures) -> None:
@@ -63,10 +64,10 @@ async def _repeat(settings: Settings, failures: WakeFailures) -> None:
 
 
 async def _wake(settings: Settings, failures: WakeFailures) -> "WakeFailure | None":
-    if (unwoken := await _send(settings)) and not failures.has_warned:
+    if (failure := await _send(settings)) and not failures.has_warned:
         failures.has_warned = True
-        failures.warn(f"warning: the wake request failed, so the change may wait for the next visit: {unwoken.reason}")
-    return unwoken
+        failures.warn(f"warning: the wake request failed, so the change may wait for the next visit: {failure.reason}")
+    return failure
 
 
 async def _send(settings: Settings) -> "WakeFailure | None":

@@ -1,4 +1,4 @@
-"""Which databases the configuration has: the single one, or those that it names and lists."""
+"""The list of databases to serve: a single database, or those in `databases.named` and `databases.listed`."""
 
 from collections import defaultdict
 from collections.abc import Callable, Mapping
@@ -25,80 +25,81 @@ _NONE_LEFT = (
 
 
 class Directory:
-    """The databases as of the last `refresh`. `settings` returns the current ones.
+    """The configured databases as of the last `refresh`. `settings` returns the current settings.
 
-    The previous databases stay in use if the list cannot be read or has become empty, and if new settings would leave
-    no database at all. A database whose row has become faulty also stays as it was.
+    The previous databases stay in use if the `databases.listed` query fails or suddenly returns no rows, or if new
+    settings would leave no database at all. A database whose row has become invalid keeps its previous address.
     """
 
     def __init__(self, settings: Callable[[], Settings]) -> None:
         self._settings = settings
         self._rows: Mapping[str, ListedRow] = {}
-        # The section with which the rows were read.
+        # The `databases.listed` settings that were in effect when `_rows` was read.
         self._read_with = settings().databases.listed
         self._built_from = settings(), self._read_with, list[ListedRow]()
         self._none_left = False
-        #: The settings of each database by name, the named ones first. A single database has the name "". The mapping
-        #: is replaced and never changed, so any thread may read it.
-        self.members: Mapping[str, DatabaseSection] = self._members()
-        #: Why the last list could not be used; None if it could.
+        #: Each database's settings by name, with `databases.named` first. In single-database mode, the name is "". The
+        #: mapping is replaced rather than mutated, so any thread may read it.
+        self.members: Mapping[str, DatabaseSection] = self._build_members()
+        #: The error that made the last result of the list query unusable, or None.
         self.list_error: str | None = None
-        #: What is wrong with single rows of the last usable list, by their name. Such a name may be any text.
+        #: Validation errors for individual rows of the last usable list, by database name. The names are unvalidated
+        #: and may contain any text.
         self.row_errors: Mapping[str, str] = {}
-        #: The dashboard's and portal's pools by database name, which a replica renews after a switchover.
+        #: The dashboard's and portal's pools by database name, so that a replica can recycle them after a switchover.
         self.web_pools = defaultdict[str, WeakSet[Database]](WeakSet)
 
     @property
     def faults(self) -> list[str]:
-        """A sentence for everything that is wrong with the list."""
-        return [f"databases.listed: {each}" for each in (self.list_error, *self.row_errors.values()) if each]
+        """The error messages about `databases.listed` and its rows."""
+        return [f"databases.listed: {error}" for error in (self.list_error, *self.row_errors.values()) if error]
 
     @property
     def is_list_empty(self) -> bool:
-        """Whether there is a list, and it has neither a row nor a fault."""
+        """Whether `databases.listed` is configured, but has produced neither rows nor errors."""
         return self._settings().databases.listed.is_present and not (self._rows or self.faults)
 
     def member(self, name: str) -> DatabaseSection:
         """Returns the settings of one database. Raises NotFoundError."""
-        if found := self.members.get(name):
-            return found
-        why = self.row_errors.get(name) or self.list_error
-        advice = f"databases.listed: {why}" if why else "`relay status` shows the names"
+        if section := self.members.get(name):
+            return section
+        error = self.row_errors.get(name) or self.list_error
+        advice = f"databases.listed: {error}" if error else "`relay status` shows the names"
         raise NotFoundError(f"no database has the name {name[:70]!r}; {advice}")
 
     def reconfigure(self) -> None:
-        """Applies changed settings without running the query."""
+        """Applies changed settings without rerunning the `databases.listed` query."""
         if not self._settings().databases.listed.is_present:
             self._rows, self.list_error, self.row_errors = {}, None, {}
         settings, rows = self._settings(), list(self._rows.values())
-        # A thousand sections take so long to build that deliveries would notice it.
+        # Rebuild only after a change: building the settings of a thousand databases would delay deliveries.
         if settings is not self._built_from[0] or (self._read_with, rows) != self._built_from[1:]:
-            wanted, self._built_from = self._members(), (settings, self._read_with, rows)
-            self._none_left = bool(self.members) and not wanted
-            self.members = wanted or self.members
+            members, self._built_from = self._build_members(), (settings, self._read_with, rows)
+            self._none_left = bool(self.members) and not members
+            self.members = members or self.members
 
     async def refresh(self) -> None:
-        """Reads the named databases from the settings, and runs the query of the listed ones."""
+        """Runs the `databases.listed` query, if it is configured, and updates `members`."""
         if (section := self._settings().databases.listed).is_present:
-            self._take(await self._read(), section)
+            self._apply_list(await self._read_list(), section)
         self.reconfigure()
         if self._none_left:
             self.list_error = self.list_error or _NONE_LEFT
 
-    def _take(self, found: ValidatedRows | str, section: ListedDatabases) -> None:
-        if isinstance(found, str):
-            self.list_error = found
-        elif self._rows and not found.rows and self._rows.keys().isdisjoint(found.errors):
-            self.list_error, self.row_errors = _EMPTY, found.errors
+    def _apply_list(self, result: ValidatedRows | str, section: ListedDatabases) -> None:
+        if isinstance(result, str):
+            self.list_error = result
+        elif self._rows and not result.rows and self._rows.keys().isdisjoint(result.errors):
+            self.list_error, self.row_errors = _EMPTY, result.errors
         else:
-            before = [{"name": name, **self._rows[name].address} for name in found.errors if name in self._rows]
-            # A host that the configuration has ceased to allow is not kept.
-            kept = validate_rows(before, hosts=self._settings().databases.listed.hosts, named=()).rows
-            self._rows, self._read_with = {row.name: row for row in (*found.rows, *kept)}, section
-            self.list_error, self.row_errors = None, found.errors
+            previous_rows = [{"name": name, **self._rows[name].address} for name in result.errors if name in self._rows]
+            # Keep the previous address of an invalid row only if the configuration still allows its host.
+            kept = validate_rows(previous_rows, hosts=self._settings().databases.listed.hosts, named=()).rows
+            self._rows, self._read_with = {row.name: row for row in (*result.rows, *kept)}, section
+            self.list_error, self.row_errors = None, result.errors
 
-    async def _read(self) -> ValidatedRows | str:
-        """Returns the list, or why it cannot be used."""
+    async def _read_list(self) -> ValidatedRows | str:
+        """Runs the list query. Returns the validated rows, or an error message if the whole result is unusable."""
         settings = self._settings()
         section = settings.databases.listed
         control = databases.control_section(settings.database, section)
@@ -109,25 +110,25 @@ class Directory:
             )
         except DATABASE_ERRORS as error:
             raise_if_cancelled()
-            why = (str(error).strip().splitlines() or [f"no response within {timeout_s:.15g} s"])[0]
-            return f"the list cannot be read: {why}"
+            reason = (str(error).strip().splitlines() or [f"no response within {timeout_s:.15g} s"])[0]
+            return f"the list cannot be read: {reason}"
         return list_error(columns, len(rows)) or validate_rows(
             [dict(zip(columns, row, strict=True)) for row in rows], hosts=section.hosts, named=settings.databases.named
         )
 
-    def _members(self) -> dict[str, DatabaseSection]:
+    def _build_members(self) -> dict[str, DatabaseSection]:
         settings = self._settings()
         if not settings.databases.is_present:
             return {"": settings.database}
         named = databases.named_sections(settings.database, settings.databases)
         rows = [row for row in self._rows.values() if row.name not in named]
-        # Without `base_dsn`, listed databases take their address from `dsn`. A new `dsn` may be a mistake, so it is
-        # used for them only after the list has been read with it.
+        # Without `base_dsn`, listed databases derive their address from `dsn`. A changed `dsn` may be a mistake, so it
+        # is applied to them only after the list query has succeeded with the new value.
         section = settings.databases.listed if settings.databases.listed.base_dsn else self._read_with
         return named | databases.listed_sections(settings.database, section, rows)
 
 
 async def read_identity(database: Database) -> str:
-    """Returns a text that is the same for two names of one database, and differs for all others, copies included."""
-    [[(found,)]] = await database.transact(("identity", {}))
-    return str(found)
+    """Returns a string that identifies the database under any name. A copy of the database has a different identity."""
+    [[(identity,)]] = await database.transact(("identity", {}))
+    return str(identity)

@@ -1,6 +1,6 @@
-"""Detects two names for one database while a replica runs; `relay.multidb.duplicates` has the rule.
+"""Detects at run time that two names refer to the same database. `relay.multidb.duplicates` decides which name wins.
 
-The names answer at different times, and a name may later lead to another database.
+The identities of different names arrive at different times, and a name may later point to another database.
 """
 
 import asyncio
@@ -10,50 +10,52 @@ from collections.abc import Callable
 
 from relay.multidb.duplicates import Identities
 
-# How long a name waits for the identity of an earlier name in the list. If the earlier name answers later and is the
-# same database, the earlier name takes the database over.
-_EARLIER_S = 1.0
+# How long to wait for the identities of names that come earlier in the list. If an earlier name responds after this
+# timeout and turns out to be the same database, the earlier name takes over.
+_PRECEDENCE_TIMEOUT_S = 1.0
 
 
 class DuplicateCheck:
-    """Tracks which database each name leads to. It calls `recheck` with each name that must be checked again."""
+    """Tracks which database each name refers to. Calls `recheck` with each name that must be identified again."""
 
     def __init__(self, recheck: Callable[[str], None]) -> None:
         self.identities = Identities(())
         self._recheck = recheck
-        # The names whose identity is being read: since when, and the event that is set when it arrives.
+        # The identity reads in progress, by name: the start time, and an event that is set when the read ends.
         self._expected: dict[str, tuple[float, asyncio.Event]] = {}
 
     def expect(self, name: str) -> None:
-        """Records that this name's identity is being read. Later names wait for it, until `judge` or `miss`."""
+        """Marks an identity read as started. Later names wait for it until `find_duplicate` or `cancel_expected`."""
         self._expected.setdefault(name, (time.monotonic(), asyncio.Event()))
 
     def cancel_expected(self, name: str) -> None:
-        """Ends the wait of later names for this name's identity."""
+        """Unblocks the tasks that are waiting for this name's identity."""
         if expected := self._expected.pop(name, None):
             expected[1].set()
 
     async def find_duplicate(self, name: str, identity: str) -> str | None:
-        """Records the identity of a name's database. Returns the other name that serves it instead, if any."""
+        """Records a name's database identity. Returns the name that it duplicates, or None if it may be served."""
         identities = self.identities
         is_new = identity != identities.by_name.get(name)
         if is_new:
-            # After a restart of the server, its former aliases have a new identity too.
-            former = identities.aliases(name)
+            # A server restart changes the identity, so the name's previous aliases must be identified again too.
+            previous_aliases = identities.aliases(name)
             identities.record(name, identity)
-            for each in former | {each for each in identities.aliases(name) if identities.precedes(name, each)}:
-                self.expect(each)
-                self._recheck(each)
+            for alias in previous_aliases | {
+                alias for alias in identities.aliases(name) if identities.precedes(name, alias)
+            }:
+                self.expect(alias)
+                self._recheck(alias)
         self.cancel_expected(name)
         if is_new:
-            await self._earlier_answers(name)
+            await self._wait_for_earlier_names(name)
         duplicate_of = identities.duplicate_of(name)
         if duplicate_of is not None and identities.precedes(name, duplicate_of):
             self._recheck(duplicate_of)
         return duplicate_of
 
     def release(self, name: str, *, forget: bool = False) -> None:
-        """Records that a name has disconnected, and has the first other name of that database checked again."""
+        """Records that a name has disconnected, and triggers a recheck of the alias that should take over, if any."""
         identities = self.identities
         identity = identities.by_name.get(name)
         identities.release(name)
@@ -63,9 +65,9 @@ class DuplicateCheck:
         if identity is not None and (first := identities.first_name(identity)) not in {None, name}:
             self._recheck(str(first))
 
-    async def _earlier_answers(self, name: str) -> None:
-        for each, (since_s, answered) in list(self._expected.items()):
-            if self.identities.precedes(each, name):
+    async def _wait_for_earlier_names(self, name: str) -> None:
+        for other, (since_s, identified) in list(self._expected.items()):
+            if self.identities.precedes(other, name):
                 with contextlib.suppress(TimeoutError):
-                    async with asyncio.timeout(since_s + _EARLIER_S - time.monotonic()):
-                        await answered.wait()
+                    async with asyncio.timeout(since_s + _PRECEDENCE_TIMEOUT_S - time.monotonic()):
+                        await identified.wait()

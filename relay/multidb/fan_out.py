@@ -1,4 +1,4 @@
-"""Does the same work on each of several databases, a few at a time, and continues past those that fail."""
+"""Runs the same operation on multiple databases with bounded concurrency. One failure does not stop the others."""
 
 import asyncio
 import contextlib
@@ -16,38 +16,41 @@ from relay.text.messages import Advice
 
 T = TypeVar("T")
 
-#: How many databases are worked on at a time. Each takes up to three connections, and all may be on one server.
+#: The maximum number of databases to process concurrently. Each takes up to three connections, and all may be on one
+#: server.
 MAX_CONCURRENT_DATABASES = 8
-# A probe that has no answer by then stops counting against MAX_CONCURRENT_DATABASES, so the timeouts of silent databases overlap.
-_LAPSE_S = 1.0
-# How long a database that has answered waits for the earlier names in the list, one of which may be its duplicate.
-_PRECEDENCE_S = 3.0
-# A migration may take hours, so work has no time limit. It is given up after this many silent probes in a row.
-_SILENT_PROBES = 3
+# A connection probe releases its concurrency slot after this long, so that the timeouts of unresponsive databases run
+# in parallel.
+_PROBE_SLOT_S = 1.0
+# How long to wait for the identities of databases earlier in the list, which take precedence if they are duplicates.
+_PRECEDENCE_TIMEOUT_S = 3.0
+# The work has no time limit, because a migration may take hours. It is canceled instead after this many consecutive
+# connection probes get no response.
+_MAX_PROBE_TIMEOUTS = 3
 
 
 @dataclass(frozen=True, slots=True)
 class Done(Generic[T]):
-    """The work on a database has ended with `result`."""
+    """The outcome of a database on which the work completed."""
 
     result: T
 
 
 @dataclass(frozen=True, slots=True)
 class Failed:
-    """The work was not done, or not finished."""
+    """The outcome of a database on which the work could not start or did not complete."""
 
     error: RelayError
 
     @property
     def unreachable(self) -> bool:
-        """Whether the server is away, full or silent."""
+        """Whether the server is down, out of connections or unresponsive."""
         return isinstance(self.error, UnreachableError)
 
 
 @dataclass(frozen=True, slots=True)
 class Duplicate:
-    """The work was left to another name of the same database."""
+    """The outcome of a name that was skipped because it refers to the same database as `original`."""
 
     original: str
 
@@ -62,7 +65,7 @@ Outcome = Done[T] | Failed | Duplicate
 
 
 class FanOut(Generic[T]):
-    """One run of `work` on each of `members`. `ended` is called as soon as the outcome of a database is known."""
+    """Runs `work` on each database in `members`. Calls `on_outcome` as soon as a database's outcome is known."""
 
     def __init__(
         self,
@@ -72,8 +75,11 @@ class FanOut(Generic[T]):
         concurrency: int = MAX_CONCURRENT_DATABASES,
         on_outcome: Callable[[str, Outcome[T]], None] | None = None,
     ) -> None:
-        self._members, self._work, self._ended = members, work, on_outcome
-        self._probes, self._turns = asyncio.Semaphore(MAX_CONCURRENT_DATABASES), asyncio.Semaphore(concurrency)
+        self._members, self._work, self._on_outcome = members, work, on_outcome
+        self._probe_slots, self._work_slots = (
+            asyncio.Semaphore(MAX_CONCURRENT_DATABASES),
+            asyncio.Semaphore(concurrency),
+        )
         self._identities = Identities(members)
         self._outcomes: dict[str, Outcome[T]] = {}
 
@@ -84,11 +90,11 @@ class FanOut(Generic[T]):
 
     async def run(self) -> dict[str, Outcome[T]]:
         """Returns the outcome of each database, in the order of `members`."""
-        named = [asyncio.Event() for _ in range(len(self._members) + 1)]
-        named[0].set()
+        identified = [asyncio.Event() for _ in range(len(self._members) + 1)]
+        identified[0].set()
         tasks = [
-            asyncio.create_task(self._visit(section, named[at], named[at + 1]))
-            for at, section in enumerate(self._members.values())
+            asyncio.create_task(self._process_database(section, identified[index], identified[index + 1]))
+            for index, section in enumerate(self._members.values())
         ]
         try:
             await asyncio.gather(*tasks)
@@ -96,58 +102,63 @@ class FanOut(Generic[T]):
             await cancel(tasks)
         return {name: self._outcomes[name] for name in self._members}
 
-    async def _visit(self, section: DatabaseSection, before: asyncio.Event, named: asyncio.Event) -> None:
+    async def _process_database(
+        self, section: DatabaseSection, previous_identified: asyncio.Event, identified: asyncio.Event
+    ) -> None:
         """Identifies one database, and runs the work on it unless it is a duplicate.
 
-        `before` is set when the earlier databases have been identified, and `named` when this one has.
+        The events keep identification in list order: `previous_identified` is set once the earlier databases have been
+        identified, and this method sets `identified` for the next database.
         """
         try:
-            identity = await self._identity(section)
+            identity = await self._identify(section)
         except RelayError as error:
-            self._end(section.name, Failed(error))
-            await before.wait()
-            named.set()
+            self._record_outcome(section.name, Failed(error))
+            await previous_identified.wait()
+            identified.set()
             return
         with contextlib.suppress(TimeoutError):
-            async with asyncio.timeout(_PRECEDENCE_S):
-                await before.wait()
+            async with asyncio.timeout(_PRECEDENCE_TIMEOUT_S):
+                await previous_identified.wait()
         self._identities.record(section.name, identity)
         if (duplicate_of := self._identities.duplicate_of(section.name)) is None:
             self._identities.acquire(section.name)
-        named.set()
-        self._end(section.name, await self._turn(section) if duplicate_of is None else Duplicate(duplicate_of))
+        identified.set()
+        self._record_outcome(
+            section.name, await self._run_work(section) if duplicate_of is None else Duplicate(duplicate_of)
+        )
 
-    async def _identity(self, section: DatabaseSection) -> str:
-        async with self._probes:
+    async def _identify(self, section: DatabaseSection) -> str:
+        async with self._probe_slots:
             probing = asyncio.create_task(_probe(section))
             try:
-                await asyncio.wait([probing], timeout=_LAPSE_S)
+                await asyncio.wait([probing], timeout=_PROBE_SLOT_S)
             except asyncio.CancelledError:
                 await cancel([probing])
                 raise
         return await probing
 
-    async def _turn(self, section: DatabaseSection) -> Done[T] | Failed:
-        async with self._turns:
+    async def _run_work(self, section: DatabaseSection) -> Done[T] | Failed:
+        async with self._work_slots:
             try:
-                return Done(await _unless_silent(section, self._work(section)))
+                return Done(await _run_while_responsive(section, self._work(section)))
             except OutputError:
                 raise
             except (RelayError, *DATABASE_ERRORS) as error:
-                failure = _explained(error)
+                failure = _convert_error(error)
         if isinstance(failure, DatabaseUnavailableError) and not isinstance(failure, UnreachableError):
-            # Such an error may also be a missing privilege or a lock.
-            failure = await _absence(section) or failure
+            # This error can also mean a missing privilege or a lock timeout, so probe whether the server is down.
+            failure = await _check_reachable(section) or failure
         return Failed(failure)
 
-    def _end(self, name: str, outcome: Outcome[T]) -> None:
+    def _record_outcome(self, name: str, outcome: Outcome[T]) -> None:
         self._outcomes[name] = outcome
-        if self._ended is not None:
-            self._ended(name, outcome)
+        if self._on_outcome is not None:
+            self._on_outcome(name, outcome)
 
 
-def _explained(error: Exception) -> RelayError:
-    """Returns any error of the driver as a sentence, also an unexpected one such as that of a user's trigger.
+def _convert_error(error: Exception) -> RelayError:
+    """Converts any driver error to a RelayError, even an unexpected error such as one raised by a user's trigger.
 
     An error in one database must not stop the work on the others.
     """
@@ -161,7 +172,7 @@ async def _probe(section: DatabaseSection) -> str:
     return await probe_database(section.current_dsn(), timeout_s=section.connect_timeout_s)
 
 
-async def _absence(section: DatabaseSection) -> UnreachableError | None:
+async def _check_reachable(section: DatabaseSection) -> UnreachableError | None:
     try:
         await _probe(section)
     except RelayError as error:
@@ -169,19 +180,19 @@ async def _absence(section: DatabaseSection) -> UnreachableError | None:
     return None
 
 
-async def _unless_silent(section: DatabaseSection, work: Awaitable[T]) -> T:
-    """Returns the result of `work`. Raises NoResponseError if the database stops answering before that."""
-    working, watching = await race(work, _silence(section))
+async def _run_while_responsive(section: DatabaseSection, work: Awaitable[T]) -> T:
+    """Returns the result of `work`. Raises NoResponseError if the database stops responding first."""
+    working, watching = await race(work, _wait_until_unresponsive(section))
     if not watching.cancelled() and (working.cancelled() or working.exception()):
         raise watching.result()
     return working.result()
 
 
-async def _silence(section: DatabaseSection) -> NoResponseError:
-    silent = 0
+async def _wait_until_unresponsive(section: DatabaseSection) -> NoResponseError:
+    timeouts = 0
     while True:
         await asyncio.sleep(section.connect_timeout_s)
-        if not isinstance(error := await _absence(section), NoResponseError):
-            silent = 0
-        elif (silent := silent + 1) == _SILENT_PROBES:
+        if not isinstance(error := await _check_reachable(section), NoResponseError):
+            timeouts = 0
+        elif (timeouts := timeouts + 1) == _MAX_PROBE_TIMEOUTS:
             return error

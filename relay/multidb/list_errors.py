@@ -6,26 +6,26 @@ from collections.abc import Mapping
 from relay.multidb.directory import Directory
 from relay.telemetry import event
 
-# Of a list with thousands of faulty rows, only so many are logged.
-_MOST_LOGGED = 20
+# The maximum number of invalid rows to log per report, because a list may contain thousands.
+_MAX_LOGGED_ROWS = 20
 
 
 class ListErrorLog:
-    """Remembers the faults that it has logged."""
+    """Logs errors in the database list without repeating them on every refresh."""
 
     def __init__(self) -> None:
-        self._list_fault: str | None = None
-        self._row_faults: Mapping[str, str] = {}
+        self._list_error: str | None = None
+        self._row_errors: Mapping[str, str] = {}
 
     def report(self, directory: Directory) -> None:
-        """Logs each fault of the list once."""
-        if directory.list_error != self._list_fault:
+        """Logs the errors that are new since the previous call, and the recovery from an unusable list."""
+        if directory.list_error != self._list_error:
             if directory.list_error is None:
                 event(logging.INFO, "database_list_read")
             else:
                 advice = "the databases of the previous list stay in use"
                 event(logging.ERROR, "database_list_refused", why=directory.list_error, advice=advice)
-        new = [why for name, why in directory.row_errors.items() if why != self._row_faults.get(name)]
-        for why in new[:_MOST_LOGGED]:
-            event(logging.ERROR, "database_row_refused", why=why, rows=len(directory.row_errors))
-        self._list_fault, self._row_faults = directory.list_error, directory.row_errors
+        new_errors = [error for name, error in directory.row_errors.items() if error != self._row_errors.get(name)]
+        for error in new_errors[:_MAX_LOGGED_ROWS]:
+            event(logging.ERROR, "database_row_refused", why=error, rows=len(directory.row_errors))
+        self._list_error, self._row_errors = directory.list_error, directory.row_errors

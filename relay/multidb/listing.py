@@ -10,7 +10,7 @@ from relay.database.statements import SQL
 
 
 async def read_list(dsn: Dsn, query: str, *, limit: int, timeout_s: float) -> tuple[list[str], list[tuple[Any, ...]]]:
-    """Returns the names of the query's columns and at most `most` of its rows. Raises one of ERRORS."""
+    """Returns the query's column names and at most `limit` rows. Raises one of DATABASE_ERRORS."""
     options: dict[str, Any] = {"application_name": "relay list", "client_encoding": "utf8", "prepare_threshold": None}
     login = Login(dsn)
     await fetch_tokens(login.dsn())
@@ -18,11 +18,11 @@ async def read_list(dsn: Dsn, query: str, *, limit: int, timeout_s: float) -> tu
         asyncio.timeout(timeout_s),
         await Connection.connect(login=login, timeout_s=timeout_s, **options) as connection,
     ):
-        # Setting DateStyle instead could change the result of the user's query.
+        # Read dates and times as text rather than set DateStyle, which could change the result of the user's query.
         read_times_as_text(connection.adapters)
         await connection.set_read_only(True)
         await connection.execute(SQL["list_settings"], {"timeout": f"{round(timeout_s * 1000)}ms"})
         # With a cursor, the server neither computes nor sends the rows beyond the limit.
         async with connection.cursor("databases") as cursor:
             await cursor.execute(query.encode())
-            return [each.name for each in cursor.description or ()], await cursor.fetchmany(limit)
+            return [column.name for column in cursor.description or ()], await cursor.fetchmany(limit)

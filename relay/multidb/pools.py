@@ -1,4 +1,4 @@
-"""Connection pools for the dashboard and the portal, one for each database that a request names."""
+"""Per-database connection pools for the dashboard and the portal, created on demand."""
 
 import asyncio
 import contextlib
@@ -11,8 +11,9 @@ from relay.database.connection.pool import Database
 from relay.multidb.directory import Directory
 from relay.tasks import background_task
 
-_PRUNE_S = 1.0
-# How long the pool of a database that may sleep outlasts its last request. A form and the page after it share one.
+_PRUNE_INTERVAL_S = 1.0
+# How long the pool of a database that may sleep stays open after its last request. This lets a form submission and the
+# following page share one pool.
 _LINGER_S = 1.0
 
 
@@ -24,7 +25,7 @@ class _Entry:
     used_s: float = field(default_factory=time.monotonic)
 
     def hold(self) -> None:
-        """Counts the current task as a user until it ends."""
+        """Marks the pool as in use until the current task ends."""
         if (task := asyncio.current_task()) and task not in self.users:
             self.users.add(task)
             task.add_done_callback(self._release)
@@ -39,10 +40,11 @@ class _Entry:
 
 
 class DatabasePools:
-    """A pool for each database of `directory` that was asked for. `create` returns one that is not open yet.
+    """Creates a pool for a database of `directory` on first use. `create` returns a pool that is not open yet.
 
-    If a database may sleep, its pool is closed soon after the tasks that asked for it have ended. Each request has a
-    task. Closing only the connections would leave the tasks and timers of a thousand pools.
+    If a database may sleep, its pool is closed soon after the last task that used it has ended (each request runs in
+    its own task). Closing only the connections would leave the background tasks and timers of up to a thousand pools
+    running.
     """
 
     def __init__(self, directory: Directory, create: Callable[[DatabaseSection], Database]) -> None:
@@ -51,7 +53,7 @@ class DatabasePools:
         self._pools: dict[str, _Entry] = {}
 
     async def get(self, name: str) -> Database:
-        """Returns the pool of a database; the single one has the name "". Raises NotFoundError."""
+        """Returns a database's pool. In single-database mode, `name` is "". Raises NotFoundError."""
         section = self.directory.members.get(name) or self.directory.member(name)
         if name in self._pools and self._pools[name].section.connection_key != section.connection_key:
             await self._close(name)
@@ -63,9 +65,9 @@ class DatabasePools:
 
     @contextlib.asynccontextmanager
     async def open(self) -> AsyncIterator[None]:
-        """A context that closes all pools at its end, and earlier the pool of a database that leaves the list.
+        """Closes unused pools in the background, and all pools on exit.
 
-        That database can then be dropped.
+        The pool of a database that is removed from the list is closed too, so that the database can be dropped.
         """
         try:
             async with background_task(self._prune(), "pools"):
@@ -75,12 +77,16 @@ class DatabasePools:
 
     async def _prune(self) -> None:
         while True:
-            await asyncio.sleep(_PRUNE_S)
+            await asyncio.sleep(_PRUNE_INTERVAL_S)
             members = self.directory.members
             # The pools are removed without an await, so that no request gets a pool that is about to close.
-            ending = [self._pools.pop(k) for k, each in list(self._pools.items()) if k not in members or each.is_spare]
-            await asyncio.gather(*(each.pool.__aexit__() for each in ending))
+            closing = [
+                self._pools.pop(name)
+                for name, entry in list(self._pools.items())
+                if name not in members or entry.is_spare
+            ]
+            await asyncio.gather(*(entry.pool.__aexit__() for entry in closing))
 
     async def _close(self, name: str) -> None:
-        if found := self._pools.pop(name, None):
-            await found.pool.__aexit__()
+        if entry := self._pools.pop(name, None):
+            await entry.pool.__aexit__()

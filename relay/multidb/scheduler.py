@@ -1,6 +1,7 @@
 """Gives all databases one dispatcher, so that a destination's limits apply to all of them together.
 
-The state of the configured destinations, such as their breakers, is kept here. So it outlasts any database's sleep.
+The state of the configured destinations, such as their circuit breakers, is kept here, so it survives while a database
+sleeps.
 """
 
 import asyncio
@@ -21,7 +22,7 @@ from relay.multidb.server_limits import Permits
 
 
 class DatabaseScheduler:
-    """The dispatcher of the configured destinations. Each database that is awake uses it through a `DatabaseDispatcherPort`."""
+    """Owns the dispatcher for configured destinations. Each awake database uses it via a `DatabaseDispatcherPort`."""
 
     def __init__(
         self,
@@ -39,36 +40,36 @@ class DatabaseScheduler:
             slots=slots,
             payloads=payloads,
             rng=rng,
-            new_queue=partial(SharedQueue, on_hold=self._on_wait),
+            new_queue=partial(SharedQueue, on_hold=self._on_hold),
         )
-        #: For each database in the list, until `forget`: the callback that wakes it when a destination has room for its
-        #: jobs.
+        #: By database: the callback that wakes the database when a destination has capacity for its jobs. `forget`
+        #: removes the entry.
         self.wake_callbacks: dict[str, Callable[[], None]] = {}
-        #: For each of them: the callback that stores a long Retry-After which one of its jobs has got.
+        #: By database: the callback that stores a long Retry-After that one of the database's jobs has received.
         self.hold_callbacks: dict[str, Callable[[], None]] = {}
-        #: For each of them that may sleep: the limit on the awake databases at its server.
+        #: By database, if it may sleep: the semaphore that limits how many databases of its server are awake.
         self.permits: dict[str, Permits] = {}
-        # For each database that is awake: the callback that makes it claim for a destination.
-        self._wakes: dict[str, Callable[[str], None]] = {}
+        # By awake database: the callback that triggers a claim for the given destination.
+        self._claim_callbacks: dict[str, Callable[[str], None]] = {}
         self._backlogs: dict[str, DestinationBacklogs] = {}
         destinations.watch(self._on_replaced)
 
     def backlogs(self, name: str) -> DestinationBacklogs:
-        """The databases that wait to claim for a destination."""
-        if (found := self._backlogs.get(name)) is None:
-            found = self._backlogs[name] = DestinationBacklogs(
+        """Returns a destination's `DestinationBacklogs`, which is created on first use."""
+        if (backlogs := self._backlogs.get(name)) is None:
+            backlogs = self._backlogs[name] = DestinationBacklogs(
                 self.dispatcher.queues[name],
                 self.permits,
                 wake=lambda database: self._wake(database, name),
-                wake_waiter=lambda database: self._call(database, name),
+                wake_waiter=lambda database: self._wake_waiter(database, name),
             )
-        return found
+        return backlogs
 
-    # A database that is awake
+    # Methods for awake databases
 
     def attach(self, database: str, wake: Callable[[str], None]) -> None:
-        """Lets a database take turns at the destinations, until `stop`. `wake` makes it claim for one of them."""
-        self._wakes[database] = wake
+        """Registers an awake database until `stop`. `wake` triggers a claim there for the given destination."""
+        self._claim_callbacks[database] = wake
 
     def leave_turns(self, database: str, backlogs: DestinationBacklogs) -> None:
         """Removes a database from a destination's claim orders. If it had the turn, the next database gets it."""
@@ -80,90 +81,92 @@ class DatabaseScheduler:
 
     def stop(self, database: str) -> None:
         """Removes a database from the claim orders of all destinations, and releases its waiting jobs."""
-        if self._wakes.pop(database, None) is not None:
-            for each in self._backlogs.values():
-                self.leave_turns(database, each)
+        if self._claim_callbacks.pop(database, None) is not None:
+            for backlogs in self._backlogs.values():
+                self.leave_turns(database, backlogs)
             self.dispatcher.stop(database)
 
     def has_waiting(self, database: str) -> bool:
         """Whether a claimed job of a database waits for a slot."""
-        return any(each.waiting and each.has_waiting(database) for each in self.dispatcher.queues.values())
+        return any(queue.waiting and queue.has_waiting(database) for queue in self.dispatcher.queues.values())
 
-    # A database that may sleep
+    # Methods for databases that may sleep
 
     def blocked_destinations(self, database: str, *, retry: bool, waking: bool = False) -> list[str]:
-        """Returns the destinations that cannot start a first attempt of this database soon, or with `retry` a retry.
+        """Returns the destinations that cannot send this database's first attempts (or retries, if `retry`) soon.
 
-        While the database is `waking`, the destinations that have woken it are left out. Otherwise a database that is
-        already awake could take each of its turns.
+        If `waking` is true, destinations that have just woken the database from their waitlist are omitted. Otherwise a
+        database that is already awake could take the free capacity first every time.
         """
         now_s = time.monotonic()
         return [
             name
-            for name, each in self._backlogs.items()
-            if not (waking and database in each.waitlist.woken) and each.would_block(database, now_s, retry=retry)
+            for name, backlogs in self._backlogs.items()
+            if not (waking and database in backlogs.waitlist.woken)
+            and backlogs.would_block(database, now_s, retry=retry)
         ]
 
     def set_waitlists(self, database: str, held: Mapping[str, bool]) -> None:
         """Puts a database on the waitlists of the destinations in `held`, and removes it from all others.
 
-        A value of True means that the database has only retries for that destination.
+        A value in `held` is True if the database has only retries for that destination.
         """
-        for name, each in self._backlogs.items():
+        for name, backlogs in self._backlogs.items():
             if name in held:
-                each.waitlist.join(database, retries=held[name])
-                each.wake_waitlisted()
-            elif database in each.waitlist.databases:
-                each.waitlist.leave(database)
-                each.wake_waitlisted()
+                backlogs.waitlist.join(database, retries=held[name])
+                backlogs.wake_waitlisted()
+            elif database in backlogs.waitlist.databases:
+                backlogs.waitlist.leave(database)
+                backlogs.wake_waitlisted()
 
     def resume(self, ages_s: Mapping[str, float], asked_s: float) -> None:
-        """Lets the destinations send again that an operator has resumed; see `apply_resumes`."""
+        """Unblocks the destinations that an operator has resumed; see `apply_resumes`."""
         for name in apply_resumes(self.dispatcher.queues, ages_s, asked_s):
             self.dispatcher.reschedule(name)
 
     def breakers(self) -> dict[str, tuple[State, float, bool]]:
-        """Returns each breaker that is not closed: its state, the remaining seconds, and whether it is excused."""
-        now_s, found = time.monotonic(), dict[str, tuple[State, float, bool]]()
-        for name, each in self._backlogs.items():
-            flow = each.queue.flow
-            if (state := each.queue.reported_state(now_s)) != "closed":
-                # The probe may be for another database, and the one that records this may sleep through its failure.
+        """Returns (state, remaining seconds, whether only poison jobs failed) for each breaker that is not closed."""
+        now_s, states = time.monotonic(), dict[str, tuple[State, float, bool]]()
+        for name, backlogs in self._backlogs.items():
+            flow = backlogs.queue.flow
+            if (state := backlogs.queue.reported_state(now_s)) != "closed":
+                # Report a half-open breaker as open. Another database may send the probe, and the database that stores
+                # this state may be asleep when the probe fails.
                 has_opened = flow.save(now_s).has_opened
                 state = "open" if state == "half_open" and has_opened else state
-                found[name] = state, flow.wait_s(now_s), each.queue.failure_detector.only_poison_failures(now_s)
-        return found
+                states[name] = state, flow.wait_s(now_s), backlogs.queue.failure_detector.only_poison_failures(now_s)
+        return states
 
     def awaiting_delivery(self, database: str) -> list[str]:
-        """Returns the destinations whose alarms a delivery from this database would end."""
+        """Returns the failing destinations whose outage would end if another replica delivered a job of `database`."""
         now_s = time.monotonic()
-        return [name for name, each in self._backlogs.items() if each.queue.awaits_delivery(database, now_s)]
+        return [name for name, backlogs in self._backlogs.items() if backlogs.queue.awaits_delivery(database, now_s)]
 
     def expects_wake(self) -> bool:
         """Whether any destination will soon wake a database on its waitlist; see `Waitlist.expects_wake`."""
         now_s = time.monotonic()
-        return any(each.waitlist.expects_wake(now_s) for each in self._backlogs.values())
+        return any(backlogs.waitlist.expects_wake(now_s) for backlogs in self._backlogs.values())
 
     def restore(self, saved: Iterable[tuple[str, FlowState]]) -> None:
-        """Restores what earlier runs have recorded of each destination in a database."""
+        """Restores the flow control state that earlier `--until-idle` runs saved in a database."""
         queues = self.dispatcher.queues
         for name, state in saved:
             if name in queues:
                 queues[name].flow.restore(state, time.monotonic())
-                self._reconsider(name)
+                self._reschedule(name)
 
-    def apply_holds(self, waits: Iterable[StoredHold], now_epoch_s: float) -> None:
-        """Respects each Retry-After that is stored in a database; see `apply_holds`."""
-        for name in apply_holds(self.dispatcher.queues, waits, now_epoch_s):
-            self._reconsider(name)
+    def apply_holds(self, holds: Iterable[StoredHold], now_epoch_s: float) -> None:
+        """Applies the Retry-After delays (holds) that were read from a database; see `apply_holds`."""
+        for name in apply_holds(self.dispatcher.queues, holds, now_epoch_s):
+            self._reschedule(name)
 
-    def _reconsider(self, name: str) -> None:
-        # `held` reports only destinations that have `DestinationBacklogs`, so this creates them.
+    def _reschedule(self, name: str) -> None:
+        # Create the destination's `DestinationBacklogs`, without which `blocked_destinations` would not report it.
         self.backlogs(name)
         self.dispatcher.reschedule(name)
 
     def forget(self, database: str) -> None:
-        """Forgets a database that has left the list."""
+        """Discards all state of a database that was removed from the list."""
         self.set_waitlists(database, {})
         del self.wake_callbacks[database]
         self.hold_callbacks.pop(database, None)
@@ -172,16 +175,16 @@ class DatabaseScheduler:
             queue.forget(database)
 
     def _wake(self, database: str, name: str) -> None:
-        if wake := self._wakes.get(database):
+        if wake := self._claim_callbacks.get(database):
             wake(name)
 
-    def _call(self, database: str, name: str) -> None:
-        if wake := self._wakes.get(database):
+    def _wake_waiter(self, database: str, name: str) -> None:
+        if wake := self._claim_callbacks.get(database):
             wake(name)
         else:
             self.wake_callbacks[database]()
 
-    def _on_wait(self, database: str) -> None:
+    def _on_hold(self, database: str) -> None:
         if store := self.hold_callbacks.get(database):
             store()
 

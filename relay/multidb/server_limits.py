@@ -1,15 +1,16 @@
-"""Limits how many databases of one server a replica visits, and how many it keeps awake."""
+"""Per-server semaphores that limit how many databases a replica visits concurrently, and how many it keeps awake."""
 
 import enum
 from collections.abc import Callable
 
-# A database with work gives up its permit only if no permit has been passed on for STALLED_S, and it has had its own
-# for TURN_S.
+# A busy database is preempted only if no waiter has received a permit for STALLED_S, and the database has held its own
+# permit for at least MIN_AWAKE_S.
 STALLED_S = 1.0
 MIN_AWAKE_S = 5.0
-# A holder that has not left after so long may be locked or silent, so the waiters no longer count on its permit.
-_LEAVING_S = 5.0
-# The wait queue of Need.SPARE gets one permit after the other two queues have been preferred for this many seconds.
+# If a database takes longer than this to release its permit, it may be blocked on a lock or unresponsive, so the permit
+# no longer counts as about to be freed.
+_RELEASE_TIMEOUT_S = 5.0
+# The BACKGROUND queue gets one permit after it has been passed over for this long, so that it cannot starve.
 MAX_STARVATION_S = 1.0
 
 Shuffle = Callable[[list[str]], None]
@@ -18,21 +19,21 @@ Shuffle = Callable[[list[str]], None]
 class WakeReason(enum.IntEnum):
     """Why a database needs a connection; the most urgent reason has the lowest value."""
 
-    #: A wake request has come.
+    #: A wake request was received.
     REQUESTED = 0
     #: A job is due.
     DUE = 1
-    #: Maintenance is due, or a destination that has held its jobs back has room for one.
+    #: Maintenance is due, or a destination that was blocking the database's jobs has capacity again.
     BACKGROUND = 2
     NONE = 3
 
 
 class Permits:
-    """A semaphore with a wait queue for each need. `now_s` is any monotonic clock in seconds.
+    """A semaphore with one wait queue per `WakeReason`. `now_s` is monotonic time in seconds.
 
-    The queues of ASKED and DUE alternate, so neither can starve the other. With `shuffle`, those of DUE and SPARE are
-    served in rounds: all databases that wait when a round begins, in a random order. `on_permit` is called with each
-    waiting database that gets a permit.
+    The REQUESTED and DUE queues alternate, so neither can starve the other. If `shuffle` is given, the DUE and
+    BACKGROUND queues are served in rounds: each round serves the databases that were waiting at its start, in random
+    order. `on_permit` is called with the name of each waiting database that gets a permit.
     """
 
     def __init__(self, size: int, on_permit: Callable[[str], None], shuffle: Shuffle | None = None) -> None:
@@ -45,107 +46,110 @@ class Permits:
             WakeReason.BACKGROUND: [],
         }
         self._left_in_round = dict.fromkeys(self._queues, 0)
-        self._needs: dict[str, WakeReason] = {}
-        self._asked_next = True
-        self._passed_s: float | None = None
-        # Since when each holder has its permit, the earliest first. One that has agreed to leave is in `_leaving`.
-        self._since_s: dict[str, float] = {}
+        self._waiters: dict[str, WakeReason] = {}
+        self._prefer_requested = True
+        self._starved_since_s: float | None = None
+        # When each database acquired its permit, oldest first. A database moves to `_leaving` when it starts to
+        # disconnect.
+        self._acquired_s: dict[str, float] = {}
         self._leaving: dict[str, float] = {}
-        self._moved_s = 0.0
+        self._last_progress_s = 0.0
 
-    def request(self, name: str, need: WakeReason, now_s: float) -> bool:
-        """Returns whether the database has a permit. If not, it waits in the queue of its most urgent need so far."""
-        if name in self._since_s:
+    def request(self, name: str, reason: WakeReason, now_s: float) -> bool:
+        """Returns True if the database has or gets a permit. Otherwise queues it under its most urgent reason."""
+        if name in self._acquired_s:
             return True
-        if len(self._since_s) + len(self._leaving) < self.size:
-            self._since_s[name] = now_s
+        if len(self._acquired_s) + len(self._leaving) < self.size:
+            self._acquired_s[name] = now_s
             return True
-        if not self._needs:
-            self._moved_s = now_s
-        if need < self._needs.get(name, WakeReason.NONE):
+        if not self._waiters:
+            self._last_progress_s = now_s
+        if reason < self._waiters.get(name, WakeReason.NONE):
             self._leave_queue(name)
-            self._needs[name] = need
-            self._queues[need].append(name)
+            self._waiters[name] = reason
+            self._queues[reason].append(name)
         return False
 
     def release(self, name: str, now_s: float) -> None:
-        """Takes a database out of its wait queue, or passes its permit on."""
+        """Removes a database from its wait queue, or releases its permit to the next waiter."""
         self._leave_queue(name)
-        self._since_s.pop(name, None)
+        self._acquired_s.pop(name, None)
         self._leaving.pop(name, None)
-        if self._needs and len(self._since_s) + len(self._leaving) < self.size:
-            following = self._next(self._next_queue(now_s))
-            self._since_s[following] = self._moved_s = now_s
-            self._on_permit(following)
+        if self._waiters and len(self._acquired_s) + len(self._leaving) < self.size:
+            waiter = self._pop_waiter(self._next_queue(now_s))
+            self._acquired_s[waiter] = self._last_progress_s = now_s
+            self._on_permit(waiter)
 
     def has_waiters(self, now_s: float) -> bool:
-        """Whether more databases wait for a permit than are about to give one up."""
-        return len(self._needs) > self._soon_free(now_s)
+        """Whether the waiting databases outnumber the permits that are about to be freed."""
+        return len(self._waiters) > self._soon_free(now_s)
 
     def has_urgent_waiters(self, now_s: float) -> bool:
-        """Like `wanted`, but counts only the databases that have a due job or a wake request."""
-        return len(self._needs) - len(self._queues[WakeReason.BACKGROUND]) > self._soon_free(now_s)
+        """Like `has_waiters`, but counts only the databases that have a due job or a wake request."""
+        return len(self._waiters) - len(self._queues[WakeReason.BACKGROUND]) > self._soon_free(now_s)
 
     def should_preempt(self, name: str, now_s: float, *, extension_s: float = 0.0) -> bool:
-        """Whether a database must give up its permit although it has work, because the wait queues have stalled.
+        """Whether a busy database must give up its permit because the wait queues have stalled.
 
-        The queues may stall for `respite_s` seconds longer. The holders are asked one after another, the earliest
-        first, since one of them may be unable to leave.
+        `extension_s` is added to the tolerated stall time. Databases are preempted one at a time, longest-held permit
+        first, so that the next one follows if a database is unable to disconnect.
         """
-        if not self.has_waiters(now_s) or now_s - self._since_s[name] < MIN_AWAKE_S:
+        if not self.has_waiters(now_s) or now_s - self._acquired_s[name] < MIN_AWAKE_S:
             return False
-        earlier = list(self._since_s).index(name)
-        return now_s - self._moved_s >= (1 + earlier) * STALLED_S + extension_s
+        position = list(self._acquired_s).index(name)
+        return now_s - self._last_progress_s >= (1 + position) * STALLED_S + extension_s
 
     def mark_leaving(self, name: str, now_s: float) -> None:
-        """Records that a holder is leaving, so that no second one leaves for the same waiter."""
-        if self._since_s.pop(name, None) is not None:
-            self._leaving[name] = self._moved_s = now_s
+        """Marks a permit as about to be freed, so that no second database gives up its permit for the same waiter."""
+        if self._acquired_s.pop(name, None) is not None:
+            self._leaving[name] = self._last_progress_s = now_s
 
     def _soon_free(self, now_s: float) -> int:
-        return sum(now_s - since_s < _LEAVING_S for since_s in self._leaving.values())
+        return sum(now_s - since_s < _RELEASE_TIMEOUT_S for since_s in self._leaving.values())
 
     def _leave_queue(self, name: str) -> None:
-        if (need := self._needs.pop(name, None)) is not None:
-            self._queues[need].remove(name)
+        if (reason := self._waiters.pop(name, None)) is not None:
+            self._queues[reason].remove(name)
 
     def _next_queue(self, now_s: float) -> WakeReason:
-        asked, due, spare = self._queues.values()
-        if not spare:
-            self._passed_s = None
-        elif self._passed_s is None and (asked or due):
-            self._passed_s = now_s
-        elif self._passed_s is None or not (asked or due) or now_s - self._passed_s >= MAX_STARVATION_S:
-            self._passed_s = None
+        requested, due, background = self._queues.values()
+        if not background:
+            self._starved_since_s = None
+        elif self._starved_since_s is None and (requested or due):
+            self._starved_since_s = now_s
+        elif (
+            self._starved_since_s is None or not (requested or due) or now_s - self._starved_since_s >= MAX_STARVATION_S
+        ):
+            self._starved_since_s = None
             return WakeReason.BACKGROUND
-        takes_asked = bool(asked) and (self._asked_next or not due)
-        self._asked_next = not takes_asked
-        return WakeReason.REQUESTED if takes_asked else WakeReason.DUE
+        takes_requested = bool(requested) and (self._prefer_requested or not due)
+        self._prefer_requested = not takes_requested
+        return WakeReason.REQUESTED if takes_requested else WakeReason.DUE
 
-    def _next(self, need: WakeReason) -> str:
-        queue = self._queues[need]
-        if need is not WakeReason.REQUESTED and self._shuffle is not None:
-            if not self._left_in_round[need]:
+    def _pop_waiter(self, reason: WakeReason) -> str:
+        queue = self._queues[reason]
+        if reason is not WakeReason.REQUESTED and self._shuffle is not None:
+            if not self._left_in_round[reason]:
                 self._shuffle(queue)
-                self._left_in_round[need] = len(queue)
-            self._left_in_round[need] -= 1
+                self._left_in_round[reason] = len(queue)
+            self._left_in_round[reason] -= 1
         name = queue.pop(0)
-        del self._needs[name]
+        del self._waiters[name]
         return name
 
 
 class ServerPermits:
-    """The permits of one server. Visits after a failure have separate ones, `retries`, since each may time out."""
+    """One server's semaphores. Visits after a failure use `retries`, so that their timeouts do not block `visits`."""
 
     def __init__(
         self, *, visits: int, retries: int, awake: int, on_permit: Callable[[str], None], shuffle: Shuffle
     ) -> None:
         self.visits = Permits(visits, on_permit)
         self.retries = Permits(retries, on_permit)
-        # Replicas find work in the same order. If they kept it, each database would wake in all of them at once.
+        # Replicas find work in the same order. Without shuffling, all would wake the same database at the same time.
         self.awake = Permits(awake, on_permit, shuffle)
 
     def release(self, name: str, now_s: float) -> None:
-        """Takes a database out of every wait queue, and passes its permit on."""
+        """Removes a database from every wait queue, and releases any permit that it holds."""
         for permits in (self.visits, self.retries, self.awake):
             permits.release(name, now_s)

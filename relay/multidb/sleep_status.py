@@ -1,4 +1,4 @@
-"""Whether a database sleeps: no replica is connected, and replicas only visit it."""
+"""Derives a database's sleep status from its recorded visits, the brief connections that check it for work."""
 
 from collections.abc import Sequence
 from dataclasses import dataclass, replace
@@ -11,10 +11,10 @@ from relay.rules.diagnosis.destination_condition import Condition, summarize
 
 @dataclass(frozen=True, slots=True)
 class Asleep:
-    """A database to which no replica is connected, but which is still visited `every_s` seconds.
+    """A sleeping database: no replica is connected, but a replica checks it for work every `every_s` seconds.
 
-    The replica `seen_by`, of this `version`, was the last to visit it, `seen_age_s` seconds ago. It serves the
-    `destinations`, and with `endpoints` those of tenants.
+    `seen_by` and `version` identify the replica that checked last, `seen_age_s` seconds ago. That replica serves
+    `destinations`, and also customer endpoints if `endpoints` is true.
     """
 
     seen_at: datetime
@@ -29,20 +29,20 @@ class Asleep:
 def sleep_status(visits: Sequence[Row], replicas: Sequence[Row]) -> Asleep | None:
     """Returns the last visit of a sleeping database, from the rows of last_visit.sql and replicas.sql.
 
-    Returns None if a replica is connected, or if none visits.
+    Returns None if a replica is connected, or if no replica visits the database.
     """
     return None if replicas else next((row.into(Asleep) for row in visits), None)
 
 
 def visit_intervals_s(visits: Sequence[Row]) -> dict[str, float]:
-    """Returns the time between two visits or runs for each destination that has any; `ep.*` stands for the endpoints.
+    """Returns the interval between visits (or `--until-idle` runs) by destination. `ep.*` stands for all endpoints.
 
-    The result also applies while a visiting replica is connected, since the jobs have waited for its visit.
+    The intervals also apply while the visiting replica is connected, because the jobs had to wait for its visit.
     """
     if not visits:
         return {}
     [visit] = visits
-    visitors = [(each["destinations"], each["endpoints"], each["every_s"]) for each in visit.others]
+    visitors = [(other["destinations"], other["endpoints"], other["every_s"]) for other in visit.others]
     visitors.append((visit.destinations, visit.endpoints, visit.every_s))
     return {
         name: every_s
@@ -52,19 +52,19 @@ def visit_intervals_s(visits: Sequence[Row]) -> dict[str, float]:
 
 
 def is_visited(name: str, visits: Sequence[Row], replicas: Sequence[Row]) -> bool:
-    """Whether a replica that is not connected visits the database for this destination."""
+    """Whether a currently disconnected replica serves the destination `name` by visiting the database."""
     return any(
-        (name in visit.destinations and all(each.name != visit.seen_by for each in replicas))
-        or any(name in each["destinations"] for each in visit.others)
+        (name in visit.destinations and all(replica.name != visit.seen_by for replica in replicas))
+        or any(name in other["destinations"] for other in visit.others)
         for visit in visits
     )
 
 
 def fallback_condition(name: str, visits: Sequence[Row], replicas: Sequence[Row]) -> Condition | None:
-    """Returns the condition of a destination that conditions.sql has not found; None if nobody serves the database."""
+    """Returns the health of a destination that conditions.sql did not return; None if the database is not served."""
     if replicas:
-        # A replica may have left since `replicas` was read, as happens whenever the database falls asleep.
-        connected = sum(name in each.destinations for each in replicas)
+        # A replica may have disconnected since `replicas` was read, as happens whenever the database falls asleep.
+        connected = sum(name in replica.destinations for replica in replicas)
         return Condition(connected, asleep=not connected and is_visited(name, visits, replicas))
     if not visits:
         return None

@@ -1,4 +1,4 @@
-"""What the dashboard knows about a database that sleeps, without connecting to it."""
+"""Gives the dashboard a replica's cached data about sleeping databases, so that pages need not connect to them."""
 
 import math
 from collections.abc import Callable, Collection, Sequence
@@ -11,24 +11,24 @@ from relay.text.times import format_duration
 
 @dataclass(frozen=True, slots=True)
 class SleepView:
-    """The dashboard's access to a replica whose databases sleep.
+    """The callbacks through which the dashboard reads a replica's cached data and wakes a database.
 
-    `rest`, `gauges`, `cached_findings` and `wake` take the name of a database, which is "" for a single one.
+    `sleep_state`, `gauges`, `cached_findings` and `wake` take a database name, which is "" in single-database mode.
     """
 
     sleep_state: Callable[[str], SleepState | None]
-    #: Returns the last sample. It leaves out those of the `configured` destinations that have no jobs.
+    #: Returns the latest gauge values. Destinations in `configured` that have no jobs are omitted.
     gauges: Callable[[str], Sequence[Gauge]]
     cached_findings: Callable[[str], CachedFindings]
     wake: Callable[[str], object]
     configured: Collection[str]
-    #: Returns the cap of a sample's counts, given the number of destinations.
+    #: Returns the value at which the gauges' job counts are capped, given the number of destinations.
     cap_per_destination: Callable[[int], int]
 
 
 @dataclass(frozen=True, slots=True)
 class Resting:
-    """The seconds since the answering replica last saw a sleeping database (None: never), and until its next visit."""
+    """The seconds since this replica last checked a sleeping database (null if never), and until its next check."""
 
     seen_age_s: float | None
     next_visit_s: float
@@ -40,8 +40,8 @@ class Resting:
         return f"{seen}, next visit {f'in {format_duration(self.next_visit_s)}' if self.next_visit_s >= 1 else 'now'}"
 
 
-def visit_times(sleeper: SleepView | None, name: str) -> Resting | None:
+def visit_times(sleep_view: SleepView | None, name: str) -> Resting | None:
     """Returns when a sleeping database was last visited and will be next; None if it does not sleep."""
-    if sleeper is None or (rest := sleeper.sleep_state(name)) is None or not rest.asleep:
+    if sleep_view is None or (state := sleep_view.sleep_state(name)) is None or not state.asleep:
         return None
-    return Resting(rest.seen_age_s if math.isfinite(rest.seen_age_s) else None, max(0.0, rest.next_visit_s))
+    return Resting(state.seen_age_s if math.isfinite(state.seen_age_s) else None, max(0.0, state.next_visit_s))

@@ -1,10 +1,10 @@
-"""Whether a server has connections for a further database, beside those that the application needs."""
+"""Checks that a server has enough connections to open another database and still leave a reserve for applications."""
 
 from typing import NamedTuple
 
-_RESERVED_SHARE = 10
-# Up to this many databases take too few connections to be the cause of a full server.
-_FEW = 3
+_DEFAULT_RESERVE_DIVISOR = 10
+# By default, this many databases skip the check. They use too few connections to be the reason that a server is full.
+_EXEMPT_DATABASES = 3
 
 
 class ConnectionCounts(NamedTuple):
@@ -17,32 +17,33 @@ class ConnectionCounts(NamedTuple):
 
 
 def is_exempt(databases: int, reserve: int | None) -> bool:
-    """Whether a replica may have this number of open `databases` at a server, however full that is.
+    """Whether a replica may open this many databases on a server without checking for free connections.
 
-    `reserve` is None unless the user has set it. Such a reserve holds for every database but the first.
+    `reserve` is `database.connection_reserve`, or None if that is not set. An explicit reserve exempts only the first
+    database, and a reserve of 0 disables the check.
     """
-    return reserve == 0 or databases <= (_FEW if reserve is None else 1)
+    return reserve == 0 or databases <= (_EXEMPT_DATABASES if reserve is None else 1)
 
 
 def connection_reserve_error(
     counts: ConnectionCounts, *, databases: int, per_database: int, reserve: int | None, sleeps: bool
 ) -> str | None:
-    """Returns why the server has no room for this number of open `databases`; None if it has.
+    """Returns an error message if this many open databases would cut into the connection reserve, otherwise None.
 
-    Each of them needs `each` connections. The replica counts with at least that sum, since a database that was just
-    opened still lacks some.
+    The replica is assumed to use at least `per_database` connections for each database, because a database that was
+    just opened does not have all its connections yet.
     """
-    reserve = counts.max_connections // _RESERVED_SHARE if reserve is None else reserve
+    reserve = counts.max_connections // _DEFAULT_RESERVE_DIVISOR if reserve is None else reserve
     free = counts.allowed - (counts.used - counts.own) - max(counts.own, databases * per_database)
     if free >= reserve:
         return None
     return (
-        f"its server would have {max(0, free)} of {counts.max_connections} connections free, but database.connection_reserve "
-        f"reserves {reserve} for applications: {server_full_advice(sleeps=sleeps)}"
+        f"its server would have {max(0, free)} of {counts.max_connections} connections free, "
+        f"but database.connection_reserve reserves {reserve} for applications: {server_full_advice(sleeps=sleeps)}"
     )
 
 
 def server_full_advice(*, sleeps: bool) -> str:
     """Returns the advice for an operator whose server has no connections left."""
-    fewer = "lower database.max_awake" if sleeps else "set database.sleep_after_s"
-    return f"{fewer}, raise max_connections, or run fewer replicas"
+    remedy = "lower database.max_awake" if sleeps else "set database.sleep_after_s"
+    return f"{remedy}, raise max_connections, or run fewer replicas"

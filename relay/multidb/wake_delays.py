@@ -1,8 +1,8 @@
-"""When each part of an outbox starts after its database has woken."""
+"""Startup delays for the background loops of a database that has just woken."""
 
 from relay.model.loop import LoopName
 
-#: A database falls asleep only when each of these loops has had a step, and has nothing more to do.
+#: A database goes to sleep only after each of these loops has run at least once and has nothing more to do.
 MAINTENANCE_LOOPS = (
     LoopName.RECLAIM,
     LoopName.REPAIR,
@@ -18,17 +18,17 @@ MAINTENANCE_LOOPS = (
     LoopName.REGISTRY,
 )
 
-# The first job must not wait behind statements that deliver nothing.
+# Maintenance starts this late so that its statements do not delay the first delivery.
 _FIRST_JOB_S = 0.3
-#: The maintenance loops start one by one, because several waiting statements would make the pool open a second
-#: connection. A database that is awake only briefly takes no sample of the gauges until it falls asleep.
+#: The maintenance loops start one by one, because concurrent statements would make the pool open a second connection.
+#: Gauge sampling starts much later, so a briefly awake database is sampled only once, just before it sleeps.
 LOOP_DELAYS_S: dict[str, float] = {
     **{name: _FIRST_JOB_S + 0.02 * position for position, name in enumerate(MAINTENANCE_LOOPS)},
     LoopName.SAMPLE: 5.0,
 }
-#: The delay of LISTEN, which needs a second connection. A database that wakes for one job while others wait to wake is
-#: asleep again by then.
+#: LISTEN is delayed because it needs a second connection. When databases compete for permits, a database that woke for
+#: a single job is asleep again by then.
 LISTEN_DELAY_S = 1.0
-#: The delay of the fingerprints, by which replicas compare their configurations. They cost more than the rest of a
-#: waking, and a disagreement is only reported after ten minutes.
+#: The delay before computing the fingerprints that replicas use to compare their configurations. Fingerprints cost more
+#: than all the rest of a wake-up, and a mismatch is reported only after ten minutes anyway.
 FINGERPRINT_DELAY_S = 60.0

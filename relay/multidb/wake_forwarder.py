@@ -1,4 +1,4 @@
-"""Asks a running replica to do the work that this process cannot do, since it is stopping or is `relay portal`."""
+"""Sends wake requests on behalf of a process that cannot deliver jobs: a stopping replica, or `relay portal`."""
 
 import asyncio
 import logging
@@ -9,7 +9,7 @@ from relay.config import Settings
 from relay.multidb.wake_client import MAX_CONCURRENT_WAKES, WakeClient
 from relay.telemetry import event
 
-_CLOSE_S = 1.0
+_CLOSE_TIMEOUT_S = 1.0
 _WARN_EVERY_S = 60.0
 
 
@@ -27,44 +27,44 @@ class WakeForwarder:
         self._warned_s = -math.inf
 
     def forward(self, name: str) -> None:
-        """Sends a wake request for a database in the background. A single database has the name "".
+        """Sends a wake request for a database in the background. In single-database mode, `name` is "".
 
-        The request always begins after the call. Further calls for the same name add no request until it has begun.
+        Calls for the same name are coalesced until the request starts, so a request always starts after each call.
         """
         if self._client is None or name in self._waiting:
             return
         self._waiting[name] = None
-        self._workers = {each for each in self._workers if not each.done()}
+        self._workers = {worker for worker in self._workers if not worker.done()}
         if len(self._workers) < MAX_CONCURRENT_WAKES:
             self._workers.add(asyncio.create_task(self._work(self._client), name="handover"))
 
     async def close(self) -> None:
-        """Gives the remaining requests a second. Later calls of `forward` do nothing."""
+        """Waits up to 1 s for pending requests, then cancels them. Later calls to `forward` do nothing."""
         client, self._client = self._client, None
         if client is None:
             return
         try:
             if self._workers:
-                await asyncio.wait(self._workers, timeout=_CLOSE_S)
+                await asyncio.wait(self._workers, timeout=_CLOSE_TIMEOUT_S)
         finally:
-            if cut_off := [each for each in self._workers if each.cancel()]:
-                left = len(cut_off) + len(self._waiting)
+            if canceled := [worker for worker in self._workers if worker.cancel()]:
+                unsent = len(canceled) + len(self._waiting)
                 self._warn(
                     "",
-                    f"the process is shutting down and has cancelled the wake requests for {left:,} of its databases",
+                    f"the process is shutting down and has cancelled the wake requests for {unsent:,} of its databases",
                 )
-                await asyncio.wait(cut_off)
+                await asyncio.wait(canceled)
             client.close()
 
     async def _work(self, client: WakeClient) -> None:
         while self._waiting:
             name = next(iter(self._waiting))
             del self._waiting[name]
-            if unwoken := await client.wake(name):
-                self._warn(name, unwoken.reason)
+            if failure := await client.wake(name):
+                self._warn(name, failure.reason)
 
-    def _warn(self, name: str, why: str) -> None:
+    def _warn(self, name: str, reason: str) -> None:
         """Logs a failed wake request, at most once a minute: one cause usually fails the requests for all databases."""
         if time.monotonic() - self._warned_s >= _WARN_EVERY_S:
             self._warned_s = time.monotonic()
-            event(logging.WARNING, "wake_failed", database=name, why=why)
+            event(logging.WARNING, "wake_failed", database=name, why=reason)

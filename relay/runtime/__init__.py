@@ -1,16 +1,17 @@
-"""Creates the parts of a replica, connects the engine with the features, and starts and stops them.
+"""Assembles a replica (a relay process) from the engine and the features, and starts and stops it.
 
-A `replica.Replica` has one `process.Process`, with all that belongs to no database, and one `outbox.Outbox` for each
-database that is awake. An outbox has the engine, and adds the features and the maintenance loops to it. The outbox uses
-the process; the process does not know the outbox.
+A `replica.Replica` has one `process.Process`, which holds everything that the databases share, and one `outbox.Outbox`
+for each database that is awake. An outbox contains the engine, the features and the maintenance loops. The outbox
+depends on the process, but not the other way around.
 
 | files                           | for                                                                 |
 |---------------------------------|---------------------------------------------------------------------|
-| run, startup                    | the order of the start, and the first connection                    |
-| replica, process, outbox        | the parts, and how they are connected                               |
-| databases/                      | opening and closing the outbox of each database, also a single one  |
-| senders, failure_log            | the connections to receivers, and the log of endpoints' failures    |
+| run, startup                    | the startup sequence, and the first database connection             |
+| replica, process, outbox        | the components, and their wiring                                    |
+| multidb/                        | opening and closing each database, also in single-database mode     |
+| senders, failure_log            | HTTP connections to receivers, and logging of endpoint failures     |
 | reload, registry                | applying a changed configuration, and comparing it with a database  |
-| shutdown, watchdog, until_idle  | the order of the stop, its time limit, and `--until-idle`           |
-| web, portal, sources            | the HTTP servers, and where the metrics get their values            |
+| shutdown, watchdog, until_idle  | the shutdown sequence, its time limit, and `--until-idle`           |
+| switchover                      | following a planned switchover to a new primary                     |
+| web, portal, metric_sources     | the HTTP servers, and the callbacks that supply the metrics         |
 """

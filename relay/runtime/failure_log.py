@@ -1,4 +1,4 @@
-"""Logs one line for the failed attempts of all endpoints, since the operator need not repair them."""
+"""Summarizes the failed attempts of all customer endpoints in one log line, since the operator need not fix them."""
 
 import asyncio
 import logging
@@ -9,16 +9,16 @@ from relay.model.delivery import Settlement
 from relay.model.endpoints import is_endpoint
 from relay.telemetry import event
 
-_REMIND_S = 300.0
+_LOG_INTERVAL_S = 300.0
 
 
 class EndpointFailureLog:
-    """Sees the attempts of all databases, and writes at most one line in `remind_s`."""
+    """Counts failed endpoint attempts in all databases, and logs at most one line per `interval_s`."""
 
-    def __init__(self, *, interval_s: float = _REMIND_S) -> None:
-        self._remind_s = interval_s
+    def __init__(self, *, interval_s: float = _LOG_INTERVAL_S) -> None:
+        self._interval_s = interval_s
         self._logged_s = -math.inf
-        # What has failed since the last line.
+        # The failed attempts and the affected endpoints since the last log line.
         self._attempts = 0
         self._endpoints: set[tuple[str, str]] = set()
 
@@ -31,7 +31,7 @@ class EndpointFailureLog:
         self._endpoints.add((job.database_name, job.destination))
         if self._attempts > 1:
             return
-        if (wait_s := self._logged_s + self._remind_s - time.monotonic()) > 0:
+        if (wait_s := self._logged_s + self._interval_s - time.monotonic()) > 0:
             asyncio.get_running_loop().call_later(wait_s, self._log)
         else:
             self._log()

@@ -1,4 +1,4 @@
-"""The database's half of a replica: an engine with the features and maintenance around it, its start and its stop."""
+"""The per-database part of a replica: the delivery engine, its features and maintenance loops, and their lifecycle."""
 
 import asyncio
 import contextlib
@@ -48,11 +48,11 @@ from relay.telemetry.counters import Counters
 from relay.telemetry.log import redact_credentials
 from relay.timers.firing import TimerLoop
 
-# A stopping replica leaves the fleet once these loops have ended.
-_CLAIMING = (LoopName.CLAIM, LoopName.ENDPOINT_CLAIM, LoopName.HEARTBEAT, LoopName.FLAG)
-# These loops write outcomes and renew leases, which the open requests of a stopping replica still need.
-_UNTIL_THE_END = (LoopName.SETTLE, LoopName.RENEW)
-# These loops ask for the configuration in each step, and their pauses may be long.
+# A stopping replica removes itself from the list of live replicas once these loops have ended.
+_CLAIM_LOOPS = (LoopName.CLAIM, LoopName.ENDPOINT_CLAIM, LoopName.HEARTBEAT, LoopName.FLAG)
+# These loops keep running during shutdown, because requests in flight need lease renewals and their outcomes written.
+_DRAIN_LOOPS = (LoopName.SETTLE, LoopName.RENEW)
+# These loops read the configuration on each step but may sleep for a long time, so a reload wakes them.
 _WOKEN_BY_RELOAD = (
     LoopName.HEARTBEAT,
     LoopName.RECLAIM,
@@ -62,13 +62,15 @@ _WOKEN_BY_RELOAD = (
     LoopName.SAMPLE,
     LoopName.REGISTRY,
 )
-# While one of these loops is overdue, jobs wait.
-_DELIVERING = (LoopName.CLAIM, LoopName.SETTLE, LoopName.ENDPOINT_CLAIM, LoopName.ENDPOINT_POLL)
-# While one of these loops fails, jobs wait too. A passing conflict or a lost connection ends sooner than `_FAILING_S`.
-_NEEDED = (*_DELIVERING, LoopName.POLL, LoopName.RENEW, LoopName.RECLAIM)
-_FAILING_S = 5.0
-# A maintenance loop counts as done if it pauses for this share of `retention.sweep_s`, or for `_DONE_S`.
-_DONE_SHARE, _DONE_S = 0.75, 3.75
+# Deliveries are delayed while any of these loops is overdue.
+_DELIVERY_LOOPS = (LoopName.CLAIM, LoopName.SETTLE, LoopName.ENDPOINT_CLAIM, LoopName.ENDPOINT_POLL)
+# Deliveries are delayed while any of these loops fails. A failure is reported only after `_REPORT_FAILURE_AFTER_S`,
+# which outlasts a transient conflict or a dropped connection.
+_NEEDED = (*_DELIVERY_LOOPS, LoopName.POLL, LoopName.RENEW, LoopName.RECLAIM)
+_REPORT_FAILURE_AFTER_S = 5.0
+# A maintenance loop counts as done if its planned wait is at least this fraction of `retention.sweep_s`, or at least
+# `_DONE_WAIT_S`.
+_DONE_WAIT_FRACTION, _DONE_WAIT_S = 0.75, 3.75
 
 
 def outbox_pool(process: Process, section: DatabaseSection) -> Database:
@@ -77,10 +79,11 @@ def outbox_pool(process: Process, section: DatabaseSection) -> Database:
 
 
 class Outbox:
-    """The outbox of one database, as `process` serves it.
+    """The engine, listener and background loops that serve one awake database.
 
-    The caller enters `database`, and then calls `prepare`, `start`, `stop`, `drain` and `close`.
-    `tally` outlasts it. `on_missed_notify` is called when the connection string may lead to another server.
+    The caller enters the `database` context, and then calls `prepare`, `start`, `stop`, `drain` and `close` in that
+    order. `counters` outlives the outbox. `on_reconnect` is called after each new connection that may have reached a
+    different server.
     """
 
     def __init__(
@@ -88,21 +91,21 @@ class Outbox:
         process: Process,
         section: DatabaseSection,
         database: Database,
-        tally: Counters,
+        counters: Counters,
         *,
         on_reconnect: Callable[[], None],
     ) -> None:
         self._name = section.name
-        self._report_gap = on_reconnect
+        self._on_reconnect = on_reconnect
         self._process = process
         self._findings = ReplicaFindings()
         self._unregistered: Mapping[str, Sequence[str]] = {}
         self._missing_topics: Mapping[str, float] = {}
-        # The outbox watches a copy. Otherwise the process would keep its watchers after the database has left.
+        # Watchers are registered on a copy, because the process would otherwise keep them after this outbox is closed.
         self._destinations = ServedDestinations(process.destinations.values())
-        self._tally = tally
-        tally.add_destinations(self._destinations)
-        self._destinations.watch(tally.add_destinations)
+        self._counters = counters
+        counters.add_destinations(self._destinations)
+        self._destinations.watch(counters.add_destinations)
         self.database = database
         self._switchover = SwitchoverWatcher(section, reconnect=self._renew_connections, rng=process.rng)
         self.engine: Engine = Engine(
@@ -111,14 +114,14 @@ class Outbox:
             self._destinations,
             host=self,
             database_name=section.name,
-            counters=tally,
+            counters=counters,
             can_sleep=section.sleeps,
         )
         engine, self.loops = self.engine, self.engine.loops
-        #: Reads the gauges that need a query, compares the schema, and compares the clocks.
+        #: Samples the gauges that need a query, and checks the schema version and the clock offset.
         self.sampler: Sampler = Sampler(
             database,
-            tally,
+            counters,
             locked_by=process.locked_by,
             clock=engine.clock,
             every_s=lambda: 2 * process.retention().sweep_s,
@@ -126,13 +129,13 @@ class Outbox:
             incidents=IncidentTracker(database, section.name, lambda: process.settings),
         )
         discards = DiscardStore(database, on_discarded=engine.on_discarded)
-        self._intake = DatabaseDispatcherPort(process.scheduler, section.name, wake=engine.wake)
+        self._port = DatabaseDispatcherPort(process.scheduler, section.name, wake=engine.wake)
         self.configured = self._add_configured(discards, sleeps=section.sleeps)
         self.endpoints = self._add_endpoints(discards)
         self._add_maintenance(discards)
         self.listener: Listener = Listener(
             section.current_listen_dsn,
-            # The connections to a server are limited if its databases sleep, so the probe gets none of its own.
+            # If databases sleep, connections per server are limited, so the NOTIFY self-test uses the existing pool.
             partial(self.database.transact, ("notify_probe", {}))
             if section.sleeps
             else partial(send_probe, section.current_dsn, section.connect_timeout_s),
@@ -151,16 +154,16 @@ class Outbox:
         superseder = Superseder(discards, on_checked=dispatcher.on_supersede_checked)
         self.loops.add(LoopName.SUPERSEDE, superseder.step)
 
-        def look_ahead(job: Job, destination: Destination) -> None:
+        def check_superseded(job: Job, destination: Destination) -> None:
             superseder.put(job, destination)
             self.loops.wake(LoopName.SUPERSEDE)
 
         group = ConfiguredGroup(
             self.engine,
             dispatcher,
-            self._intake,
+            self._port,
             send=process.senders.configured.send,
-            check_superseded=look_ahead,
+            check_superseded=check_superseded,
             fingerprint_after_s=wake_delays.FINGERPRINT_DELAY_S if process.settings.database.sleeps else 0.0,
             short_lived=sleeps or process.until_idle,
         )
@@ -178,7 +181,7 @@ class Outbox:
         return group
 
     def _add_maintenance(self, discards: DiscardStore) -> None:
-        """Adds the loops that clean up the database. Any replica may do their work for all."""
+        """Adds the database maintenance loops. Any replica may do this work on behalf of all replicas."""
         process, database, loops = self._process, self.database, self.loops
         discarder = Discarder(
             discards,
@@ -187,7 +190,7 @@ class Outbox:
             rng=process.rng,
             has_only_scheduled=self.sampler.shared_count.has_only_scheduled,
         )
-        retainer = Pruner(
+        pruner = Pruner(
             database,
             self._destinations,
             process.retention,
@@ -199,7 +202,7 @@ class Outbox:
         loops.add(LoopName.EXPIRE, discarder.expire)
         loops.add(LoopName.SCAN, discarder.scan)
         loops.add(LoopName.ROUTE, Router(database, actor=process.locked_by).step)
-        loops.add(LoopName.RETAIN, retainer.step)
+        loops.add(LoopName.RETAIN, pruner.step)
         loops.add(LoopName.REPLAY, Replayer(database).step)
         has_timers = partial(self.configured.heartbeat.has_work_for, LoopName.TIMERS)
         loops.add(
@@ -212,67 +215,70 @@ class Outbox:
         return [self._process.scheduler.dispatcher, *([self.endpoints.dispatcher] if self.endpoints else [])]
 
     def set_unregistered(self, topics: Mapping[str, Sequence[str]], missing_for_s: Mapping[str, float]) -> None:
-        """Has the heartbeat publish the configured topics that are missing from the registry or the catalog."""
+        """Sets the configured topics missing from the registry or the catalog, for the heartbeat to publish."""
         self._unregistered, self._missing_topics = topics, missing_for_s
 
     def heartbeat_state(self) -> dict[str, object]:
-        """Returns what the heartbeat publishes about this replica itself: its findings, and a fault of the proxy."""
+        """Returns the heartbeat's data about this replica: its findings, missing topics and any proxy failure."""
         state: dict[str, object] = {}
-        if fault := self._process.senders.proxy_error():
-            state[ALL_ENDPOINTS] = {"proxy": f"{fault.why}; {fault.remedy}"}
-        why = self.endpoints.cache.unusable_reason if self.endpoints else None
+        if proxy_error := self._process.senders.proxy_error():
+            state[ALL_ENDPOINTS] = {"proxy": f"{proxy_error.why}; {proxy_error.remedy}"}
+        reason = self.endpoints.cache.unusable_reason if self.endpoints else None
         self._findings.record(
-            "endpoints_unusable", why and f"some endpoints cannot be used, for example {why}", time.time()
+            "endpoints_unusable", reason and f"some endpoints cannot be used, for example {reason}", time.time()
         )
         self._findings.record("replica_failing", next(self._failing_loops(), None), time.time())
         findings = [*self._process.findings.to_json(), *self._findings.to_json()]
         parts = {"findings": findings, "unregistered": self._unregistered, "missing_topics": self._missing_topics}
-        if own := {key: each for key, each in parts.items() if each}:
-            state[REPLICA_KEY] = own
+        if replica_state := {key: value for key, value in parts.items() if value}:
+            state[REPLICA_KEY] = replica_state
         return state
 
     def _failing_loops(self) -> Iterator[str]:
-        for each in self.loops:
-            if each.name in _NEEDED and each.failure and time.monotonic() - each.failure[0] >= _FAILING_S:
-                yield f"the {each.name} loop keeps failing ({redact_credentials(each.failure[1])})"
+        for loop in self.loops:
+            if loop.name in _NEEDED and loop.failure and time.monotonic() - loop.failure[0] >= _REPORT_FAILURE_AFTER_S:
+                yield f"the {loop.name} loop keeps failing ({redact_credentials(loop.failure[1])})"
 
     @property
     def last_poll_s(self) -> float:
-        """When the replica last polled for jobs, or since when a claim or a settle is overdue (monotonic)."""
-        behind_s = max(each.success_overdue_s for each in self.loops if each.name in _DELIVERING)
-        return min(self.loops[LoopName.POLL].last_success_s, time.monotonic() - behind_s)
+        """The monotonic time of the last successful poll, or earlier if a claim or settle has been overdue longer."""
+        overdue_s = max(loop.success_overdue_s for loop in self.loops if loop.name in _DELIVERY_LOOPS)
+        return min(self.loops[LoopName.POLL].last_success_s, time.monotonic() - overdue_s)
 
     def load(self) -> DatabaseLoad:
-        """Returns the activity that decides whether the database falls asleep, or gives its permit to another."""
+        """Returns the current activity, which determines whether the database may sleep or must give up its permit."""
         engine, scheduler = self.engine, self._process.scheduler
         has_jobs = engine.leases.count > 0 or not engine.settler.is_empty
-        has_fault = any(each.database_error is not None for each in self.loops)
-        done_s = min(_DONE_S, _DONE_SHARE * self._process.retention().sweep_s)
-        # An outcome that cannot be written now would be lost with the outbox, and its job be sent twice. But a
-        # forgotten transaction may hold its lock for hours, which must not keep the other databases waiting.
-        respite_s = engine.context.replica.lease_s if engine.settler.is_stalled else 0.0
+        has_error = any(each.database_error is not None for each in self.loops)
+        done_s = min(_DONE_WAIT_S, _DONE_WAIT_FRACTION * self._process.retention().sweep_s)
+        # Stay awake longer while outcomes cannot be written: closing the outbox would lose them, and their jobs would
+        # be sent twice. Limit the extension to one lease, because a forgotten transaction may hold a lock for hours,
+        # and other databases must not wait that long.
+        extension_s = engine.context.replica.lease_s if engine.settler.is_stalled else 0.0
         return DatabaseLoad(
-            has_jobs=has_jobs or (not has_fault and engine.retries.is_busy),
-            settled_s=self._tally.last_settle_s,
-            last_progress_s=max(each.last_progress_s for each in (self._intake, self.endpoints) if each is not None),
+            has_jobs=has_jobs or (not has_error and engine.retries.is_busy),
+            settled_s=self._counters.last_settle_s,
+            last_progress_s=max(each.last_progress_s for each in (self._port, self.endpoints) if each is not None),
             is_held_back=lambda: bool(scheduler.blocked_destinations(self._name, retry=True)),
             has_waiting=lambda: scheduler.has_waiting(self._name),
-            maintenance_done=has_fault
+            maintenance_done=has_error
             or all(each.planned_wait_s >= done_s for each in self.loops if each.name in wake_delays.MAINTENANCE_LOOPS),
-            extension_s=math.inf if has_fault and has_jobs else respite_s,
+            extension_s=math.inf if has_error and has_jobs else extension_s,
         )
 
     def incomplete_loops(self) -> dict[str, str | None]:
-        """After the stop, returns why each loop could not do its work, or None if it could. Leaves out unused loops."""
-        found = {
-            each.name: why for each in self.loops if (why := each.failure_reason) or each.last_success_s > -math.inf
+        """After `stop`, maps each loop that ran to the reason that it could not finish its work, or to None."""
+        reasons = {
+            loop.name: reason
+            for loop in self.loops
+            if (reason := loop.failure_reason) or loop.last_success_s > -math.inf
         }
         if not self.engine.settler.is_empty:
-            found[LoopName.SETTLE] = found.get(LoopName.SETTLE) or "some delivery outcomes were not recorded"
-        return found
+            reasons[LoopName.SETTLE] = reasons.get(LoopName.SETTLE) or "some delivery outcomes were not recorded"
+        return reasons
 
     def counts(self) -> Counter[str]:
-        """Returns the outbox's counters that are not in `tally`."""
+        """Returns the counts that components track themselves, outside the shared `Counters`."""
         return Counter(
             leases_lost=self.engine.leases.lost_count,
             lanes_healed=self.engine.sweeper.repaired_count,
@@ -280,28 +286,28 @@ class Outbox:
         )
 
     def wake(self) -> None:
-        """Looks for the job that an application has just committed, unless the listener will get its NOTIFY."""
+        """Handles a wake request by polling for jobs, unless the listener is connected and will receive the NOTIFY."""
         if not self.listener.is_listening:
             self.engine.on_missed_notify()
 
     def poll_now(self) -> None:
-        """Makes the pollers and the replay loop run now, because a visit has found work for them."""
+        """Runs the pollers and the replay loop immediately, because a check has found due work."""
         self.engine.on_missed_notify()
         self.loops.wake(LoopName.REPLAY)
 
     async def prepare(self, schema: SchemaComparison) -> None:
-        """Refuses a database that cannot be served, and reads its clock."""
+        """Raises an error if the database has a fatal schema problem, and otherwise reads the database's clock."""
         await raise_on_fatal_problems(schema, self.database)
-        # The pool now has a free connection, so no wait for one counts as a part of the round trip.
+        # The query above left an open connection in the pool, so connecting does not inflate the measured round trip.
         await self.engine.clock.synchronize(self.database)
 
     def start(self, *, woken: bool = False) -> list[asyncio.Task[None]]:
         """Starts the loops and the listener. Returns their tasks, which the caller cancels after `drain`.
 
-        In a database that was just `woken`, maintenance and the listener start later.
+        If `woken` is true, the database has just woken, and maintenance and the listener start after a delay.
         """
         group = self._process.group
-        tasks = self.loops.start(group, exclude=_CLAIMING, after_s=wake_delays.LOOP_DELAYS_S if woken else None)
+        tasks = self.loops.start(group, exclude=_CLAIM_LOOPS, after_s=wake_delays.LOOP_DELAYS_S if woken else None)
         self._claiming = group.create_task(self._claim(), name="claim")
         self._watching = group.create_task(self._switchover.run(), name="switchover")
         tasks += [self._claiming, self._watching]
@@ -312,23 +318,23 @@ class Outbox:
         return tasks
 
     def on_reload(self) -> None:
-        """Applies the settings that a reload has given the process."""
+        """Applies the process's current settings after a configuration reload."""
         self._destinations.replace(self._process.destinations.values())
         self.engine.settle_store.keep_done = self._process.retention().done_s > 0
-        for each in self.loops:
-            if each.name in _WOKEN_BY_RELOAD:
-                each.wake()
+        for loop in self.loops:
+            if loop.name in _WOKEN_BY_RELOAD:
+                loop.wake()
 
     def stop(self) -> None:
-        """Starts no more jobs and releases the waiting ones. Open requests go on, and their outcomes are written."""
-        self.loops.stop(exclude=_UNTIL_THE_END)
+        """Stops starting jobs and releases queued jobs. Requests in flight finish, and their outcomes are written."""
+        self.loops.stop(exclude=_DRAIN_LOOPS)
         for task in (self._listening, self._watching):
             if task is not None:
                 task.cancel()
         self._stop_dispatching()
 
     def _stop_dispatching(self) -> None:
-        self._intake.stop()
+        self._port.stop()
         if self.endpoints is not None:
             self.endpoints.dispatcher.stop(self._name)
             self.endpoints.dispatcher.release_slots()
@@ -341,19 +347,19 @@ class Outbox:
             self.endpoints.dispatcher.close()
 
     async def drain(self, deadline_s: float) -> int:
-        """Waits for the open requests until `deadline_s` (monotonic), then cuts off the rest; returns how many."""
+        """Waits for requests in flight until `deadline_s` (monotonic). Aborts the rest and returns their number."""
 
         def left_s() -> float:
             return max(0.0, deadline_s - time.monotonic())
 
-        # The claim under way may still bring jobs, which the dispatcher releases.
+        # Wait for a claim in progress, because the dispatcher must release any jobs that it returns.
         if self._claiming is not None:
             await asyncio.wait([self._claiming], timeout=left_s())
             self._claiming.cancel()
-        return sum([await each.drain(self._name, left_s()) for each in self._dispatchers])
+        return sum([await dispatcher.drain(self._name, left_s()) for dispatcher in self._dispatchers])
 
     def abort(self) -> None:
-        """Cuts off all open requests at once and releases their jobs."""
+        """Aborts all requests in flight immediately and releases their jobs."""
         for dispatcher in self._dispatchers:
             dispatcher.abort(self._name)
 
@@ -365,13 +371,13 @@ class Outbox:
         self.on_connected()
 
     async def _claim(self) -> None:
-        """Runs the claims, the heartbeat and the idle flag; then tells the fleet that this replica starts no jobs."""
-        await asyncio.gather(*(each.run() for each in self.loops if each.name in _CLAIMING))
-        # A failure is harmless here: this replica's row and the idle flag both expire by themselves.
+        """Runs the claim, heartbeat and idle flag loops until they stop, then deregisters this replica."""
+        await asyncio.gather(*(loop.run() for loop in self.loops if loop.name in _CLAIM_LOOPS))
+        # A failure is harmless here: this replica's row and the idle flag both expire automatically.
         with contextlib.suppress(*DATABASE_ERRORS):
             await self.configured.leave_fleet()
 
-    # The engine's `Host`, together with `heartbeat_state`
+    # Implementation of the engine's `Host` protocol (`heartbeat_state` is above)
 
     def is_listening(self) -> bool:
         """Whether this replica currently receives NOTIFYs."""
@@ -382,31 +388,31 @@ class Outbox:
         return self.sampler.unremovable_rows
 
     async def list_unfinished(self, older_than_s: float) -> UnfinishedListing | None:
-        """Lists unfinished jobs from the latest sample's position, if vacuum is blocked."""
+        """Lists unfinished jobs if vacuum is blocked, starting at the sampler's watermark to skip dead tuples."""
         return await list_unfinished_since(self.database, self.sampler.watermark, older_than_s=older_than_s)
 
     def rules_out_stranded(self) -> bool:
-        """Whether the latest full count shows that no lane is stranded."""
+        """Whether the latest full backlog count found no stranded lane (blocked jobs with no job ahead of them)."""
         return self.sampler.shared_count.rules_out_stranded()
 
     def on_read_only(self) -> None:
         """Starts looking for a writable server, because there may have been a switchover."""
         self._switchover.on_read_only()
 
-    # The listener's `ListenerHandler`, together with `on_read_only`
+    # Implementation of the `ListenerHandler` protocol (`on_read_only` is above)
 
     def on_commit(self) -> None:
-        """Counts a producer's commit toward the load on the server's NOTIFY lock."""
+        """Records a producer's commit, to estimate the load on PostgreSQL's server-wide NOTIFY lock."""
         self.engine.idle_flag.on_commit(time.monotonic())
 
     def on_connected(self) -> None:
-        """Catches up after a new connection, which may have missed a NOTIFY or lead to a different server."""
-        self._report_gap()
+        """Polls and rechecks the database after reconnecting: a NOTIFY may have been missed, or the server changed."""
+        self._on_reconnect()
         self.engine.on_missed_notify()
         self.loops.wake(LoopName.FLAG)
 
     def on_disconnected(self) -> None:
-        """Updates the idle flag, which this replica must not keep raised while it receives no NOTIFY."""
+        """Updates the idle flag, which makes producers send NOTIFY and should not be kept set without a listener."""
         self.loops.wake(LoopName.FLAG)
 
     def on_notify(self, payload: str) -> None:

@@ -1,4 +1,4 @@
-"""Serves the portal: beside a replica, or alone as `relay portal`."""
+"""Serves the customer portal, either inside a replica or standalone as `relay portal`."""
 
 import asyncio
 import contextlib
@@ -28,13 +28,13 @@ from relay.web.portal.app import MAX_CONNECTIONS, Portal
 from relay.web.portal.guard import Wake
 from relay.web.server import serve_portal
 
-_FORGET_S = 600.0
-# How long a request may take, apart from the attempt of a test event.
-_REQUEST_S = 20.0
+_PRUNE_INTERVAL_S = 600.0
+# The time limit for a portal request, not counting the time to deliver a test event.
+_REQUEST_TIMEOUT_S = 20.0
 
 
 async def run(settings: Settings, *, host: str | None, port: int | None) -> None:
-    """Serves the portal until SIGTERM or SIGINT. `host` and `port` replace the settings. Raises RelayError."""
+    """Serves the portal until SIGTERM or SIGINT. `host` and `port` override the settings. Raises RelayError."""
     if not settings.portal.is_present:
         raise ConfigError("portal: this section is missing from the configuration; add it with at least portal.url")
     if not (port := port or settings.portal.port):
@@ -45,24 +45,24 @@ async def run(settings: Settings, *, host: str | None, port: int | None) -> None
     directory = Directory(lambda: settings)
     await directory.refresh()
     stop = asyncio.Event()
-    for number in (signal.SIGTERM, signal.SIGINT):
-        asyncio.get_running_loop().add_signal_handler(number, stop.set)
-    handover = WakeForwarder(settings)
+    for signum in (signal.SIGTERM, signal.SIGINT):
+        asyncio.get_running_loop().add_signal_handler(signum, stop.set)
+    forwarder = WakeForwarder(settings)
     try:
         async with (
-            background_task(_follow(directory, settings.databases.listed.every_s), "portal"),
+            background_task(_refresh_periodically(directory, settings.databases.listed.every_s), "portal"),
             serve(
                 settings,
                 directory,
                 host=host or settings.portal.host,
                 port=port,
-                wake=handover.forward,
+                wake=forwarder.forward,
                 standalone=True,
             ),
         ):
             await stop.wait()
     finally:
-        await handover.close()
+        await forwarder.close()
 
 
 @contextlib.asynccontextmanager
@@ -75,24 +75,24 @@ async def serve(
     wake: Wake | None = None,
     standalone: bool = False,
 ) -> AsyncIterator[None]:
-    """Serves the portal while the context is open. It has connections of its own, so it takes none from deliveries.
+    """Serves the portal while the context is open. It uses separate pools, so it takes no connections from deliveries.
 
-    The caller refreshes `directory`. `wake` gets the name of a database after each change in it. A portal that
-    runs `alone`, without a replica, has to detect a switchover itself.
+    The caller must keep `directory` refreshed. `wake` is called with a database's name after each change to that
+    database. If `standalone` is true, there is no replica to detect a switchover, so the portal does that itself.
     """
     policy, endpoints = settings.resolved_portal(), settings.resolved_endpoints()
     if policy is None or endpoints is None:
         raise ConfigError("portal: requires portal.url and the endpoints section")
-    Keyring(endpoints.keys)  # names the extra if it is not installed
-    request_s = _REQUEST_S + endpoints.template.deadline_s
+    Keyring(endpoints.keys)  # fails early if the optional encryption dependency is missing
+    request_s = _REQUEST_TIMEOUT_S + endpoints.template.deadline_s
     pools = DatabasePools(directory, _pool)
-    on_use = _ForgetOnUse(pools) if settings.database.sleeps else None
+    on_use = _PruneOnUse(pools) if settings.database.sleeps else None
     get = on_use.get if on_use else pools.get
     portal = Portal(SwitchoverPools(directory, get).get if standalone else get, policy, endpoints, wake)
     async with (
         pools.open(),
         serve_portal(portal.application, host=host, port=port, connections=MAX_CONNECTIONS, request_s=request_s),
-        background_task(on_use.run() if on_use else _forget(pools), "portal"),
+        background_task(on_use.run() if on_use else _prune_periodically(pools), "portal"),
     ):
         event(logging.INFO, "portal_started", host=host, port=port, url=policy.url)
         yield
@@ -107,33 +107,33 @@ def _stays_connected(section: DatabaseSection) -> bool:
     return not (section.name or section.sleeps)
 
 
-async def _follow(directory: Directory, every_s: float) -> None:
-    faults = ListErrorLog()
+async def _refresh_periodically(directory: Directory, every_s: float) -> None:
+    error_log = ListErrorLog()
     while True:
-        faults.report(directory)
+        error_log.report(directory)
         await asyncio.sleep(every_s)
         await directory.refresh()
 
 
-async def _forget(pools: DatabasePools) -> None:
+async def _prune_periodically(pools: DatabasePools) -> None:
     while True:
         for section in pools.directory.members.values():
-            await _forget_in(pools, section)
-        await asyncio.sleep(_FORGET_S)
+            await _prune_database(pools, section)
+        await asyncio.sleep(_PRUNE_INTERVAL_S)
 
 
-class _ForgetOnUse:
-    """Deletes old sessions only when a customer uses their database, since a timer would keep it from sleeping."""
+class _PruneOnUse:
+    """Prunes expired sessions only when a customer uses the database, because a timer would keep it from sleeping."""
 
     def __init__(self, pools: DatabasePools) -> None:
         self._pools = pools
-        self._asked_s: dict[str, float] = {}
+        self._queued_s: dict[str, float] = {}
         self._due = asyncio.Queue[str]()
 
     async def get(self, name: str) -> Database:
         pool, now_s = await self._pools.get(name), time.monotonic()
-        if now_s - self._asked_s.get(name, -math.inf) >= _FORGET_S:
-            self._asked_s[name] = now_s
+        if now_s - self._queued_s.get(name, -math.inf) >= _PRUNE_INTERVAL_S:
+            self._queued_s[name] = now_s
             self._due.put_nowait(name)
         return pool
 
@@ -141,17 +141,17 @@ class _ForgetOnUse:
         while True:
             name = await self._due.get()
             if section := self._pools.directory.members.get(name):
-                await _forget_in(self._pools, section)
+                await _prune_database(self._pools, section)
 
 
-async def _forget_in(pools: DatabasePools, section: DatabaseSection) -> None:
+async def _prune_database(pools: DatabasePools, section: DatabaseSection) -> None:
     try:
         if _stays_connected(section):
             await prune_sessions(await pools.get(section.name))
         else:
-            # The pool of the pages would stay connected to a database that no customer visits.
-            async with _pool(section) as own:
-                await prune_sessions(own)
+            # Use a temporary pool, because the portal's pool would stay connected to a database that no customer uses.
+            async with _pool(section) as pool:
+                await prune_sessions(pool)
     except (RelayError, *DATABASE_ERRORS) as error:
         event(logging.WARNING, "portal_unavailable", database=section.name, why=str(error).partition("\n")[0])
 

@@ -1,4 +1,4 @@
-"""What belongs to the process and to no database: its name, configuration, senders, telemetry and tasks."""
+"""The state that all of a replica's databases share: its name, configuration, senders, telemetry and tasks."""
 
 import asyncio
 import logging
@@ -30,7 +30,7 @@ _NAME_BYTES = 50
 
 
 class Process:
-    """The process's half of a replica. Raises ConfigError if the traces or the section `endpoints` cannot be used."""
+    """The process-wide part of a replica. Raises ConfigError if the tracing or `endpoints` settings are invalid."""
 
     def __init__(
         self,
@@ -43,24 +43,24 @@ class Process:
     ) -> None:
         #: Whether the process runs with `--until-idle`, and so ends when all its databases sleep.
         self.until_idle = until_idle
-        #: With `--until-idle`, set once the databases have reported their failing destinations. No database wakes
-        #: before that.
+        #: With `--until-idle`, set once the saved outage state has been loaded from the databases. No database wakes
+        #: before then.
         self.outages_loaded = asyncio.Event()
-        #: Names the replica in leases; unique to this process.
+        #: The replica's name in job leases. It is unique to this process.
         self.locked_by = f"{settings.replica.name}-{secrets.token_hex(4)}"
-        #: Names its connections to PostgreSQL.
+        #: The `application_name` of the replica's PostgreSQL connections.
         self.connection_name = f"relay {self.locked_by[-_NAME_BYTES:]}"
-        #: A reload replaces the settings. So other objects may copy only values of the sections that need a restart.
+        #: Replaced on reload. Other objects may therefore cache only the settings that require a restart to change.
         self.settings = settings
-        #: The databases that the settings name and list.
+        #: The configured databases.
         self.directory = Directory(lambda: self.settings)
-        #: The destinations that it serves. Every part of the replica asks this one object.
+        #: The destinations that this replica serves. A reload updates this shared object in place.
         self.destinations = ServedDestinations(destinations)
-        #: What is wrong with this replica itself. The replica writes these findings to each database.
+        #: Problems with this replica itself, which it publishes in each database.
         self.findings = ReplicaFindings()
         self.failure_log = EndpointFailureLog()
         self.senders = senders
-        #: How many events about the relay could not be written, in all databases together.
+        #: The number of the relay's own events (such as incident notices) that could not be written to a database.
         self.events_lost = 0
         tracing = settings.tracing
         self.traces = otlp.start_traces(
@@ -69,14 +69,14 @@ class Process:
             include_keys=tracing.keys,
             trace_statements=tracing.statements,
         )
-        #: The section `endpoints` with its keys; None if it is absent.
+        #: The resolved `endpoints` settings, including encryption keys; None if that section is absent.
         self.endpoint_policy = settings.resolved_endpoints()
         self.rng = random.Random()
-        #: A random number from 0 to 1 that shifts this replica's regular visits, if databases sleep.
+        #: A random offset from 0 to 1 that staggers this replica's visits to sleeping databases.
         self.visit_lag = self.rng.random()
         #: Owns the task of every loop and of every delivery.
         self.group = asyncio.TaskGroup()
-        #: The loops that belong to no database.
+        #: The background loops that are not tied to a database.
         self.loops = Loops(self.rng)
         self.destinations.watch(lambda _names: senders.configured.configure(self.destinations.values()))
         self.context = EngineContext(
@@ -108,11 +108,11 @@ class Process:
             )
 
     def _payload_share(self) -> int:
-        """With endpoints, they and the configured destinations each get half of the payload budget."""
+        """Returns each dispatcher's payload budget: half of the total if endpoints are enabled, otherwise all of it."""
         return self.payload_plan.size // (1 if self.senders.endpoints is None else 2)
 
     def resize_payload_budget(self) -> None:
-        """Applies a reload to the payload budget, because added destinations and body templates need memory too."""
+        """Recomputes the payload budget after a reload, because new destinations and body templates need memory too."""
         previous = self.payload_plan
         self.payload_plan = payload_plan(self.settings, self.destinations.values(), self._memory_bytes)
         self.scheduler.dispatcher.payloads.size = self._payload_share()
@@ -134,13 +134,13 @@ class Process:
     @property
     def skip_dead_destinations(self) -> list[str]:
         """The destinations with `on_dead: skip`."""
-        return sorted(name for name, each in self.destinations.items() if each.on_dead == "skip")
+        return sorted(name for name, destination in self.destinations.items() if destination.on_dead == "skip")
 
     def retention(self) -> RetentionSection:
-        """The section `retention`, as of the last reload."""
+        """Returns the current `retention` settings, which a reload may change."""
         return self.settings.retention
 
     def report_lost_event(self, why: str) -> None:
-        """Counts and logs an event about the relay that the database could not store."""
+        """Counts and logs the failure to write one of the relay's own events to the database."""
         self.events_lost += 1
         event(logging.ERROR, "event_lost", why=why)

@@ -1,7 +1,7 @@
-"""Applies a changed configuration while the replica runs: all of it, or nothing.
+"""Reloads the configuration while the replica runs. A change is applied completely or not at all.
 
-Every few seconds it reads the configuration file and every file that the configuration names for a secret or for TLS.
-It compares digests of their content, so it also notices a ConfigMap or a Secret whose symlinks were swapped.
+The configuration file, and every secret or TLS file that it references, is polled every few seconds. Changes are
+detected by content digest, which also works when Kubernetes swaps the symlinks of a ConfigMap or Secret.
 """
 
 import asyncio
@@ -28,12 +28,12 @@ from relay.runtime.replica import Replica
 from relay.telemetry import configure_logging, event
 
 _POLL_S = 3.0
-# A change is applied once the files have stayed the same for this long: they may still be being written.
-_STEADY_S = 0.5
+# Debounce: a change is applied only after the files have been unchanged this long, since a write may be in progress.
+_DEBOUNCE_S = 0.5
 
 
 def reload_on_change(replica: Replica, configuration: Configuration) -> None:
-    """Adds the loop that applies a changed configuration, and does so at once after SIGHUP."""
+    """Adds the loop that reloads the configuration when its files change, or immediately on SIGHUP."""
     reloader, loops = Reloader(replica, configuration), replica.process.loops
     loops.add(LoopName.RELOAD, reloader.step)
 
@@ -45,16 +45,16 @@ def reload_on_change(replica: Replica, configuration: Configuration) -> None:
 
 
 class Reloader:
-    """Keeps the configuration in use the same as the one on disk. `configuration` is the one of the replica's start."""
+    """Keeps the running configuration in sync with the files on disk. `configuration` is the one loaded at startup."""
 
     def __init__(self, replica: Replica, configuration: Configuration) -> None:
         self._started_with = configuration.settings
         self._configuration = configuration
         self._replica = replica
-        # The digest of the last poll, and that of the last reload.
-        self._polled = self._reloaded = b""
+        # The digest of the files at the last poll, and at the last reload.
+        self._polled_digest = self._reloaded_digest = b""
         self._requested = False
-        self._refused_why: str | None = None
+        self._config_error: str | None = None
         self._skipped: Mapping[str, str] = configuration.settings.broken_destinations()
         replica.set_config_status(None, self._skipped)
 
@@ -68,33 +68,34 @@ class Reloader:
             return math.inf
         requested, self._requested = self._requested, False
         # Computed before the files are loaded, so that the next poll notices a change during the load.
-        polled = await asyncio.to_thread(digest_files, self._configuration.settings.files())
-        # Loading thousands of destinations takes seconds, in which this replica would hardly deliver.
-        if not self._polled and not self._skipped and await asyncio.to_thread(is_current, self._configuration):
-            self._reloaded = polled
-        steady, self._polled = polled == self._polled, polled
-        if requested or (steady and (polled != self._reloaded or self._refused_why)):
-            self._reloaded = polled
+        digest = await asyncio.to_thread(digest_files, self._configuration.settings.files())
+        # On the first poll, skip the reload if nothing has changed since startup. Loading thousands of destinations
+        # takes seconds, and would nearly stall deliveries.
+        if not self._polled_digest and not self._skipped and await asyncio.to_thread(is_current, self._configuration):
+            self._reloaded_digest = digest
+        is_stable, self._polled_digest = digest == self._polled_digest, digest
+        if requested or (is_stable and (digest != self._reloaded_digest or self._config_error)):
+            self._reloaded_digest = digest
             await self._reload(requested=requested)
-        return _POLL_S if steady else _STEADY_S
+        return _POLL_S if is_stable else _DEBOUNCE_S
 
     async def _reload(self, *, requested: bool) -> None:
         try:
-            wanted, usable, skipped = await asyncio.to_thread(self._load, asyncio.get_running_loop())
+            configuration, usable, skipped = await asyncio.to_thread(self._load, asyncio.get_running_loop())
         except ConfigError as error:
-            self._refuse(str(error), requested=requested)
+            self._reject(str(error), requested=requested)
             await self._renew_secrets()
             return
-        changed = await asyncio.to_thread(changed_keys, self._configuration, wanted)
-        # A skipped destination is no part of the difference.
+        changed = await asyncio.to_thread(changed_keys, self._configuration, configuration)
+        # `changed` does not cover skipped (invalid) destinations, so compare those separately.
         if changed or skipped != self._skipped:
-            self._apply(wanted, usable)
-        if changed or requested or self._refused_why:
-            restart = keys_needing_restart(self._started_with, wanted.settings)
+            self._apply(configuration, usable)
+        if changed or requested or self._config_error:
+            restart = keys_needing_restart(self._started_with, configuration.settings)
             event(logging.INFO, "configuration_read", changed=changed, needs_restart=restart)
             # The log level changes only after the event is logged, since a higher level would suppress the event.
             configure_logging(usable.log.level, usable.log.format)
-        self._refused_why = None
+        self._config_error = None
         self._replica.set_config_status(None, self._skipped)
 
     async def _renew_secrets(self) -> None:
@@ -110,32 +111,32 @@ class Reloader:
                 event(logging.INFO, "secrets_renewed", destinations=names)
 
     def _load(self, loop: asyncio.AbstractEventLoop) -> tuple[Configuration, Settings, Mapping[str, str]]:
-        """Returns the configuration on disk, the settings that can be used without a restart, and what they skip.
+        """Returns the configuration on disk, the settings that apply without a restart, and the skipped destinations.
 
-        Raises ConfigError if it is invalid, or breaks a destination that is in use.
+        Raises ConfigError if the configuration is invalid, or if it makes a destination that is in use invalid.
         """
         file = self._started_with.origin.file
         sender = self._replica.process.senders.configured
         settings = load(Path(file) if file else None).load_auth_code(partial(sender.authenticators.load, loop=loop))
         usable = merge_reloadable(settings, self._started_with)
-        in_use = {each.name for each in self._configuration.destinations}
+        in_use = {destination.name for destination in self._configuration.destinations}
         skipped = usable.broken_destinations()
-        if broken := [why for name, why in skipped.items() if name in in_use]:
+        if broken := [reason for name, reason in skipped.items() if name in in_use]:
             raise ConfigError("\n".join(broken))
         destinations = usable.resolved_destinations()
         sender.load_tls_files(destinations)
         return Configuration(settings, destinations), usable, skipped
 
-    def _apply(self, wanted: Configuration, usable: Settings) -> None:
-        self._replica.configure(usable, wanted.destinations)
+    def _apply(self, configuration: Configuration, usable: Settings) -> None:
+        self._replica.configure(usable, configuration.destinations)
         skipped = usable.broken_destinations()
-        for name, why in skipped.items():
-            if self._skipped.get(name) != why:
-                event(logging.ERROR, "destination_skipped", destination=name, why=why)
-        self._configuration, self._skipped = wanted, skipped
+        for name, reason in skipped.items():
+            if self._skipped.get(name) != reason:
+                event(logging.ERROR, "destination_skipped", destination=name, why=reason)
+        self._configuration, self._skipped = configuration, skipped
 
-    def _refuse(self, why: str, *, requested: bool) -> None:
-        if requested or why != self._refused_why:
-            event(logging.ERROR, "configuration_refused", why=why, advice="the previous configuration stays in use")
-        self._refused_why = why
-        self._replica.set_config_status(why, self._skipped)
+    def _reject(self, reason: str, *, requested: bool) -> None:
+        if requested or reason != self._config_error:
+            event(logging.ERROR, "configuration_refused", why=reason, advice="the previous configuration stays in use")
+        self._config_error = reason
+        self._replica.set_config_status(reason, self._skipped)

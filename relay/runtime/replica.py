@@ -1,7 +1,8 @@
-"""One replica: a process and the databases that it serves, as signals, reloads, probes and metrics see them.
+"""A replica: the process and its databases, behind one interface for signals, reloads, probes and metrics.
 
-A single database is a list of one, whose name is empty, so that it gives no label and no header. All else that differs
-is decided here: the replica neither starts nor is ready without it, and never syncs it.
+Single-database mode is a list of one database with an empty name, which suppresses the database label and header. All
+other differences are decided here: a single database must be available for the replica to start and to be ready, and
+the replica never syncs its registry automatically.
 """
 
 import asyncio
@@ -29,33 +30,37 @@ from relay.text.counts import join_names
 
 
 class Replica:
-    """Serves the outbox in each database of the settings of `process`."""
+    """Serves the outbox of every database that is configured in `process.settings`."""
 
     def __init__(self, process: Process) -> None:
         self.process = process
         self.wake_forwarder = WakeForwarder(process.settings)
-        #: The counts of a single database. It stays empty with several, since each has its own.
+        #: The delivery counters in single-database mode. With multiple databases, each has its own and these stay
+        #: empty.
         self.counters = Counters(process.destinations)
-        self._several = process.settings.databases.is_present
-        self._databases = DatabaseSupervisor(process, self._terms, on_stopped=self.wake_forwarder.forward)
-        self._single: DatabaseRunner | None = None if self._several else self._databases.by_name[""]
-        #: Whether the configuration on disk was refused. The previous one then stays in use.
+        self._multidb = process.settings.databases.is_present
+        self._databases = DatabaseSupervisor(process, self._database_options, on_stopped=self.wake_forwarder.forward)
+        self._single: DatabaseRunner | None = None if self._multidb else self._databases.by_name[""]
+        #: Whether the configuration on disk was rejected, so that the previous configuration is still in use.
         self.config_outdated = False
-        #: Whether it has begun to serve.
+        #: Whether startup has completed.
         self.started = False
         self._stop_requested = asyncio.Event()
 
-    def _terms(self) -> DatabaseOptions:
+    def _database_options(self) -> DatabaseOptions:
         process = self.process
-        if self._several:
+        if self._multidb:
             return DatabaseOptions(Counters(()), auto_sync=True, compared_settings=None, logs_as_listed=True)
         return DatabaseOptions(
             self.counters, auto_sync=False, compared_settings=process.settings, logs_as_listed=process.until_idle
         )
 
     async def check(self, timeout_s: float = STARTUP_TIMEOUT_S) -> str | None:
-        """Waits for a single database, and returns a sentence about its schema. Raises an error if it is unusable."""
-        if self._several:
+        """Waits for the database, checks it and returns a message about its schema. Raises an error if it is unusable.
+
+        Does nothing and returns None in multi-database mode.
+        """
+        if self._multidb:
             return None
         process, settings = self.process, self.process.settings
         schema, destinations = await wait_for_schema(settings, timeout_s), list(process.destinations.values())
@@ -76,7 +81,7 @@ class Replica:
             tasks = [group.create_task(self._start(on_started), name="start"), *process.loops.start(group)]
             await self._stop_requested.wait()
             process.loops.stop()
-            # A request that got its connection only late in the drain might be cut off, and then be sent twice.
+            # Stop waiting for connections: a request that starts late in the shutdown might be aborted and sent twice.
             process.senders.stop_waiting()
             await self._databases.wait_stopped()
             await cancel(tasks)
@@ -88,59 +93,60 @@ class Replica:
         on_started()
 
     def stop(self, *, abort: bool = False) -> None:
-        """Ends `run`: no more jobs start, and those in flight may finish unless they are `cut_off`."""
+        """Makes `run` return. No more jobs start, and requests in flight may finish unless `abort` is true."""
         self._databases.stop(abort=abort)
         self._stop_requested.set()
 
     def configure(self, settings: Settings, destinations: Sequence[Destination]) -> None:
-        """Uses these settings and destinations from now on.
+        """Applies reloaded settings and destinations.
 
-        The sections that need a restart must be those that the replica started with (`relay.config.changes.live`).
+        Settings that require a restart must still have their startup values (`relay.config.changes.merge_reloadable`).
         """
-        before = self._what_decides_work()
+        before = self._work_settings()
         self.process.settings = settings
         self.process.destinations.replace(destinations)
         self.process.resize_payload_budget()
-        # Other changes, such as a renewed secret, make no job due, and must not start a serverless database.
-        may_make_due = before != self._what_decides_work()
-        for each in self._databases.by_name.values():
-            if each.outbox is not None:
-                each.outbox.on_reload()
+        # Recheck the databases only if the change can make jobs due. Other changes, such as a renewed secret, must not
+        # start a sleeping serverless database.
+        may_make_due = before != self._work_settings()
+        for runner in self._databases.by_name.values():
+            if runner.outbox is not None:
+                runner.outbox.on_reload()
             if may_make_due:
-                each.recheck()
+                runner.recheck()
         self.process.loops.wake(LoopName.DATABASES)
 
-    def _what_decides_work(self) -> object:
+    def _work_settings(self) -> object:
         process = self.process
         return set(process.destinations), process.skip_dead_destinations, process.settings.registry.generation
 
     def set_config_status(self, refused_why: str | None, skipped: Mapping[str, str]) -> None:
-        """Records why the configuration on disk was refused, if it was, and which destinations are skipped."""
+        """Records why the configuration on disk was rejected, if it was, and which destinations are skipped."""
         self.config_outdated = refused_why is not None
         cause = f"the configuration of {join_names(sorted(skipped))} is invalid, and not in use" if skipped else None
         if refused_why is not None:
-            # The error may name one of several databases, which the others must not learn of.
-            why = "" if self._several else f" ({refused_why.splitlines()[0]})"
-            cause = f"a changed configuration is invalid, so the previous one stays in use{why}"
+            # With multiple databases, omit the error: the finding is written to all of them, and may name another.
+            detail = "" if self._multidb else f" ({refused_why.splitlines()[0]})"
+            cause = f"a changed configuration is invalid, so the previous one stays in use{detail}"
         if self.process.findings.record("configuration_refused", cause, time.time()) and self.started:
-            for each in self._databases.by_name.values():
-                each.publish_findings()
+            for runner in self._databases.by_name.values():
+                runner.publish_findings()
 
     def wake(self, name: str) -> bool:
-        """Looks for the jobs of a database at once, or has another replica do so. Returns whether the name is known."""
-        if (served := self._databases.by_name.get(name)) is None:
+        """Checks a database for jobs, or forwards the wake request if stopping. Returns False for an unknown name."""
+        if (runner := self._databases.by_name.get(name)) is None:
             return False
         if self.stopping:
             self.wake_forwarder.forward(name)
         else:
-            served.wake()
+            runner.wake()
         return True
 
-    # What `--until-idle` reads
+    # State for `--until-idle`
 
     @property
     def runners(self) -> Collection[DatabaseRunner]:
-        """The databases of this replica."""
+        """The runner of each database."""
         return self._databases.by_name.values()
 
     @property
@@ -148,19 +154,19 @@ class Replica:
         """Whether the replica has tried to read the list of databases, with or without success."""
         return self._databases.list_attempted
 
-    # What the health probes, the metrics and the dashboard read
+    # State for health probes, metrics and the dashboard
 
     def sleep_state(self, name: str) -> SleepState | None:
-        """Whether a database sleeps; None if the name is unknown."""
-        return served.sleep_state if (served := self._databases.by_name.get(name)) else None
+        """Returns a database's sleep state, or None if the name is unknown."""
+        return runner.sleep_state if (runner := self._databases.by_name.get(name)) else None
 
     def gauges(self, name: str) -> Sequence[Gauge]:
-        """The latest sample of a database."""
-        return served.gauges if (served := self._databases.by_name.get(name)) else ()
+        """Returns a database's latest gauge values."""
+        return runner.gauges if (runner := self._databases.by_name.get(name)) else ()
 
     def cached_findings(self, name: str) -> CachedFindings:
-        """What the replica last found in a sleeping database."""
-        return served.cached_findings if (served := self._databases.by_name.get(name)) else CachedFindings()
+        """Returns the findings that were cached for a sleeping database."""
+        return runner.cached_findings if (runner := self._databases.by_name.get(name)) else CachedFindings()
 
     @property
     def stopping(self) -> bool:
@@ -169,34 +175,34 @@ class Replica:
 
     @property
     def has_receivers(self) -> bool:
-        """Whether a destination or the section `endpoints` is configured."""
+        """Whether any destination or the `endpoints` section is configured."""
         return bool(self.process.destinations) or self.process.endpoint_policy is not None
 
     @property
     def schema(self) -> SchemaComparison | None:
-        """How a single database's schema compares with this version's; None before the first sample."""
+        """The latest schema version check. None before the first check, while asleep, and in multi-database mode."""
         outbox = self._single and self._single.outbox
         return outbox.sampler.schema if outbox else None
 
     @property
     def error(self) -> str | None:
-        """Why a single database cannot be opened."""
+        """In single-database mode, the error that prevents opening the database, if any."""
         return self._single.error if self._single else None
 
     @property
     def loops(self) -> Sequence[Loop]:
-        """The loops that decide whether the replica is ready. With several databases, only the process's own count."""
+        """The loops that determine readiness. In multi-database mode, per-database loops are excluded."""
         outbox = self._single and self._single.outbox
         return [*(outbox.loops if outbox else ()), *self.process.loops]
 
     @property
     def loops_by_database(self) -> Mapping[str, Sequence[Loop]]:
-        """The loops of each of several databases."""
-        several = self._databases.by_name if self._several else {}
-        return {name: list(outbox.loops) for name, each in several.items() if (outbox := each.outbox)}
+        """The loops of each awake database. Empty in single-database mode."""
+        runners = self._databases.by_name if self._multidb else {}
+        return {name: list(outbox.loops) for name, runner in runners.items() if (outbox := runner.outbox)}
 
     def metric_sources(self) -> MetricSources:
-        """What the metrics are read from."""
+        """Returns the callbacks that supply the metric values."""
         return build_metric_sources(
-            self.process, self._databases, multidb=self._several, outdated=lambda: self.config_outdated
+            self.process, self._databases, multidb=self._multidb, outdated=lambda: self.config_outdated
         )

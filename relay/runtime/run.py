@@ -1,4 +1,4 @@
-"""`relay run`: the order in which a replica starts, and the signals that it obeys."""
+"""`relay run`: a replica's startup sequence and signal handling."""
 
 import asyncio
 import contextlib
@@ -33,18 +33,19 @@ async def run(
     on_summary: Callable[[RunSummary], NoReturn],
     time_limit_s: float | None = None,
 ) -> None:
-    """Runs a replica until SIGTERM or SIGINT; a second signal cuts off open requests. SIGHUP reloads the configuration.
+    """Runs a replica until SIGTERM or SIGINT. A second signal aborts requests. SIGHUP reloads the configuration.
 
-    With `time_limit_s`, it also stops then or when it is idle, reloads nothing, and tells `conclude` what it has done.
+    If `time_limit_s` is given (`--until-idle`), the replica also stops when it is idle or the limit is reached. It then
+    never reloads, and passes a summary to `on_summary`.
 
-    If it cannot start, `fail` gets the reason. Both raise SystemExit, and are called here so that the watchdog knows
-    the exit code.
+    `on_error` is called if the replica cannot start. Both callbacks raise SystemExit. They are called inside the
+    `Watchdog` context, so that the watchdog records the exit code.
     """
     log_token_errors()
     with Watchdog(settings.replica.termination_grace_s, time_limit_s) as watchdog:
         try:
-            own = settings if time_limit_s is None else until_idle_settings(settings)
-            if summary := await _run(own, watchdog, time_limit_s):
+            run_settings = settings if time_limit_s is None else until_idle_settings(settings)
+            if summary := await _run(run_settings, watchdog, time_limit_s):
                 on_summary(summary)
         except (RelayError, *DATABASE_ERRORS) as error:
             on_error(to_relay_error(error))
@@ -64,9 +65,9 @@ async def _run(settings: Settings, watchdog: Watchdog, time_limit_s: float | Non
     replica = Replica(process)
     until_idle = None if time_limit_s is None else UntilIdle(replica, time_limit_s)
     summary = None
-    most = settings.web.metrics_destinations
-    most_databases = max_labeled_databases(settings.web.metrics_databases, min(most, len(destinations)))
-    series = SeriesCollector(replica.metric_sources(), most, most_databases)
+    max_destinations = settings.web.metrics_destinations
+    max_databases = max_labeled_databases(settings.web.metrics_databases, min(max_destinations, len(destinations)))
+    series = SeriesCollector(replica.metric_sources(), max_destinations, max_databases)
     metrics = otlp.start_metrics(series, process.locked_by)
 
     def on_started() -> None:
@@ -81,17 +82,18 @@ async def _run(settings: Settings, watchdog: Watchdog, time_limit_s: float | Non
             schema=schema,
             traces=process.traces is not None,
         )
-        # With thousands of destinations, a collection that visits all their objects stops deliveries for 0.1 s.
+        # Exclude startup objects from garbage collection. With thousands of destinations, a full collection would pause
+        # deliveries for 0.1 s.
         gc.freeze()
 
     # Health and metrics are available even while the replica waits for the database or stops.
     async with _web(replica, series):
         schema = await replica.check(min(STARTUP_TIMEOUT_S, time_limit_s or STARTUP_TIMEOUT_S))
         async with process.senders.open(), _portal(replica):
-            for name, why in skipped.items():
-                event(logging.ERROR, "destination_skipped", destination=name, why=why)
-            for why in budget.warnings(setting, destinations, endpoint_in_flight=endpoints.max_in_flight):
-                event(logging.WARNING, "connection_budget_low", why=why)
+            for name, reason in skipped.items():
+                event(logging.ERROR, "destination_skipped", destination=name, why=reason)
+            for reason in budget.warnings(setting, destinations, endpoint_in_flight=endpoints.max_in_flight):
+                event(logging.WARNING, "connection_budget_low", why=reason)
             process.warn_if_memory_low()
             watchdog.forward_to(_on_signal(replica))
             if until_idle is None:
@@ -99,8 +101,8 @@ async def _run(settings: Settings, watchdog: Watchdog, time_limit_s: float | Non
                 await replica.run(on_started)
             else:
                 summary = await until_idle.run(on_started)
-            await asyncio.gather(*(each.close() for each in (process.traces, metrics) if each is not None))
-    # After the web server, whose last requests are passed on too.
+            await asyncio.gather(*(exporter.close() for exporter in (process.traces, metrics) if exporter is not None))
+    # Close the forwarder after the web server, whose last wake requests must still be forwarded.
     await replica.wake_forwarder.close()
     event(logging.INFO, "replica_stopped", replica=process.locked_by)
     return summary
@@ -109,7 +111,7 @@ async def _run(settings: Settings, watchdog: Watchdog, time_limit_s: float | Non
 def _web(replica: Replica, series: SeriesCollector) -> contextlib.AbstractAsyncContextManager[None]:
     if not replica.process.settings.web.port:
         return contextlib.nullcontext()
-    from relay.runtime.web import serve  # noqa: PLC0415 - a replica without a server does not load one
+    from relay.runtime.web import serve  # noqa: PLC0415 - import the web stack only if it is enabled
 
     return serve(replica, series)
 
@@ -118,16 +120,16 @@ def _portal(replica: Replica) -> contextlib.AbstractAsyncContextManager[None]:
     settings = replica.process.settings
     if not settings.portal.port:
         return contextlib.nullcontext()
-    from relay.runtime.portal import serve  # noqa: PLC0415 - as in `_web`
+    from relay.runtime.portal import serve  # noqa: PLC0415 - import the portal only if it is enabled
 
     wake = replica.wake if settings.database.sleeps else None
     return serve(settings, replica.process.directory, host=settings.portal.host, port=settings.portal.port, wake=wake)
 
 
 def _on_signal(replica: Replica) -> Callable[[signal.Signals], None]:
-    """Returns the signal handler. The first signal stops the replica, and the second cuts off open requests.
+    """Returns the signal handler. The first signal stops the replica, and the second aborts requests in flight.
 
-    That also holds if a run is already stopping by itself.
+    Aborting takes two signals even if an `--until-idle` run is already stopping on its own.
     """
     was_signalled = False
 

@@ -1,4 +1,4 @@
-"""The process's connections to receivers, and the credentials for them."""
+"""The HTTP senders, which own the process's connections to receivers and the credentials for them."""
 
 import contextlib
 import logging
@@ -15,7 +15,7 @@ from relay.telemetry.sources import ConnectionStats
 
 
 class Senders:
-    """The sender for the configured destinations, and with the section `endpoints` a second one for these."""
+    """The sender for configured destinations and, if endpoints are enabled, a second sender for customer endpoints."""
 
     def __init__(self, configured: Sender, endpoints: EndpointSender | None = None) -> None:
         self.configured = configured
@@ -23,13 +23,13 @@ class Senders:
 
     @classmethod
     def from_budget(cls, budget: ConnectionBudget, policy: EndpointPolicy | None) -> Self:
-        """Returns senders that each have their part of the budget."""
+        """Creates the senders, each with its share of the connection budget."""
         return cls(
             Sender(budget.group_size), create_endpoint_sender(policy, budget.group_size, _log_proxy) if policy else None
         )
 
     def __iter__(self) -> Iterator[Sender]:
-        return (each for each in (self.configured, self.endpoints) if each is not None)
+        return (sender for sender in (self.configured, self.endpoints) if sender is not None)
 
     @contextlib.asynccontextmanager
     async def open(self) -> AsyncIterator[None]:
@@ -38,31 +38,31 @@ class Senders:
             yield
 
     def proxy_error(self) -> ProxyFailure | None:
-        """Why the proxy of the endpoints has failed its last test, if it has."""
+        """Returns the endpoint proxy's failure in its last health check, or None."""
         return self.endpoints.proxy_error if self.endpoints else None
 
     def stop_waiting(self) -> None:
-        """Lets no more requests wait for a new TLS connection, or for credentials."""
-        for each in self:
-            each.handshakes.stop()
-            each.authenticators.stop()
+        """Stops requests from waiting for a TLS handshake or for credentials. Called at shutdown."""
+        for sender in self:
+            sender.handshakes.stop()
+            sender.authenticators.stop()
 
     def connections(self, *, waiting: int) -> ConnectionStats:
-        """Returns the connection counts summed over all senders. `waiting` destinations lack a slot."""
+        """Sums the connection counts of all senders. `waiting` is the number of destinations waiting for a slot."""
         return ConnectionStats(
-            budget=sum(each.pool.size for each in self),
-            busy=sum(each.pool.busy for each in self),
-            idle=sum(len(each.pool.idle) for each in self),
+            budget=sum(sender.pool.size for sender in self),
+            busy=sum(sender.pool.busy for sender in self),
+            idle=sum(len(sender.pool.idle) for sender in self),
             waiting=waiting,
-            waiting_handshakes=sum(each.handshakes.waiting for each in self),
-            full_handshakes=sum(each.handshakes.full for each in self),
-            resumed_handshakes=sum(each.handshakes.resumed for each in self),
+            waiting_handshakes=sum(sender.handshakes.waiting for sender in self),
+            full_handshakes=sum(sender.handshakes.full for sender in self),
+            resumed_handshakes=sum(sender.handshakes.resumed for sender in self),
         )
 
 
-def _log_proxy(fault: ProxyFailure | None) -> None:
-    """Logs that the proxy is down or back. The event names no database, because all of them share the proxy."""
-    if fault is None:
+def _log_proxy(failure: ProxyFailure | None) -> None:
+    """Logs that the proxy is down or has recovered. The event names no database, since all share the proxy."""
+    if failure is None:
         event(logging.INFO, "proxy_back", database=None)
     else:
-        event(logging.ERROR, "proxy_down", database=None, why=fault.why, advice=fault.remedy)
+        event(logging.ERROR, "proxy_down", database=None, why=failure.why, advice=failure.remedy)

@@ -1,6 +1,6 @@
-"""Stops serving a database: the replica starts no more jobs, waits for open requests, and writes the last outcomes.
+"""Shuts down an outbox: stops starting jobs, waits for requests in flight, and writes the last outcomes.
 
-Every wait has a limit, so that a silent database leaves time for the steps after it.
+Every wait has a time limit, so that an unresponsive database leaves time for the remaining steps.
 """
 
 import asyncio
@@ -17,18 +17,18 @@ from relay.tasks import cancel, race
 from relay.telemetry import event
 
 # How long writing the last outcomes may take after the drain.
-_SETTLE_S = 8.0
+_SETTLE_TIMEOUT_S = 8.0
 _SAMPLE_S = 1.0
 
 
 async def stop_outbox(process: Process, outbox: Outbox, tasks: Collection[asyncio.Task[None]]) -> None:
-    """Stops an outbox and cancels its `tasks`. Open requests may finish within the drain; then they are cut off."""
+    """Stops an outbox and cancels its `tasks`. Requests still in flight after the drain timeout are aborted."""
     began_s = time.monotonic()
     drain_s, settle_s = process.settings.stop_times()
     outbox.stop()
-    if cut_off := await outbox.drain(began_s + drain_s):
-        event(logging.WARNING, "drain_cut_off", jobs=cut_off, drain_s=drain_s)
-    deadline_s = min(time.monotonic() + _SETTLE_S, began_s + settle_s)
+    if aborted := await outbox.drain(began_s + drain_s):
+        event(logging.WARNING, "drain_cut_off", jobs=aborted, drain_s=drain_s)
+    deadline_s = min(time.monotonic() + _SETTLE_TIMEOUT_S, began_s + settle_s)
     await _write_last_outcomes(outbox.engine.settler, deadline_s)
     await cancel(tasks)
 
@@ -42,7 +42,7 @@ async def _write_last_outcomes(settler: Settler, deadline_s: float) -> None:
 
 
 async def write_last_reports(outbox: Outbox, *, until_idle: bool) -> None:
-    """Writes the last attempts to outbox.traffic, and what they say about their destinations."""
+    """Makes a time-limited attempt to save flow control state, traffic statistics and destination health."""
 
     async def write() -> None:
         with contextlib.suppress(*DATABASE_ERRORS):
@@ -50,7 +50,7 @@ async def write_last_reports(outbox: Outbox, *, until_idle: bool) -> None:
             await outbox.sampler.flush()
             await outbox.configured.heartbeat.report_health()
             if until_idle:
-                # Runs that always reach a short time limit have no other opportunity.
+                # Check incidents here too, because a run that always hits its time limit would otherwise never do so.
                 await outbox.sampler.check_incidents(before_sleep=True)
 
     task, _ = await race(write(), asyncio.sleep(_SAMPLE_S))

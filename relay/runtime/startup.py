@@ -21,17 +21,16 @@ from relay.telemetry import event
 T = TypeVar("T")
 
 STARTUP_TIMEOUT_S = 30.0
-_LONGEST_PAUSE_S = 2.0
-# For this long, a new pool avoids a second connection. A database that has woken is mostly asleep again by then, so a
-# second connection would not pay. And the first statements of many databases are slow together, so each would fill its
-# pool while the others are being opened.
+_MAX_BACKOFF_S = 2.0
+# For this long, a new pool avoids opening a second connection. A woken database is usually asleep again by then. Also,
+# when many databases open together their first statements are slow, which would make every pool grow to its maximum.
 _WARM_UP_S = 15.0
 
 
 def log_token_errors() -> None:
-    """Installs a callback that logs when the cloud stops issuing database tokens.
+    """Installs a callback that logs failures to get a database authentication token from the cloud provider.
 
-    That is usually long before a connection lacks a token.
+    Such failures usually start long before the cached token expires and connections fail.
     """
 
     def log(provider: str, why: str) -> None:
@@ -41,21 +40,21 @@ def log_token_errors() -> None:
 
 
 async def retry_while_unavailable(call: Callable[[], Awaitable[T]], timeout_s: float = STARTUP_TIMEOUT_S) -> T:
-    """Repeats `call` while the database is unreachable; after `patience_s` raises the last error."""
-    give_up_s = time.monotonic() + timeout_s
-    pause_s = 0.0
+    """Retries `call` with backoff while the database is unreachable. Raises the last error after `timeout_s`."""
+    deadline_s = time.monotonic() + timeout_s
+    backoff_s = 0.0
     while True:
         try:
             return await call()
         except (DatabaseUnavailableError, *UNAVAILABLE_ERRORS) as error:
             raise_if_cancelled()
-            left_s = give_up_s - time.monotonic()
-            if left_s <= 0:
+            remaining_s = deadline_s - time.monotonic()
+            if remaining_s <= 0:
                 raise
-            if not pause_s:
+            if not backoff_s:
                 event(logging.WARNING, "database_awaited", why=str(error), for_s=timeout_s)
-            pause_s = next_backoff_s(pause_s, 0.1, _LONGEST_PAUSE_S)
-            await asyncio.sleep(min(left_s, pause_s * random.uniform(0.5, 1.5)))
+            backoff_s = next_backoff_s(backoff_s, 0.1, _MAX_BACKOFF_S)
+            await asyncio.sleep(min(remaining_s, backoff_s * random.uniform(0.5, 1.5)))
 
 
 async def wait_for_schema(settings: Settings, timeout_s: float = STARTUP_TIMEOUT_S) -> SchemaComparison:
@@ -78,7 +77,7 @@ def create_pool(
     stay_connected: bool = True,
     prefer_single: bool = False,
 ) -> Database:
-    """Returns a pool that connects when its context is entered, or, without `stay_connected`, when it is used."""
+    """Returns a pool that connects when its context is entered, or on first use if `stay_connected` is false."""
     return Database(
         database.current_dsn,
         name=name,

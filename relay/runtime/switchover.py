@@ -23,11 +23,11 @@ _PROBE_EVERY_S = 3.0
 
 
 class SwitchoverWatcher:
-    """Waits for `on_read_only`, then probes for a writable server and calls `renew` when it finds one."""
+    """Waits for `on_read_only`, then probes for a writable server and calls `reconnect` when it finds one."""
 
     def __init__(self, section: DatabaseSection, *, reconnect: Callable[[], None], rng: random.Random) -> None:
         self._section = section
-        self._renew = reconnect
+        self._reconnect = reconnect
         self._rng = rng
         self._read_only = asyncio.Event()
 
@@ -36,14 +36,15 @@ class SwitchoverWatcher:
         self._read_only.set()
 
     async def run(self) -> None:
-        """Runs until it is cancelled."""
+        """Runs until canceled."""
         while True:
             await self._read_only.wait()
             _log_read_only(self._section.name)
-            # A healthy heartbeat does not end the probing: it may have used the only connection to the new primary.
+            # Keep probing even if a later heartbeat is writable: it may have used the only pooled connection that leads
+            # to the new primary.
             while not await _reaches_writable(self._section):
                 await self._pause()
-            self._renew()
+            self._reconnect()
             event(logging.INFO, "database_writable")
             # Ignore reports from statements that were still running on the old connections.
             await self._pause()
@@ -54,7 +55,7 @@ class SwitchoverWatcher:
 
 
 class SwitchoverPools:
-    """Follows a switchover in a process without a heartbeat, by checking each pool when a request needs it."""
+    """Detects a switchover in a process without a heartbeat, by checking a pool when a request uses it."""
 
     def __init__(self, directory: Directory, get: Callable[[str], Awaitable[Database]]) -> None:
         self._directory = directory
@@ -75,7 +76,7 @@ class SwitchoverPools:
             try:
                 [row] = await pool.fetch("read_only", {})
             except DATABASE_ERRORS:
-                return  # The request's own statement reports an outage.
+                return  # If the database is down, the request's own query will report it.
             if not row.read_only:
                 return
             self._read_only.add(name)

@@ -1,7 +1,7 @@
-"""Receives SIGTERM and SIGINT, and ends the process within the grace period whatever hangs.
+"""Receives SIGTERM and SIGINT, and ends the process within the grace period even if something hangs.
 
-Its threads do not depend on the event loop, which a file, a name look-up or a full pipe can block. They also
-outlive the loop, which waits for its own threads when it closes: a name look-up cannot be cancelled.
+The watchdog runs in its own threads, because a file read, a DNS lookup or a full pipe can block the event loop. The
+threads also outlive the loop, which can hang on close while it waits for a DNS lookup that cannot be canceled.
 """
 
 import asyncio
@@ -21,20 +21,21 @@ from relay.telemetry import event
 from relay.telemetry.log import LOG_STREAM
 
 _SIGNALS = (signal.SIGTERM, signal.SIGINT)
-# The process ends this long before the grace period does, since the platform began to count before it sent the signal.
+# Exit this long before the grace period ends, because the platform started its timer before it sent the signal.
 _MARGIN_S = 1.0
-# How long a process with nothing left to write may take to close its connections and exit.
-_EXIT_S = 2.0
-_LOG_S = 0.2
-# The exit code of a run that hangs: as for a database that it could not serve.
+# The time allowed to close connections and exit when there are no delivery outcomes left to write.
+_EXIT_TIMEOUT_S = 2.0
+_LOG_TIMEOUT_S = 0.2
+# The exit code of an `--until-idle` run that hangs. It is the same as for a database that could not be served.
 _UNFINISHED = 3
 
 
 class Watchdog:
-    """A context around a replica's start, run and stop. It takes over the two signals for the rest of the process.
+    """A context manager around a replica's lifetime. Takes over SIGTERM and SIGINT until the process exits.
 
-    Until `forward_to`, a signal ends the process with code 0. After the context, a signal changes no exit code.
-    The grace period also begins without a signal, after `limit_s`. A process that is cut off then has failed.
+    Before `forward_to` is called, a signal ends the process with code 0. After the context has exited, a signal no
+    longer changes the exit code. If `limit_s` is given, the grace period also begins after that time without a signal,
+    and a forced exit then counts as a failure.
     """
 
     def __init__(self, grace_s: float, limit_s: float | None = None) -> None:
@@ -52,7 +53,7 @@ class Watchdog:
         receiver = threading.Thread(target=self._receive, name="signals", daemon=True)
         receiver.start()
         threading.Thread(target=self._watch, name="watchdog", daemon=True).start()
-        # An older thread, such as that of a monitoring agent, has not blocked them.
+        # Threads that started earlier, such as a monitoring agent's, may still get the signals, so forward those.
         for number in _SIGNALS:
             self._loop.add_signal_handler(number, signal.pthread_kill, cast("int", receiver.ident), number)
         return self
@@ -63,7 +64,7 @@ class Watchdog:
         self._nothing_to_write.set()
 
     def forward_to(self, stop: Callable[[signal.Signals], None]) -> None:
-        """Calls `stop` in the event loop for each further signal, and allows the context the whole grace period."""
+        """Forwards later signals to `stop` in the event loop, and allows the full grace period for shutdown."""
         self._stop = stop
         self._nothing_to_write.clear()
 
@@ -84,25 +85,25 @@ class Watchdog:
             return
         if self._stop is None:
             self._exit_code = 0
-            # Exits from the event loop, which cancels the start and so closes its contexts in order.
+            # Raising SystemExit in the event loop cancels startup, which unwinds its context managers cleanly.
             sys.exit(0)
         self._stop(number)
 
     def _watch(self) -> None:
-        # The start has time limits of its own, and its error must not be lost.
+        # Ignore `limit_s` during startup, which has its own timeouts. A forced exit would lose the startup error.
         while not self._signalled.wait(self._limit_s) and self._stop is None:
             pass
         deadline_s = time.monotonic() + self._grace_s - _MARGIN_S
         try:
             if self._nothing_to_write.wait(deadline_s - time.monotonic()):
-                time.sleep(max(0.0, min(_EXIT_S, deadline_s - time.monotonic())))
+                time.sleep(max(0.0, min(_EXIT_TIMEOUT_S, deadline_s - time.monotonic())))
             else:
                 if not self._signalled.is_set():
                     self._exit_code = _UNFINISHED
-                # The event is logged in a thread of its own, since the log may be what hangs.
+                # The event is logged in a thread of its own, since logging itself may be blocked.
                 report = threading.Thread(target=self._report, daemon=True)
                 report.start()
-                report.join(_LOG_S)
+                report.join(_LOG_TIMEOUT_S)
         finally:
             os._exit(self._exit_code or 0)
 

@@ -20,7 +20,8 @@ from relay.web.multidb import wake
 async def serve(replica: Replica, series: SeriesCollector) -> AsyncIterator[None]:
     """Serves the probes, the metrics, the wake request and the dashboard on `web.port` while the context is open."""
     database, web = replica.process.settings.database, replica.process.settings.web
-    # A step may run a few statements, but at most one of them takes as long as a statement may.
+    # A loop step counts as stalled after this long. It may run several statements, but at most one of them takes the
+    # full statement timeout.
     stall_s = 2 * database.statement_timeout_s + database.connect_timeout_s
     routes = [
         *health.routes(health.Health(replica, stall_s=stall_s)),
@@ -34,7 +35,7 @@ async def serve(replica: Replica, series: SeriesCollector) -> AsyncIterator[None
 
 @contextlib.asynccontextmanager
 async def _dashboard(replica: Replica) -> AsyncIterator[Sequence[BaseRoute]]:
-    """Yields the routes of the dashboard and the API, which have their own connections; none without a token."""
+    """Yields the dashboard and API routes, which use separate pools. Yields no routes if no token is configured."""
     process = replica.process
     settings, web = process.settings, process.settings.web
     tokens = settings.resolved_tokens()
@@ -60,26 +61,26 @@ async def _dashboard(replica: Replica) -> AsyncIterator[Sequence[BaseRoute]]:
         endpoints=process.endpoint_policy,
         portal=settings.resolved_portal(),
     )
-    sleeper = None
+    sleep_view = None
     if settings.database.sleeps:
-        known = replica.sleep_state, replica.gauges, replica.cached_findings
-        sleeper = SleepView(*known, replica.wake, process.destinations, cap_per_destination)
+        readers = replica.sleep_state, replica.gauges, replica.cached_findings
+        sleep_view = SleepView(*readers, replica.wake, process.destinations, cap_per_destination)
     async with local.recording(), contextlib.AsyncExitStack() as stack:
-        served: AdminService | DatabaseServices
+        admin: AdminService | DatabaseServices
         if settings.databases.is_present or settings.database.sleeps:
-            served = DatabaseServices(
+            admin = DatabaseServices(
                 process.directory,
                 partial(pool, stay_connected=False),
                 service,
                 replica=process.locked_by,
                 has_endpoints=process.endpoint_policy is not None,
                 multidb=settings.databases.is_present,
-                sleep_view=sleeper,
+                sleep_view=sleep_view,
             )
-            await stack.enter_async_context(served.lifespan())
+            await stack.enter_async_context(admin.lifespan())
         else:
             database = await stack.enter_async_context(pool(settings.database))
             process.directory.web_pools[settings.database.name].add(database)
-            served = service(database)
-        sign_on = ProxyAuth(web.trusted_user_header, web.trusted_proxies)
-        yield routes(served, tokens, sign_on, web.admin_path, settings.tracing.url)
+            admin = service(database)
+        proxy_auth = ProxyAuth(web.trusted_user_header, web.trusted_proxies)
+        yield routes(admin, tokens, proxy_auth, web.admin_path, settings.tracing.url)

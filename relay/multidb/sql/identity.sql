@@ -1,5 +1,6 @@
--- A text that distinguishes this database from every other, until its server restarts. The system identifier would not:
--- a server that was restored from a backup, or promoted to split a shard, has that of its origin.
+-- Returns a string that identifies this database until its server restarts: the server's start time and the database's
+-- OID. The system identifier is unsuitable, because a server that was restored from a backup, or promoted to split a
+-- shard, shares it with the original server.
 --
 -- locks   none.
 SELECT pg_catalog.concat_ws(' ', EXTRACT(epoch FROM pg_catalog.pg_postmaster_start_time()), oid) AS identity

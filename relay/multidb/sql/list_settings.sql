@@ -1,5 +1,5 @@
--- Limits the query that lists databases, for its transaction only: behind a pooler, the session is shared.
--- The limit replaces the role's timeouts.
+-- Sets the timeouts for the `databases.listed` query, overriding the role's own. The settings are local to the
+-- transaction, because behind a connection pooler the session is shared.
 --
 -- locks   none.
 SELECT pg_catalog.set_config('statement_timeout', %(timeout)s, true),

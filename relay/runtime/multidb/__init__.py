@@ -1,6 +1,6 @@
-"""Serves each database of the list: connects to it, disconnects while it has no work, and reconnects.
+"""Serves each configured database: connects to it, disconnects while it has no work, and reconnects.
 
-`supervisor` follows the list, and runs one `served.DatabaseRunner` for each database. `visitor` asks a database for
-work, `findings_cache` keeps its findings while it sleeps, and `departure` reports it when it leaves the list. The rules
-are in `relay.databases`.
+`supervisor` tracks the list of databases, and runs one `runner.DatabaseRunner` for each. `visitor` checks a database
+for work, and `incident_check` for incidents. `findings_cache` caches a sleeping database's findings, and `departure`
+reports a database that is removed from the list. The decision logic is in `relay.multidb`.
 """

@@ -1,4 +1,4 @@
-"""Reports a database that has left the list, since no replica will send its unfinished jobs or fire its timers."""
+"""Reports a database that was removed from the list, since no replica will send its jobs or fire its timers."""
 
 import asyncio
 import contextlib
@@ -15,39 +15,42 @@ from relay.runtime.startup import create_pool
 from relay.tasks import race
 from relay.telemetry import event
 
-_COUNT_S = 5.0
+_QUERY_TIMEOUT_S = 5.0
 
 
 class RemovedDatabase:
-    """One database that has left. `known` is the identity that it last had."""
+    """A database that was removed from the list. `last_identity` is its last known identity, if any."""
 
-    def __init__(self, section: DatabaseSection, known: str | None) -> None:
+    def __init__(self, section: DatabaseSection, last_identity: str | None) -> None:
         self._section = section
-        self.identity = known
-        #: Whether it has unfinished jobs or timers; None if that is not known.
+        self.identity = last_identity
+        #: Whether the database has unfinished jobs or timers; None if unknown.
         self.unfinished: bool | None = None
 
-    async def check_unfinished(self, process: Process, turns: asyncio.Semaphore) -> None:
-        """Finds out whether the database has unfinished jobs. Gives up after `_COUNT_S` seconds."""
-        async with turns:
-            await race(self._count(process), asyncio.sleep(_COUNT_S))
+    async def check_unfinished(self, process: Process, semaphore: asyncio.Semaphore) -> None:
+        """Sets `unfinished` by querying the database for jobs and timers. Times out after `_QUERY_TIMEOUT_S`."""
+        async with semaphore:
+            await race(self._query(process), asyncio.sleep(_QUERY_TIMEOUT_S))
 
     def report(self, served_as: str | None) -> bool:
-        """Logs the departure, and returns whether jobs may be abandoned. It may still be `served_as` another name."""
+        """Logs the removal, and returns whether jobs may have been abandoned.
+
+        `served_as` is another name under which the same database is still served, if there is one.
+        """
         if self.unfinished is False or served_as is not None:
             event(logging.INFO, "database_left", unfinished=False, served_as=served_as)
             return False
-        found = "it has unfinished jobs or timers" if self.unfinished else "its jobs could not be counted"
+        problem = "it has unfinished jobs or timers" if self.unfinished else "its jobs could not be counted"
         advice = (
-            f"{found}, and no replica will deliver them; to resume delivery, list the database again under this name"
+            f"{problem}, and no replica will deliver them; to resume delivery, list the database again under this name"
         )
         event(logging.WARNING, "database_left", unfinished=self.unfinished, advice=advice)
         return True
 
-    async def _count(self, process: Process) -> None:
-        name, lost = process.connection_name, process.report_lost_event
+    async def _query(self, process: Process) -> None:
+        name, on_warning = process.connection_name, process.report_lost_event
         with contextlib.suppress(RelayError, *DATABASE_ERRORS):
-            async with create_pool(self._section, name, on_warning=lost, stay_connected=False) as database:
+            async with create_pool(self._section, name, on_warning=on_warning, stay_connected=False) as database:
                 self.identity = await read_identity(database)
                 # The timers are read first, so one that fires meanwhile is found as a job.
                 has_timers = bool(await Timers(database, TimerSelection()).first(1))

@@ -1,4 +1,4 @@
-"""Keeps the findings of a sleeping database for the dashboard's list, which must not connect to it."""
+"""Caches a sleeping database's findings (diagnosed problems), so the dashboard can list them without connecting."""
 
 import asyncio
 import contextlib
@@ -21,14 +21,14 @@ from relay.runtime.process import Process
 from relay.runtime.startup import create_pool
 from relay.telemetry import event
 
-# How many times a second the findings are read, in all databases together. Reading costs more than a visit.
+# The target rate of findings reads across all databases. Reading the findings costs more than a check for work.
 _READS_PER_S = 2.0
 
 
 class FindingsCache:
-    """Reads a database's findings while the replica is connected anyway: at a visit, and before it sleeps.
+    """Refreshes a database's findings while the replica is connected anyway: on a visit, and just before sleep.
 
-    No method raises, since nothing that only the dashboard needs may keep a database from being served.
+    No method raises, because a failure in a dashboard-only feature must not keep a database from being served.
     """
 
     def __init__(self, process: Process, section: DatabaseSection) -> None:
@@ -46,30 +46,30 @@ class FindingsCache:
         self._read_s = -math.inf
 
     async def sample(self, source: Database | Session) -> bool:
-        """Checks cheaply whether the database can have findings, and samples its jobs. If True, call `read`."""
+        """Samples the database's jobs and runs a cheap precheck. Returns True if `read` may find any findings."""
         self._read_s = time.monotonic()
-        async with self._guarded():
+        async with self._catch_errors():
             expected = ExpectedConfig.from_settings(self._process.settings)
-            [(may,)], jobs = await source.transact(precheck_statement(expected), ("sampled_jobs", {}))
+            [(may_have_findings,)], jobs = await source.transact(precheck_statement(expected), ("sampled_jobs", {}))
             self.cached_findings = CachedFindings(
-                self.cached_findings.findings if may else (), frozenset(each for (each,) in jobs)
+                self.cached_findings.findings if may_have_findings else (), frozenset(job for (job,) in jobs)
             )
-            return bool(may)
+            return bool(may_have_findings)
         return False
 
     async def read(self, database: Database | None = None) -> None:
-        """Reads the findings; without a pool, on a connection of its own."""
+        """Runs the full diagnosis and caches its findings. Opens a temporary connection if `database` is None."""
         process = self._process
-        async with self._guarded(), contextlib.AsyncExitStack() as stack:
+        async with self._catch_errors(), contextlib.AsyncExitStack() as stack:
             if database is None:
-                name, lost = f"{process.connection_name} visit", process.report_lost_event
-                pool = create_pool(self._section, name, on_warning=lost, pool_size=1, stay_connected=False)
+                name, on_warning = f"{process.connection_name} visit", process.report_lost_event
+                pool = create_pool(self._section, name, on_warning=on_warning, pool_size=1, stay_connected=False)
                 database = await stack.enter_async_context(pool)
             status = await diagnose(database, ExpectedConfig.from_settings(process.settings))
             self.cached_findings = self.cached_findings._replace(findings=status.findings)
 
     @contextlib.asynccontextmanager
-    async def _guarded(self) -> AsyncIterator[None]:
+    async def _catch_errors(self) -> AsyncIterator[None]:
         limit_s = self._section.connect_timeout_s
         try:
             async with asyncio.timeout(limit_s):
@@ -77,10 +77,10 @@ class FindingsCache:
         except (RelayError, TimeoutError, *DATABASE_ERRORS) as error:
             raise_if_cancelled()
             self._fail(" ".join(str(error).split()) or f"no response within {limit_s:.15g} s")
-        except Exception as bug:  # noqa: BLE001 - see the class
+        except Exception as bug:  # noqa: BLE001 - a bug here must not keep the database from being served
             event(logging.ERROR, "loop_crashed", loop=LoopName.DATABASES.value, exc_info=bug)
             self._fail(f"{type(bug).__name__} in the relay")
 
-    def _fail(self, why: str) -> None:
-        finding = unavailable_finding(self._section.name, f"its findings could not be read ({why})")
+    def _fail(self, reason: str) -> None:
+        finding = unavailable_finding(self._section.name, f"its findings could not be read ({reason})")
         self.cached_findings = self.cached_findings._replace(findings=[finding])

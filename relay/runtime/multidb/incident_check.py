@@ -1,4 +1,4 @@
-"""Checks the incidents of a sleeping database during a regular visit, so that the database need not wake for them."""
+"""Runs a sleeping database's incident check during a regular visit, so that the database need not wake for it."""
 
 import asyncio
 
@@ -11,16 +11,16 @@ from relay.runtime.startup import create_pool
 
 
 async def check_incidents(process: Process, section: DatabaseSection) -> bool:
-    """Returns whether the check wrote an event. A failed check does not fail the visit."""
-    name, lost = f"{process.connection_name} visit", process.report_lost_event
+    """Runs the incident check and returns whether it wrote an event. Errors are logged, not raised."""
+    name, on_warning = f"{process.connection_name} visit", process.report_lost_event
     try:
         async with (
             asyncio.timeout(section.connect_timeout_s),
-            create_pool(section, name, on_warning=lost, pool_size=1, stay_connected=False) as database,
+            create_pool(section, name, on_warning=on_warning, pool_size=1, stay_connected=False) as database,
         ):
-            checked = await IncidentTracker(database, section.name, lambda: process.settings).check()
+            result = await IncidentTracker(database, section.name, lambda: process.settings).check()
     except (RelayError, TimeoutError, *DATABASE_ERRORS) as error:
         raise_if_cancelled()
         report_failure(error)
         return False
-    return checked.has_events
+    return result.has_events

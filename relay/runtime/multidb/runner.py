@@ -1,7 +1,7 @@
-"""One database, from when it joins the list until it has left. Nothing that goes wrong with it ends the replica.
+"""Serves one database for as long as it is in the list. No failure of the database terminates the replica.
 
-`relay.multidb.lifecycle` decides what comes next. This class does the I/O of each state, and reports the
-result.
+The state machine in `relay.multidb.lifecycle` decides what happens next. `DatabaseRunner` performs the I/O of each
+state, and passes the result back.
 """
 
 import asyncio
@@ -49,24 +49,25 @@ from relay.text.copy_advice import with_copy_warning
 
 DatabaseStatus = Literal["connecting", "served", "unreachable", "unusable", "duplicate", "no_room", "leaving", "asleep"]
 
-# How long maintenance may keep `--until-idle` from ending. It also goes on while jobs are sent, and in later runs.
-_MAINTENANCE_S = 10.0
+# How long maintenance alone may keep an `--until-idle` run alive. Maintenance also runs while jobs are being sent, and
+# continues in later runs.
+_MAX_MAINTENANCE_S = 10.0
 
 
 class DatabaseOptions(NamedTuple):
-    """What differs between a single database and one of several; `relay.runtime.replica` decides it."""
+    """The options that differ between single-database and multi-database mode; set by `relay.runtime.replica`."""
 
     counters: Counters
-    #: Whether the replica syncs a registry that `relay sync` has missed.
+    #: Whether the replica updates the destination registry itself if the database has missed a `relay sync`.
     auto_sync: bool
-    #: The settings with which the registry has been compared already.
+    #: The settings that were already compared with the destination registry at startup, if any.
     compared_settings: Settings | None
-    #: Whether the log says when the database is served, and has its waking and falling asleep only at the level debug.
+    #: If true, logs "database_served" when the database opens, and logs waking and sleeping only at debug level.
     logs_as_listed: bool
 
 
 class DatabaseRunner:
-    """One database of a replica. It has an `outbox` whenever the database can be used and has work.
+    """Runs one database of a replica. `outbox` is set while the database is awake.
 
     Any thread may read its properties.
     """
@@ -75,16 +76,16 @@ class DatabaseRunner:
         self,
         process: Process,
         section: DatabaseSection,
-        terms: DatabaseOptions,
+        options: DatabaseOptions,
         server: ServerPermits,
         duplicates: DuplicateCheck,
     ) -> None:
-        self.name, self.section, self.counters = section.name, section, terms.counters
+        self.name, self.section, self.counters = section.name, section, options.counters
         self.outbox: Outbox | None = None
-        #: The counters of the outboxes that have ended; see `Outbox.counts`.
+        #: The totals of `Outbox.counts` from this database's earlier awake periods.
         self.counts = Counter[str]()
         self.joined_s = time.monotonic()
-        #: Set once the first try has ended: the database is awake, asleep or refused.
+        #: Set once the first connection attempt has ended, leaving the database awake, asleep or failed.
         self.first_try_done = asyncio.Event()
         self.lifecycle = DatabaseLifecycle(
             self.name,
@@ -92,44 +93,44 @@ class DatabaseRunner:
             sleep_after_s=section.sleep_after_s or math.inf,
             visit_s=section.visit_s if section.sleeps else math.inf,
             grace_s=max(STARTUP_TIMEOUT_S, 2 * section.connect_timeout_s) if section.sleeps else 0.0,
-            maintenance_s=_MAINTENANCE_S if process.until_idle else math.inf,
+            maintenance_s=_MAX_MAINTENANCE_S if process.until_idle else math.inf,
         )
-        self._process, self._terms, self._server, self._duplicates = process, terms, server, duplicates
+        self._process, self._options, self._server, self._duplicates = process, options, server, duplicates
         self._visitor = Visitor(process, section)
-        self._compared = terms.compared_settings
+        self._compared_settings = options.compared_settings
         self._was_awake = self._was_asleep = False
-        # The refusal that the log has shown last, and its reason.
-        self._logged: tuple[UnservedReason, str] | None = None
-        #: Why the last try has failed, even if the log does not show it yet; None after a success.
+        # The most recently reported failure: its category and its message.
+        self._logged_failure: tuple[UnservedReason, str] | None = None
+        #: The category and message of the latest failure, even if it is not logged yet; None after a success.
         self.failure: tuple[UnservedReason, str] | None = None
-        # Why each loop could not do its work, or None, as of the last time that the loop ran.
-        self._undone: dict[str, str | None] = {}
+        # By loop name: why the loop's latest run could not finish its work, or None if it could.
+        self._loop_failures: dict[str, str | None] = {}
         self._changed, self._stopped = asyncio.Event(), asyncio.Event()
 
-    # What health, metrics and the dashboard read
+    # State for health probes, metrics and the dashboard
 
     @property
     def status(self) -> DatabaseStatus:
-        """Whether the database is served, and otherwise why not."""
-        machine, outbox = self.lifecycle, self.outbox
-        if machine.stopped:
+        """The database's status: "served", "asleep", or the reason that it is not being served."""
+        lifecycle, outbox = self.lifecycle, self.outbox
+        if lifecycle.stopped:
             return "leaving"
         if outbox is None:
-            return machine.unserved_reason or ("asleep" if self._visitor.seen_s > -math.inf else "connecting")
-        faults = {each.database_error for each in outbox.loops if each.database_error is not None}
+            return lifecycle.unserved_reason or ("asleep" if self._visitor.seen_s > -math.inf else "connecting")
+        errors = {loop.database_error for loop in outbox.loops if loop.database_error is not None}
         schema = outbox.sampler.schema
-        if faults & {"database_away", "login_refused"}:
+        if errors & {"database_away", "login_refused"}:
             return "unreachable"
-        return "unusable" if faults or (schema is not None and not schema.usable) else "served"
+        return "unusable" if errors or (schema is not None and not schema.usable) else "served"
 
     @property
     def error(self) -> str | None:
-        """Why the database cannot be opened; None while a serverless host may still be starting it."""
-        return logged[1] if (logged := self._logged) else None
+        """The error that prevents opening the database, if any. None while a serverless database may be starting."""
+        return logged[1] if (logged := self._logged_failure) else None
 
     @property
     def poll_age_s(self) -> float:
-        """The seconds since the replica last looked for jobs that it could claim, or since a visit was due."""
+        """The seconds since the last poll for jobs or, for a sleeping database, by how much its visit is overdue."""
         outbox = self.outbox
         return max(
             0.0, time.monotonic() - max(self.lifecycle.checked_until_s, outbox.last_poll_s if outbox else -math.inf)
@@ -144,7 +145,7 @@ class DatabaseRunner:
 
     @property
     def gauges(self) -> Sequence[Gauge]:
-        """The latest sample that this replica has read."""
+        """The latest gauge values that this replica has read from the database."""
         outbox = self.outbox
         return (outbox.sampler.gauges if outbox else ()) or self._visitor.gauges
 
@@ -156,49 +157,56 @@ class DatabaseRunner:
             return CachedFindings(duplicate_of=identities.duplicate_of(self.name))
         return findings_cache.cached_findings if findings_cache else CachedFindings()
 
-    # What `--until-idle` reads
+    # State for `--until-idle`
 
     @property
     def was_visited(self) -> bool:
-        """Whether the first visit to the database has ended, with or without an answer."""
+        """Whether the first visit to the database has ended, successfully or not."""
         return self._visitor.seen_s > -math.inf or self.first_try_done.is_set()
 
     @property
     def paused(self) -> Sequence[str]:
-        """The destinations that were paused in it at the last visit."""
+        """The destinations that were paused in this database at the last check for work."""
         return self._visitor.paused
 
     @property
     def incomplete_reason(self) -> str | None:
-        """Which loop could not do its work when it last ran, and why; None if all could."""
-        return next((f"the {name} loop could not finish: {why}" for name, why in self._undone.items() if why), None)
+        """A message about a loop that could not finish its work in its latest run; None if all loops finished."""
+        return next(
+            (
+                f"the {name} loop could not finish: {message}"
+                for name, message in self._loop_failures.items()
+                if message
+            ),
+            None,
+        )
 
     @property
     def is_finished(self) -> bool:
         """Whether the database has no more work, or cannot be served."""
         return self.lifecycle.is_quiescent or (self.lifecycle.unserved_reason is not None and self.outbox is None)
 
-    # Events from outside
+    # External events
 
     def wake(self) -> None:
-        """Looks for jobs at once, since an application has committed one."""
+        """Handles a wake request: checks for jobs immediately, because an application has committed one."""
         if self.outbox is not None:
             self.outbox.wake()
         self.lifecycle.on_wake_request(time.monotonic())
         self.notify()
 
     def recheck(self) -> None:
-        """Has the database checked again, because its last answer may be outdated; see `DatabaseLifecycle.recheck`."""
+        """Schedules another check because the last result may be stale; see `DatabaseLifecycle.recheck`."""
         self.lifecycle.recheck(time.monotonic())
         self.notify()
 
     def publish_findings(self) -> None:
-        """Tells the database at once that the replica's own findings have changed."""
-        self._beat()
+        """Triggers a heartbeat or a visit, which writes the replica's changed findings to the database."""
+        self._wake_heartbeat()
         if self.lifecycle.sleeps:
             self.recheck()
 
-    def _beat(self) -> None:
+    def _wake_heartbeat(self) -> None:
         if self.outbox is not None:
             self.outbox.loops.wake(LoopName.HEARTBEAT)
 
@@ -207,7 +215,7 @@ class DatabaseRunner:
         self._changed.set()
 
     def stop(self, *, abort: bool = False) -> None:
-        """Starts no more jobs, and ends `run` once the open requests have ended or are `abort`."""
+        """Stops starting jobs. `run` returns once the requests in flight have ended; `abort` cancels them."""
         if self.outbox is not None:
             if abort:
                 self.outbox.abort()
@@ -216,17 +224,17 @@ class DatabaseRunner:
         self._stopped.set()
         self.notify()
 
-    def _on_call(self) -> None:
+    def _on_capacity(self) -> None:
         self.lifecycle.on_capacity()
         self.notify()
 
-    # The states
+    # State handlers
 
     async def run(self) -> None:
         """Runs until `stop`."""
         CURRENT_DATABASE.set(self.name)
-        self._process.scheduler.wake_callbacks[self.name] = self._on_call
-        self._process.scheduler.hold_callbacks[self.name] = self._beat
+        self._process.scheduler.wake_callbacks[self.name] = self._on_capacity
+        self._process.scheduler.hold_callbacks[self.name] = self._wake_heartbeat
         if self.lifecycle.sleeps:
             self._process.scheduler.permits[self.name] = self._server.awake
         try:
@@ -255,12 +263,12 @@ class DatabaseRunner:
     async def _visit(self) -> None:
         if not self.first_try_done.is_set():
             self._duplicates.expect(self.name)
-        answer = await self._visitor.visit()
-        if await self._has_right_name(answer.identity):
-            self.lifecycle.on_visited(time.monotonic(), self._work(answer))
+        outcome = await self._visitor.visit()
+        if await self._verify_identity(outcome.identity):
+            self.lifecycle.on_visited(time.monotonic(), self._effective_work(outcome))
 
     async def _open_and_serve(self) -> None:
-        with self._failures_recorded():
+        with self._record_failures():
             async with contextlib.AsyncExitStack() as stack:
                 await self._try(self._open(stack))
                 if self.outbox is not None:
@@ -268,139 +276,140 @@ class DatabaseRunner:
         self.lifecycle.on_closed(time.monotonic())
 
     async def _open(self, stack: contextlib.AsyncExitStack) -> None:
-        """Opens the pool and asks for work. If there is any, builds an outbox whose first claim uses the connection."""
+        """Opens the pool and checks for work. If there is work, builds an outbox on the already connected pool."""
         database = await stack.enter_async_context(outbox_pool(self._process, self.section))
         schema = compare_migrations(list(await database.fetch("migrations", {})), known_migrations())
         require_usable_schema(schema, self.name)
-        answer = await self._visitor.check_work(database, waking=True)
-        if not await self._has_right_name(answer.identity):
+        outcome = await self._visitor.check_work(database, waking=True)
+        if not await self._verify_identity(outcome.identity):
             return
-        if self.lifecycle.should_wake(time.monotonic(), self._work(answer)):
+        if self.lifecycle.should_wake(time.monotonic(), self._effective_work(outcome)):
             stack.callback(self._duplicates.release, self.name)
             if await self._has_room(database, self._duplicates.identities.acquire(self.name)):
-                self.outbox = await self._build(stack, database, schema, answer)
+                self.outbox = await self._build(stack, database, schema, outcome)
                 self.lifecycle.on_opened(time.monotonic())
         else:
-            await self._cache_findings(database, answer)
+            await self._cache_findings(database, outcome)
 
     async def _build(
-        self, stack: contextlib.AsyncExitStack, database: Database, schema: SchemaComparison, answer: VisitOutcome
+        self, stack: contextlib.AsyncExitStack, database: Database, schema: SchemaComparison, outcome: VisitOutcome
     ) -> Outbox:
         process, built_with = self._process, self._process.settings
         outbox = Outbox(process, self.section, database, self.counters, on_reconnect=self.recheck)
-        stack.callback(self._forget, outbox)
+        stack.callback(self._close_outbox, outbox)
         await outbox.prepare(schema)
         await self._visitor.load_holds(database)
-        lacks = self._lacks_sync(answer)
-        keeper = RegistryReconciler(
+        missed_sync = self._has_missed_sync(outcome)
+        reconciler = RegistryReconciler(
             process,
             database,
             on_synced=lambda: outbox.loops.wake(LoopName.ROUTE),
             on_compared=outbox.set_unregistered,
-            auto_sync=self._terms.auto_sync,
-            compared_settings=None if lacks else self._compared,
+            auto_sync=self._options.auto_sync,
+            compared_settings=None if missed_sync else self._compared_settings,
         )
-        if lacks:
-            await keeper.step()  # before the first claim
-        outbox.loops.add(LoopName.REGISTRY, keeper.step)
+        if missed_sync:
+            await reconciler.step()  # sync the registry before the first claim
+        outbox.loops.add(LoopName.REGISTRY, reconciler.step)
         if process.settings is not built_with:
             outbox.on_reload()
-        self._compared, self._was_awake = process.settings, True
+        self._compared_settings, self._was_awake = process.settings, True
         return outbox
 
     async def _serve(self, outbox: Outbox) -> None:
-        machine, process = self.lifecycle, self._process
-        tasks = outbox.start(woken=machine.sleeps)
+        lifecycle, process = self.lifecycle, self._process
+        tasks = outbox.start(woken=lifecycle.sleeps)
         self._report_state()
         try:
             await self._try(self._watch(outbox))
-            machine.checked_until_s = max(machine.checked_until_s, outbox.last_poll_s)
+            lifecycle.checked_until_s = max(lifecycle.checked_until_s, outbox.last_poll_s)
             outbox.stop()
-            if not machine.stopped:
-                # Unlike a stop, the end of a turn cuts off no request.
+            if not lifecycle.stopped:
+                # Unlike a shutdown, going to sleep lets requests in flight take up to a full lease to finish.
                 await self._try(outbox.drain(time.monotonic() + process.settings.replica.lease_s))
         finally:
             await stop_outbox(process, outbox, tasks)
-            self._undone |= outbox.incomplete_loops()
-        if machine.needs_final_check:
-            await self._try(self._ask_again(outbox))
-        if machine.state == "draining":
+            self._loop_failures |= outbox.incomplete_loops()
+        if lifecycle.needs_final_check:
+            await self._try(self._run_final_check(outbox))
+        if lifecycle.state == "draining":
             await write_last_reports(outbox, until_idle=process.until_idle)
 
     async def _watch(self, outbox: Outbox) -> None:
-        machine = self.lifecycle
-        while machine.state == "awake":
-            if machine.needs_identity(time.monotonic()):
+        lifecycle = self.lifecycle
+        while lifecycle.state == "awake":
+            if lifecycle.needs_identity(time.monotonic()):
                 await self._identify(outbox.database)
-            elif machine.sleeps:
-                await asyncio.sleep(machine.wait_s(time.monotonic()))
-                if machine.state == "awake" and machine.check(time.monotonic(), outbox.load()):
-                    answer = await self._visitor.check_work(outbox.database)
-                    if machine.on_checked(time.monotonic(), answer.work, outbox.load()):
+            elif lifecycle.sleeps:
+                await asyncio.sleep(lifecycle.wait_s(time.monotonic()))
+                if lifecycle.state == "awake" and lifecycle.check(time.monotonic(), outbox.load()):
+                    outcome = await self._visitor.check_work(outbox.database)
+                    if lifecycle.on_checked(time.monotonic(), outcome.work, outbox.load()):
                         outbox.poll_now()
             else:
                 await self._wait()
 
     async def _identify(self, database: Database) -> None:
         try:
-            found = await read_identity(database)
+            identity = await read_identity(database)
         except DATABASE_ERRORS:
             raise_if_cancelled()
             self.lifecycle.on_identity_failed(time.monotonic())
             return
-        before = self._duplicates.identities.by_name[self.name]
-        if await self._has_right_name(found) and database_oid(found) != database_oid(before):
+        previous = self._duplicates.identities.by_name[self.name]
+        if await self._verify_identity(identity) and database_oid(identity) != database_oid(previous):
             advice = with_copy_warning("run `relay advance-ids` if it was restored from a backup")
             event(logging.WARNING, "database_replaced", advice=advice)
             self._fail(None)
 
-    async def _ask_again(self, outbox: Outbox) -> None:
-        """Asks for work once more before the database sleeps, after the last outcome is written.
+    async def _run_final_check(self, outbox: Outbox) -> None:
+        """Runs the final check for work before the database sleeps, after the last outcome is written.
 
-        The reports are written first, since one may insert an event.
+        Health reports and gauges are written first, because that may insert an event, which is a new job.
         """
         await outbox.configured.heartbeat.report_health()
         await outbox.configured.heartbeat.save_state(until_idle=self._process.until_idle)
         await outbox.sampler.force_sample()
         self.lifecycle.begin_work_check(time.monotonic())
-        answer = await self._visitor.check_work(outbox.database)
-        self.lifecycle.on_drained(time.monotonic(), answer.work)
-        await self._cache_findings(outbox.database, answer)
+        outcome = await self._visitor.check_work(outbox.database)
+        self.lifecycle.on_drained(time.monotonic(), outcome.work)
+        await self._cache_findings(outbox.database, outcome)
         self._report_asleep()
 
-    async def _cache_findings(self, database: Database, answer: VisitOutcome) -> None:
-        """Reads the findings before the database sleeps, unless it wakes again soon or another one needs its permit."""
+    async def _cache_findings(self, database: Database, outcome: VisitOutcome) -> None:
+        """Caches the findings before sleep, unless the database will wake again soon or another needs its permit."""
         if (findings_cache := self._visitor.findings_cache) is None:
             return
-        if answer.work.due_in_s <= DUE_SOON_S or self._server.awake.has_waiters(time.monotonic()):
+        if outcome.work.due_in_s <= DUE_SOON_S or self._server.awake.has_waiters(time.monotonic()):
             findings_cache.invalidate()
         elif await findings_cache.sample(database):
             await findings_cache.read(database)
 
-    def _forget(self, outbox: Outbox) -> None:
+    def _close_outbox(self, outbox: Outbox) -> None:
         self.outbox, self.counts = None, self.counts + outbox.counts()
         outbox.close()
 
-    # Reasons to wake it, or not to
+    # Conditions for waking the database
 
-    def _work(self, answer: VisitOutcome) -> WorkCheckResult:
-        # Row-level security may hide every job, and only an outbox checks that.
-        unchecked = answer.details is not None and answer.details.has_row_security and not self._was_awake
-        return answer.work._replace(due_in_s=0.0) if unchecked or self._lacks_sync(answer) else answer.work
+    def _effective_work(self, outcome: VisitOutcome) -> WorkCheckResult:
+        # Row-level security may hide every job from the work check. Wake the database once, because only
+        # `Outbox.prepare` detects that problem.
+        unchecked = outcome.details is not None and outcome.details.has_row_security and not self._was_awake
+        return outcome.work._replace(due_in_s=0.0) if unchecked or self._has_missed_sync(outcome) else outcome.work
 
-    def _lacks_sync(self, answer: VisitOutcome) -> bool:
+    def _has_missed_sync(self, outcome: VisitOutcome) -> bool:
         process = self._process
-        if not self._terms.auto_sync or answer.details is None:
-            return self._terms.auto_sync
+        if not self._options.auto_sync or outcome.details is None:
+            return self._options.auto_sync
         return needs_sync(
-            answer.details,
+            outcome.details,
             list(process.destinations.values()),
             endpoints=process.endpoint_policy is not None,
             generation=process.settings.registry.generation,
         )
 
-    async def _has_right_name(self, found: str | None) -> bool:
-        if found is None or (duplicate_of := await self._duplicates.find_duplicate(self.name, found)) is None:
+    async def _verify_identity(self, identity: str | None) -> bool:
+        if identity is None or (duplicate_of := await self._duplicates.find_duplicate(self.name, identity)) is None:
             return True
         if self._duplicates.identities.precedes(duplicate_of, self.name):
             self._fail(
@@ -412,28 +421,32 @@ class DatabaseRunner:
         return False
 
     async def _has_room(self, database: Database, databases: int) -> bool:
-        """Whether the server has connections left for this database. If not, records the refusal."""
+        """Whether the server has enough free connections for this database. If not, records a "no_room" failure."""
         section, process = self.section, self._process
         if is_exempt(databases, section.connection_reserve):
             return True
         [row] = await database.fetch("connection_counts", {"name": process.connection_name})
-        each, reserve = 1 + process.settings.replica.notify, section.connection_reserve
-        if why := connection_reserve_error(
-            row.into(ConnectionCounts), databases=databases, per_database=each, reserve=reserve, sleeps=section.sleeps
+        per_database, reserve = 1 + process.settings.replica.notify, section.connection_reserve
+        if message := connection_reserve_error(
+            row.into(ConnectionCounts),
+            databases=databases,
+            per_database=per_database,
+            reserve=reserve,
+            sleeps=section.sleeps,
         ):
-            self._fail("no_room", why)
-        return why is None
+            self._fail("no_room", message)
+        return message is None
 
-    # Failures, and the log
+    # Failure handling and logging
 
     async def _try(self, work: Awaitable[object]) -> None:
-        """Awaits `work`, and records its failure. Cancels it at `stop`, or if its answer is late."""
-        working, _ = await race(work, self._stop_or_late_answer())
+        """Awaits `work` and records any failure. Cancels it on `stop`, or if the lifecycle abandons a slow check."""
+        working, _ = await race(work, self._wait_for_stop_or_timeout())
         if not working.cancelled():
-            with self._failures_recorded():
+            with self._record_failures():
                 working.result()
 
-    async def _stop_or_late_answer(self) -> None:
+    async def _wait_for_stop_or_timeout(self) -> None:
         while self.lifecycle.state in {"visiting", "opening"}:
             with contextlib.suppress(TimeoutError):
                 async with asyncio.timeout(LATE_POLL_S):
@@ -443,47 +456,59 @@ class DatabaseRunner:
         await self._stopped.wait()
 
     @contextlib.contextmanager
-    def _failures_recorded(self) -> Iterator[None]:
+    def _record_failures(self) -> Iterator[None]:
         try:
             yield
         except (RelayError, *DATABASE_ERRORS) as error:
             raise_if_cancelled()
             try:
-                found: Exception = to_relay_error(error)
+                converted: Exception = to_relay_error(error)
             except DATABASE_ERRORS:
-                found = error
-            away = isinstance(error, UNAVAILABLE_ERRORS) and not isinstance(error, LOGIN_ERRORS)
-            why = " ".join(str(found).split())
-            if is_too_many_connections(found):
-                self._fail("no_room", f"{why}: {server_full_advice(sleeps=self.section.sleeps)}", may_be_starting=away)
+                converted = error
+            is_unavailable = isinstance(error, UNAVAILABLE_ERRORS) and not isinstance(error, LOGIN_ERRORS)
+            message = " ".join(str(converted).split())
+            if is_too_many_connections(converted):
+                self._fail(
+                    "no_room",
+                    f"{message}: {server_full_advice(sleeps=self.section.sleeps)}",
+                    may_be_starting=is_unavailable,
+                )
             else:
-                self._fail("unusable" if isinstance(found, SchemaError) else "unreachable", why, may_be_starting=away)
-        except Exception as bug:  # noqa: BLE001 - a bug with one database must not end the others
+                self._fail(
+                    "unusable" if isinstance(converted, SchemaError) else "unreachable",
+                    message,
+                    may_be_starting=is_unavailable,
+                )
+        except Exception as bug:  # noqa: BLE001 - a bug triggered by one database must not stop the others
             event(logging.ERROR, "loop_crashed", loop=LoopName.DATABASES.value, exc_info=bug)
             self._fail(None)
 
-    def _fail(self, refusal: UnservedReason | None, why: str = "", *, may_be_starting: bool = False) -> None:
-        self.lifecycle.fail(time.monotonic(), refusal, self._process.rng.random(), may_be_starting=may_be_starting)
+    def _fail(self, reason: UnservedReason | None, message: str = "", *, may_be_starting: bool = False) -> None:
+        self.lifecycle.fail(time.monotonic(), reason, self._process.rng.random(), may_be_starting=may_be_starting)
         self._duplicates.cancel_expected(self.name)
         self._process.scheduler.set_waitlists(self.name, {})
-        self.failure = (refusal, why) if refusal else self.failure
-        if refusal is None or refusal != self.lifecycle.unserved_reason:
+        self.failure = (reason, message) if reason else self.failure
+        if reason is None or reason != self.lifecycle.unserved_reason:
             return
-        # The reasons for these two differ from try to try.
-        is_known = self._logged is not None and self._logged[0] == refusal and refusal in {"unreachable", "no_room"}
-        if not (is_known or self._logged == (refusal, why)):
-            event(logging.ERROR, "database_unserved", state=refusal, why=why)
-        self._logged = refusal, why
+        # The messages of "unreachable" and "no_room" vary between attempts, so log only the first.
+        is_repeat = (
+            self._logged_failure is not None
+            and self._logged_failure[0] == reason
+            and reason in {"unreachable", "no_room"}
+        )
+        if not (is_repeat or self._logged_failure == (reason, message)):
+            event(logging.ERROR, "database_unserved", state=reason, why=message)
+        self._logged_failure = reason, message
 
     def _report_state(self) -> None:
-        """Logs what is new about a database that is awake, asleep or refused."""
-        machine = self.lifecycle
-        if not (machine.stopped or machine.state == "refused"):
-            if self._logged is not None or (self._terms.logs_as_listed and not machine.sleeps):
+        """Logs that the database is served, awake or asleep if that has changed, and sets `first_try_done`."""
+        lifecycle = self.lifecycle
+        if not (lifecycle.stopped or lifecycle.state == "refused"):
+            if self._logged_failure is not None or (self._options.logs_as_listed and not lifecycle.sleeps):
                 event(logging.INFO, "database_served")
-            self._logged = self.failure = None
-            if self.outbox is not None and machine.sleeps:
-                event(logging.DEBUG if self._terms.logs_as_listed else logging.INFO, "database_awake")
+            self._logged_failure = self.failure = None
+            if self.outbox is not None and lifecycle.sleeps:
+                event(logging.DEBUG if self._options.logs_as_listed else logging.INFO, "database_awake")
             elif self.outbox is None and not self._was_asleep:
                 self._report_asleep()
         self.first_try_done.set()
@@ -491,4 +516,4 @@ class DatabaseRunner:
     def _report_asleep(self) -> None:
         self._was_asleep = True
         in_s = round(self.sleep_state.next_visit_s, 1)
-        event(logging.DEBUG if self._terms.logs_as_listed else logging.INFO, "database_asleep", next_visit_s=in_s)
+        event(logging.DEBUG if self._options.logs_as_listed else logging.INFO, "database_asleep", next_visit_s=in_s)

@@ -1,4 +1,4 @@
-"""Keeps the databases that a replica serves the same as those that the configuration names and lists."""
+"""Starts and stops `DatabaseRunner`s so that they match the configured list of databases."""
 
 import asyncio
 import contextlib
@@ -20,44 +20,46 @@ from relay.runtime.multidb.runner import DatabaseOptions, DatabaseRunner
 from relay.runtime.process import Process
 from relay.tasks import cancel
 
-# How long a database that leaves waits for new ones, one of which may be the same under another name.
-_SUCCESSOR_S = 5.0
-_FAULTY = "the list of databases is empty, cannot be read or has invalid rows, so databases may be missing"
+# How long to wait for newly added databases to be identified before reporting a removed database, which may only have
+# been renamed.
+_RENAME_WAIT_S = 5.0
+_LIST_ERROR_MESSAGE = "the list of databases is empty, cannot be read or has invalid rows, so databases may be missing"
 
 
 class DatabaseSupervisor:
-    """Runs a `DatabaseRunner` for each database of the list, with new `terms`. Adds the loop "databases".
+    """Runs one `DatabaseRunner` per database, and adds the "databases" loop, which refreshes the list.
 
-    `on_stopped` gets the name of each database for which the replica knew of work when it stopped.
+    `make_options` is called once for each new runner. During shutdown, `on_stopped` is called with the name of each
+    database that can sleep and may still have work.
     """
 
     def __init__(
-        self, process: Process, terms: Callable[[], DatabaseOptions], *, on_stopped: Callable[[str], None]
+        self, process: Process, make_options: Callable[[], DatabaseOptions], *, on_stopped: Callable[[str], None]
     ) -> None:
-        #: The served databases, including those that are still leaving. The mapping is replaced, so any thread may read
-        #: it.
+        #: The runners by database name, including runners that are still stopping. The mapping is replaced rather than
+        #: mutated, so any thread may read it.
         self.by_name: Mapping[str, DatabaseRunner] = {}
-        #: How many databases have left with jobs that were unfinished, or could not be counted.
+        #: The number of removed databases that had unfinished jobs, or whose jobs could not be counted.
         self.left_unfinished = 0
-        #: Whether it has tried to read the list.
+        #: Whether the first attempt to read the database list has ended, successfully or not.
         self.list_attempted = False
-        self._process, self._terms, self._on_stopped = process, terms, on_stopped
+        self._process, self._make_options, self._on_stopped = process, make_options, on_stopped
         self._tasks: dict[str, asyncio.Task[None]] = {}
         self._departures: set[asyncio.Task[None]] = set()
         self._stopping = False
-        self._followed: Mapping[str, DatabaseSection] = {}
-        self._faults = ListErrorLog()
+        self._reconciled: Mapping[str, DatabaseSection] = {}
+        self._error_log = ListErrorLog()
         self._servers: dict[str, ServerPermits] = {}
         self._duplicates = DuplicateCheck(lambda name: self.by_name[name].recheck())
-        self._counts = asyncio.Semaphore(MAX_CONCURRENT_RETRIES)
-        self._follow()
+        self._departure_slots = asyncio.Semaphore(MAX_CONCURRENT_RETRIES)
+        self._reconcile()
         process.loops.add(LoopName.DATABASES, self._step)
 
     def stop(self, *, abort: bool) -> None:
         """Stops all databases at the same time; see `DatabaseRunner.stop`."""
         self._stopping = True
-        for each in self.by_name.values():
-            each.stop(abort=abort)
+        for runner in self.by_name.values():
+            runner.stop(abort=abort)
 
     async def wait_stopped(self) -> None:
         """Waits until all databases have disconnected, after `stop`."""
@@ -65,50 +67,50 @@ class DatabaseSupervisor:
         await cancel(list(self._departures))
 
     async def _step(self) -> float:
-        """Reads the list; returns the seconds until it is read again."""
-        # The named databases do not wait for the list.
+        """Refreshes the database list and updates the runners. Returns the seconds until the next refresh."""
+        # Start the databases in `databases.named` first, without waiting for the `databases.listed` query.
         self._process.directory.reconfigure()
-        self._follow_and_start()
+        self._reconcile_and_start()
         await self._process.directory.refresh()
-        self._faults.report(self._process.directory)
-        # The faults themselves may name a database, which the others must not learn of.
-        cause = _FAULTY if list_findings(self._process.directory) else None
+        self._error_log.report(self._process.directory)
+        # Use a generic message: this finding is written to every database, and the errors may name other databases.
+        cause = _LIST_ERROR_MESSAGE if list_findings(self._process.directory) else None
         findings, now_epoch_s = self._process.findings, time.time()
         recorded = findings.for_visits(now_epoch_s)
         findings.record("database_list_faulty", cause, now_epoch_s)
         if findings.for_visits(now_epoch_s) != recorded:
-            for each in self.by_name.values():
-                each.publish_findings()
-        self._follow_and_start()
+            for runner in self.by_name.values():
+                runner.publish_findings()
+        self._reconcile_and_start()
         self.list_attempted = True
         listed = self._process.settings.databases.listed
         return listed.every_s * self._process.rng.uniform(0.9, 1.1) if listed.is_present else math.inf
 
-    def _follow_and_start(self) -> None:
+    def _reconcile_and_start(self) -> None:
         if self._stopping:
             return
-        self._follow()
-        for name, each in self.by_name.items():
+        self._reconcile()
+        for name, runner in self.by_name.items():
             if name not in self._tasks:
-                self._tasks[name] = self._process.group.create_task(self._run(each), name=f"database {name}")
+                self._tasks[name] = self._process.group.create_task(self._run(runner), name=f"database {name}")
 
-    def _follow(self) -> None:
-        wanted = self._process.directory.members
-        # Comparing a thousand sections takes so long that deliveries would notice it.
-        if wanted is not self._followed:
-            self._followed = wanted
-            self._duplicates.identities.set_order(wanted)
-            for name, each in self.by_name.items():
-                if name not in wanted or wanted[name].connection_key != each.section.connection_key:
-                    each.stop()
-        # A name has one DatabaseRunner at a time. If it has moved or returned, the new one starts after the old one has
-        # ended.
-        new = {name: self._new(section) for name, section in wanted.items() if name not in self.by_name}
+    def _reconcile(self) -> None:
+        members = self._process.directory.members
+        # Compare only if the mapping was replaced: comparing a thousand databases' settings would delay deliveries.
+        if members is not self._reconciled:
+            self._reconciled = members
+            self._duplicates.identities.set_order(members)
+            for name, runner in self.by_name.items():
+                if name not in members or members[name].connection_key != runner.section.connection_key:
+                    runner.stop()
+        # Each name has at most one runner. If a database changed its address or was added back, its new runner is
+        # created only after the old runner has ended.
+        new = {name: self._create_runner(section) for name, section in members.items() if name not in self.by_name}
         self.by_name = {**self.by_name, **new}
 
-    def _new(self, section: DatabaseSection) -> DatabaseRunner:
+    def _create_runner(self, section: DatabaseSection) -> DatabaseRunner:
         name = ""
-        # The first visit reports a connection string that cannot be read.
+        # An unreadable connection string is ignored here, because the first connection attempt reports it.
         with contextlib.suppress(RelayError, *DATABASE_ERRORS):
             name = server_name(section.current_dsn())
         if name not in self._servers:
@@ -119,35 +121,35 @@ class DatabaseSupervisor:
                 on_permit=lambda database: self.by_name[database].notify(),
                 shuffle=self._process.rng.shuffle,
             )
-        return DatabaseRunner(self._process, section, self._terms(), self._servers[name], self._duplicates)
+        return DatabaseRunner(self._process, section, self._make_options(), self._servers[name], self._duplicates)
 
-    async def _run(self, served: DatabaseRunner) -> None:
-        name = served.name
-        await served.run()
-        departure = RemovedDatabase(served.section, self._duplicates.identities.by_name.get(name))
+    async def _run(self, runner: DatabaseRunner) -> None:
+        name = runner.name
+        await runner.run()
+        departure = RemovedDatabase(runner.section, self._duplicates.identities.by_name.get(name))
         self._duplicates.release(name, forget=True)
         if name not in self._process.directory.members:
-            # The task inherits the name of the database for its log.
+            # The task inherits this context, so its log lines include the database's name.
             self._departures.add(task := self._process.group.create_task(self._report(departure), name=f"left {name}"))
             task.add_done_callback(self._departures.discard)
-        elif self._stopping and served.lifecycle.sleeps and served.lifecycle.may_have_work:
+        elif self._stopping and runner.lifecycle.sleeps and runner.lifecycle.may_have_work:
             self._on_stopped(name)
         if not self._stopping:
-            self.by_name = {key: each for key, each in self.by_name.items() if key != name}
+            self.by_name = {key: runner for key, runner in self.by_name.items() if key != name}
             del self._tasks[name]
             if name in self._process.directory.members:
-                self._follow_and_start()
+                self._reconcile_and_start()
 
     async def _report(self, departure: RemovedDatabase) -> None:
         def successor() -> str | None:
             return departure.identity and self._duplicates.identities.first_name(departure.identity)
 
         try:
-            await departure.check_unfinished(self._process, self._counts)
+            await departure.check_unfinished(self._process, self._departure_slots)
             with contextlib.suppress(TimeoutError):
-                async with asyncio.timeout(_SUCCESSOR_S):
-                    for each in self.by_name.values():
+                async with asyncio.timeout(_RENAME_WAIT_S):
+                    for runner in self.by_name.values():
                         if departure.unfinished is not False and successor() is None:
-                            await each.first_try_done.wait()
+                            await runner.first_try_done.wait()
         finally:
             self.left_unfinished += departure.report(successor())

@@ -1,4 +1,7 @@
-"""Asks a database for its identity, and whether it has work."""
+"""Checks a database for work, and reads its identity.
+
+A *visit* runs this check on a brief connection to a sleeping database. A *hold* is a stored Retry-After delay.
+"""
 
 import contextlib
 import math
@@ -31,7 +34,7 @@ from relay.text.commands import scope_to_database
 
 
 class VisitOutcome(NamedTuple):
-    """A database's answer to a visit. A database that never sleeps is not asked for work, and has no `details`."""
+    """The result of a check for work. A database that never sleeps always reports work, and has no `details`."""
 
     work: WorkCheckResult
     identity: str | None = None
@@ -39,16 +42,16 @@ class VisitOutcome(NamedTuple):
     incidents_due: bool = False
 
 
-_ALWAYS = WorkCheckResult(due_in_s=0.0, visit_in_s=math.inf)
+_ALWAYS_HAS_WORK = WorkCheckResult(due_in_s=0.0, visit_in_s=math.inf)
 
 
-class _Known(NamedTuple):
-    """A cached answer without work. It is valid until `until_s`, while visit.sql returns the same `change_token`."""
+class _CachedResult(NamedTuple):
+    """A cached "no work" result. It is valid until `until_s`, as long as visit.sql returns the same `change_token`."""
 
     change_token: str
     found: VisitRow
     until_s: float
-    #: The parameter `skipping` of the query that gave this answer.
+    #: The destinations that had `on_dead: skip` when the result was cached. A change invalidates the result.
     skipping: object
 
 
@@ -59,109 +62,114 @@ def require_usable_schema(schema: SchemaComparison, name: str) -> None:
 
 
 class Visitor:
-    """Runs visit.sql and visit_work.sql, and tells the scheduler which destinations the database waits for.
+    """Checks one database for work (visit.sql, visit_work.sql), and updates its place on the destinations' waitlists.
 
-    All its times are on the monotonic clock.
+    All times are monotonic.
     """
 
     def __init__(self, process: Process, section: DatabaseSection) -> None:
         self._process = process
         self._section = section
-        #: When the database last answered.
+        #: When the database last responded to a check for work.
         self.seen_s = -math.inf
-        #: The database's latest sample.
+        #: The gauge values that the last check read from the database.
         self.gauges: Sequence[Gauge] = ()
-        #: The destinations that were paused when the database last answered.
+        #: The destinations that were paused at the last check.
         self.paused: Sequence[str] = ()
-        self._known: _Known | None = None
+        self._cached: _CachedResult | None = None
         settings = process.settings
         has_dashboard = not process.until_idle and bool(settings.web.admin_token or settings.web.viewer_token)
         has_list = settings.databases.is_present and has_dashboard
-        #: Only the dashboard's list of several databases needs it.
+        #: Needed only for the dashboard's multi-database overview, and only if the database can sleep.
         self.findings_cache = FindingsCache(process, section) if has_list and section.sleeps else None
 
     async def visit(self) -> VisitOutcome:
-        """Asks the database for work on a new connection, whose errors say more than a pool's. Raises SchemaError."""
+        """Checks for work on a new connection, which reports more specific errors than a pool. Raises SchemaError."""
         if not self._section.sleeps:
-            await self._compare()
-            return VisitOutcome(_ALWAYS)
+            await self._check_schema()
+            return VisitOutcome(_ALWAYS_HAS_WORK)
         async with self._session() as session:
             if self.seen_s == -math.inf:
-                await self._recall(session)
-            answer = await self._ask_on_visit(session)
+                await self._load_saved_state(session)
+            outcome = await self._check_on_session(session)
             answered_s = time.monotonic()
-            # A database with work is about to wake, and must not wait for this.
+            # Skip the findings if work is due, because reading them would delay the wake-up.
             findings_cache = (
                 self.findings_cache
-                if self.findings_cache and self.findings_cache.is_due and answer.work.due_in_s > DUE_SOON_S
+                if self.findings_cache and self.findings_cache.is_due and outcome.work.due_in_s > DUE_SOON_S
                 else None
             )
             may_have_findings = findings_cache is not None and await findings_cache.sample(session)
-        checks_incidents = answer.incidents_due and answer.work.due_in_s > DUE_SOON_S
+        checks_incidents = outcome.incidents_due and outcome.work.due_in_s > DUE_SOON_S
         if findings_cache is None and not checks_incidents:
-            return answer
+            return outcome
         if checks_incidents and await check_incidents(self._process, self._section):
-            return answer._replace(work=answer.work._replace(due_in_s=0.0))  # the event is a job to deliver
+            return outcome._replace(work=outcome.work._replace(due_in_s=0.0))  # deliver the new incident event
         if findings_cache and may_have_findings:
             await findings_cache.read()
-        work, took_s = answer.work, time.monotonic() - answered_s
-        return answer._replace(work=work._replace(due_in_s=work.due_in_s - took_s, visit_in_s=work.visit_in_s - took_s))
+        work, elapsed_s = outcome.work, time.monotonic() - answered_s
+        return outcome._replace(
+            work=work._replace(due_in_s=work.due_in_s - elapsed_s, visit_in_s=work.visit_in_s - elapsed_s)
+        )
 
-    async def _recall(self, session: Session) -> None:
-        """Reads each stored Retry-After, and for a run what earlier ones have recorded."""
-        of_run: list[Statement] = [("failing_destinations_state", {})] if self._process.until_idle else []
-        waits, *outages = await session.transact(("stored_holds", {}), *of_run)
-        self._hold(waits)
+    async def _load_saved_state(self, session: Session) -> None:
+        """Loads the stored Retry-After delays and, with `--until-idle`, the outage state saved by earlier runs."""
+        outage_statements: list[Statement] = [("failing_destinations_state", {})] if self._process.until_idle else []
+        holds, *outages = await session.transact(("stored_holds", {}), *outage_statements)
+        self._apply_holds(holds)
         self._process.scheduler.restore((row.name, row.into(FlowState)) for rows in outages for row in rows)
 
     async def load_holds(self, database: Database) -> None:
-        """Reads each stored Retry-After through a pool. The first claim would be sooner than the first heartbeat."""
-        self._hold(await database.fetch("stored_holds", {}))
+        """Loads the stored Retry-After delays now, because the first claim runs before a heartbeat would load them."""
+        self._apply_holds(await database.fetch("stored_holds", {}))
 
-    def _hold(self, rows: Sequence[Row]) -> None:
+    def _apply_holds(self, rows: Sequence[Row]) -> None:
         if rows:
             self._process.scheduler.apply_holds([row.into(StoredHold) for row in rows], rows[0].now_epoch_s)
 
-    async def _ask_on_visit(self, session: Session) -> VisitOutcome:
-        began_s, known, parameters = time.monotonic(), self._known, self._parameters(waking=True)
-        if known is None or began_s >= known.until_s or known.skipping != self._process.skip_dead_destinations:
-            [visit], [work], *_ = await session.transact(("visit", parameters), *self._question(parameters))
+    async def _check_on_session(self, session: Session) -> VisitOutcome:
+        began_s, cached, parameters = time.monotonic(), self._cached, self._parameters(waking=True)
+        if cached is None or began_s >= cached.until_s or cached.skipping != self._process.skip_dead_destinations:
+            [visit], [work], *_ = await session.transact(("visit", parameters), *self._work_statements(parameters))
         else:
             [[visit]] = await session.transact(("visit", parameters))
-            if visit.change_token == known.change_token:
-                return self._answer(visit, known.found, began_s)
-            [work], *_ = await session.transact(*self._question(parameters))
+            if visit.change_token == cached.change_token:
+                return self._build_outcome(visit, cached.found, began_s)
+            [work], *_ = await session.transact(*self._work_statements(parameters))
         if (work.schema or 0) < known_migrations()[-1].version:
-            await self._compare()
-        answer = self._remember(visit, work, began_s, parameters)
-        await self._hear_of_deliveries(session)
-        return answer
+            await self._check_schema()
+        outcome = self._record_result(visit, work, began_s, parameters)
+        await self._read_fleet_deliveries(session)
+        return outcome
 
-    async def _hear_of_deliveries(self, session: Session) -> None:
-        """Reads what other replicas have delivered while this one was not connected, which may end its alarms."""
+    async def _read_fleet_deliveries(self, session: Session) -> None:
+        """Reads other replicas' recent deliveries, which may show that a failing destination has recovered."""
         scheduler, database, asked_s = self._process.scheduler, self._section.name, time.monotonic()
         if names := scheduler.awaiting_delivery(database):
             [rows] = await session.transact(read_health_statement(names))
             apply_fleet_deliveries(scheduler.dispatcher.queues, rows, database, asked_s)
 
     async def check_work(self, database: Database, *, waking: bool = False) -> VisitOutcome:
-        """Asks the database for its identity and its work through a pool. `DatabaseScheduler.held` gets `waking`."""
+        """Reads the database's identity and checks for work, through a pool.
+
+        `waking` is passed to `DatabaseScheduler.blocked_destinations`.
+        """
         if not self._section.sleeps:
-            return VisitOutcome(_ALWAYS, await read_identity(database))
+            return VisitOutcome(_ALWAYS_HAS_WORK, await read_identity(database))
         began_s, parameters = time.monotonic(), self._parameters(waking=waking)
-        [visit], [work], *_ = await database.transact(("visit", parameters), *self._question(parameters))
+        [visit], [work], *_ = await database.transact(("visit", parameters), *self._work_statements(parameters))
         if waking:
             self._process.context.retry_history.restore_outages(self._section.name, work.failing or {}, began_s)
-        return self._remember(visit, work, began_s, parameters)
+        return self._record_result(visit, work, began_s, parameters)
 
-    def _question(self, parameters: Parameters) -> list[Statement]:
-        """Returns the statements that ask for work, and that record the breakers again which visit.sql has removed."""
+    def _work_statements(self, parameters: Parameters) -> list[Statement]:
+        """Returns the work query, plus a statement that rewrites the breaker states, which visit.sql deletes."""
         statements: list[Statement] = [("visit_work", parameters)]
         if breakers := self._process.scheduler.breakers():
             statements.append(("visit_breakers", {"breakers": as_jsonb(breakers), "soon_s": DUE_SOON_S}))
         return statements
 
-    async def _compare(self) -> None:
+    async def _check_schema(self) -> None:
         section = self._section
         require_usable_schema(
             await compare_schema_version(section.current_dsn(), connect_timeout_s=section.connect_timeout_s),
@@ -180,46 +188,48 @@ class Visitor:
             ) as session:
                 yield session
         except SCHEMA_ERRORS:
-            await self._compare()
+            await self._check_schema()
             raise
 
-    def _remember(self, visit: Row, work: Row, began_s: float, asked: Parameters) -> VisitOutcome:
-        self.gauges = [Gauge(*each) for each in work.gauges]
-        found, scheduler = work.into(VisitRow), self._process.scheduler
-        self.paused = found.paused or ()
-        lasts = visit.change_token is not None and found.due_in_s is None and not found.needs_maintenance
-        self._known = (
-            _Known(visit.change_token, found, began_s + self._maintenance_interval_s(), asked["skipping"])
-            if lasts
+    def _record_result(self, visit: Row, work: Row, began_s: float, parameters: Parameters) -> VisitOutcome:
+        self.gauges = [Gauge(*gauge) for gauge in work.gauges]
+        details, scheduler = work.into(VisitRow), self._process.scheduler
+        self.paused = details.paused or ()
+        is_cacheable = visit.change_token is not None and details.due_in_s is None and not details.needs_maintenance
+        self._cached = (
+            _CachedResult(visit.change_token, details, began_s + self._maintenance_interval_s(), parameters["skipping"])
+            if is_cacheable
             else None
         )
-        scheduler.resume(found.resumed or {}, began_s)
-        if found.held is not None:
-            due = [(name, retries) for name, retries, in_s in found.held if in_s <= DUE_SOON_S]
-            # Sorted, so that first attempts replace the retries of the same destination.
+        scheduler.resume(details.resumed or {}, began_s)
+        if details.held is not None:
+            due = [(name, retries) for name, retries, delay_s in details.held if delay_s <= DUE_SOON_S]
+            # Sort `retries=False` last, so that it wins if a destination has both first attempts and retries.
             scheduler.set_waitlists(self._section.name, dict(sorted(due, reverse=True)))
-        return self._answer(visit, found, began_s)
+        return self._build_outcome(visit, details, began_s)
 
-    def _answer(self, visit: Row, found: VisitRow, began_s: float) -> VisitOutcome:
+    def _build_outcome(self, visit: Row, details: VisitRow, began_s: float) -> VisitOutcome:
         self.seen_s = time.monotonic()
-        # Counted from the start of the statement, which cannot see a job that was committed later.
-        took_s, section = self.seen_s - began_s, self._section
-        in_s = visit_schedule.next_visit_in_s(
-            section.name, time.time() - took_s, every_s=section.visit_s, lag=self._process.visit_lag
+        # Schedule the next visit from when the statement started, since it cannot see jobs committed after that.
+        elapsed_s, section = self.seen_s - began_s, self._section
+        delay_s = visit_schedule.next_visit_in_s(
+            section.name, time.time() - elapsed_s, every_s=section.visit_s, lag=self._process.visit_lag
         )
-        if found.needs_maintenance and found.has_active_peer:
-            # Another replica is doing the maintenance. By this time it has written its last sample, unless it has more
-            # work or has died.
-            in_s = min(in_s, (section.sleep_after_s or 0.0) + HEARTBEAT_TTL_S)
-        due_in_s = math.inf if found.due_in_s is None else found.due_in_s
-        later_s = [held_s for _, _, held_s in found.held or () if held_s > DUE_SOON_S]
-        visit_in_s = min(in_s - took_s, due_in_s, *later_s)
+        if details.needs_maintenance and details.has_active_peer:
+            # Another replica is doing the maintenance. Check again when that replica should be finished, in case it has
+            # died in the meantime.
+            delay_s = min(delay_s, (section.sleep_after_s or 0.0) + HEARTBEAT_TTL_S)
+        due_in_s = math.inf if details.due_in_s is None else details.due_in_s
+        later_s = [held_s for _, _, held_s in details.held or () if held_s > DUE_SOON_S]
+        visit_in_s = min(delay_s - elapsed_s, due_in_s, *later_s)
         if self._process.until_idle and due_in_s > DUE_SOON_S:
             # Work that is due later is left to the next run. Otherwise one of many databases would always be awake, and
             # the run would never end.
             visit_in_s = section.visit_s
-        work = WorkCheckResult(due_in_s, visit_in_s, bool(found.held), found.needs_maintenance, found.has_active_peer)
-        return VisitOutcome(work, found.identity, found, visit.incidents_due)
+        work = WorkCheckResult(
+            due_in_s, visit_in_s, bool(details.held), details.needs_maintenance, details.has_active_peer
+        )
+        return VisitOutcome(work, details.identity, details, visit.incidents_due)
 
     def _parameters(self, *, waking: bool) -> Parameters:
         process, name = self._process, self._section.name
@@ -243,6 +253,10 @@ class Visitor:
     def _maintenance_interval_s(self) -> float:
         process, retention, policy = self._process, self._process.retention(), self._process.endpoint_policy
         ages_s = [retention.done_s, retention.dead_s, retention.attempt_s]
-        ages_s += [age_s for each in process.destinations.values() for age_s in (each.retention.done_s, each.max_age_s)]
+        ages_s += [
+            age_s
+            for destination in process.destinations.values()
+            for age_s in (destination.retention.done_s, destination.max_age_s)
+        ]
         ages_s += [policy.disable_after_s, policy.discard_after_s] if policy else []
         return visit_schedule.maintenance_interval_s(ages_s)

@@ -1,6 +1,6 @@
--- How many connections the server has at most, how many it allows to ordinary users, how many are in use, and how many
--- of those belong to the replica whose connections' names begin with `name`. Every user may read these columns of
--- every session. The view pg_stat_activity would take longer to plan.
+-- Returns the server's connection counts: the maximum, the number allowed for ordinary users, the number in use, and
+-- the number that belong to this replica (whose application_name starts with `name`). Any user may read these columns
+-- for every session. The underlying function is called because the pg_stat_activity view takes longer to plan.
 --
 -- locks   none.
 SELECT current_setting('max_connections')::integer AS max_connections,

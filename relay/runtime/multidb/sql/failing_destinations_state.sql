@@ -1,10 +1,10 @@
--- What is known of failing destinations, for a run that starts without any memory: the rows of replicas, alive or not
--- (save_state.sql), and the destinations whose last attempts in this database have failed. The columns after the name
--- are those of `FlowState`.
+-- Returns the saved flow control state of failing destinations, so that an `--until-idle` run can continue where the
+-- previous run ended. The state comes from the rows of live and dead replicas (save_state.sql), and from the
+-- destinations that are marked as failing in this database. The columns after `name` are the fields of `FlowState`.
 --
--- A destination begins with a probe if a replica's breaker was not closed, or if nothing but its failure is known.
--- `failures` are the failed attempts in a row that the latest replica has counted. `probes` and `window` are those with
--- which the last run has ended.
+-- A destination starts half-open (with a probe) if any replica's breaker was not closed, or if it is marked as failing
+-- but has no saved failure count. `failures` is the most recently saved number of consecutive failed attempts. `probes`
+-- and `window` (the concurrency limit) are the values at the end of the last run.
 --
 -- locks   none.
 -- index   none: outbox.replica and the registry are scanned, once in a run.

@@ -1,8 +1,9 @@
--- Each Retry-After that still lasts, from the rows of all replicas, alive or not. A replica reads them before its first
--- claim, and afterwards with each heartbeat. Times are in seconds since the epoch.
+-- Returns the unexpired Retry-After delays (holds) stored by all replicas, live or dead. A replica runs this before its
+-- first claim, and afterwards gets the holds from each heartbeat. Times are in seconds since the epoch.
 --
--- A wait that began before an operator's resume is left out. A replica before 1.3.0 does not say when its wait began,
--- so that is left out until the replica has had the interval `alive` to learn of the resume.
+-- A hold is ignored if it began before an operator resumed the destination. Replicas older than 1.3.0 do not store when
+-- a hold began, so their holds count only if written at least `alive` after the resume, by which time such a replica
+-- has seen the resume.
 --
 -- locks   none.
 -- index   destination_pkey; outbox.replica is scanned.

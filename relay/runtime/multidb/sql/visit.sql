@@ -1,17 +1,19 @@
--- Records a visit, and says whether the last answer of visit_work.sql may have changed. On a new connection that
--- statement costs much more than this one, nearly all of it for planning.
+-- Records a visit (a replica's check for work), and returns a token that shows whether the last result of
+-- visit_work.sql is still valid. This lets the replica skip visit_work.sql, which is expensive to plan on a new
+-- connection.
 --
--- `change_token` is null while a job is pending or running, or other work exists. Otherwise it is a text that changes
--- with the newest job, operation and sample, with the next timer, when the sample becomes `maintenance_every_s` old (the interval of
--- maintenance), and when another database answers.
+-- `change_token` is null while a job is pending or running, or other work exists. Otherwise it is a string that changes
+-- when the newest job, operation or gauge sample changes, when the next timer changes, when the sample becomes older
+-- than `maintenance_every_s`, and when the connection reaches a different database or a restarted server.
 --
--- `findings` are those of this replica about itself, or null. They count for as long as its visit does
--- (last_visit.sql). The column also remembers a visitor of another version for that long, for visitors.sql. And it
--- remembers what another visitor serves and this one does not, for last_visit.sql.
+-- The `findings` parameter contains the problems that this replica has found with itself, or null. They expire together
+-- with the visit (last_visit.sql). The `findings` column also keeps two facts about the previous visitor until its
+-- visit expires: its version, if different (for visitors.sql), and what it serves, if this replica does not serve all
+-- of that (for last_visit.sql).
 --
--- `incidents_due` asks the visitor to check the incidents, which does not wake the database.
+-- `incidents_due` is true if the visitor should run the incident check, which does not wake the database.
 --
--- The commit does not wait for the disk, since the next visit replaces a row that a crash has lost.
+-- The commit is asynchronous, because the next visit rewrites the row if a crash loses it.
 --
 -- locks   the row of outbox.visit.
 -- index   job_due, job_running, job_pkey, operation_pkey and timer_due from one end; endpoint_changed; replay_running.

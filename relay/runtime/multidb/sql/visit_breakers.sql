@@ -1,11 +1,12 @@
--- Records the circuit breakers and Retry-After waits that hold back this database's due jobs while it sleeps, or waits
--- for its turn to wake. Commands have only the database to ask, and no replica writes a heartbeat to it then. This
--- statement follows visit_work.sql, if the replica has any such waits.
+-- Records the circuit breakers and Retry-After delays that block this database's due jobs while it is asleep or waiting
+-- to wake. Commands can read this state only from the database, and no replica writes heartbeats during that time. Runs
+-- after visit_work.sql, if any destination is blocked in this way.
 --
--- `breakers` has the state, the remaining seconds and whether it is excused, by destination. Only those with a job that
--- is due within `soon_s` are recorded, since without one the database would not wake when the wait ends, and the record
--- would be outdated.
--- The entry has no `until`, so the next visit.sql of any release removes it.
+-- `breakers` maps each destination to its state, the remaining seconds, and whether only poison jobs have failed
+-- (`excused`). A destination is recorded only if it has a job due within `soon_s`. Without such a job, the database
+-- would not wake when the delay ends, and the record would go stale.
+--
+-- The "(breakers)" entry has no top-level `until` key, so the next visit.sql of any release removes it.
 --
 -- locks   the row of outbox.visit.
 -- index   job_due, the first row of each of a destination's eight ranges; destination_pkey.

@@ -1,27 +1,29 @@
--- Tells a replica whether a database has work for it, or when it will. It follows visit.sql.
+-- Returns whether a database has work for this replica, or when it will. Runs after visit.sql.
 --
--- `due_in_s` is the time until the earliest of: a pending job of the `destinations`, or of an endpoint that can be sent
--- to; the end of a lease or of a pause; an expiry; a timer. It is 0 for other work, such as a replay, and null without
--- any. A failing endpoint that sifts gets first attempts between its probes. These count as work if the parameter
--- `sifts` is true. With `until_idle`, an early try is no work until it is due: waiting for one after another would keep
--- the run alive throughout an outage.
+-- `due_in_s` is the time until the earliest of: a pending job for one of `destinations` or for a usable endpoint, the
+-- end of a lease or a pause, a job's expiry, and a timer. It is 0 for other work, such as a replay, and null if there
+-- is no work. If `sifts` is true, first attempts count as work for a failing endpoint that allows them between its
+-- probes (sifting). With `until_idle`, an early try (a retry ahead of its planned time) counts only once it is due,
+-- because waiting for one early try after another would keep the run alive throughout an outage.
 --
--- That leaves out the first attempts of the destinations in `held`, and the retries of those in `held_retries`. Unless
--- other work is due, the column `held` has these jobs: for each range its destination, whether it has retries, and the
--- seconds until its first job is due. `resumed` is that of heartbeat.sql, and `paused` has the paused destinations.
--- `failing` says for how many seconds each destination has been failing.
+-- `due_in_s` ignores the jobs that flow control blocks: first attempts for the destinations in `held`, and retries for
+-- the destinations in `held_retries`. Unless other work is due, the `held` column lists these jobs, with one entry per
+-- job_due range: the destination, whether the jobs are retries, and the seconds until the first is due.
 --
--- `needs_maintenance` asks for a round of maintenance, which ends with a sample. It is true if a job or an operation is newer than
--- the sample, or if the sample is missing or `maintenance_every_s` old and a row exists that may have reached an age. So a new
--- database without a job or a pause never wakes. It is also true while a dead letter blocks a lane of the destinations
--- that are `skipping`. `has_active_peer` says that another replica with the same `destinations` is connected, and so will do
--- that maintenance.
+-- `resumed` and `failing` map destinations to the seconds since an operator resumed them, and since they began to fail.
+-- `paused` lists the paused destinations.
+--
+-- `needs_maintenance` requests a round of maintenance, which ends by writing a gauge sample. It is true if a job or an
+-- operation is newer than the sample, or if the sample is missing or older than `maintenance_every_s` and some row may
+-- have reached an age limit. A new database without jobs or pauses therefore never wakes. It is also true while a dead
+-- letter blocks a lane of a destination in `skipping` (`on_dead: skip`). `has_active_peer` is true if another replica
+-- with the same `destinations` is connected, and so will do the maintenance.
 --
 -- locks   none.
--- index   job_due, in steps from range to range as in first_due.sql, until a job is due; job_running; job_pkey,
+-- index   job_due, with a loose index scan as in first_due.sql, until a job is due; job_running; job_pkey,
 --         operation_pkey, attempt_failed_at, expiry_pkey, timer_due and migration_pkey from one end; destination_pkey;
 --         endpoint_pkey, endpoint_changed and endpoint_paused; replay_running; replay_job_pkey; erasure_unfinished;
---         job_standing; outbox.replica whole.
+--         job_standing; outbox.replica is scanned.
 WITH RECURSIVE front AS (
     (SELECT j.destination, j.priority, j.attempts > 0 AS retries, j.run_at, j.planned_at
        FROM outbox.job j
@@ -67,8 +69,9 @@ registry AS MATERIALIZED (
            jsonb_object_agg(d.name, extract(epoch FROM now() - d.failing_since)) FILTER (WHERE d.failing_since <= now()) AS failing
       FROM outbox.destination d
 ),
--- A replay is no work while it only waits for its own jobs: for their retries, or for a destination that cannot send.
--- Its first attempts have the lowest priority, and are scheduled at most a minute and a second ahead.
+-- The running replays that count as work. A replay does not count while it is only waiting for its own jobs, which are
+-- being retried or whose destination is blocked. A replay's first attempts have the lowest priority (3), and are
+-- scheduled at most 61 s ahead.
 replaying AS (
     SELECT
       FROM outbox.replay r
